@@ -56,6 +56,7 @@ export class BulkDialog {
     const images = [...this.ticked.values()].sort((one, other) => one.place - other.place);
     let made = 0;
     let taken = 0;
+    let unanswered = 0;
     let problem = "";
     this.#progress.max = images.length;
     this.#setRunning(true);
@@ -63,7 +64,8 @@ export class BulkDialog {
     for (const [at, image] of images.entries()) {
       if (!this.#dialog.open || this.selection.signal.aborted) break;
       this.#progress.value = at;
-      const error = await deed.make(decision, new Hold(this.selection, this.rights, image)).then(() => undefined, refusal);
+      const hold = new Hold(this.selection, this.rights, image);
+      const error = await deed.make(decision, hold).then(() => undefined, refusal);
       if (error && !(error instanceof Taken)) {
         problem = error.message;
         // These concern one image, such as one that a route refuses. Any other would come again.
@@ -71,13 +73,18 @@ export class BulkDialog {
         break;
       }
       this.ticked.delete(image.place);
-      if (error) taken++;
+      if (hold.isInDoubt) unanswered++;
+      else if (error) taken++;
       else made++;
     }
-    const outcome = `Decided ${counted(made, "image")}.${taken ? ` Left to others, who were first: ${count(taken)}.` : ""}`;
+    const outcome = [
+      `Decided ${counted(made, "image")}.`,
+      taken && `Left to others, who were first: ${count(taken)}.`,
+      unanswered && `Gone from the pool, but the answer was lost: ${count(unanswered)}.`,
+    ].filter(Boolean).join(" ");
     this.#setRunning(false);
     if (problem && this.#dialog.open) return refill(this.#status, `${outcome} `, el("span", { class: "bad" }, ...sentence(problem)));
-    if (problem || taken) warn(`${outcome} ${problem}`.trim());
+    if (problem || taken || unanswered) warn(`${outcome} ${problem}`.trim());
     else say(outcome);
     this.#dialog.close();
   }

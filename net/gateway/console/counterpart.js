@@ -7,7 +7,7 @@ import { titleOf } from "./selection.js";
 
 /** @typedef {import("./selection.js").Image} Image */
 /**
- * @typedef {Omit<Image, "place" | "href"> & { record: number, input: number | null, results: number[], related: Located[],
+ * @typedef {Omit<Image, "place" | "href"> & { id: string, record: number, input: number | null, results: number[], related: Located[],
  *   receivers: { name: string, place: number, state: string, worker: string, href: string | null }[] }} Located
  * @typedef {{ isInput: boolean, pane: Pane, caption: (Node | string)[] }} Counterpart
  */

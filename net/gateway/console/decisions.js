@@ -27,7 +27,7 @@ export const RETRY_IS_FINAL = "a retry is final, but you can set the image aside
  */
 export async function done(hold) {
   const { selection, image } = hold;
-  await hold.decide(async () => (await changePool(selection, `images/${image.place}/done`, { proof: image.proof })).images);
+  await hold.decide(async () => (await changePool(selection, `images/${image.place}/done`, { proof: image.proof })).images, "received");
   return { text: `${titleOf(image)} is done.`, kind: "Done", takeBack: ofFinished(hold) };
 }
 
@@ -39,7 +39,7 @@ export async function done(hold) {
 export async function reject(hold, text) {
   const name = reviewerName(hold.rights);
   const reason = [`rejected${name && ` by ${name}`}`, text].filter(Boolean).join(": ");
-  await hold.decide(async (lease) => (await changePool(hold.selection, `leases/${lease}/back`, { how: "rejected", reason })).images);
+  await hold.decide(async (lease) => (await changePool(hold.selection, `leases/${lease}/back`, { how: "rejected", reason })).images, "failed");
   return { text: `${titleOf(hold.image)} is set aside.`, kind: "Set aside", takeBack: ofRejected(hold, reason) };
 }
 
@@ -67,14 +67,15 @@ export async function sendOn(hold, to, labels) {
   // A gateway that would drop the labels refuses the longer route.
   const forward = pairs.length ? "forward/described" : "forward";
   let result = "";
-  await hold.decide(async () => {
+  const located = await hold.decide(async () => {
     const receipt = await (body
       ? changePool(selection, `images/${image.place}/result`, [...address, ["file_name", body.name]], { body: body.slice() })
       : changePool(selection, `images/${image.place}/${forward}`, [...address, ...pairs.map((pair) => ["label", pair])]));
     result = String(receipt.image);
-  });
+  }, "received");
+  result ||= located?.related.find(({ record, from }) => located.results.includes(record) && from === reviewer)?.id ?? "";
   const text = `${titleOf(image)} is sent on to ${to}${pairs.length ? ` with ${pairs.join(", ")}` : ""}.`;
-  return { text, kind: "Sent on", takeBack: ofFinished(hold, { reviewer, result }) };
+  return { text, kind: "Sent on", takeBack: result ? ofFinished(hold, { reviewer, result }) : "its receipt was lost, so replay it from the history" };
 }
 
 /**
@@ -107,7 +108,7 @@ export async function retryAll(selection, places) {
 export async function discard(hold) {
   const { selection, image } = hold;
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
-  await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease, proof: image.proof }, { method: "DELETE" })).images);
+  await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease, proof: image.proof }, { method: "DELETE" })).images, "deleted");
   return { text: `${titleOf(image)} is deleted.`, kind: "Deleted", takeBack: "it is deleted for good" };
 }
 

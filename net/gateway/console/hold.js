@@ -9,12 +9,16 @@ import { randomId, refusal } from "./widgets.js";
 const CANDIDATES = 32;
 /** The longest name of a worker. */
 const NAME_MAX = 64;
+/** After so long, an answer counts as lost. A body adds the time that it takes on a slow line. */
+const ANSWER_MS = 15_000;
+const BODY_BYTES_PER_MS_MIN = 10;
 
 /** @typedef {import("./selection.js").Image} Image */
 /** @typedef {import("./selection.js").Selection} Selection */
 /** @typedef {import("./keys.js").Rights} Rights */
+/** @typedef {import("./counterpart.js").Located} Located */
 
-/** A decision was not made, because somebody else was first. */
+/** The image needs no decision any more: somebody else was first, or it has left while its `Hold` was in doubt. */
 export class Taken extends Error {}
 
 /** It has no lease until `take` or `decide`. A lease is renewed until it is given back, at the latest when the page ends. */
@@ -70,17 +74,21 @@ export class Hold {
   }
 
   /**
-   * Makes a change that ends the lease. If it fails, the image is as before.
+   * Makes a change that ends the lease. If it fails, the image is as before, unless `isInDoubt`.
    * @param {(lease: string) => Promise<unknown>} change Returns 0 if the cluster has changed nothing.
+   * @param {"received" | "failed" | "deleted"} state What the change makes of the image.
+   * @returns {Promise<Located | undefined>} If the answer was lost: what shows that the change was made.
    */
-  async decide(change) {
+  async decide(change, state) {
     const wasHeld = this.isHeld;
     this.#isDeciding = true;
     this.isInDoubt = false;
     try {
       // The cluster lets anybody finish a leased image, so a lease that has run out must be noticed here.
-      if (!await this.take() || await change(this.#lease) === 0) throw await this.taken();
+      if (!await this.take()) throw await this.taken();
+      const located = await this.#make(change, state);
       this.#forget();
+      return located;
     } catch (error) {
       if (!wasHeld || this.selection.signal.aborted) await this.release();
       if (error instanceof Taken || (refusal(error).status ?? 500) < 500) throw error;
@@ -93,6 +101,27 @@ export class Hold {
 
   async taken() {
     return new Taken(`Nothing was changed: ${await whoWasFirst(this.selection, this.image)}.`);
+  }
+
+  /**
+   * Without an answer, it asks what has become of the image.
+   * @param {(lease: string) => Promise<unknown>} change
+   * @param {string} state
+   */
+  async #make(change, state) {
+    const { selection, image } = this;
+    try {
+      if (await change(this.#lease) !== 0) return undefined;
+    } catch (error) {
+      if ((refusal(error).status ?? 500) < 500) throw error;
+      const { located, at } = await whereIs(selection, image).catch(() => Promise.reject(error));
+      const hasLeft = !at || !["waiting", "leased", stageOf(image)].includes(at.state);
+      if (!hasLeft) throw error;
+      if (at?.state === state && at.worker === reviewerName(this.rights).slice(0, NAME_MAX)) return located;
+      this.isInDoubt = true;
+      throw new Taken(`The answer was lost, but ${at?.worker ? deedAt(at, image) : `${titleOf(image)} has left the pool`}.`);
+    }
+    throw await this.taken();
   }
 
   async #renew() {
@@ -145,11 +174,27 @@ export async function holdNext(selection, rights, place, direction) {
  * @param {Selection} selection
  * @param {Image} image
  */
-export async function whoWasFirst({ name, state }, image) {
+export async function whoWasFirst(selection, image) {
+  return deedAt((await whereIs(selection, image).catch(() => undefined))?.at, image);
+}
+
+/**
+ * What the cluster knows of an image, and its state in this inbox; neither if it is gone.
+ * @param {Selection} selection
+ * @param {Image} image
+ */
+async function whereIs({ name, state }, image) {
   const query = new URLSearchParams({ name, place: `${image.place}`, inbox: state.inbox });
-  /** @type {{ images: import("./counterpart.js").Located[] }} */
-  const { images } = await json(`v1/where?${query}`).catch(() => ({ images: [] }));
-  const at = images[0]?.receivers.find((each) => each.name === name && each.place === image.place);
+  /** @type {{ images: Located[] }} */
+  const { images: [located] } = await json(`v1/where?${query}`, { signal: AbortSignal.timeout(ANSWER_MS) });
+  return { located, at: located?.receivers.find((each) => each.name === name && each.place === image.place) };
+}
+
+/**
+ * @param {Located["receivers"][number] | undefined} at
+ * @param {Image} image
+ */
+function deedAt(at, image) {
   const who = at?.worker || "somebody else";
   if (at?.state === "leased") return `${who} is working on ${titleOf(image)}`;
   if (at?.state === "failed") return `${who} has set aside ${titleOf(image)}`;
@@ -167,5 +212,7 @@ export async function whoWasFirst({ name, state }, image) {
 export function changePool({ name, state }, route, parameters = {}, options = {}) {
   const query = new URLSearchParams(parameters);
   query.set("inbox", state.inbox);
-  return json(`v1/pools/${encodeURIComponent(name)}/${route}?${query}`, { method: "POST", ...options });
+  const bodyBytes = options.body instanceof Blob ? options.body.size : 0;
+  const signal = AbortSignal.timeout(ANSWER_MS + Math.ceil(bodyBytes / BODY_BYTES_PER_MS_MIN));
+  return json(`v1/pools/${encodeURIComponent(name)}/${route}?${query}`, { method: "POST", signal, ...options });
 }

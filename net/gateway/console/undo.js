@@ -51,8 +51,8 @@ export class Deed {
       if (made) this.add(made.kind, hold.image, made.takeBack);
       return made?.text;
     } catch (error) {
-      if (error instanceof Taken) this.#remember();
-      else if (hold.isInDoubt) this.add("Perhaps decided", hold.image, "the decision got no answer, so look for the image in the history");
+      if (hold.isInDoubt) this.add("Perhaps decided", hold.image, "the decision got no answer, so look for the image in the history");
+      else if (error instanceof Taken) this.#remember();
       throw error;
     } finally {
       underWay--;

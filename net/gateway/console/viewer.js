@@ -34,6 +34,7 @@ const HOLD_MINUTES_MAX = 10;
  * @property {Image} [image]
  * @property {Hold} [hold] While reviewing.
  * @property {boolean} [isSettled] The user has decided it, or knows who has.
+ * @property {boolean} [isInDoubt] Its last decision got no answer.
  * @property {Image} [inside] Once it is seen.
  * @property {import("./counterpart.js").Located} [located]
  * @property {Pane} [beside] With its input or result.
@@ -177,9 +178,11 @@ class View {
       say(`Reviewing has stopped after ${HOLD_MINUTES_MAX} minutes at one image. Press “Review” to go on.`);
       return this.#stopReview();
     }
+    // The buttons stay, and the next decision leads on. Moving on unasked would give a repeated key to an unseen image.
+    if (shown.isInDoubt || shown.isSettled) return;
     if (shown.hold?.isHeld && image && stageOf(image) === "in work") return this.#describe();
     if (shown.hold) return this.#enqueue(() => this.#holdAgain(shown));
-    const isWatched = selection.isReviewable && !this.#isFollowing && !shown.isSettled;
+    const isWatched = selection.isReviewable && !this.#isFollowing;
     if (isWatched && isDecided(shown.image, image)) void whoWasFirst(selection, shown.image).then(sayMeanwhile);
     if (!image || image.is_erased !== shown.image.is_erased) return this.show(shown.place, image);
     // It has another address now, and may have a result.
@@ -352,10 +355,16 @@ class View {
     // At once, since a quick reviewer is already typing for the next image.
     const restore = this.panel.clear();
     this.#enqueue(async () => {
+      if (shown.isSettled) {
+        warn(`Nothing was changed: ${titleOf(image)} was decided before.`);
+        return void await this.#goOn();
+      }
       if (overrules && !await mayOverrule(image)) return restore();
       if (needsHistory && !await mayFinish(this.selection, [image])) return restore();
-      const outcome = await new Deed(this.selection).make(decision, shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
+      const hold = shown.hold ?? new Hold(this.selection, this.rights, image);
+      const outcome = await new Deed(this.selection).make(decision, hold).catch((error) => {
         if (error instanceof Taken) return error;
+        shown.isInDoubt = hold.isInDoubt;
         restore();
         throw error;
       }).finally(this.undoing.update);

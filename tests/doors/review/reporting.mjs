@@ -1,8 +1,9 @@
 // The console leaves out nothing that a person has asked for, or says what it has left out.
 
 import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
 import { png } from "./files.mjs";
-import { adminKey, helio, inView, inspect, send, signedIn, site, told, until, viewing } from "./site.mjs";
+import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -76,7 +77,7 @@ export async function unretained() {
   await page.keyboard.press("d");
   await page.getByText("Remove 001.png for good?").waitFor();
   await inspect(page, "done-question", { isBrief: true });
-  for (const key of ["d", "Enter"]) await page.keyboard.press(key);
+  for (const letter of ["d", "Enter"]) await page.keyboard.press(letter);
   await ready(page, 1);
   assert.equal(await left(), 4);
   await page.keyboard.press("d");
@@ -107,13 +108,13 @@ export async function blankKeys() {
   await button(page, "Save keys").click();
   await ready(page, 1);
   await inspect(page, "blank-keys", { isBrief: true });
-  for (const key of "134") await page.keyboard.press(key);
+  for (const digit of "134") await page.keyboard.press(digit);
   await ready(page, 2);
   const link = await page.inputValue("input[name=link]");
   await page.context().close();
   const other = await signedIn(adminKey, link);
   await other.locator(".viewer:not([aria-busy=true]) .label-keys button:enabled").first().waitFor();
-  for (const key of "132") await other.keyboard.press(key);
+  for (const digit of "132") await other.keyboard.press(digit);
   await told(other, "is sent on");
   assert.deepEqual((await lines("find", "gaps-out")).map(({ labels }) => labels.line).sort(), ["2", "4"]);
   await leave(other, "gaps", "gaps-out");
@@ -151,4 +152,52 @@ export async function ticks() {
   await page.getByText("1 match").waitFor();
   await has([]);
   await leave(page, "ticked");
+}
+
+/** Answers to decisions are lost in several ways. The review goes on, and each image has the verdict that was meant for it. */
+export async function lostAnswers() {
+  await helio("register", "flaky", "--pool");
+  await helio("register", "flaky-out");
+  await send(numbered(8), "--to=flaky");
+  const { file } = await key("rosa", "--receive=flaky", "--send-to=flaky-out", "--read=flaky-out");
+  const page = await signedIn(file, `${site()}/#/inboxes/flaky/0?review&to=flaky-out&key=verdict%3Dok&key=verdict%3Dbad`);
+  const DECISION = /\/(forward\/described|back)\?/;
+  const loseNext = (lose = (route) => route.abort()) => page.route(DECISION, (route) => route.fetch().then(() => lose(route)), { times: 1 });
+  const press = async (letter, text, number) => {
+    await page.keyboard.press(letter);
+    await until(() => told(page, text), 30_000);
+    await ready(page, number);
+  };
+  await ready(page, 1);
+  await loseNext();
+  await press("2", "001.png is sent on", 2);
+  await press("z", "001.png waits again", 1);
+  await press("1", "001.png is sent on", 2);
+  await loseNext(() => {});
+  await press("r", "002.png is set aside", 3);
+
+  await page.route(DECISION, (route) => route.abort(), { times: 1 });
+  await press("2", "not known whether", 3);
+  await press("1", "003.png is sent on", 4);
+
+  // Nobody can be asked for a while. Then the viewer has time to notice that the image has left.
+  const cut = () => page.route(/\/v1\/(where|inboxes)/, (route) => route.abort());
+  const mend = () => page.unroute(/\/v1\/(where|inboxes)/).then(() => sleep(2500));
+  await cut();
+  await loseNext();
+  await press("1", "not known whether", 4);
+  await mend();
+  await press("2", "rosa has decided 004.png", 5);
+  await cut();
+  await press("1", "does not answer", 5);
+  await mend();
+  await press("2", "005.png was decided before", 6);
+  const verdicts = (await lines("find", "flaky-out")).filter(({ name }) => name).map(({ name, labels }) => `${name} ${labels.verdict}`);
+  assert.deepEqual(verdicts.sort(), [1, 3, 4, 5].map((number) => `${nameOf(number)} ok`));
+
+  // Without a history, nothing says who has decided.
+  await helio("register", "flaky", "--pool", "--retain-for=off", "--yes");
+  await loseNext();
+  await press("1", "The answer was lost, but 006.png has left the pool", 7);
+  await leave(page, "flaky", "flaky-out");
 }
