@@ -8,13 +8,16 @@ const ENCODINGS_BY_MARK = new Map([["255,254", "utf-16le"], ["254,255", "utf-16b
 /** @typedef {{ path: string, file: File } | { path: string, error: Error }} Found */
 
 /**
- * The files of an input. Only those from a folder have a path.
+ * The files of an input. Only those from a folder have a path, and they come in the same order as those of a dropped one.
  * @param {FileList} list
  * @returns {Found[]}
  */
 export function chosen(list) {
   // In this path, Chrome has a slash for each backslash of the name.
-  return [...list].map((file) => ({ file, path: file.webkitRelativePath && file.webkitRelativePath.slice(0, -file.name.length) + file.name }));
+  const found = [...list].map((file) => ({ file, path: file.webkitRelativePath && file.webkitRelativePath.slice(0, -file.name.length) + file.name }));
+  // A browser lists them as the disk does. The end of a folder's name sorts before any letter.
+  const rank = (/** @type {Found} */ { path }) => path.replaceAll("/", "\0");
+  return found.sort((one, other) => Number(rank(one) > rank(other)) - Number(rank(one) < rank(other)));
 }
 
 /**

@@ -10,6 +10,7 @@ import { followHealth } from "./pulse.js";
 import { routes } from "./routes.js";
 import { send } from "./send.js";
 import { redeem, signIn, signOut } from "./sign-in.js";
+import { guardUploads, maySignOut, stopUploads } from "./uploads.js";
 import { viewer } from "./viewer.js";
 import { decideOnceForEachGesture, sentence } from "./widgets.js";
 import { workers } from "./workers.js";
@@ -100,6 +101,7 @@ function drawHeader(allowed, address) {
 
 /** The keys of sealed inboxes go with the token. */
 function onSignedOut() {
+  stopUploads();
   sessionStorage.clear();
   history.replaceState(null, "", "#");
   show(true);
@@ -107,8 +109,14 @@ function onSignedOut() {
 
 // A gallery finds its place by itself.
 history.scrollRestoration = "manual";
-document.getElementById("sign-out").addEventListener("click", () => (shown.abort(), signOut().then(onSignedOut)));
+document.getElementById("sign-out").addEventListener("click", async () => {
+  if (!await maySignOut()) return;
+  shown.abort();
+  await signOut();
+  onSignedOut();
+});
 addEventListener("storage", ({ key, oldValue }) => key === "token" && (oldValue ? onSignedOut() : show(false)));
 addEventListener("hashchange", () => show(true));
 decideOnceForEachGesture();
+guardUploads();
 show(false);

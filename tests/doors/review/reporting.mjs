@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { png } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing } from "./site.mjs";
+import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -200,4 +200,56 @@ export async function lostAnswers() {
   await loseNext();
   await press("1", "The answer was lost, but 006.png has left the pool", 7);
   await leave(page, "flaky", "flaky-out");
+}
+
+/** A folder arrives in order. What is refused shows on every page, and is retried without duplicates. Leaving asks first. */
+export async function sending() {
+  await helio("register", "narrow", "--max-images=20");
+  const { file } = await key("sina", "--send-to=narrow", "--read=narrow");
+  const page = await signedIn(file, `${site()}/#/send`);
+  const arrived = async () => (await lines("find", "narrow")).sort((one, other) => one.place - other.place).map(({ name }) => name);
+  const choose = async (count) => page.setInputFiles("input[name=folder]", await written(numbered(count)));
+  const IMAGES = /v1\/(images|uploads)/;
+  await page.fill("input[name=to]", "narrow");
+  await choose(22);
+  await page.click("#to-inboxes");
+  await until(() => told(page, "Not sent: 2 files, such as"), 120_000);
+  await page.getByRole("link", { name: "Send 2 not sent" }).click();
+  await page.getByText("Accepted: 20 of 22 files. Not sent: 2.").waitFor();
+  assert.match((await page.locator(".sent li").allInnerTexts()).slice(0, 3).join("\n"), /021.png.*narrow.*\n.*022.png.*narrow.*\n.*020.png.*accepted/);
+  await inspect(page, "send-failed", { isBrief: true });
+
+  // They are accepted, but the page hears of a failure.
+  await helio("register", "narrow", "--max-images=100");
+  await page.route(IMAGES, (route) => route.fetch().then(() => route.fulfill({ status: 400 })), { times: 2 });
+  await button(page, "Retry 2").click();
+  await until(async () => assert.equal(await page.getByText("refused (400)").count(), 2));
+  await button(page, "Retry 2").click();
+  await page.getByText("Accepted: 22 of 22 files.", { exact: true }).waitFor();
+  assert.deepEqual(await arrived(), Object.keys(numbered(22)));
+
+  await page.route(IMAGES, () => {});
+  await choose(5);
+  await page.getByRole("link", { name: "Send 0 of 5" }).waitFor();
+  page.removeAllListeners("dialog");
+  const asked = page.waitForEvent("dialog").then((dialog) => dialog.accept().then(() => dialog.type()));
+  await page.reload();
+  assert.equal(await asked, "beforeunload");
+  await page.locator(".uploads").getByText(/interrupted. Still to send: 5 files, from .*001.png on/).waitFor();
+
+  await choose(4);
+  await page.click("#sign-out");
+  await page.locator("dialog").getByText("Still to send: 4 files").waitFor();
+  await button(page, "Cancel").click();
+  await page.getByText("Accepted: 0 of 4 files.").waitFor();
+  await page.click("#sign-out");
+  await page.click("dialog .danger");
+  await told(page, "Not sent: 4 files");
+  const later = [];
+  page.on("request", (request) => IMAGES.test(request.url()) && later.push(request.url()));
+  await page.setInputFiles("input[name=key]", file);
+  await page.waitForSelector("#sign-out");
+  await sleep(1000);
+  assert.deepEqual(later, [], "nothing goes on under the next key");
+  await leave(page, "narrow");
 }

@@ -37,7 +37,7 @@ const FILES: &[(&str, &str, &[u8])] = files! {
     SCRIPT => ["viewer.js", "facts.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
     SCRIPT => ["review.js", "decisions.js", "undo.js", "taking-back.js", "replay.js"];
     SCRIPT => ["hold.js", "sending-on.js", "review-settings.js", "bulk.js"];
-    SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js", "receivers.js"];
+    SCRIPT => ["send.js", "uploads.js", "pieces.js", "details.js", "files.js", "seals.js", "receivers.js"];
     // Made by net/seal/browser/build.
     SCRIPT => ["seal.js"];
     "application/wasm" => ["seal_bg.wasm"];
