@@ -6,7 +6,7 @@ import { inboxTable } from "./inboxes.js";
 import { mayRead } from "./keys.js";
 import { bytes, count, el, json } from "./parts.js";
 import { report } from "./pulse.js";
-import { every, refill, sentence, table } from "./widgets.js";
+import { every, refill, sentence, table, timely } from "./widgets.js";
 
 const EVERY_MS = 800;
 const INBOXES_EVERY_MS = 3000;
@@ -79,8 +79,12 @@ function link([name, trouble]) {
 }
 
 async function oldestInboxes(place, notices, signal) {
+  const onLate = (notice) => {
+    refill(place, el("h2", {}, "Inboxes"), el("p", {}, notice));
+    refill(notices);
+  };
   // The summary says why there is no answer.
-  const list = await json("v1/inboxes?receivers=true", { signal }).catch(() => ({ inboxes: [] }));
+  const list = await timely(json("v1/inboxes?receivers=true", { signal }), onLate).catch(() => ({ inboxes: [] }));
   const sorted = list.inboxes.sort((one, other) => other.is_full - one.is_full || (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
   const hasMore = sorted.length > INBOXES_MAX || list.next_after;
   refill(place, ...(sorted.length ? [el("h2", {}, "Inboxes"), inboxTable(sorted.slice(0, INBOXES_MAX))] : []),

@@ -9,7 +9,7 @@ import { Roll } from "./roll.js";
 import { hasKey, keyForm } from "./seals.js";
 import { Selection } from "./selection.js";
 import { undo, undoControl } from "./undo.js";
-import { counted, press, redraw, refill, refusal, sentence } from "./widgets.js";
+import { counted, press, redraw, refill, refusal, sentence, timely } from "./widgets.js";
 
 const EVERY_MS = 1000;
 /** One lease may replace another while all counts stay the same. */
@@ -77,6 +77,10 @@ export async function gallery([name = ""], draw, signal, query, rights) {
   roll.element.addEventListener("click", note);
   signal.addEventListener("abort", () => nap.abort());
 
+  const showProblem = (/** @type {HTMLElement} */ notice) => {
+    refill(totals);
+    refill(news, notice);
+  };
   let [seen, steppedAt] = ["", 0];
   while (!signal.aborted) {
     /** @type {number | undefined} */
@@ -86,7 +90,7 @@ export async function gallery([name = ""], draw, signal, query, rights) {
     nap = new AbortController();
     try {
       if (!document.hidden || !seen) {
-        await selection.refresh();
+        await timely(selection.refresh(), showProblem);
         const isStale = signatureOf(selection, roll) !== seen || (selection.state.pool?.leased && began > steppedAt + STAGES_MS);
         if (jump !== undefined || roll.isShort || isStale) {
           roll.element.setAttribute("aria-busy", `${jump !== undefined}`);
@@ -107,7 +111,7 @@ export async function gallery([name = ""], draw, signal, query, rights) {
       if (signal.aborted) return;
       // The name has another inbox now.
       if (refusal(error).status === 409) return redraw();
-      refill(news, el("span", { class: "bad" }, ...sentence(refusal(error).message)));
+      showProblem(el("span", { class: "bad" }, ...sentence(refusal(error).message)));
       nap = new AbortController();
     }
     // A filter that few images fit makes the nodes look at all of them, so it is repeated less often.

@@ -1,7 +1,7 @@
 // The inboxes that the key may read, and what waits in them.
 
 import { ask, bytes, count, el, json, warn } from "./parts.js";
-import { age, counted, every, refill, table } from "./widgets.js";
+import { age, counted, every, refill, table, timely } from "./widgets.js";
 
 const EVERY_MS = 3000;
 
@@ -20,7 +20,7 @@ export async function inboxes(_, draw, signal, query, allowed) {
       el("button", {}, "Register"))];
   draw(el("h1", {}, "Inboxes"), list, ...(allowed.administer || allowed.receive.length ? registering : []));
   const path = `v1/inboxes?${new URLSearchParams({ receivers: true, after: query.get("after") ?? "" })}`;
-  await every(EVERY_MS, signal, () => json(path, { signal }).then(
+  await every(EVERY_MS, signal, () => timely(json(path, { signal }), (notice) => refill(list, el("p", {}, notice))).then(
     (page) => refill(list, page.inboxes.length ? inboxTable(page.inboxes) : el("p", { class: "quiet" }, "Nobody is registered yet."),
       page.next_after ? el("p", {}, el("a", { href: `#/inboxes?${new URLSearchParams({ after: page.next_after })}` }, "Next inboxes")) : undefined),
     (error) => refill(list, el("p", { class: "bad" }, error.message))));

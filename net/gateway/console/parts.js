@@ -44,8 +44,12 @@ async function problem(answer) {
   }
 }
 
-export async function json(path, options) {
-  return (await ask(path, options)).json();
+/** A question is given up after so long. Pictures may fill a slow line. */
+const QUESTION_MS = 60_000;
+
+export async function json(path, options = {}) {
+  const limits = [options.signal, options.method ? undefined : AbortSignal.timeout(QUESTION_MS)].filter(Boolean);
+  return (await ask(path, { ...options, signal: AbortSignal.any(limits) })).json();
 }
 
 let newsTimer;

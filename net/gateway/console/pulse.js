@@ -2,7 +2,7 @@
 
 import { isShutOut } from "./keys.js";
 import { json } from "./parts.js";
-import { every, refusal } from "./widgets.js";
+import { every, refusal, timely } from "./widgets.js";
 
 const EVERY_MS = 5000;
 /** A gateway needs two seconds if most nodes hang. */
@@ -37,10 +37,15 @@ export async function report(signal, patienceMs = PATIENCE_MS) {
   const ms = Date.now();
   samples.push({ ms, nodes: new Map(state.nodes?.flatMap(({ node, accepted }) => (accepted ? [[node, accepted]] : []))) });
   samples.splice(0, samples.findIndex((sample) => sample.ms > ms - HISTORY_MS));
-  const pulse = /** @type {HTMLElement} */ (document.getElementById("pulse"));
-  Object.assign(pulse, { hidden: false, className: `badge ${state.health.state}`, textContent: state.health.state });
-  pulse.setAttribute("aria-label", `The cluster is ${state.health.state}`);
+  showBadge(state.health.state);
   return state;
+}
+
+/** @param {string} state */
+function showBadge(state) {
+  const pulse = /** @type {HTMLElement} */ (document.getElementById("pulse"));
+  Object.assign(pulse, { hidden: false, className: `badge ${state}`, textContent: state });
+  pulse.setAttribute("aria-label", `The cluster is ${state}`);
 }
 
 /**
@@ -49,7 +54,8 @@ export async function report(signal, patienceMs = PATIENCE_MS) {
  * @param {() => void} onShutOut
  */
 export function followHealth(signal, onShutOut) {
-  every(EVERY_MS, signal, async () => void await report(signal, PATIENCE_BESIDE_MS)).catch(() => signal.aborted || onShutOut());
+  const ask = () => timely(report(signal, PATIENCE_BESIDE_MS), () => showBadge("unknown"));
+  every(EVERY_MS, signal, async () => void await ask()).catch(() => signal.aborted || onShutOut());
 }
 
 /**

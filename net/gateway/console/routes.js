@@ -2,7 +2,7 @@
 
 import { mayReadFrom } from "./keys.js";
 import { count, el, json, moment } from "./parts.js";
-import { age, every, refill, sentence, table } from "./widgets.js";
+import { age, every, refill, sentence, table, timely } from "./widgets.js";
 
 const EVERY_MS = 3000;
 
@@ -26,7 +26,8 @@ export async function routes(_parts, draw, signal, _query, rights) {
   const show = (/** @type {{ routes: Route[] }} */ page) => refill(list,
     ...page.routes.map((route) => section(route, rights)), page.routes.length ? undefined : note("There is no route that you may see."));
   draw(el("h1", {}, "Routes"), note("An image goes to the inboxes of all rules that it matches. Administrators change them with `helio route`."), list);
-  await every(EVERY_MS, signal, () => json("v1/routes", { signal }).then(show, (error) => refill(list, el("p", { class: "bad" }, error.message))));
+  const ask = () => timely(json("v1/routes", { signal }), (notice) => refill(list, el("p", {}, notice)));
+  await every(EVERY_MS, signal, () => ask().then(show, (error) => refill(list, el("p", { class: "bad" }, error.message))));
 }
 
 /** @param {string} text */

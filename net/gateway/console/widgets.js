@@ -4,6 +4,8 @@ import { count, el, pause, warn } from "./parts.js";
 
 const AGAIN_MS = 2000;
 const AGAIN_MS_MAX = 30_000;
+/** A gateway needs two seconds if most nodes hang. */
+const LATE_MS = 5000;
 /** What decides about images, or takes a decision back. */
 const DECIDING = ".review button, .undo button, dialog .danger";
 /** Not every browser counts taps. */
@@ -189,6 +191,18 @@ export async function every(ms, signal, work) {
     if (isFirst || !document.hidden) await work();
     await pause(ms, signal);
   }
+}
+
+/**
+ * Waits for fresh figures. If they are late, the old ones must not look current; but a slow line still gets its answer.
+ * @template T
+ * @param {Promise<T>} answer
+ * @param {(notice: HTMLElement) => void} onLate Gets what to show instead.
+ */
+export function timely(answer, onLate) {
+  const notice = "The node that serves this page does not answer. Wait, or open the console of another node.";
+  const timer = setTimeout(() => onLate(el("span", { class: "bad" }, notice)), LATE_MS);
+  return answer.finally(() => clearTimeout(timer));
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { isShutOut } from "./keys.js";
 import { count, el, json } from "./parts.js";
-import { every, refill, refusal, sentence, table } from "./widgets.js";
+import { every, refill, refusal, sentence, table, timely } from "./widgets.js";
 
 const EVERY_MS = 2000;
 const MEANING = "The slowest worker comes first. Job time is the mean for one image, with fetching it and committing its result.";
@@ -25,7 +25,7 @@ export async function workers([name = ""], draw, signal) {
   draw(el("div", { class: "title" }, el("h1", {}, `Workers of ${name}`), images), content);
   await every(EVERY_MS, signal, async () => {
     try {
-      refill(content, ...figures(await ask()));
+      refill(content, ...figures(await timely(ask(), (notice) => refill(content, el("p", {}, notice)))));
     } catch (error) {
       if (isShutOut(refusal(error))) throw error;
       // Old figures would look like present ones.

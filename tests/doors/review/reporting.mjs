@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { png } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
+import { adminKey, helio, inView, inspect, key, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -252,4 +252,36 @@ export async function sending() {
   await sleep(1000);
   assert.deepEqual(later, [], "nothing goes on under the next key");
   await leave(page, "narrow");
+}
+
+/** While the node that serves a page hangs, the page shows none of its old figures. */
+export async function hanging() {
+  await helio("register", "stalled", "--pool");
+  await helio("route", "add", "stalling", "--to=stalled");
+  await send(numbered(1), "--to=stalled");
+  const { file } = await key("tess", "--receive=stall*");
+  const first = await signedIn(file, site(3));
+  const figures = { "": "a[href$=stalled]", "inboxes": "tbody", "inboxes/stalled": ".totals:not(:empty)", "inboxes/stalled/workers": ".facts", "routes": ".route" };
+  const tabs = [];
+  for (const [address, selector] of Object.entries(figures)) {
+    const page = await first.context().newPage();
+    await page.goto(`${site(3)}/#/${address}`);
+    tabs.push({ page, figure: page.locator(selector).first() });
+    await page.locator(selector).first().waitFor();
+  }
+  processes[3].kill("SIGSTOP");
+  try {
+    for (const { page, figure } of tabs) {
+      await page.getByText("The node that serves this page does not answer").waitFor();
+      assert.equal(await figure.count(), 0, page.url());
+      await page.locator("#pulse").getByText("unknown").waitFor();
+    }
+    await inspect(tabs[3].page, "workers-hanging", { isBrief: true });
+  } finally {
+    processes[3].kill("SIGCONT");
+  }
+  for (const { figure } of tabs) await figure.waitFor();
+  await until(async () => assert.match(await helio("status"), /^healthy/m), 60_000);
+  await helio("route", "remove", "stalling", "--all", "--yes");
+  await leave(first, "stalled");
 }
