@@ -1,30 +1,18 @@
 // The inboxes that need a person although the cluster is healthy: full ones, and those with failed or expired images.
 
-import { count, el, json } from "./parts.js";
+import { count, el } from "./parts.js";
 import { counted } from "./widgets.js";
 
-const PAGES_MAX = 16;
 const SHOWN_MAX = 12;
 
-/** @typedef {{ name: string, is_full: boolean, expired: number, pool: { failed: number } | null }} Inbox */
-/** @typedef {{ inboxes: Inbox[], next_after?: string | null }} Page */
+/** @typedef {import("./receivers.js").Inbox} Inbox */
 
 /**
  * The content of their section; none if all is well.
- * @param {Page} first The first page of all inboxes.
- * @param {AbortSignal} signal
- * @returns {Promise<HTMLElement[]>}
+ * @param {import("./receivers.js").Listing} listing
+ * @returns {HTMLElement[]}
  */
-export async function attention(first, signal) {
-  const all = [...first.inboxes];
-  let after = first.next_after;
-  for (let pages = 1; after && pages < PAGES_MAX; pages++) {
-    /** @type {Page} */
-    const page = await json(`v1/inboxes?${new URLSearchParams({ after })}`, { signal }).catch(() => undefined);
-    if (!page) break;
-    all.push(...page.inboxes);
-    after = page.next_after;
-  }
+export function attention({ inboxes: all, next_after: after }) {
   const link = (/** @type {Inbox} */ { name }, query = "") => el("a", { href: `#/inboxes/${encodeURIComponent(name)}${query}` }, name);
   const lines = [
     ...all.filter((inbox) => inbox.is_full).map((inbox) => [link(inbox), " is full, and refuses new images."]),

@@ -4,9 +4,10 @@ import { attention } from "./attention.js";
 import { charts } from "./charts.js";
 import { inboxTable } from "./inboxes.js";
 import { mayRead } from "./keys.js";
-import { bytes, count, el, json } from "./parts.js";
+import { bytes, count, el } from "./parts.js";
 import { report } from "./pulse.js";
-import { every, refill, sentence, table, timely } from "./widgets.js";
+import { listInboxes } from "./receivers.js";
+import { every, refill, sentence, table } from "./widgets.js";
 
 const EVERY_MS = 800;
 const INBOXES_EVERY_MS = 3000;
@@ -84,10 +85,10 @@ async function oldestInboxes(place, notices, signal) {
     refill(notices);
   };
   // The summary says why there is no answer.
-  const list = await timely(json("v1/inboxes?receivers=true", { signal }), onLate).catch(() => ({ inboxes: [] }));
+  const list = await listInboxes({ receivers: "true" }, signal, onLate).catch(() => ({ inboxes: [] }));
   const sorted = list.inboxes.sort((one, other) => other.is_full - one.is_full || (one.oldest_ms ?? Number.MAX_VALUE) - (other.oldest_ms ?? Number.MAX_VALUE));
   const hasMore = sorted.length > INBOXES_MAX || list.next_after;
   refill(place, ...(sorted.length ? [el("h2", {}, "Inboxes"), inboxTable(sorted.slice(0, INBOXES_MAX))] : []),
     hasMore ? el("p", {}, `Of ${list.next_after ? "the first " : ""}${sorted.length}, these are full or have the oldest images. `, el("a", { href: "#/inboxes" }, "All inboxes")) : undefined);
-  refill(notices, ...await attention(list, signal));
+  refill(notices, ...attention(list));
 }

@@ -1,7 +1,8 @@
 // The inboxes that the key may read, and what waits in them.
 
-import { ask, bytes, count, el, json, warn } from "./parts.js";
-import { age, counted, every, refill, table, timely } from "./widgets.js";
+import { ask, bytes, count, el, warn } from "./parts.js";
+import { listInboxes } from "./receivers.js";
+import { age, counted, every, refill, table } from "./widgets.js";
 
 const EVERY_MS = 3000;
 
@@ -18,12 +19,47 @@ export async function inboxes(_, draw, signal, query, allowed) {
     el("form", { submit: open }, el("label", {}, "Name", el("input", { name: "name", required: true, autocomplete: "off" })),
       el("label", { class: "check" }, el("input", { type: "checkbox", name: "pool" }), "A pool, whose images workers or people share"),
       el("button", {}, "Register"))];
-  draw(el("h1", {}, "Inboxes"), list, ...(allowed.administer || allowed.receive.length ? registering : []));
-  const path = `v1/inboxes?${new URLSearchParams({ receivers: true, after: query.get("after") ?? "" })}`;
-  await every(EVERY_MS, signal, () => timely(json(path, { signal }), (notice) => refill(list, el("p", {}, notice))).then(
-    (page) => refill(list, page.inboxes.length ? inboxTable(page.inboxes) : el("p", { class: "quiet" }, "Nobody is registered yet."),
-      page.next_after ? el("p", {}, el("a", { href: `#/inboxes?${new URLSearchParams({ after: page.next_after })}` }, "Next inboxes")) : undefined),
-    (error) => refill(list, el("p", { class: "bad" }, error.message))));
+  const after = query.get("after") ?? "";
+  /** @type {import("./receivers.js").Listing | undefined} None while it would be out of date. */
+  let listing;
+  const input = () => {
+    history.replaceState(null, "", addressOf(after, search.value));
+    if (listing) refill(list, ...matching(listing, search.value));
+  };
+  const search = el("input", { type: "search", name: "search", class: "search", "aria-label": "Search inboxes", placeholder: "Search by name",
+    value: query.get("search") ?? "", autocomplete: "off", autocapitalize: "none", input });
+  draw(el("h1", {}, "Inboxes"), search, list, ...(allowed.administer || allowed.receive.length ? registering : []));
+  /** @param {HTMLElement} notice */
+  const showProblem = (notice) => {
+    listing = undefined;
+    refill(list, el("p", {}, notice));
+  };
+  await every(EVERY_MS, signal, async () => {
+    try {
+      listing = await listInboxes({ receivers: "true", after }, signal, showProblem);
+      refill(list, ...matching(listing, search.value));
+    } catch (error) {
+      showProblem(el("span", { class: "bad" }, error.message));
+    }
+  });
+}
+
+/** @type {(after: string, search: string) => string} */
+const addressOf = (after, search) => `#/inboxes?${new URLSearchParams(Object.entries({ after, search }).filter(([, value]) => value))}`;
+
+/**
+ * @param {import("./receivers.js").Listing} listing
+ * @param {string} search A part of a name, in any case.
+ * @returns {(HTMLElement | undefined)[]}
+ */
+function matching({ inboxes: all, next_after: after }, search) {
+  const part = search.trim().toLowerCase();
+  const found = all.filter(({ name }) => name.toLowerCase().includes(part));
+  const lack = all.length ? "No name has this text." : "Nobody is registered yet.";
+  return [
+    after ? el("p", {}, `There are more than these ${count(all.length)}. `, el("a", { href: addressOf(after, search) }, "Next inboxes")) : undefined,
+    found.length ? inboxTable(found) : el("p", { class: "quiet" }, lack),
+  ];
 }
 
 export function inboxTable(inboxes) {

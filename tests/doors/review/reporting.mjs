@@ -285,3 +285,26 @@ export async function hanging() {
   await helio("route", "remove", "stalling", "--all", "--yes");
   await leave(first, "stalled");
 }
+
+/** Every page knows the inboxes beyond the first answer of the gateway. */
+export async function manyInboxes() {
+  const names = Array.from({ length: 300 }, (_, at) => `many-${100 + at}`);
+  await helio("register", ...names);
+  await send(numbered(1), "--to=many-399");
+  const page = await signedIn((await key("ulla", "--receive=many-*", "--send-to=many-*")).file, `${site()}/#/`);
+  const lists = (expected) => until(async () => assert.deepEqual(await page.locator("tbody th").allInnerTexts(), expected));
+  await page.getByText("Of 300, these are full or have the oldest images").waitFor();
+  assert.equal(await page.locator("tbody th a").first().innerText(), "many-399");
+  await page.getByRole("link", { name: "All inboxes" }).click();
+  await lists(names);
+  await page.getByLabel("Search inboxes").fill("Y-39");
+  await lists(names.slice(-10));
+  await inspect(page, "inboxes-search", { isBrief: true });
+  await page.getByRole("link", { name: "many-399" }).click();
+  await inView(page);
+  await page.goBack();
+  await lists(names.slice(-10));
+  await page.click("#to-send");
+  await until(async () => assert.deepEqual(await page.$$eval("#receivers option", (all) => all.map(({ value }) => value)), names));
+  await leave(page, ...names);
+}
