@@ -22,6 +22,8 @@ import { NOT_READY, button, every, persist, press, redraw, refill } from "./widg
 const EVERY_MS = 1000;
 /** Presses of a key that wait for their turn. */
 const STEPS_MAX = 20;
+/** As many as a tab can undo. */
+const INTERRUPTED_MAX = 100;
 /** A reviewer who stays at one image for so long has left. */
 const HOLD_MINUTES_MAX = 10;
 
@@ -93,6 +95,8 @@ class View {
   /** Steps and decisions, one after the other. */
   #queue = Promise.resolve();
   #queued = 0;
+  /** @type {{ place: number, formerPlace?: number }[]} What was in view at each undo, the latest last. The review returns to these. */
+  #interrupted = [];
 
   /**
    * @param {Selection} selection
@@ -309,10 +313,33 @@ class View {
       const former = await undo(this.selection).finally(this.undoing.update);
       const image = await this.selection.returned(former);
       if (!image) return;
-      if (!this.#isReviewing) this.show(image.place, image);
-      else if (!await this.#showHeld(image)) return;
-      this.shown.formerPlace = former.place;
+      const { place, formerPlace } = this.shown;
+      if (!await this.#showReturned(image, former.place)) return;
+      if (place !== image.place) this.#interrupted = [...this.#interrupted.slice(1 - INTERRUPTED_MAX), { place, formerPlace }];
     });
+  }
+
+  /**
+   * Returns whether it has got the image.
+   * @param {Image} image
+   * @param {number} [formerPlace]
+   */
+  async #showReturned(image, formerPlace) {
+    if (!this.#isReviewing) this.show(image.place, image);
+    else if (!await this.#showHeld(image)) return false;
+    this.shown.formerPlace = formerPlace;
+    return true;
+  }
+
+  /** Goes back to what the last undo has replaced, if that is still free. Images that were put back lie at the end of the pool. */
+  async #resume() {
+    for (let last; (last = this.#interrupted.at(-1));) {
+      const image = await this.selection.at(last.place);
+      const isShown = image && image.place !== this.shown.place && !stageOf(image) && await this.#showReturned(image, last.formerPlace);
+      this.#interrupted.pop();
+      if (isShown) return true;
+    }
+    return false;
   }
 
   /** @param {1 | -1} direction */
@@ -329,6 +356,7 @@ class View {
    * @param {number} [place] From where.
    */
   async #move(direction, place = this.shown.formerPlace ?? this.shown.place) {
+    if (direction > 0 && await this.#resume()) return true;
     const hold = this.#isReviewing ? await holdNext(this.selection, this.rights, place, direction) : undefined;
     const next = this.#isReviewing ? hold?.image : (await this.selection.beside(place, direction, 1)).images[0];
     if (next) this.show(next.place, next, hold);

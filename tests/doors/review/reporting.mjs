@@ -308,3 +308,16 @@ export async function manyInboxes() {
   await until(async () => assert.deepEqual(await page.$$eval("#receivers option", (all) => all.map(({ value }) => value)), names));
   await leave(page, ...names);
 }
+
+/** Three decisions are taken back. Their images come again in their order, before the rest. */
+export async function undoOrder() {
+  await helio("register", "redone", "--pool");
+  await send(numbered(7), "--to=redone");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/redone/0?review`);
+  await ready(page, 1);
+  for (const step of "d2 r3 d4 z3 z2 z1 d2 d3 z2 d3 d4 z3 ArrowRight4 d5".split(" ")) {
+    await page.keyboard.press(step.slice(0, -1));
+    await ready(page, step.at(-1));
+  }
+  await leave(page, "redone");
+}
