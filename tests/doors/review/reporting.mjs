@@ -1,9 +1,10 @@
 // The console leaves out nothing that a person has asked for, or says what it has left out.
 
 import assert from "node:assert/strict";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { png } from "./files.mjs";
-import { adminKey, helio, inView, inspect, key, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
+import { photograph, png } from "./files.mjs";
+import { adminKey, helio, inView, inspect, key, out, processes, send, signedIn, site, told, until, viewing, written } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -320,4 +321,26 @@ export async function undoOrder() {
     await ready(page, step.at(-1));
   }
   await leave(page, "redone");
+}
+
+/** On a laptop, the buttons need more height than there is. Reaching them moves no part of the image out of view. */
+export async function laptop() {
+  await helio("register", "small-screen", "--pool");
+  const labels = Array.from({ length: 6 }, (_, at) => `--label=measure${at}=1`);
+  await send({ [nameOf(1)]: photograph("coffee.png"), [nameOf(2)]: photograph("chelsea.png") }, "--to=small-screen", ...labels);
+  const keys = Array.from({ length: 9 }, (_, at) => `key=class%3D${at}`).join("&");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/small-screen/0?review&${keys}`, { viewport: { width: 1366, height: 640 } });
+  const isInView = async (selector) => {
+    const { y, height } = await page.locator(selector).boundingBox();
+    assert(y >= 0 && y + height <= 640, `${selector} is at ${y} to ${y + height}`);
+  };
+  await ready(page, 1);
+  for (const letter of ["l", "Escape"]) await page.keyboard.press(letter);
+  await isInView(".stage");
+  await page.getByRole("button", { name: "Done" }).click();
+  await ready(page, 2);
+  await button(page, "Save a copy").focus();
+  await page.screenshot({ path: join(out, "viewer-laptop.png") });
+  for (const selector of [".stage", ".side h1", ".tools"]) await isInView(selector);
+  await leave(page, "small-screen");
 }
