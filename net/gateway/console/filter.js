@@ -1,7 +1,7 @@
 // The form that filters and orders a gallery. It only writes the address.
 
 import { splitLabels } from "./details.js";
-import { el, say } from "./parts.js";
+import { clusterNow, el, say } from "./parts.js";
 import { refuse } from "./widgets.js";
 
 const POOL_STATES = [["", "All unfinished"], ["fresh,waiting", "Waiting"], ["leased", "In work"], ["failed", "Failed or set aside"]];
@@ -80,7 +80,7 @@ function timeRange(filter) {
   const since = field("since");
   const until = field("until");
   const check = () => until.setCustomValidity(since.valueAsNumber >= until.valueAsNumber ? "The end must be after the start." : "");
-  const midnight = (/** @type {number} */ daysAgo) => new Date().setHours(-24 * daysAgo, 0, 0, 0);
+  const midnight = (/** @type {number} */ daysAgo) => new Date(clusterNow()).setHours(-24 * daysAgo, 0, 0, 0);
   /** @type {(text: string, start: () => number, end?: () => number) => HTMLElement} */
   const preset = (text, start, end) => el("button", { class: "plain", click: () => {
     since.value = local(start());
@@ -89,7 +89,7 @@ function timeRange(filter) {
   } }, text);
   return el("div", { class: "times row", input: check },
     el("label", {}, "Accepted since", since), el("label", {}, "and before", until),
-    preset("Last hour", () => Date.now() - 3_600_000), preset("Today", () => midnight(0)), preset("Yesterday", () => midnight(1), () => midnight(0)),
+    preset("Last hour", () => clusterNow() - 3_600_000), preset("Today", () => midnight(0)), preset("Yesterday", () => midnight(1), () => midnight(0)),
     el("span", { class: "quiet" }, `Time zone: ${Intl.DateTimeFormat().resolvedOptions().timeZone}`));
 }
 

@@ -46,11 +46,23 @@ async function problem(answer) {
 
 /** A question is given up after so long. Pictures may fill a slow line. */
 const QUESTION_MS = 60_000;
+/** The date of an answer has whole seconds, and takes time to arrive. */
+const SKEW_MS_MIN = 2000;
+
+/** How far the gateway's clock is ahead of the browser's. */
+let skewMs = 0;
 
 export async function json(path, options = {}) {
   const limits = [options.signal, options.method ? undefined : AbortSignal.timeout(QUESTION_MS)].filter(Boolean);
-  return (await ask(path, { ...options, signal: AbortSignal.any(limits) })).json();
+  const answer = await ask(path, { ...options, signal: AbortSignal.any(limits) });
+  // Only here: pictures may come from a cache, with an old date.
+  const skew = Date.parse(answer.headers.get("Date")) + 500 - Date.now();
+  if (!Number.isNaN(skew)) skewMs = Math.abs(skew) > SKEW_MS_MIN ? skew : 0;
+  return answer.json();
 }
+
+/** The time by the gateway's clock. The browser's may be far off. */
+export const clusterNow = () => Date.now() + skewMs;
 
 let newsTimer;
 

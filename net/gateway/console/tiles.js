@@ -1,6 +1,6 @@
 // The tiles of a gallery. Each fetches its picture when it comes into view.
 
-import { bytes, el } from "./parts.js";
+import { bytes, clusterNow, el } from "./parts.js";
 import { pictureOf, placeholder } from "./pictures.js";
 import { handlerOf, reasonOf, stageOf, titleOf } from "./selection.js";
 import { persist, refill } from "./widgets.js";
@@ -119,6 +119,6 @@ function captionOf(image) {
  * @param {number} ms
  */
 function shortTime(ms) {
-  const year = new Date(ms).getFullYear() === new Date().getFullYear() ? undefined : "numeric";
+  const year = new Date(ms).getFullYear() === new Date(clusterNow()).getFullYear() ? undefined : "numeric";
   return new Date(ms).toLocaleString(undefined, { year, month: "short", day: "numeric", hour: "numeric", minute: "2-digit", second: "2-digit" });
 }

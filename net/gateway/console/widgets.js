@@ -1,6 +1,6 @@
 // Parts of pages that change while people look at them: tables, questions, and loops that keep them current.
 
-import { count, el, pause, warn } from "./parts.js";
+import { clusterNow, count, el, pause, warn } from "./parts.js";
 
 const AGAIN_MS = 2000;
 const AGAIN_MS_MAX = 30_000;
@@ -226,10 +226,10 @@ export const counted = (number, noun) => `${count(number)} ${noun}${number === 1
 
 /**
  * How long ago something was, such as "3 min".
- * @param {number} ms Since 1970.
+ * @param {number} ms Since 1970, by the cluster's clock.
  */
 export function age(ms) {
-  const seconds = Math.max(0, (Date.now() - ms) / 1000);
+  const seconds = Math.max(0, (clusterNow() - ms) / 1000);
   if (seconds < 120) return `${Math.floor(seconds)} s`;
   if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`;

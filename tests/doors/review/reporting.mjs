@@ -344,3 +344,25 @@ export async function laptop() {
   for (const selector of [".stage", ".side h1", ".tools"]) await isInView(selector);
   await leave(page, "small-screen");
 }
+
+/** The browser's clock is three hours ahead, and then as far behind. */
+export async function ages() {
+  await helio("register", "aging");
+  const began = Date.now();
+  await send(numbered(2), "--to=aging");
+  await helio("inbox", "aging", "--out=aging");
+  await send(numbered(1), "--to=aging");
+  await sleep(3000);
+  const page = await signedIn(adminKey);
+  for (const hours of [3, -3]) {
+    await page.clock.setSystemTime(Date.now() + hours * 3_600_000);
+    await page.goto(`${site()}/#/inboxes?search=aging`);
+    const oldest = await page.locator("tr", { hasText: "aging" }).locator("[data-name=Oldest]").innerText();
+    const seconds = Number(/^(\d+) s$/.exec(oldest)?.[1]);
+    assert(seconds >= 1 && seconds <= (Date.now() - began) / 1000 + 5, oldest);
+    await page.goto(`${site()}/#/inboxes/aging?state=received`);
+    await button(page, "Last hour").click();
+    await page.getByText("2 matches").waitFor();
+  }
+  await leave(page, "aging");
+}
