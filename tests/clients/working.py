@@ -41,12 +41,29 @@ def test_worker_of_any_kind_gives_its_whole_result_or_its_image_stays(ground):
     assert [image.read() for image in ground.helio.waiting(pool)] == [b"bad"] * count
 
 
-def test_worker_warns_of_no_result_and_fails_an_empty_one(ground):
+def test_batch_without_outcomes_by_image_ends_its_worker(ground):
+    # The pool allows one attempt, so a result proves that none was lost.
+    lengths = [5, 2, 7, 1, 8, 3, 6, 4]
+    pool = ground.pool(*map(bytes, lengths))
+    assert User(ground, "work_by_position", name=pool, to=ground.name).result() == len(lengths)
+    found = sorted((image.bytes, int(image.labels["measured"])) for image in ground.helio.waiting(ground.name))
+    assert found == [(length, length) for length in sorted(lengths)], found
+
+
+def test_worker_that_returns_nothing_ends_and_an_empty_result_fails(ground):
     pool = ground.pool(b"nothing", b"nothing", b"empty")
-    warnings = User(ground, "work_warnings", name=pool, to=ground.name).result()
-    assert len(warnings) == 1 and "returned nothing" in warnings[0], warnings
-    assert [image.read() for image in ground.helio.waiting(pool)] == [b"empty"]
-    assert User(ground, "work_warnings", name=ground.pool(b"nothing"), to=[]).result() == []
+    User(ground, "work_without_return", name=pool, to=ground.name).result()
+    assert [image.attempt for image in ground.helio.waiting(pool)] == [0, 0, 0]
+    assert User(ground, "work_without_results", name=pool, to=ground.name).result() == 2
+    assert [(image.read(), image.attempt) for image in ground.helio.waiting(pool)] == [(b"empty", 1)]
+    assert ground.waiting() == []
+
+
+def test_worker_says_no_result_in_any_way(ground):
+    for to in ground.name, []:
+        pool = ground.pool()
+        User(ground, "work_declining", name=pool, to=to).result()
+        assert ground.helio.waiting(pool) == [] and ground.waiting() == []
 
 
 def test_proxy_cuts_a_result_short(ground):

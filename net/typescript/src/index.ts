@@ -14,7 +14,8 @@ import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
 import * as history from "./history.js";
 import { withName } from "./identity.js";
-import { type Facts, Image, type Page, checkRead, filtered, inbox, newReads, readsOf, requested } from "./image.js";
+import { type Facts, Image, type Page, checkRead, filtered, inbox, lateReadsOf, newReads, readsOf, requested } from "./image.js";
+import { LateReads } from "./late_reads.js";
 import { warn } from "./log.js";
 import { Lookahead } from "./lookahead.js";
 import { Outages } from "./outages.js";
@@ -31,7 +32,7 @@ export type { Erasing, Erasure, KeptPlace } from "./erasure.js";
 export { HeliographError, RejectedError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
 export { Image } from "./image.js";
-export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
+export { NO_RESULT, Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export type { Pending } from "./pending.js";
 export { MissingError } from "./replay.js";
 export type { BatchWorking, Details, LabelValue, LabelValues, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
@@ -64,6 +65,8 @@ export interface Receiving {
 export class Heliograph {
   readonly #uploader = new Uploader();
   readonly #bundles = new Bundles();
+  /** See `LateReads`. */
+  readonly #unreported = new Map<string, HeliographError>();
   readonly #door: Door;
 
   constructor(addresses: string | string[] = "http://127.0.0.1:7480", options: Options = {}) {
@@ -85,10 +88,11 @@ export class Heliograph {
   /**
    * Calls `handle` with 1 to `batch` images of a pool at a time. Returns how many images it has finished.
    *
-   * `handle` returns an array with one outcome for each image, or nothing if all are done. An `Error` or a rejected promise in the array
-   * fails only its image. If a call with several images throws, none loses an attempt, and each is tried alone.
+   * `handle` returns a `Map` from each image to its outcome. An array ends the worker with a `TypeError`.
+   * An `Error` or a rejected promise as an outcome fails only its image. If a call with several images throws, none loses an attempt,
+   * and each is tried alone.
    */
-  work(name: string, handle: (images: readonly Image[]) => unknown, working: BatchWorking): Promise<number>;
+  work(name: string, handle: (images: Image[]) => unknown, working: BatchWorking): Promise<number>;
   /**
    * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
    *
@@ -97,10 +101,13 @@ export class Heliograph {
    * for an attempt, `image.signal` aborts and the worker goes on without it.
    *
    * `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
+   * `NO_RESULT` finishes the image without a result. With `resultTo`, returning nothing ends the worker with a `TypeError`, and the
+   * image stays.
    */
   work(name: string, handle: (image: Image) => unknown, working?: Working): Promise<number>;
   work(name: string, handle: ImageHandler | BatchHandler, working: Working = {}): Promise<number> {
-    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, handle).run());
+    const lateReads = new LateReads(name, this.#unreported);
+    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, handle, lateReads).run());
   }
 
   /** Sends an image, and returns once it is accepted. */
@@ -148,7 +155,8 @@ export class Heliograph {
   /**
    * Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
    *
-   * A promise or generator that `handle` returns is run to its end first.
+   * A promise or generator that `handle` returns is run to its end first. A later read gets the bytes from the inbox's history.
+   * If it fails, this call ends with that error, or else the next one for the name does.
    * An image for which `handle` fails stays in the inbox. A name has one receiver at a time: when a newer one begins, this one
    * ends with `SupersededError`.
    */
@@ -162,7 +170,9 @@ export class Heliograph {
     const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
     const door = this.#door.observed(outages);
     const lookahead = new Lookahead(door, signal);
+    const lateReads = new LateReads(name, this.#unreported);
     const acknowledge = async () => {
+      await lateReads.settle();
       if (done && done !== told) {
         await checkRead(done);
         await door.json(...acknowledgement(done));
@@ -174,7 +184,7 @@ export class Heliograph {
     const claim = new Claim(this.#door, outages, inbox(name), (hasEnded) => {
       const image = done;
       if (!image || image === told || (!hasEnded && Date.now() - toldAt <= ACKNOWLEDGE_MS)) return;
-      if (!readsOf.get(image)!.isClear(image.place)) return;
+      if (!readsOf.get(image)!.isClear(image.place) || !lateReads.isClear) return;
       const asked = this.#door.once(...acknowledgement(image)).then((answer) => answer.document("received_upto"));
       asked.then(() => (told = image), () => {});
     });
@@ -185,8 +195,9 @@ export class Heliograph {
           if (!(await claim.check(signal)) && (signal?.aborted || index > 0)) break;
           // A stop or a takeover may have come during the wait for the bytes.
           if ((await lookahead.fetch(images, index)) && !(await claim.check(signal))) break;
+          lateReads.check();
           if (image.isErased) warn(`receiver ${name} skips place ${image.place}, whose image was erased`);
-          else if (await this.#offer(image, handle).finally(() => lookahead.onHandled(image))) count++;
+          else if (await this.#offer(image, handle, lateReads).finally(() => lookahead.onHandled(image))) count++;
           else break;
           done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
@@ -196,7 +207,7 @@ export class Heliograph {
         if (!images.length) {
           await acknowledge();
           if (!forever) break;
-          await claim.wait(signal);
+          await claim.wait(signal, () => lateReads.hasFailed);
         }
       }
     } catch (error) {
@@ -295,7 +306,7 @@ export class Heliograph {
   }
 
   /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased. */
-  async #offer(image: Image, handle: (image: Image) => unknown): Promise<boolean> {
+  async #offer(image: Image, handle: (image: Image) => unknown, lateReads: LateReads): Promise<boolean> {
     let value: unknown;
     try {
       value = await finish(handle(image));
@@ -309,6 +320,7 @@ export class Heliograph {
     if (!requested.has(image) && isUncalled(value)) {
       throw new TypeError("the function returned a function, observable or stream without running it, so the image stays: await its work");
     }
+    lateReadsOf.set(image, lateReads);
     await checkRead(image);
     return true;
   }

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { Blob, Buffer } from "node:buffer";
 import { spawn } from "node:child_process";
-import console from "node:console";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createReadStream, existsSync, openAsBlob } from "node:fs";
@@ -11,7 +10,9 @@ import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises"
 import process from "node:process";
 import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
-import { Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
+import { inspect } from "node:util";
+import { serialize } from "node:v8";
+import { Heliograph, HeliographError, MissingError, NO_RESULT, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, token: job.token ?? undefined, patience: job.patience * 1000 });
@@ -35,10 +36,18 @@ async function work() {
     if (text === "reject") throw new RejectedError("no picture");
     if (text === "crash") throw new Error("broken");
     await setTimeout(text === "slow" ? 2500 : 0);
-    return text === "nothing" ? undefined : data.reverse();
+    return text === "nothing" ? NO_RESULT : data.reverse();
   };
   await helio.registerPool(job.name, { attempts: 2, retryAfterMs: 10, leaseMs: 1000 });
   return helio.work(job.name, reverse, { resultTo: job.to, from: "camera", forever: false });
+}
+
+/** What caches, task queues and logs make of the module's objects. */
+async function serialized() {
+  const receipt = await sent(Buffer.from("picture"));
+  const error = await helio.waiting("nobody").catch((error) => error);
+  const objects = [helio, receipt, error, await helio.waiting(job.name)];
+  return [JSON.stringify(objects), serialize(objects).toString("latin1"), inspect(objects, { depth: null, showHidden: true })];
 }
 
 async function workSideBySide() {
@@ -231,7 +240,7 @@ function kindsOf(lastStep) {
 }
 
 const receiveWith = (handle) => helio.receive(job.name, handle, { forever: false });
-const workWith = (handle) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false });
+const workWith = (handle, options) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false, ...options });
 
 async function workOutcomes() {
   const crops = (image) => {
@@ -288,6 +297,34 @@ async function receiveUndone() {
   await assert.rejects(receiveWith(() => spawn("sh", ["-c", "sleep 0.1; exit 3"])), /ended with 3/);
 }
 
+const take = (handle, forever = false) => helio[job.call](job.name, handle, { forever });
+
+async function readLate() {
+  const images = [];
+  const found = [];
+  await take((image) => {
+    // This download is still running when the function returns.
+    if (images.length) found.push(images.at(-1).bytes());
+    images.push(image);
+  });
+  found.push(...images.map((image) => image.bytes()));
+  found.push(...images.map((image) => Readable.from(image.stream()).toArray().then(Buffer.concat)));
+  return (await Promise.all(found)).map((bytes) => Buffer.from(bytes).toString("hex"));
+}
+
+async function readTooLate() {
+  const read = (image) => once(process.stdin, "data").then(() => image.bytes());
+  await take((image) => void read(image).catch(() => process.stdin.destroy()), true);
+}
+
+async function readBetweenCalls() {
+  const images = [];
+  await take((image) => void images.push(image));
+  await assert.rejects(images[0].stream().next(), /retained/);
+  await sent(Buffer.from("next"));
+  await take(() => {});
+}
+
 async function workKinds() {
   const kinds = kindsOf(async (image) => {
     assert.equal(Buffer.from(await image.bytes()).toString(), "good");
@@ -298,20 +335,22 @@ async function workKinds() {
   return workWith((image) => kinds[(image.place - 1) >> 1](image));
 }
 
-/** Each member of a list ends or fails by itself. */
+const byImage = (handle) => (images) => new Map(images.map((image) => [image, handle(image)]));
+
+/** Each outcome of a batch ends or fails by itself. */
 async function workKindsInBatches(kinds) {
   const pool = `${job.name}-batches`;
   const working = { batch: 4, resultTo: await registered("results"), from: "camera", forever: false };
   const fill = (texts) => helio.sending((stream) => Promise.all(texts.map((text) => stream.send(text, { from: "camera", to: pool }))));
   await helio.registerPool(pool, { attempts: 1 });
   await fill(kinds.flatMap(() => ["bad", "good"]));
-  assert.equal(await helio.work(pool, (images) => images.map((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
+  assert.equal(await helio.work(pool, byImage((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
   assert.deepEqual(await textsOf(working.resultTo), kinds.map(() => "good"));
 
   const scratch = Buffer.alloc(8);
   const reuse = async (image) => scratch.subarray(0, Buffer.from(await image.bytes()).copy(scratch));
   await fill([..."wxyz"]);
-  await helio.work(pool, (images) => Promise.all(images.map(reuse)), working);
+  await helio.work(pool, byImage(reuse), working);
   assert.deepEqual((await textsOf(working.resultTo)).slice(kinds.length).sort(), [..."wxyz"]);
 
   const outputs = [];
@@ -322,21 +361,55 @@ async function workKindsInBatches(kinds) {
     return new PassOn({ outputs });
   };
   await fill([..."stuv"]);
-  await helio.work(pool, (images) => Promise.all(images.map(crop)), { ...working, resultTo: await registered("passed") });
+  await helio.work(pool, byImage(crop), { ...working, resultTo: await registered("passed") });
   assert.deepEqual((await textsOf(crops)).sort(), [..."stuv"]);
 
   // The bytes of the second batch have come ahead.
   await fill([..."abcdefgh"]);
-  const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
+  const handlers = [(images) => images[0].bytes().then(() => NO_RESULT), (images) => setTimeout(200).then(() => void images[0].bytes())];
   await assert.rejects(helio.work(pool, (images) => handlers.shift()(images), working), /still being read/);
   assert.deepEqual(await textsOf(pool), [...kinds.map(() => "bad"), ..."efgh"]);
 }
 
-async function workWarnings() {
-  const warnings = [];
-  console.warn = (text) => warnings.push(text);
-  await workWith((image) => (image.length === "empty".length ? new Uint8Array() : undefined));
-  return warnings;
+async function workByPosition() {
+  const sorted = (images) => images.sort((one, other) => one.length - other.length);
+  const measure = (image) => new PassOn({ labels: { measured: image.length } });
+  const mistakes = [
+    (images) => sorted([...images]).map(measure),
+    (images) => images.map(() => Promise.reject(new Error("no model"))),
+    (images) => measure(images[0]),
+    function* (images) {
+      yield* images.map(measure);
+    },
+  ];
+  for (const handle of mistakes) {
+    for (const batch of [1, 8]) await assert.rejects(workWith(handle, { batch }), { name: "TypeError", message: /return a Map/ });
+  }
+  return workWith((images) => byImage(measure)(sorted(images)), { batch: 8 });
+}
+
+async function workWithoutReturn() {
+  const forgetful = [
+    [() => {}],
+    [async () => null, { prefetch: 0 }],
+    [() => {}, { batch: 3 }],
+    [(images) => byImage(() => new PassOn())(images).set(images.at(-1), undefined), { batch: 3 }],
+  ];
+  for (const [handle, options] of forgetful) {
+    await assert.rejects(workWith(handle, options), { name: "TypeError", message: /returned nothing.*NO_RESULT/ });
+  }
+}
+
+async function workDeclining() {
+  async function* yielding() {
+    yield NO_RESULT;
+  }
+  const declining = [[() => NO_RESULT], [yielding], [() => NO_RESULT, { batch: 2 }], [byImage(async () => NO_RESULT), { batch: 2 }]];
+  if (!job.to.length) declining.push([() => {}], [() => {}, { batch: 2 }]);
+  for (const [handle, options] of declining) {
+    await sent(Buffer.from("picture"));
+    assert.equal(await workWith(handle, options), 1);
+  }
 }
 
 /** Each kind hangs until the worker ends it. What it gives after that is no result. */
@@ -437,15 +510,22 @@ const jobs = {
   replay_with_gap: replayWithGap,
   delete_first: async () => helio.delete((await found())[0]),
   register: () => helio.register(job.name),
+  read_late: readLate,
+  read_too_late: readTooLate,
+  read_between_calls: readBetweenCalls,
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
   work_outcomes: workOutcomes,
+  work_by_position: workByPosition,
   work_kinds: workKinds,
   work_hung: workHung,
-  work_warnings: workWarnings,
+  work_without_return: workWithoutReturn,
+  work_without_results: () => workWith((image) => (image.length === "empty".length ? new Uint8Array() : NO_RESULT)),
+  work_declining: workDeclining,
   work_carelessly: () => workWith((image) => image.bytes().catch(() => Buffer.from("placeholder"))),
   acknowledge_readable: acknowledgeReadable,
   send_parts: sendParts,
+  serialized,
   sources,
   many,
   waiting,

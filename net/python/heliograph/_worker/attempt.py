@@ -9,10 +9,11 @@ import traceback
 from collections.abc import Iterator, Sequence
 
 from .._files.folders import ReplacedError
-from .._sending.outcome import Part, collect, parts_of
-from .._shared.errors import HeliographError, UnreadError
+from .._receiving.late_reads import LateReads
+from .._sending.outcome import NO_RESULT, Part, collect, parts_of
+from .._shared.errors import HeliographError, MisuseError, UnreadError
 from .._shared.handler import INTERRUPTS, Handler
-from .._shared.log import LOG, summary_of, traced, warn
+from .._shared.log import LOG, summary_of, traced
 from .._transport.outage import Outages
 from .batch import collect_batch
 from .floor import Shift
@@ -23,18 +24,18 @@ from .lease import SINGLED_OUT, Ending
 class Attempts:
     """Of one worker, one call at a time. `receivers` is empty if it sends no results."""
 
-    def __init__(self, outages: Outages, handler: Handler, takes_batches: bool, receivers: str) -> None:
+    def __init__(self, outages: Outages, handler: Handler, takes_batches: bool, receivers: str, late_reads: LateReads) -> None:
         #: The jobs that the function has now.
         self.running: Sequence[Job] = ()
         self._outages = outages
         self._handler = handler
         self._takes_batches = takes_batches
         self._receivers = receivers
+        self._late_reads = late_reads
         self._lock = threading.Lock()  # a function either ends in time or is hung
         self._began = 0.0
         self._shift = Shift(outages)
         self._door = outages.door_for_finishing(lambda: self._shift.leave())
-        self._has_warned = False
 
     async def make(self, jobs: Sequence[Job], shift: Shift) -> bool:
         """False if each image needs a call of its own. Raises what would fail every other image, too."""
@@ -43,7 +44,7 @@ class Attempts:
                 values = await self._call(jobs)
                 # This may run the user's code, too: `outputs` can be a generator.
                 outcomes = [self._outcome_of(value) for value in values]
-        except (ReplacedError, *INTERRUPTS):
+        except (MisuseError, ReplacedError, *INTERRUPTS):
             raise
         except BaseException as error:
             is_settled = self._on_error(jobs, error)
@@ -52,6 +53,7 @@ class Attempts:
                 return is_settled
             raise
         for job, value, outcome in zip(jobs, values, outcomes):
+            job.image._is_late = not isinstance(outcome, BaseException)
             if isinstance(outcome, BaseException):
                 job.on_error(outcome)
             elif await self._has_read(job):
@@ -86,6 +88,8 @@ class Attempts:
                 self.running = ()
 
     async def _call(self, jobs: Sequence[Job]) -> Sequence[object]:
+        for job in jobs:
+            job.image._late_reads = self._late_reads
         if self._takes_batches:
             return await collect_batch(self._handler, [job.image for job in jobs])
         return [await collect(self._handler, jobs[0].image, bool(self._receivers))]
@@ -129,12 +133,13 @@ class Attempts:
             job.lease.session.on_failed(job.image.attempt, time.monotonic())
 
     def _on_no_result(self, job: Job, value: object) -> None:
+        if value is NO_RESULT:
+            return
         if value is not None:
-            raise TypeError("a worker's function returns None, or a result if `result_to` names its receivers")
-        # Only once, since a filter returns nothing on purpose.
-        if self._receivers and not self._has_warned:
-            self._has_warned = True
-            warn(f"the function returned nothing: such images of {job.lease.pool.name} are deleted, and {self._receivers} gets no result")
+            raise MisuseError("a worker's function returns None, or a result if `result_to` names its receivers")
+        if self._receivers:
+            remedy = f"return a result for {self._receivers}, or `heliograph.NO_RESULT` to finish the image without one"
+            raise MisuseError(f"the function returned nothing for {job.image.name!r}, so the image stays: {remedy}")
 
     async def _has_read(self, job: Job) -> bool:
         """Fails the attempt if the function wanted to read or save its image, and did not after all."""

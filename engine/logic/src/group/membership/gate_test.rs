@@ -3,6 +3,7 @@ use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId};
 use proto::peer::LeaderRequest;
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
+use proto::routes::RouteChange;
 use proto::versions::{Report, Span, Version};
 
 use super::Gate;
@@ -64,6 +65,19 @@ fn requests_pass_before_the_base_is_enabled() {
 }
 
 #[test]
+fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
+    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version::BASE, runs: Version::OWN }) };
+    let request =
+        LeaderRequest::ChangeRoute(RouteChange { route: Default::default(), revision: LogIndex(0), is_removed: false });
+    let waits = |third: u16, enabled: u16| {
+        let enable = RecordBody::Enable { version: Version(enabled), is_new: true };
+        let state = state_after(&[enable, report(1, 13, 14), report(2, 13, 14), report(3, 13, third)]);
+        gate.refusal_of(&state, &request, Now { mono_us: 60_000_000, wall_ms: 0 }).is_some()
+    };
+    assert_eq!([waits(14, 13), waits(13, 13), waits(14, 14)], [true, false, false]);
+}
+
+#[test]
 fn member_that_is_down_counts_with_what_it_reported() {
     check(&[ring(3, 1, false)], (7, false, "upgrade n3"));
     check(&[report(3, 7, 8), ring(3, 1, false)], (7, false, "start n3"));
@@ -88,6 +102,13 @@ fn node_that_has_just_started_blames_nobody() {
     let gate = Gate { led_since_us: Some(0), ..Gate::new(Span::default()) };
     let refusal = gate.refusal(&state_after(&[]), Version(8), Now { mono_us: 1_000_000, wall_ms: 0 });
     assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
+}
+
+#[test]
+fn member_that_missed_the_base_is_shown_with_the_version_that_it_ran() {
+    let enable = RecordBody::Enable { version: Version::BASE, is_new: false };
+    let state = state_after(&[report(3, 12, 12), enable, ring(3, 1, false)]);
+    assert_eq!(state.versions()[2], (NodeId(3), Version(12)));
 }
 
 #[test]

@@ -22,7 +22,7 @@ from datetime import datetime, timedelta, timezone
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError
+from heliograph import NO_RESULT, Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError
 from heliograph._shared import checksum as _checksum
 
 job = json.loads(sys.argv[1])
@@ -192,7 +192,7 @@ def work():
         if data == b"crash":
             raise ValueError("broken")
         time.sleep(2.5 if data == b"slow" else 0)
-        return None if data == b"nothing" else data[::-1]
+        return NO_RESULT if data == b"nothing" else data[::-1]
 
     helio.register_pool(job["name"], attempts=2, retry_after_ms=10, lease_ms=1000)
     return helio.work(job["name"], reverse, result_to=job["to"], sender="camera", forever=False)
@@ -314,6 +314,44 @@ def receive_undone():
         raises(Exception, part, helio.receive, job["name"], handle, forever=False)
 
 
+def take(handle, forever=False):
+    return getattr(helio, job["call"])(job["name"], handle, forever=forever)
+
+
+def read_late():
+    images, found = [], []
+
+    def handle(image):
+        if images:
+            found.append(images[-1].read())
+        images.append(image)
+
+    take(handle)
+    found += [image.read() for image in images]
+    found += [b"".join(image.pieces()) for image in images]
+    return [data.hex() for data in found]
+
+
+def read_too_late():
+    def read(image):
+        sys.stdin.readline()
+        image.read()
+
+    def handle(image):
+        threads.submit(read, image)
+
+    with ThreadPoolExecutor(1) as threads:
+        take(handle, forever=True)
+
+
+def read_between_calls():
+    images = []
+    take(lambda image: images.append(image))
+    raises(HeliographError, "retained", images[0].save, Path(job["folder"], "late"))
+    sent(b"next")
+    take(lambda _image: None)
+
+
 def receive_in_loop():
     loops = []
 
@@ -330,8 +368,8 @@ def receive_in_loop():
     return count
 
 
-def work_with(handle):
-    return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False)
+def work_with(handle, **options):
+    return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False, **options)
 
 
 def work_outcomes():
@@ -366,12 +404,63 @@ def work_kinds():
     return work_with(lambda image: kinds[(image.place - 1) // 2](image))
 
 
-def work_warnings():
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", RuntimeWarning)
-        work_with(lambda image: b"" if image.read() == b"empty" else None)
-    assert all(warning.filename == __file__ for warning in caught), caught[0]
-    return [str(warning.message) for warning in caught]
+def measure_by_image(images):
+    images.sort(key=lambda image: image.bytes)
+    return {image: PassOn(labels={"measured": image.bytes}) for image in images}
+
+
+#: Functions for batches that do not say whose outcomes they give.
+BY_POSITION = [
+    lambda images: list(measure_by_image(images.copy()).values()),
+    lambda images: tuple(measure_by_image(images).values()),
+    lambda images: (outcome for outcome in measure_by_image(images).values()),
+    lambda _images: PassOn(),
+]
+
+
+def work_by_position():
+    for handle in BY_POSITION:
+        for batch in 1, 8:
+            raises(TypeError, "return a dict", work_with, handle, batch=batch)
+    return work_with(measure_by_image, batch=8)
+
+
+#: Functions that lack a `return`, with their options.
+FORGETFUL = [
+    (lambda _image: None, {}),
+    (lambda _image: (yield), {"prefetch": 0}),
+    (lambda _images: None, {"batch": 3}),
+    (lambda images: {**dict.fromkeys(images, PassOn()), images[-1]: None}, {"batch": 3}),
+]
+
+
+async def yield_no_result(_image):
+    yield NO_RESULT
+
+
+#: Functions that say that there is no result. Without receivers, returning nothing says so, too.
+DECLINING = [
+    (lambda _image: pickle.loads(pickle.dumps(NO_RESULT)), {}),
+    (yield_no_result, {}),
+    (lambda _images: NO_RESULT, {"batch": 2}),
+    (lambda images: dict.fromkeys(images, NO_RESULT), {"batch": 2}),
+    *([] if job.get("to") else [(lambda _image: None, {}), (lambda _images: None, {"batch": 2})]),
+]
+
+
+def work_without_return():
+    for handle, options in FORGETFUL:
+        raises(TypeError, "returned nothing.*NO_RESULT", work_with, handle, **options)
+
+
+def work_without_results():
+    return work_with(lambda image: b"" if image.read() == b"empty" else NO_RESULT)
+
+
+def work_declining():
+    for handle, options in DECLINING:
+        sent(b"picture")
+        assert work_with(handle, **options) == 1
 
 
 def work_carelessly():
