@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { photographs } from "./files.mjs";
 import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
 
@@ -227,6 +228,8 @@ export async function ordered() {
   assert(await width() > 2 * whole, "two fingers zoom");
   await touch([300], [200], [100]);
   await viewing(page, "IMG_05.jpg");
+  // Chromium may make no click of a tap that follows a quick pan sooner than a hand could.
+  await sleep(1000);
   await page.getByLabel("Next").tap();
   await viewing(page, "IMG_04.jpg");
   assert.equal(await width(), whole);
