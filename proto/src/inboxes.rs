@@ -39,6 +39,22 @@ pub struct InboxStatus {
     pub pool: Option<PoolStatus>,
     /// Whether its limits would refuse another image of its average size.
     pub is_full: bool,
+    /// Those of `images` that were erased or withdrawn, and only keep their places in an ordered inbox.
+    pub erased: u64,
+    /// Their part of `bytes`.
+    pub erased_bytes: u64,
+}
+
+impl InboxStatus {
+    /// The images that wait, without the places of erased and withdrawn ones.
+    pub fn waiting_images(&self) -> u64 {
+        self.images.saturating_sub(self.erased)
+    }
+
+    /// Their bytes.
+    pub fn waiting_bytes(&self) -> u64 {
+        self.bytes.saturating_sub(self.erased_bytes)
+    }
 }
 
 /// Asks that images be deleted from an inbox, the oldest first, at most `DROP_IMAGES_MAX` at a time.

@@ -123,7 +123,9 @@ export async function receivedUpTo(hold) {
   const { name, state } = selection;
   const older = image.place - (state.last_place - state.waiting) - 1;
   if (older < 0) throw await hold.taken();
-  const which = older ? `${titleOf(image)} and the ${older === 1 ? "image" : `${count(older)} images`} before it` : titleOf(image);
+  // Some of those places may have no image any more.
+  const others = state.erased ? "all images" : `the ${older === 1 ? "image" : `${count(older)} images`}`;
+  const which = older ? `${titleOf(image)} and ${others} before it` : titleOf(image);
   const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
   const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
   if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.${hidden}`, "Mark as received")) return undefined;

@@ -7,7 +7,7 @@ import { Picks } from "./picks.js";
 import { ReviewSettings } from "./review-settings.js";
 import { Roll } from "./roll.js";
 import { hasKey, keyForm } from "./seals.js";
-import { Selection } from "./selection.js";
+import { Selection, loadOf } from "./selection.js";
 import { undo, undoControl } from "./undo.js";
 import { counted, press, redraw, refill, refusal, sentence, timely } from "./widgets.js";
 
@@ -145,7 +145,9 @@ function signatureOf({ signature, state }, roll) {
  * @param {Selection} selection
  * @returns {(Node | string)[]}
  */
-function totalsOf({ name, isHistory, history, state: { waiting, bytes: size, pool } }) {
+function totalsOf({ name, isHistory, history, state }) {
+  const { pool } = state;
+  const { images: waiting, bytes: size } = loadOf(state);
   const address = `#/inboxes/${encodeURIComponent(name)}`;
   const retained = history?.retained.images ?? 0;
   if (isHistory) return [`History: ${counted(retained, "image")} · ${bytes(history?.retained.bytes)} · `, el("a", { href: address }, `${count(waiting)} waiting`)];
@@ -157,7 +159,7 @@ function totalsOf({ name, isHistory, history, state: { waiting, bytes: size, poo
 /** @param {Selection} selection */
 function whyEmpty({ name, isHistory, history, retains, state }) {
   if (isHistory && history?.retained.images) return "No image fits this filter.";
-  if (!isHistory && state.waiting) return "No image fits this filter among those that wait.";
+  if (!isHistory && loadOf(state).images) return "No image fits this filter among those that wait.";
   if (!isHistory) return "No image waits here. New ones appear by themselves.";
   if (retains) return "The history is empty. Images appear here when they are received.";
   return `This inbox keeps no history. To keep one, run \`helio register ${name}${state.pool ? " --pool" : ""} --retain-for 1d\``;

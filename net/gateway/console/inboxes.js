@@ -2,6 +2,7 @@
 
 import { ask, bytes, count, el, warn } from "./parts.js";
 import { listInboxes } from "./receivers.js";
+import { loadOf } from "./selection.js";
 import { age, counted, every, refill, table } from "./widgets.js";
 
 const EVERY_MS = 3000;
@@ -66,12 +67,13 @@ export function inboxTable(inboxes) {
   const row = (inbox) => {
     const address = `#/inboxes/${encodeURIComponent(inbox.name)}`;
     const failed = inbox.pool?.failed;
+    const load = loadOf(inbox);
     return [
       el("a", { href: address }, inbox.name),
       `${inbox.pool ? "pool" : "ordered"}${inbox.key ? ", sealed" : ""}`,
-      el("span", {}, inbox.is_full ? el("span", { class: "badge stopped", title: "It refuses new images." }, "full") : undefined, ` ${count(inbox.waiting)}`),
-      bytes(inbox.bytes),
-      inbox.oldest_ms ? age(inbox.oldest_ms) : "–",
+      el("span", {}, inbox.is_full ? el("span", { class: "badge stopped", title: "It refuses new images." }, "full") : undefined, ` ${count(load.images)}`),
+      bytes(load.bytes),
+      load.images && inbox.oldest_ms ? age(inbox.oldest_ms) : "–",
       failed ? el("a", { class: "bad", href: `${address}?state=failed` }, count(failed)) : inbox.pool ? "0" : "–",
       el("span", { class: inbox.expired ? "bad" : undefined }, count(inbox.expired)),
       inbox.receivers === undefined ? "?" : inbox.pool ? el("a", { href: `${address}/workers` }, counted(inbox.receivers, "worker")) : count(inbox.receivers),

@@ -16,7 +16,8 @@ const COUNTS_MAX = 16;
  * @typedef {Details & { place: number, from: string, name: string, bytes: number, accepted_ms: number, is_damaged: boolean, href: string,
  *   checksum: string, proof: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
  *   worker?: string | null, work?: { stage: string, attempts: number, reason: string, worker?: string | null } }} Image
- * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
+ * @typedef {{ waiting: number, bytes: number, erased?: number, erased_bytes?: number }} Amounts
+ * @typedef {Amounts & { inbox: string, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
  * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
  * @typedef {{ retained: Retained, images: Image[], next_past: number | null, count: number }} History
@@ -93,14 +94,14 @@ export class Selection {
   /** How many images there are, unless a filter hides some. */
   get total() {
     if (this.filter.size > Number(this.isHistory)) return undefined;
-    return this.isHistory ? this.history?.retained.images : this.state.waiting;
+    return this.isHistory ? this.history?.retained.images : loadOf(this.state).images;
   }
 
   /** It changes when images leave, or get another state. */
   get signature() {
-    const { last_place: last, waiting, pool } = this.state;
+    const { last_place: last, waiting, erased, pool } = this.state;
     const { images, oldest_ms: oldest } = this.history?.retained ?? {};
-    return [last - waiting, ...(this.isHistory ? [images, oldest] : [pool?.leased, pool?.waiting, pool?.failed])].join();
+    return [last - waiting, erased, ...(this.isHistory ? [images, oldest] : [pool?.leased, pool?.waiting, pool?.failed])].join();
   }
 
   /**
@@ -297,6 +298,12 @@ export class Selection {
     return json(`v1/inboxes/${encodeURIComponent(this.name)}/${route}?${query}`, { signal: this.signal });
   }
 }
+
+/**
+ * What waits in an inbox, without the places that erased images and withdrawn verdicts keep.
+ * @param {Amounts} inbox
+ */
+export const loadOf = ({ waiting, bytes, erased = 0, erased_bytes: erasedBytes = 0 }) => ({ images: waiting - erased, bytes: bytes - erasedBytes });
 
 /**
  * What people are told about an image; empty if it simply waits.

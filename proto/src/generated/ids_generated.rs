@@ -2893,6 +2893,8 @@ impl<'a> InboxStatus<'a> {
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 24;
   pub const VT_POOL: ::flatbuffers::VOffsetT = 26;
   pub const VT_FULL: ::flatbuffers::VOffsetT = 28;
+  pub const VT_ERASED: ::flatbuffers::VOffsetT = 30;
+  pub const VT_ERASED_BYTES: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2904,6 +2906,8 @@ impl<'a> InboxStatus<'a> {
     args: &'args InboxStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<InboxStatus<'bldr>> {
     let mut builder = InboxStatusBuilder::new(_fbb);
+    builder.add_erased_bytes(args.erased_bytes);
+    builder.add_erased(args.erased);
     builder.add_receivers(args.receivers);
     builder.add_dropped(args.dropped);
     builder.add_expired(args.expired);
@@ -3012,6 +3016,20 @@ impl<'a> InboxStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(InboxStatus::VT_FULL, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn erased(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxStatus::VT_ERASED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn erased_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxStatus::VT_ERASED_BYTES, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxStatus<'_> {
@@ -3033,6 +3051,8 @@ impl ::flatbuffers::Verifiable for InboxStatus<'_> {
      .visit_field::<u64>("receivers", Self::VT_RECEIVERS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<PoolStatus>>("pool", Self::VT_POOL, false)?
      .visit_field::<bool>("full", Self::VT_FULL, false)?
+     .visit_field::<u64>("erased", Self::VT_ERASED, false)?
+     .visit_field::<u64>("erased_bytes", Self::VT_ERASED_BYTES, false)?
      .finish();
     Ok(())
   }
@@ -3051,6 +3071,8 @@ pub struct InboxStatusArgs<'a> {
     pub receivers: u64,
     pub pool: Option<::flatbuffers::WIPOffset<PoolStatus<'a>>>,
     pub full: bool,
+    pub erased: u64,
+    pub erased_bytes: u64,
 }
 impl<'a> Default for InboxStatusArgs<'a> {
   #[inline]
@@ -3069,6 +3091,8 @@ impl<'a> Default for InboxStatusArgs<'a> {
       receivers: 0,
       pool: None,
       full: false,
+      erased: 0,
+      erased_bytes: 0,
     }
   }
 }
@@ -3131,6 +3155,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot::<bool>(InboxStatus::VT_FULL, full, false);
   }
   #[inline]
+  pub fn add_erased(&mut self, erased: u64) {
+    self.fbb_.push_slot::<u64>(InboxStatus::VT_ERASED, erased, 0);
+  }
+  #[inline]
+  pub fn add_erased_bytes(&mut self, erased_bytes: u64) {
+    self.fbb_.push_slot::<u64>(InboxStatus::VT_ERASED_BYTES, erased_bytes, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxStatusBuilder {
@@ -3162,6 +3194,8 @@ impl ::core::fmt::Debug for InboxStatus<'_> {
       ds.field("receivers", &self.receivers());
       ds.field("pool", &self.pool());
       ds.field("full", &self.full());
+      ds.field("erased", &self.erased());
+      ds.field("erased_bytes", &self.erased_bytes());
       ds.finish()
   }
 }

@@ -323,6 +323,42 @@ export async function undoOrder() {
   await leave(page, "redone");
 }
 
+/** Five of 30 verdicts are corrected. Every count and list of their inbox has 30, with the right labels. */
+export async function corrections() {
+  await helio("register", "judging", "--pool");
+  await helio("register", "judged-30");
+  await send(numbered(30), "--to=judging");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/judging/0?review&to=judged-30&key=verdict%3Dok&key=verdict%3Dbad`);
+  const isCorrected = (number) => number % 6 === 2;
+  for (let number = 1; number <= 30; number++) {
+    await ready(page, number);
+    await page.keyboard.press("1");
+    if (!isCorrected(number)) continue;
+    await ready(page, number + 1);
+    await page.keyboard.press("z");
+    await ready(page, number);
+    await page.keyboard.press("2");
+  }
+  await page.getByText("No image waits here").waitFor();
+  const names = Object.keys(numbered(30));
+  const expected = names.map((name, at) => `${name} ${isCorrected(at + 1) ? "bad" : "ok"}`);
+  for (const command of ["find", "peek"]) {
+    assert.deepEqual((await lines(command, "judged-30")).map(({ name, labels }) => `${name} ${labels.verdict}`), expected, command);
+  }
+  const [{ images, bytes, last }] = await lines("list", "judged-30");
+  assert.deepEqual([images, bytes, last], [30, 30 * DOT.length, 35]);
+
+  await page.goto(`${site()}/#/inboxes?search=judged-30`);
+  assert.equal((await page.locator("tr", { hasText: "judged-30" }).locator("[data-name=Images]").innerText()).trim(), "30");
+  await page.goto(`${site()}/#/inboxes/judged-30?order=oldest`);
+  await page.locator(".totals").getByText(/^30 images/).waitFor();
+  assert.deepEqual((await inView(page)).slice(0, 3), [1, 3, 4]);
+  assert.equal(await page.locator(".pictures").getByText(/erased/i).count(), 0);
+  await page.goto(`${site()}/#/inboxes/judged-30/35?order=oldest`);
+  await page.getByText("30 of 30").waitFor();
+  await leave(page, "judging", "judged-30");
+}
+
 /** On a laptop, the buttons need more height than there is. Reaching them moves no part of the image out of view. */
 export async function laptop() {
   await helio("register", "small-screen", "--pool");

@@ -524,6 +524,13 @@ pub fn client_replies() -> Vec<ClientReply> {
             request: REQUEST,
             page: WaitingPage { inbox: pools::status(inbox_status("detect")), images: Vec::new() },
         },
+        ClientReply::Waiting {
+            request: REQUEST,
+            page: WaitingPage {
+                inbox: InboxStatus { erased: 5, erased_bytes: 6 << 32, ..inbox_status("approved") },
+                images: Vec::new(),
+            },
+        },
         ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
         ClientReply::Status {
             request: REQUEST,

@@ -145,6 +145,7 @@ fn fits(search: &Search, image: &WaitingImage) -> bool {
     let is_past = if search.is_backwards { image.seq < search.past } else { image.seq > search.past };
     let path = image.details.path().unwrap_or(&image.name);
     (is_past || search.past == InboxSeq(0))
+        && !image.details.is_withdrawn()
         && (search.sender.is_empty() || search.sender == image.sender)
         && path.to_uppercase().contains(&search.text.to_uppercase())
         && search.details.labels().all(|(key, value)| image.details.label(key).map(meaning) == Some(meaning(value)))

@@ -59,7 +59,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let mut table = Rows::new();
     loop {
         for inbox in page.inboxes.iter().filter(|inbox| matches(&arguments.pattern, &inbox.name)) {
-            (names, images, bytes) = (names + 1, images + inbox.images, bytes + inbox.bytes);
+            (names, images, bytes) = (names + 1, images + inbox.waiting_images(), bytes + inbox.waiting_bytes());
             // Only the leader knows the workers. A key that may not receive is not told.
             let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
@@ -102,7 +102,7 @@ fn prefix_of(pattern: &str) -> Result<&str, Failure> {
 fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) -> serde_json::Value {
     let oldest = (inbox.images > 0).then_some(inbox.oldest_ms);
     json!({
-        "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.images, "bytes": inbox.bytes,
+        "name": inbox.name, "inbox": inbox.inbox.0, "images": inbox.waiting_images(), "bytes": inbox.waiting_bytes(),
         "received_upto": inbox.acked.0, "last": inbox.acked.0 + inbox.images, "oldest_ms": oldest,
         "expired": inbox.expired, "dropped": inbox.dropped, "rules": rules::json_of(&inbox.rules), "full": inbox.is_full,
         "postponed": postponed.map(rules::json_of_postponed),
@@ -151,14 +151,14 @@ impl Rows {
     }
 
     fn add(&mut self, inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) {
-        let InboxStatus { name, acked, images, bytes, oldest_ms, .. } = inbox;
+        let InboxStatus { name, acked, images, oldest_ms, .. } = inbox;
         let places = (*images > 0 && inbox.pool.is_none()).then(|| format!("{}-{}", acked.0 + 1, acked.0 + images));
         let age = (*images > 0).then(|| age(self.now_ms.saturating_sub(*oldest_ms)));
         let [places, age] = [places, age].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
         self.rows.push([
             name.clone(),
-            grouped(*images),
-            grouped(*bytes),
+            grouped(inbox.waiting_images()),
+            grouped(inbox.waiting_bytes()),
             places,
             age,
             notes_of(inbox, postponed, history),

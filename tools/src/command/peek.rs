@@ -95,6 +95,9 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
         let is_listed = |image: &&WaitingImage| image.seq.0 <= inbox.acked.0 + inbox.images;
         failed += page.images.iter().filter(|image| has_failed(image)).count() as u64;
         for image in page.images.iter().filter(is_listed).filter(|image| !arguments.failed || has_failed(image)) {
+            if image.details.is_withdrawn() {
+                continue;
+            }
             if !image.details.has_labels_of(wanted) {
                 sealed += u64::from(image.name == seal::OUTER_NAME);
                 continue;
@@ -119,7 +122,7 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
         note!("helio: {} not listed: sealing hides the labels", counted(sealed, "sealed image"));
     }
     if !arguments.json {
-        let (images, bytes) = (counted(inbox.images, "image"), counted(inbox.bytes, "byte"));
+        let (images, bytes) = (counted(inbox.waiting_images(), "image"), counted(inbox.waiting_bytes(), "byte"));
         let found = details::labels(wanted).map(|labels| format!("; {} with {labels}", grouped(matching)));
         let found = if arguments.failed { Some(format!("; {} failed", grouped(matching))) } else { found };
         say!("{images} waiting for '{}', {bytes}{}", arguments.name, found.unwrap_or_default());

@@ -73,6 +73,10 @@ pub struct Standing {
     expired: u64,
     /// Images that were deleted to make room, or from a pool by a client.
     dropped: u64,
+    /// Those of `waiting` that were erased or withdrawn. They only keep their places, until these are acknowledged.
+    erased: u64,
+    /// Their part of `bytes`.
+    erased_bytes: u64,
     /// Whether its limits would refuse another image of its average size.
     is_full: bool,
     /// Null for an ordered inbox.
@@ -109,6 +113,8 @@ impl Standing {
             oldest_ms: (inbox.images > 0).then_some(inbox.oldest_ms),
             expired: inbox.expired,
             dropped: inbox.dropped,
+            erased: inbox.erased,
+            erased_bytes: inbox.erased_bytes,
             is_full: inbox.is_full,
             pool: inbox.pool.map(|pool| Stages {
                 fresh: inbox.images - pool.out(),

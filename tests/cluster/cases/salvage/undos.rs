@@ -92,6 +92,12 @@ fn withdrawn_result_leaves_no_file_and_no_sender_can_mark_an_image_so() {
     assert!(!site.find("album", "marked.png").description.details().is_withdrawn());
     site.cluster.client().erase(&site.find("album", "erased.png")).unwrap();
     decide_and_undo(&site, "album");
+    let album = site.cluster.client().inbox("album").unwrap();
+    assert_eq!((album.images, album.waiting_images(), album.waiting_bytes()), (3, 1, 1));
+    for command in ["find", "peek"] {
+        let listed = json_lines(&site.helio(&[command, "album", "--json"]).ok().stdout);
+        assert_eq!(Vec::from_iter(listed.iter().map(|image| &image["place"])), [1, 2], "{command}");
+    }
     for _ in 0..2 {
         let ran = site.helio(&["inbox", "album", "--out", site.path("album").to_str().unwrap(), "--wait", "0"]).ok();
         assert!(ran.stderr.lines().all(|line| !line.contains("WARN") || line.ends_with("seq=2")), "{ran:?}");

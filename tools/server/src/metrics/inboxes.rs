@@ -40,11 +40,11 @@ impl Inboxes {
     pub fn encode(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         type Of<'a> = &'a dyn Fn(&InboxStatus) -> u64;
         let age = |inbox: &InboxStatus| {
-            if inbox.images == 0 { 0 } else { self.now_ms.saturating_sub(inbox.oldest_ms) / 1000 }
+            if inbox.waiting_images() == 0 { 0 } else { self.now_ms.saturating_sub(inbox.oldest_ms) / 1000 }
         };
         let gauges: [(&str, &str, Of<'_>); 7] = [
-            ("inbox_images", "Images in an inbox, leased and failed ones too.", &|inbox| inbox.images),
-            ("inbox_bytes", "Their bytes.", &|inbox| inbox.bytes),
+            ("inbox_images", "Images in an inbox, leased and failed ones too.", &InboxStatus::waiting_images),
+            ("inbox_bytes", "Their bytes.", &InboxStatus::waiting_bytes),
             ("inbox_oldest_seconds", "The age of the oldest.", &age),
             ("inbox_full", "Whether its limits refuse new images.", &|inbox| inbox.is_full.into()),
             ("inbox_leased", "Images that workers have.", &|inbox| inbox.pool.map_or(0, |pool| pool.leased)),

@@ -53,7 +53,8 @@ pub(super) fn fate_at(state: &State, place: Place) -> Fate {
     }
 }
 
-/// An image at one place, or with all receivers that a key may know of. `None` if it is gone.
+/// An image at one place, or with all receivers that a key may know of. `None` if it is gone. So is a withdrawn
+/// result, even if it keeps a place in an ordered inbox.
 pub(super) fn found_image(
     state: &State,
     record: LogIndex,
@@ -61,7 +62,7 @@ pub(super) fn found_image(
     stored: &Description,
     grant: Option<&Grant>,
 ) -> Option<FoundImage> {
-    let ready = state.images.get(record)?;
+    let ready = state.images.get(record).filter(|ready| !ready.is_withdrawn())?;
     let owner = state.images.at(ready.owner);
     let mut found = FoundImage::default();
     found.receivers = match place {

@@ -40,6 +40,7 @@ impl Reader<'_> {
             last = place;
             let ready = state.images.at(record);
             if !search.admits(stage)
+                || ready.is_withdrawn()
                 || !search.sender.is_empty() && *state.links.shown_sender(&ready.sender) != *search.sender
             {
                 continue;

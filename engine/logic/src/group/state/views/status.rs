@@ -111,6 +111,7 @@ impl State {
         let oldest =
             self.inboxes.places_after(inbox, InboxSeq(0)).next().map(|(_, index)| self.images.at(index).accepted_s);
         let (expired, dropped) = state.extra.as_ref().map_or((0, 0), |extra| (extra.expired, extra.dropped));
+        let load = state.load();
         Some(InboxStatus {
             name: state.name.to_string(),
             inbox,
@@ -125,6 +126,8 @@ impl State {
             receivers: 0,
             pool: state.is_pool().then(|| self.leases.counts(inbox)),
             is_full: self.is_full(inbox),
+            erased: state.images - load.images,
+            erased_bytes: state.bytes - load.bytes,
         })
     }
 
