@@ -8,16 +8,13 @@ const ENCODINGS_BY_MARK = new Map([["255,254", "utf-16le"], ["254,255", "utf-16b
 /** @typedef {{ path: string, file: File } | { path: string, error: Error }} Found */
 
 /**
- * The files of an input. Only those from a folder have a path, and they come in the same order as those of a dropped one.
+ * The files of an input. Only those from a folder have a path.
  * @param {FileList} list
  * @returns {Found[]}
  */
 export function chosen(list) {
   // In this path, Chrome has a slash for each backslash of the name.
-  const found = [...list].map((file) => ({ file, path: file.webkitRelativePath && file.webkitRelativePath.slice(0, -file.name.length) + file.name }));
-  // A browser lists them as the disk does. The end of a folder's name sorts before any letter.
-  const rank = (/** @type {Found} */ { path }) => path.replaceAll("/", "\0");
-  return found.sort((one, other) => Number(rank(one) > rank(other)) - Number(rank(one) < rank(other)));
+  return inOrder([...list].map((file) => ({ file, path: file.webkitRelativePath && file.webkitRelativePath.slice(0, -file.name.length) + file.name })));
 }
 
 /**
@@ -34,7 +31,17 @@ export async function dropped(transfer) {
     if (entry?.isDirectory) await walk(entry, entry.name, found);
     else if (file) found.push({ path: "", file });
   }
-  return found;
+  return inOrder(found);
+}
+
+/**
+ * As `helio send` takes them: the files of a folder by name, and then its folders. A browser lists them as the disk does.
+ * @param {Found[]} found Those without a path keep their order.
+ */
+function inOrder(found) {
+  // Both marks sort before any letter, and that of a file before that of a folder.
+  const rank = (/** @type {Found} */ { path }) => path.replace(/\/([^/]*)$/, "\0$1").replaceAll("/", "\x01");
+  return found.sort((one, other) => Number(rank(one) > rank(other)) - Number(rank(one) < rank(other)));
 }
 
 /**
@@ -55,7 +62,7 @@ async function walk(entry, path, found) {
     const next = () => new Promise((done, fail) => reader.readEntries(done, fail));
     const entries = [];
     for (let some = await next(); some.length; some = await next()) entries.push(...some);
-    for (const inner of entries.sort((one, other) => (one.name < other.name ? -1 : 1))) await walk(inner, `${path}/${inner.name}`, found);
+    for (const inner of entries) await walk(inner, `${path}/${inner.name}`, found);
   } catch (error) {
     found.push({ path, error: /** @type {Error} */ (error) });
   }

@@ -255,6 +255,31 @@ export async function sending() {
   await leave(page, "narrow");
 }
 
+/** A folder arrives in the same order, whether it is chosen, dropped, or sent by the command. */
+export async function folderOrder() {
+  const paths = ["a.png", "b.png", "z.png", ...Object.keys(numbered(12)).map((name) => `b/${name}`), "b/0/1.png", "b-2/1.png", "c/1.png"];
+  const folder = await written(Object.fromEntries(paths.toReversed().map((path) => [path, DOT])));
+  const page = await signedIn(adminKey, `${site()}/#/send`);
+  const devtools = await page.context().newCDPSession(page);
+  const drop = async () => {
+    const { x, y } = await page.locator(".drop").boundingBox();
+    const data = { items: [], files: [folder], dragOperationsMask: 1 };
+    for (const type of ["dragEnter", "dragOver", "drop"]) await devtools.send("Input.dispatchDragEvent", { type, x: x + 9, y: y + 9, data });
+  };
+  const ways = {
+    "by-command": () => helio("send", folder, "-r", "--to=by-command"),
+    "by-choice": () => page.setInputFiles("input[name=folder]", folder),
+    "by-drop": drop,
+  };
+  await helio("register", ...Object.keys(ways));
+  for (const [inbox, give] of Object.entries(ways)) {
+    await page.fill("input[name=to]", inbox);
+    await give();
+    await until(async () => assert.deepEqual((await lines("peek", inbox)).map(({ path }) => path.replace(/^files-\w+\//, "")), paths, inbox));
+  }
+  await leave(page, ...Object.keys(ways));
+}
+
 /** While the node that serves a page hangs, the page shows none of its old figures. */
 export async function hanging() {
   await helio("register", "stalled", "--pool");
