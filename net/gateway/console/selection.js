@@ -87,6 +87,9 @@ export class Selection {
   get historyFilter() {
     const filter = new URLSearchParams([...this.filter].map(([key, value]) => [key === "from" ? "sender" : key, value]));
     if (filter.get("state") === "fresh,waiting") filter.set("state", "waiting");
+    // People type a part of a path, and these routes match whole names.
+    const path = filter.get("path");
+    if (path && !path.includes("*")) filter.set("path", `*${path}*`);
     filter.sort();
     return filter;
   }

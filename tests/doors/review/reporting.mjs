@@ -384,6 +384,33 @@ export async function corrections() {
   await leave(page, "judging", "judged-30");
 }
 
+/** A part of a path finds the same images among waiting and retained ones, and replays those. A pattern is taken as it is. */
+export async function pathParts() {
+  await helio("register", "parts", "parts-again");
+  await send({ "acme/1.png": DOT, "other/2.png": DOT, "pharmacmed/3.png": DOT }, "--to=parts");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/parts?order=oldest`);
+  const finds = async (text, places) => {
+    await page.fill("input[name=path]", text);
+    await page.keyboard.press("Enter");
+    await page.locator(".matches").getByText(`${places.length} match`).waitFor();
+    await until(async () => assert.deepEqual((await inView(page)).sort(), places));
+    assert.equal(await page.inputValue("input[name=path]"), text);
+  };
+  await finds("acme/*", [1]);
+  await finds("ACME", [1, 3]);
+  await helio("inbox", "parts", "--out=parts");
+  await page.getByText("3 in history").click();
+  await page.getByText("History: 3 images").waitFor();
+  await finds("acme/*", [1]);
+  await finds("ACME", [1, 3]);
+  await button(page, "Replay these").click();
+  await page.fill("input[name=receiver]", "parts-again");
+  await button(page, "Replay").click();
+  await told(page, "Replayed 2 images");
+  assert.deepEqual((await lines("peek", "parts-again")).map(({ name }) => name), ["1.png", "3.png"]);
+  await leave(page, "parts", "parts-again");
+}
+
 /** On a laptop, the buttons need more height than there is. Reaching them moves no part of the image out of view. */
 export async function laptop() {
   await helio("register", "small-screen", "--pool");
