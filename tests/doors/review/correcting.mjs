@@ -30,8 +30,8 @@ export async function verdicts() {
   await helio("register", "grading", "--pool");
   await helio("register", "graded");
   await send(numbered(6), "--to=grading", "--from=camera");
-  const [nora, omar] = await Promise.all(["nora", "omar"].map((name) => key(name, "--receive=grading", "--send-to=graded", "--no-manage")));
-  const page = await signedIn(nora.file, `${site()}/#/inboxes/grading/0?review&to=graded&key=verdict%3Dok&key=verdict%3Dcrack`);
+  const [nina, omar] = await Promise.all(["nina", "omar"].map((name) => key(name, "--receive=grading", "--send-to=graded", "--no-manage")));
+  const page = await signedIn(nina.file, `${site()}/#/inboxes/grading/0?review&to=graded&key=verdict%3Dok&key=verdict%3Dcrack`);
   await press(page, "Shift", "1.jpg");
   await undoes(page, "nothing to undo");
   await press(page, "1", "2.jpg");
@@ -41,7 +41,7 @@ export async function verdicts() {
   // Her colleague makes the same request first, under both names.
   const refusals = [];
   await page.route(/undo\?/, async (route) => {
-    for (const address of [route.request().url(), route.request().url().replace("=nora", "=omar")]) {
+    for (const address of [route.request().url(), route.request().url().replace("=nina", "=omar")]) {
       refusals.push((await fetch(address, { method: "POST", headers: { Authorization: `Bearer ${omar.token}` } })).status);
     }
     await route.continue();
@@ -79,7 +79,7 @@ export async function verdicts() {
   }
   // The last verdict is received now. No press reaches an older decision.
   for (let presses = 0; presses < 2; presses++) await undoes(page, /4.jpg cannot be undone.*received/);
-  assert.deepEqual((await lines("audit", "--action=undo", "--subject=grading")).map(({ by, images }) => [by, images]), [["nora", 1]]);
+  assert.deepEqual((await lines("audit", "--action=undo", "--subject=grading")).map(({ by, images }) => [by, images]), [["nina", 1]]);
   await page.context().close();
 }
 

@@ -245,13 +245,13 @@ export async function ordered() {
 /** A proxy answers in the gateway's place, and a name is registered anew while its image is shown. */
 export async function unproven() {
   await helio("register", "proof");
-  const { file } = await key("emil", "--receive=proof", "--send-to=proof");
+  const { file } = await key("egon", "--receive=proof", "--send-to=proof");
   await send(photographs("former", 1), "--to=proof");
   const page = await signedIn(file, site());
   await page.route("**/v1/uploads/**", (route) => (route.request().method() === "PATCH" ? route.fulfill({ body: "Sign in" }) : route.continue()));
   const outcome = await page.evaluate(async () => {
     const { uploadInPieces } = await import(new URL("pieces.js", document.querySelector("script[src]").src));
-    return uploadInPieces(new File(["cat"], "cat.png"), [], "emil", "proof", "one", () => {});
+    return uploadInPieces(new File(["cat"], "cat.png"), [], "egon", "proof", "one", () => {});
   });
   assert.match(outcome.text ?? "accepted", /not sent/);
   // A gateway that would drop the label lacks this route.
