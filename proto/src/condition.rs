@@ -84,6 +84,8 @@ pub struct Condition {
     pub is_flapping: bool,
     /// Whether it has yet to pass a read barrier, after its start or a long time without a leader.
     pub is_catching_up: bool,
+    /// Its clock, in milliseconds since 1970; 0 if it does not say.
+    pub wall_ms: u64,
 }
 
 /// What is left to repair, and how fast that goes.

@@ -48,9 +48,13 @@ async function problem(answer) {
 const QUESTION_MS = 60_000;
 /** The date of an answer has whole seconds, and takes time to arrive. */
 const SKEW_MS_MIN = 2000;
+/** The cluster's status may have waited for nodes that hang. */
+const LEAD_MS_MIN = 10_000;
 
 /** How far the gateway's clock is ahead of the browser's. */
 let skewMs = 0;
+/** How far the cluster's clock is ahead of the gateway's. That of `helio console` runs on the browser's machine. */
+let leadMs = 0;
 
 export async function json(path, options = {}) {
   const limits = [options.signal, options.method ? undefined : AbortSignal.timeout(QUESTION_MS)].filter(Boolean);
@@ -61,8 +65,14 @@ export async function json(path, options = {}) {
   return answer.json();
 }
 
-/** The time by the gateway's clock. The browser's may be far off. */
-export const clusterNow = () => Date.now() + skewMs;
+/** The time by the cluster's clock. The browser's may be far off. */
+export const clusterNow = () => Date.now() + skewMs + leadMs;
+
+/** @param {number} ms What the cluster's status has just said. */
+export function setClusterNow(ms) {
+  const lead = ms - Date.now() - skewMs;
+  leadMs = Math.abs(lead) > LEAD_MS_MIN ? lead : 0;
+}
 
 let newsTimer;
 

@@ -1,7 +1,7 @@
 // Asks how the cluster is, shows that in the header of every page, and remembers its counts for the charts.
 
 import { isShutOut } from "./keys.js";
-import { json } from "./parts.js";
+import { json, setClusterNow } from "./parts.js";
 import { every, refusal, timely } from "./widgets.js";
 
 const EVERY_MS = 5000;
@@ -13,7 +13,7 @@ const HISTORY_MS = 300_000;
 
 /** @typedef {{ images: number, bytes: number, first_bucket_us: number, buckets: number[] }} Accepted */
 /** @typedef {{ state: string, troubles: { reason: string, remedy: string }[], survives?: { text: string } }} Health */
-/** @typedef {{ health: Health, nodes?: { node: number, accepted?: Accepted }[] }} Report */
+/** @typedef {{ health: Health, now_ms?: number | null, nodes?: { node: number, accepted?: Accepted }[] }} Report */
 /** @typedef {{ ms: number, nodes: Map<number, Accepted> }} Sample */
 
 /** @type {Sample[]} */
@@ -34,6 +34,7 @@ export async function report(signal, patienceMs = PATIENCE_MS) {
     if (signal.aborted || isShutOut(refusal(error))) throw error;
     state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer, or reaches no node") };
   }
+  if (state.now_ms) setClusterNow(state.now_ms);
   const ms = Date.now();
   samples.push({ ms, nodes: new Map(state.nodes?.flatMap(({ node, accepted }) => (accepted ? [[node, accepted]] : []))) });
   samples.splice(0, samples.findIndex((sample) => sample.ms > ms - HISTORY_MS));

@@ -10548,6 +10548,7 @@ impl<'a> Condition<'a> {
   pub const VT_HAS_SLOW_PORT: ::flatbuffers::VOffsetT = 56;
   pub const VT_FLAPPING: ::flatbuffers::VOffsetT = 58;
   pub const VT_CATCHING_UP: ::flatbuffers::VOffsetT = 60;
+  pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 62;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10559,6 +10560,7 @@ impl<'a> Condition<'a> {
     args: &'args ConditionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
     let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_wall_ms(args.wall_ms);
     builder.add_frames(args.frames);
     builder.add_stalled_relays(args.stalled_relays);
     builder.add_stalled_deliveries(args.stalled_deliveries);
@@ -10795,6 +10797,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Condition::VT_CATCHING_UP, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn wall_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_WALL_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -10832,6 +10841,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<bool>("has_slow_port", Self::VT_HAS_SLOW_PORT, false)?
      .visit_field::<bool>("flapping", Self::VT_FLAPPING, false)?
      .visit_field::<bool>("catching_up", Self::VT_CATCHING_UP, false)?
+     .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
      .finish();
     Ok(())
   }
@@ -10866,6 +10876,7 @@ pub struct ConditionArgs<'a> {
     pub has_slow_port: bool,
     pub flapping: bool,
     pub catching_up: bool,
+    pub wall_ms: u64,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -10900,6 +10911,7 @@ impl<'a> Default for ConditionArgs<'a> {
       has_slow_port: false,
       flapping: false,
       catching_up: false,
+      wall_ms: 0,
     }
   }
 }
@@ -11026,6 +11038,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Condition::VT_CATCHING_UP, catching_up, false);
   }
   #[inline]
+  pub fn add_wall_ms(&mut self, wall_ms: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_WALL_MS, wall_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -11076,6 +11092,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("has_slow_port", &self.has_slow_port());
       ds.field("flapping", &self.flapping());
       ds.field("catching_up", &self.catching_up());
+      ds.field("wall_ms", &self.wall_ms());
       ds.finish()
   }
 }

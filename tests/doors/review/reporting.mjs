@@ -433,7 +433,7 @@ export async function laptop() {
   await leave(page, "small-screen");
 }
 
-/** The browser's clock is three hours ahead, and then as far behind. */
+/** The browser's clock is three hours ahead, and then as far behind. At last the gateway's is as wrong, like that of `helio console`. */
 export async function ages() {
   await helio("register", "aging");
   const began = Date.now();
@@ -442,15 +442,33 @@ export async function ages() {
   await send(numbered(1), "--to=aging");
   await sleep(3000);
   const page = await signedIn(adminKey);
-  for (const hours of [3, -3]) {
-    await page.clock.setSystemTime(Date.now() + hours * 3_600_000);
-    await page.goto(`${site()}/#/inboxes?search=aging`);
+  const hasTrueAge = async () => {
     const oldest = await page.locator("tr", { hasText: "aging" }).locator("[data-name=Oldest]").innerText();
     const seconds = Number(/^(\d+) s$/.exec(oldest)?.[1]);
     assert(seconds >= 1 && seconds <= (Date.now() - began) / 1000 + 5, oldest);
+  };
+  const findsLastHour = async () => {
     await page.goto(`${site()}/#/inboxes/aging?state=received`);
     await button(page, "Last hour").click();
     await page.getByText("2 matches").waitFor();
+  };
+  for (const hours of [3, -3]) {
+    await page.clock.setSystemTime(Date.now() + hours * 3_600_000);
+    await page.goto(`${site()}/#/inboxes?search=aging`);
+    await hasTrueAge();
+    await findsLastHour();
   }
+
+  const wrongNow = () => new Date(Date.now() + 3 * 3_600_000);
+  await page.clock.setSystemTime(wrongNow());
+  await page.route(/\/v1\/(?!.*thumbnail)/, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, headers: { ...response.headers(), date: wrongNow().toUTCString() } });
+  });
+  await page.goto(`${site()}/#/inboxes?search=aging`);
+  await page.reload();
+  await until(hasTrueAge);
+  await findsLastHour();
+  await page.unrouteAll({ behavior: "ignoreErrors" });
   await leave(page, "aging");
 }

@@ -41,7 +41,9 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
     let repair =
         Some(literal!(Repair { missing_bytes: 1, own_bytes: 2, bytes_per_second: 3, bytes_per_second_min: 4 }));
     let repairing = literal!(Condition { repair, ..Condition::default() });
+    let dated = literal!(Condition { wall_ms: 1_763_803_380_000, ..Condition::default() });
     vec![
+        ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(dated)) },
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(repairing)) },
         ClientReply::Missing { request, objects: vec![OBJECT], unconfirmed: 3 },
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(condition)) },

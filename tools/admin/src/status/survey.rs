@@ -344,7 +344,10 @@ impl Survey {
         let newest = self.newest();
         let told = |silent: &Silent| json!({ "address": silent.address, "error": silent.failure.text });
         let silent: Vec<Value> = self.silent.iter().map(told).collect();
+        // The leader's clock dates the images.
+        let clock = self.leader().and_then(|leader| self.conditions.get(&leader));
         json!({
+            "now_ms": clock.map(|condition| condition.wall_ms).filter(|ms| *ms > 0),
             "cluster": newest.map(|status| status.cluster.to_string()),
             "term": newest.map(|status| status.term.0),
             "leader": self.leader().map(|leader| leader.0),

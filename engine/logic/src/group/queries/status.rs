@@ -102,6 +102,7 @@ impl Reports {
             add_failed_reads(&mut condition, failed_reads);
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
+            condition.wall_ms = cx.now.wall_ms;
             condition.stalled_relays = self.outboxes.count();
             let mut lately = Counts::default();
             for &(refusal, times) in self.last.values().flat_map(|report| &report.refused_lately) {
