@@ -90,7 +90,7 @@ export async function keys() {
 export async function trouble() {
   await helio("register", "followed");
   await helio("register", "stuck", "--max-images=12");
-  await helio("register", "brief", "--keep-for=1s");
+  await helio("register", "brief", "--ttl=1s");
   await helio("register", "detect", "--pool");
   const page = await signedIn(adminKey, `${site()}/#/`);
   await summary(page, "Healthy");
