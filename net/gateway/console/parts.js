@@ -44,8 +44,34 @@ async function problem(answer) {
   }
 }
 
-export async function json(path, options) {
-  return (await ask(path, options)).json();
+/** A question is given up after so long. Pictures may fill a slow line. */
+const QUESTION_MS = 60_000;
+/** The date of an answer has whole seconds, and takes time to arrive. */
+const SKEW_MS_MIN = 2000;
+/** The cluster's status may have waited for nodes that hang. */
+const LEAD_MS_MIN = 10_000;
+
+/** How far the gateway's clock is ahead of the browser's. */
+let skewMs = 0;
+/** How far the cluster's clock is ahead of the gateway's. That of `helio console` runs on the browser's machine. */
+let leadMs = 0;
+
+export async function json(path, options = {}) {
+  const limits = [options.signal, options.method ? undefined : AbortSignal.timeout(QUESTION_MS)].filter(Boolean);
+  const answer = await ask(path, { ...options, signal: AbortSignal.any(limits) });
+  // Only here: pictures may come from a cache, with an old date.
+  const skew = Date.parse(answer.headers.get("Date")) + 500 - Date.now();
+  if (!Number.isNaN(skew)) skewMs = Math.abs(skew) > SKEW_MS_MIN ? skew : 0;
+  return answer.json();
+}
+
+/** The time by the cluster's clock. The browser's may be far off. */
+export const clusterNow = () => Date.now() + skewMs + leadMs;
+
+/** @param {number} ms What the cluster's status has just said. */
+export function setClusterNow(ms) {
+  const lead = ms - Date.now() - skewMs;
+  leadMs = Math.abs(lead) > LEAD_MS_MIN ? lead : 0;
 }
 
 let newsTimer;

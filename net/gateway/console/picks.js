@@ -3,7 +3,7 @@
 
 import { BulkDialog } from "./bulk.js";
 import { RETRY_IS_FINAL, retryAll } from "./decisions.js";
-import { count, el, say, warn } from "./parts.js";
+import { count, el, say, token, warn } from "./parts.js";
 import { ReplayDialog } from "./replay.js";
 import { stageOf, titleOf } from "./selection.js";
 import { Deed } from "./undo.js";
@@ -14,13 +14,32 @@ const SELECTED_MAX = 10_000;
 
 /** @typedef {import("./selection.js").Image} Image */
 
+/** The ticks of the last gallery outlive its page. The anchor is the place that was clicked last. */
+let kept = { gallery: "", ticked: /** @type {Map<number, Image>} */ (new Map()), anchor: 0 };
+
+/**
+ * Ticks hold for one inbox and filter: another would hide ticked images.
+ * @param {import("./selection.js").Selection} selection
+ */
+const galleryOf = ({ state, historyFilter }) => [token(), state.inbox, historyFilter].join();
+
+/**
+ * The viewer has decided an image.
+ * @param {import("./selection.js").Selection} selection
+ * @param {number} place
+ */
+export function untick(selection, place) {
+  if (kept.gallery === galleryOf(selection)) kept.ticked.delete(place);
+}
+
 export class Picks {
   /** @type {Map<number, Image>} By place, also those whose tiles have been scrolled away. */
-  #ticked = new Map();
+  #ticked;
   /** @type {WeakMap<Element, Image>} What each checkbox stands for. */
   #images = new WeakMap();
-  /** The place that was clicked last. */
-  #anchor = 0;
+  /** Clicks, one after the other. The buttons are disabled until the last is done, so that none acts on half a range. */
+  #queue = Promise.resolve();
+  #queued = 0;
   #all = this.#button("Select all", "plain", () => this.#select(this.selection));
   #failed = this.#button("Select all failed", "plain", () => this.#select(this.selection.withState("failed")));
   #none = this.#button("Select none", "plain", async () => this.#ticked.clear());
@@ -36,6 +55,9 @@ export class Picks {
   constructor(selection, rights) {
     this.selection = selection;
     this.rights = rights;
+    const gallery = galleryOf(selection);
+    if (kept.gallery !== gallery) kept = { gallery, ticked: new Map(), anchor: 0 };
+    this.#ticked = kept.ticked;
   }
 
   /**
@@ -44,21 +66,24 @@ export class Picks {
    * @returns {HTMLInputElement}
    */
   box(image) {
-    const click = (/** @type {MouseEvent} */ event) => this.#toggle(image.place, event.shiftKey);
+    const click = (/** @type {MouseEvent} */ event) => {
+      const current = this.#images.get(/** @type {Element} */ (event.target)) ?? image;
+      this.#run(() => this.#toggle(current, event.shiftKey));
+    };
     return el("input", { type: "checkbox", class: "pick", value: image.place, "aria-label": `Select ${titleOf(image)}`, click });
   }
 
   /**
-   * Shows a checkbox if its image can be selected. If not, it is no longer.
+   * Shows a checkbox if its image is selected, or can be.
    * @param {HTMLElement} box
    * @param {Image} image
    */
   admit(box, image) {
     this.#images.set(box, image);
-    box.hidden = !this.#fits(image);
     const ticked = this.#ticked.get(image.place);
-    // In another stage, it is not what the user has ticked. But while the buttons are at work, the lease may be this page's own.
-    if (ticked && stageOf(ticked) !== stageOf(image) && !this.element.disabled) this.#ticked.delete(image.place);
+    // In another stage, it is not what the user has ticked. But a lease may be this tab's own, which the viewer is just giving back.
+    if (ticked && ![stageOf(ticked), "in work"].includes(stageOf(image))) this.#ticked.delete(image.place);
+    box.hidden = !this.#fits(image) && !this.#ticked.has(image.place);
   }
 
   /** Brings the checkboxes and buttons up to date. */
@@ -84,25 +109,42 @@ export class Picks {
   }
 
   /**
-   * @param {number} place
-   * @param {boolean} isRange With all tiles between it and the last click.
+   * @param {Image} image
+   * @param {boolean} isRange With all images between it and the last click.
    */
-  #toggle(place, isRange) {
-    const start = (isRange && this.#anchor) || place;
-    const isAdded = !this.#ticked.has(place);
-    for (const image of boxes().map((box) => this.#images.get(box))) {
-      if (!image || image.place < Math.min(start, place) || image.place > Math.max(start, place)) continue;
-      if (isAdded) this.#ticked.set(image.place, image);
-      else this.#ticked.delete(image.place);
+  async #toggle(image, isRange) {
+    const { place } = image;
+    const start = (isRange && kept.anchor) || place;
+    if (this.#ticked.has(place)) {
+      for (const each of this.#ticked.keys()) if (each >= Math.min(start, place) && each <= Math.max(start, place)) this.#ticked.delete(each);
+    } else if (start === place) {
+      if (this.#fits(image)) this.#ticked.set(place, image);
+    } else {
+      await this.#tickRange(start, place);
     }
-    this.#anchor = place;
-    this.update();
+    kept.anchor = place;
+  }
+
+  /**
+   * Asks the cluster, since the grid has only the tiles near those in view.
+   * @param {number} start
+   * @param {number} end
+   */
+  async #tickRange(start, end) {
+    const { images, hasMore } = await this.selection.between(start, end, SELECTED_MAX).catch((error) => {
+      throw new Error(`The range is not selected. ${refusal(error).message}`);
+    });
+    if (hasMore) return warn(`The range is not selected: it has more than ${count(SELECTED_MAX)} images. Choose a shorter one.`);
+    const free = images.filter((image) => this.#fits(image));
+    for (const image of free) this.#ticked.set(image.place, image);
+    if (free.length < images.length) warn(`In work, and not selected: ${counted(images.length - free.length, "image")} of this range.`);
   }
 
   /** @param {import("./selection.js").Selection} selection */
   async #select(selection) {
     const { images, hasMore } = await selection.beside(0, 1, SELECTED_MAX);
-    this.#ticked = new Map(images.filter((image) => this.#fits(image)).map((image) => [image.place, image]));
+    this.#ticked.clear();
+    for (const image of images.filter((each) => this.#fits(each))) this.#ticked.set(image.place, image);
     if (hasMore) say(`The first ${count(SELECTED_MAX)} are selected.`);
     if (!this.#ticked.size) warn("No such image fits this filter.");
   }
@@ -137,11 +179,14 @@ export class Picks {
   }
 
   /** @param {() => Promise<void>} work */
-  async #run(work) {
+  #run(work) {
+    const { signal } = this.selection;
     this.element.disabled = true;
-    await work().catch((error) => this.selection.signal.aborted || warn(refusal(error).message));
-    this.element.disabled = false;
-    if (!this.selection.signal.aborted) this.update();
+    this.#queued++;
+    this.#queue = this.#queue.then(work).catch((error) => signal.aborted || warn(refusal(error).message)).then(() => {
+      this.element.disabled = --this.#queued > 0;
+      if (!signal.aborted) this.update();
+    });
   }
 }
 

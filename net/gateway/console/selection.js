@@ -16,7 +16,8 @@ const COUNTS_MAX = 16;
  * @typedef {Details & { place: number, from: string, name: string, bytes: number, accepted_ms: number, is_damaged: boolean, href: string,
  *   checksum: string, proof: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
  *   worker?: string | null, work?: { stage: string, attempts: number, reason: string, worker?: string | null } }} Image
- * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
+ * @typedef {{ waiting: number, bytes: number, erased?: number, erased_bytes?: number }} Amounts
+ * @typedef {Amounts & { inbox: string, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
  * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
  * @typedef {{ retained: Retained, images: Image[], next_past: number | null, count: number }} History
@@ -26,8 +27,10 @@ export class Selection {
   #address = location.hash;
   /** @type {History | undefined} As `state`, with its history. `open` sets it. */
   history;
-  /** Whether what is received now enters the history. */
-  retains = false;
+  /** @type {number | null | undefined} How long the cluster retains, once an inbox without a retention of its own has asked. */
+  #defaultForMs;
+  /** The most that the history holds; 0 if it retains nothing. */
+  #retainedBytesMax = 0;
   /** Whether the key may do more than look. */
   mayChange = false;
 
@@ -41,9 +44,7 @@ export class Selection {
   static async open(name, query, signal, rights) {
     const selection = new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
     selection.mayChange = mayReceiveFrom(rights, name);
-    const { retained } = await selection.#refreshHistory();
-    const retention = retained.retention ?? { for_ms: (await json("v1/retention", { signal })).default_for_ms, bytes: null };
-    selection.retains = retention.for_ms !== 0 && retention.bytes !== 0;
+    await selection.#refreshHistory();
     return selection;
   }
 
@@ -69,10 +70,26 @@ export class Selection {
     return this.mayChange && Boolean(this.state.pool) && !this.isHistory;
   }
 
+  /** Whether what is received now enters the history. */
+  get retains() {
+    return this.#retainedBytesMax > 0;
+  }
+
+  /**
+   * Whether the history has room for all of these.
+   * @param {Image[]} images
+   */
+  wouldRetain(images) {
+    return this.retains && images.reduce((sum, image) => sum + image.bytes, 0) <= this.#retainedBytesMax;
+  }
+
   /** The filter, as the routes of history spell it. */
   get historyFilter() {
     const filter = new URLSearchParams([...this.filter].map(([key, value]) => [key === "from" ? "sender" : key, value]));
     if (filter.get("state") === "fresh,waiting") filter.set("state", "waiting");
+    // People type a part of a path, and these routes match whole names.
+    const path = filter.get("path");
+    if (path && !path.includes("*")) filter.set("path", `*${path}*`);
     filter.sort();
     return filter;
   }
@@ -80,14 +97,14 @@ export class Selection {
   /** How many images there are, unless a filter hides some. */
   get total() {
     if (this.filter.size > Number(this.isHistory)) return undefined;
-    return this.isHistory ? this.history?.retained.images : this.state.waiting;
+    return this.isHistory ? this.history?.retained.images : loadOf(this.state).images;
   }
 
   /** It changes when images leave, or get another state. */
   get signature() {
-    const { last_place: last, waiting, pool } = this.state;
+    const { last_place: last, waiting, erased, pool } = this.state;
     const { images, oldest_ms: oldest } = this.history?.retained ?? {};
-    return [last - waiting, ...(this.isHistory ? [images, oldest] : [pool?.leased, pool?.waiting, pool?.failed])].join();
+    return [last - waiting, erased, ...(this.isHistory ? [images, oldest] : [pool?.leased, pool?.waiting, pool?.failed])].join();
   }
 
   /**
@@ -107,7 +124,10 @@ export class Selection {
 
   async #refreshHistory() {
     this.history = await this.#find([["limit", "1"]]);
-    return this.history;
+    const own = this.history.retained.retention;
+    if (!own && this.#defaultForMs === undefined) this.#defaultForMs = (await json("v1/retention", { signal: this.signal })).default_for_ms;
+    const retention = own ?? { for_ms: this.#defaultForMs, bytes: null };
+    this.#retainedBytesMax = retention.for_ms === 0 ? 0 : retention.bytes ?? Infinity;
   }
 
   /**
@@ -120,6 +140,26 @@ export class Selection {
     // Only the routes of history know origins and patterns.
     const needsHistory = this.filter.has("origin") || this.filter.get("path")?.includes("*");
     return this.#collect(place, this.#orderOf(direction), most, this.isHistory || needsHistory ? this.#listedFilter() : undefined);
+  }
+
+  /**
+   * The images from one place to another, both included, beginning at the first.
+   * @param {number} start
+   * @param {number} end
+   * @param {number} most
+   */
+  async between(start, end, most) {
+    const sign = start <= end ? 1 : -1;
+    const direction = this.isNewestFirst === sign < 0 ? 1 : -1;
+    /** @type {Image[]} */
+    const images = [];
+    for (let past = start - sign; images.length <= most;) {
+      const page = await this.beside(past, direction, Math.min(LIMIT_MAX, sign * (end - past)));
+      images.push(...page.images.filter(({ place }) => sign * (end - place) >= 0));
+      past = page.images.at(-1)?.place ?? end;
+      if (!page.hasMore || sign * (end - past) <= 0) break;
+    }
+    return { images: images.slice(0, most), hasMore: images.length > most };
   }
 
   /**
@@ -261,6 +301,12 @@ export class Selection {
     return json(`v1/inboxes/${encodeURIComponent(this.name)}/${route}?${query}`, { signal: this.signal });
   }
 }
+
+/**
+ * What waits in an inbox, without the places that erased images and withdrawn verdicts keep.
+ * @param {Amounts} inbox
+ */
+export const loadOf = ({ waiting, bytes, erased = 0, erased_bytes: erasedBytes = 0 }) => ({ images: waiting - erased, bytes: bytes - erasedBytes });
 
 /**
  * What people are told about an image; empty if it simply waits.

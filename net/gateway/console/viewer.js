@@ -3,11 +3,12 @@
 // Looking takes nothing. A reviewer holds the image that is shown, and gets only images that nobody else holds.
 
 import { counterpartOf, locate } from "./counterpart.js";
-import { mayOverrule } from "./decisions.js";
+import { mayFinish, mayOverrule } from "./decisions.js";
 import { authorsOf, factsOf, labelsOf, termsOf } from "./facts.js";
 import { Hold, Taken, holdNext, isFree, whoWasFirst } from "./hold.js";
 import { Pane } from "./pane.js";
 import { el, say, warn } from "./parts.js";
+import { untick } from "./picks.js";
 import { original, pictureOf, placeholder } from "./pictures.js";
 import { Position } from "./position.js";
 import { ReplayDialog } from "./replay.js";
@@ -21,6 +22,8 @@ import { NOT_READY, button, every, persist, press, redraw, refill } from "./widg
 const EVERY_MS = 1000;
 /** Presses of a key that wait for their turn. */
 const STEPS_MAX = 20;
+/** As many as a tab can undo. */
+const INTERRUPTED_MAX = 100;
 /** A reviewer who stays at one image for so long has left. */
 const HOLD_MINUTES_MAX = 10;
 
@@ -33,6 +36,7 @@ const HOLD_MINUTES_MAX = 10;
  * @property {Image} [image]
  * @property {Hold} [hold] While reviewing.
  * @property {boolean} [isSettled] The user has decided it, or knows who has.
+ * @property {boolean} [isInDoubt] Its last decision got no answer.
  * @property {Image} [inside] Once it is seen.
  * @property {import("./counterpart.js").Located} [located]
  * @property {Pane} [beside] With its input or result.
@@ -91,6 +95,8 @@ class View {
   /** Steps and decisions, one after the other. */
   #queue = Promise.resolve();
   #queued = 0;
+  /** @type {{ place: number, formerPlace?: number }[]} What was in view at each undo, the latest last. The review returns to these. */
+  #interrupted = [];
 
   /**
    * @param {Selection} selection
@@ -176,9 +182,11 @@ class View {
       say(`Reviewing has stopped after ${HOLD_MINUTES_MAX} minutes at one image. Press “Review” to go on.`);
       return this.#stopReview();
     }
-    if (shown.hold?.isHeld && image && stageOf(image) === "in work") return;
+    // The buttons stay, and the next decision leads on. Moving on unasked would give a repeated key to an unseen image.
+    if (shown.isInDoubt || shown.isSettled) return;
+    if (shown.hold?.isHeld && image && stageOf(image) === "in work") return this.#describe();
     if (shown.hold) return this.#enqueue(() => this.#holdAgain(shown));
-    const isWatched = selection.isReviewable && !this.#isFollowing && !shown.isSettled;
+    const isWatched = selection.isReviewable && !this.#isFollowing;
     if (isWatched && isDecided(shown.image, image)) void whoWasFirst(selection, shown.image).then(sayMeanwhile);
     if (!image || image.is_erased !== shown.image.is_erased) return this.show(shown.place, image);
     // It has another address now, and may have a result.
@@ -305,10 +313,33 @@ class View {
       const former = await undo(this.selection).finally(this.undoing.update);
       const image = await this.selection.returned(former);
       if (!image) return;
-      if (!this.#isReviewing) this.show(image.place, image);
-      else if (!await this.#showHeld(image)) return;
-      this.shown.formerPlace = former.place;
+      const { place, formerPlace } = this.shown;
+      if (!await this.#showReturned(image, former.place)) return;
+      if (place !== image.place) this.#interrupted = [...this.#interrupted.slice(1 - INTERRUPTED_MAX), { place, formerPlace }];
     });
+  }
+
+  /**
+   * Returns whether it has got the image.
+   * @param {Image} image
+   * @param {number} [formerPlace]
+   */
+  async #showReturned(image, formerPlace) {
+    if (!this.#isReviewing) this.show(image.place, image);
+    else if (!await this.#showHeld(image)) return false;
+    this.shown.formerPlace = formerPlace;
+    return true;
+  }
+
+  /** Goes back to what the last undo has replaced, if that is still free. Images that were put back lie at the end of the pool. */
+  async #resume() {
+    for (let last; (last = this.#interrupted.at(-1));) {
+      const image = await this.selection.at(last.place);
+      const isShown = image && image.place !== this.shown.place && !stageOf(image) && await this.#showReturned(image, last.formerPlace);
+      this.#interrupted.pop();
+      if (isShown) return true;
+    }
+    return false;
   }
 
   /** @param {1 | -1} direction */
@@ -325,6 +356,7 @@ class View {
    * @param {number} [place] From where.
    */
   async #move(direction, place = this.shown.formerPlace ?? this.shown.place) {
+    if (direction > 0 && await this.#resume()) return true;
     const hold = this.#isReviewing ? await holdNext(this.selection, this.rights, place, direction) : undefined;
     const next = this.#isReviewing ? hold?.image : (await this.selection.beside(place, direction, 1)).images[0];
     if (next) this.show(next.place, next, hold);
@@ -344,16 +376,23 @@ class View {
 
   /** @param {import("./review.js").Decision} decision */
   #decide(decision) {
-    const { isVerdict, overrules } = decision;
+    const { isVerdict, overrules, needsHistory } = decision;
     const { shown } = this;
     const { image } = shown;
     if (!image || this.#queued) return warn(NOT_READY);
     // At once, since a quick reviewer is already typing for the next image.
     const restore = this.panel.clear();
     this.#enqueue(async () => {
+      if (shown.isSettled) {
+        warn(`Nothing was changed: ${titleOf(image)} was decided before.`);
+        return void await this.#goOn();
+      }
       if (overrules && !await mayOverrule(image)) return restore();
-      const outcome = await new Deed(this.selection).make(decision, shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
+      if (needsHistory && !await mayFinish(this.selection, [image])) return restore();
+      const hold = shown.hold ?? new Hold(this.selection, this.rights, image);
+      const outcome = await new Deed(this.selection).make(decision, hold).catch((error) => {
         if (error instanceof Taken) return error;
+        shown.isInDoubt = hold.isInDoubt;
         restore();
         throw error;
       }).finally(this.undoing.update);
@@ -363,6 +402,7 @@ class View {
       void shown.hold?.release();
       shown.hold = undefined;
       shown.isSettled = true;
+      untick(this.selection, image.place);
       if (isVerdict && this.selection.isReviewable) this.#isReviewing = true;
       await this.#goOn();
     });

@@ -1,9 +1,11 @@
 // Parts of pages that change while people look at them: tables, questions, and loops that keep them current.
 
-import { count, el, pause, warn } from "./parts.js";
+import { clusterNow, count, el, pause, warn } from "./parts.js";
 
 const AGAIN_MS = 2000;
 const AGAIN_MS_MAX = 30_000;
+/** A gateway needs two seconds if most nodes hang. */
+const LATE_MS = 5000;
 /** What decides about images, or takes a decision back. */
 const DECIDING = ".review button, .undo button, dialog .danger";
 /** Not every browser counts taps. */
@@ -166,7 +168,7 @@ function trigger(control) {
  */
 export function agrees(question, consequence, verb) {
   /** @type {HTMLDialogElement} */
-  const dialog = el("dialog", { "aria-labelledby": "question" }, el("h2", { id: "question" }, question), el("p", {}, consequence),
+  const dialog = el("dialog", { "aria-label": question }, el("h2", {}, question), el("p", {}, consequence),
     el("div", { class: "row" },
       el("button", { type: "button", class: "plain", autofocus: true, click: () => dialog.close() }, "Cancel"),
       el("button", { type: "button", class: "danger", click: () => dialog.close("yes") }, verb)));
@@ -192,6 +194,18 @@ export async function every(ms, signal, work) {
 }
 
 /**
+ * Waits for fresh figures. If they are late, the old ones must not look current; but a slow line still gets its answer.
+ * @template T
+ * @param {Promise<T>} answer
+ * @param {(notice: HTMLElement) => void} onLate Gets what to show instead.
+ */
+export function timely(answer, onLate) {
+  const notice = "The node that serves this page does not answer. Wait, or open the console of another node.";
+  const timer = setTimeout(() => onLate(el("span", { class: "bad" }, notice)), LATE_MS);
+  return answer.finally(() => clearTimeout(timer));
+}
+
+/**
  * Tries something until it returns true or the page ends, with growing pauses.
  * @param {AbortSignal} signal
  * @param {() => Promise<boolean>} attempt
@@ -212,10 +226,10 @@ export const counted = (number, noun) => `${count(number)} ${noun}${number === 1
 
 /**
  * How long ago something was, such as "3 min".
- * @param {number} ms Since 1970.
+ * @param {number} ms Since 1970, by the cluster's clock.
  */
 export function age(ms) {
-  const seconds = Math.max(0, (Date.now() - ms) / 1000);
+  const seconds = Math.max(0, (clusterNow() - ms) / 1000);
   if (seconds < 120) return `${Math.floor(seconds)} s`;
   if (seconds < 7200) return `${Math.floor(seconds / 60)} min`;
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`;

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { photographs } from "./files.mjs";
 import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, until, viewing, work } from "./site.mjs";
 
@@ -227,6 +228,8 @@ export async function ordered() {
   assert(await width() > 2 * whole, "two fingers zoom");
   await touch([300], [200], [100]);
   await viewing(page, "IMG_05.jpg");
+  // Chromium may make no click of a tap that follows a quick pan sooner than a hand could.
+  await sleep(1000);
   await page.getByLabel("Next").tap();
   await viewing(page, "IMG_04.jpg");
   assert.equal(await width(), whole);
@@ -242,13 +245,13 @@ export async function ordered() {
 /** A proxy answers in the gateway's place, and a name is registered anew while its image is shown. */
 export async function unproven() {
   await helio("register", "proof");
-  const { file } = await key("emil", "--receive=proof", "--send-to=proof");
+  const { file } = await key("egon", "--receive=proof", "--send-to=proof");
   await send(photographs("former", 1), "--to=proof");
   const page = await signedIn(file, site());
   await page.route("**/v1/uploads/**", (route) => (route.request().method() === "PATCH" ? route.fulfill({ body: "Sign in" }) : route.continue()));
   const outcome = await page.evaluate(async () => {
     const { uploadInPieces } = await import(new URL("pieces.js", document.querySelector("script[src]").src));
-    return uploadInPieces(new File(["cat"], "cat.png"), [], "emil", "proof", "one", () => {});
+    return uploadInPieces(new File(["cat"], "cat.png"), [], "egon", "proof", "one", () => {});
   });
   assert.match(outcome.text ?? "accepted", /not sent/);
   // A gateway that would drop the label lacks this route.
