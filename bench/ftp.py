@@ -110,7 +110,7 @@ def _measure(options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     for number, host in enumerate(hosts, 1):
         flags = f"--id={number} --data=node-{number} --key=heliograph-keys/node-{number}.pem --cores=1"
         flags += f" --client={host}:7400 --peer={host}:7500 --http={host}:7480"
-        stack.enter_context(_running([options.helio, "node", *flags.split(), *members], host, 7480))
+        stack.enter_context(_running([options.helio, "node", "--volatile-data", *flags.split(), *members], host, 7480))
     os.environ["HELIO_KEY"] = "heliograph-keys/admin.pem"
     helio(f"register archive --timeout {_START_SECONDS}")
     helio("keys client cameras --send-as * --send-to archive")

@@ -2,6 +2,7 @@
 # What the shell suites share. A suite exits with 1 if a check failed, else with 77 if one could not run.
 TOP=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
 net=127.$((RANDOM % 250 + 2)).$((RANDOM % 250 + 2)) # Of this run alone, so no test looks for free ports. Node N is at $net.N.
+export HELIO_VOLATILE_DATA=1 # The folder of a run may lie on tmpfs or overlayfs.
 pids=()
 
 cannot_run() { echo "not run: $1"; exit 77; }

@@ -48,6 +48,7 @@ def main() -> int:
             isolation = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
             return subprocess.run([*isolation, sys.executable, "-B", *sys.argv], env={"PATH": os.environ["PATH"], "HOME": folder}).returncode
     shell("mount -t tmpfs -o size=6G gray $HOME && mount -t tmpfs gray /run")
+    os.environ["HELIO_VOLATILE_DATA"] = "1"
     os.chdir(os.environ["HOME"])
     try:
         result = SITUATIONS[options.situation](Site(options))

@@ -63,7 +63,7 @@ class Servers:
         self.system = system
         self.folder = folder
         self.ports: list[int] = []
-        self.environment = environment() | {"HOME": str(folder)}
+        self.environment = environment() | {"HOME": str(folder), "HELIO_VOLATILE_DATA": "1"}
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def addresses(self) -> str:

@@ -48,6 +48,7 @@ class Cluster:
             "PATH": os.environ["PATH"],
             "HOME": str(folder.resolve()),
             "HELIO_NODES": ",".join(f"{host}:7400" for host in self.hosts),
+            "HELIO_VOLATILE_DATA": "1",
         }
         self.admin = {"HELIO_KEY": str(folder.resolve() / "heliograph-keys/admin.pem")} if shape.keys else {}
 

@@ -31,6 +31,7 @@ def enter(helio, work, logs):
     for link, target in {"bin/helio": helio, "bin/python": sys.executable, "users": work, "logs": logs}.items():
         os.symlink(target, link)
     os.environ.update(HOME=str(home), TMPDIR=f"{home}/tmp", PATH=f"{home}/bin:{os.environ['PATH']}", AWS_EC2_METADATA_DISABLED="true")
+    os.environ["HELIO_VOLATILE_DATA"] = "1"
 
 
 def play(seed, world, draw, count):

@@ -28,7 +28,7 @@ class Network:
         self.folder = folder
         (folder / "bin").mkdir()
         (folder / "bin/helio").symlink_to(HELIO)
-        self.environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder)}
+        self.environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "HELIO_VOLATILE_DATA": "1"}
         ip("link set lo up")
         # Packets for a machine that is off vanish here without an answer.
         ip("link add void type veth peer name sink")

@@ -133,6 +133,18 @@ pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Ve
     findings
 }
 
+/// The kind of a directory's filesystem, if its files vanish with the machine's power or with a container. The
+/// directory need not exist.
+#[must_use]
+pub fn volatile_filesystem(directory: &Path) -> Option<&'static str> {
+    let directory = std::path::absolute(directory).ok()?;
+    match filesystem_of(directory.ancestors().find(|ancestor| ancestor.is_dir())?).ok()? {
+        Filesystem::Memory => Some("tmpfs"),
+        Filesystem::Overlay => Some("overlayfs"),
+        Filesystem::Btrfs | Filesystem::Other => None,
+    }
+}
+
 /// What an operator must know about a filesystem on which a node works.
 fn caution(filesystem: Filesystem, base: &Path) -> Option<Finding> {
     let at = base.display();

@@ -91,6 +91,10 @@ pub struct NodeConfig {
     /// Store images only on those drives, and move those in the data directory there.
     #[arg(long)]
     pub drives_only: bool,
+    /// This node's data may vanish: start on tmpfs or overlayfs, even with a key or peers. HELIO_VOLATILE_DATA=1 says
+    /// the same.
+    #[arg(long)]
+    pub volatile_data: bool,
     /// Where to listen for clients [default: from this node's --member, else 127.0.0.1:7400]
     #[arg(long, value_name = "HOST:PORT")]
     pub client: String,
@@ -314,6 +318,7 @@ impl Default for NodeConfig {
             data: PathBuf::new(),
             drives: Vec::new(),
             drives_only: false,
+            volatile_data: false,
             forget_drive: Vec::new(),
             accept_outdated: Vec::new(),
             lose: false,
@@ -379,6 +384,7 @@ impl NodeConfig {
         self.https_only |= file.https_only;
         self.insecure |= file.insecure;
         self.poll |= file.poll;
+        self.volatile_data |= file.volatile_data;
         if flags.contains_id("http_names") {
             self.http_names.splice(..0, file.http_names);
         }

@@ -335,6 +335,7 @@ fn start_cores(
             key_file: config.key_file().map(Path::to_owned),
             connections: of_clients.clone(),
             client_percent: config.client_percent,
+            refusal_of_peers: obstacles::of_volatile_storage(config).map(|finding| finding.text),
             ready: ready_sender.clone(),
             go,
         };

@@ -23,6 +23,7 @@ mod setup;
 mod small;
 #[path = "../cases/target_site.rs"]
 mod target_site;
+mod volatile;
 mod watching;
 
 use std::env;
@@ -42,7 +43,8 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 20] = [
+const TESTS: [Test; 21] = [
+    ("node_with_a_key_or_peers_refuses_tmpfs", volatile::FILESYSTEM_BYTES, volatile::memory),
     ("full_or_unmounted_archive_holds_images_up_and_fails_none", archiving::FILESYSTEM_BYTES, archiving::held_up),
     ("new_copies_pass_a_full_core", ageing::FILESYSTEM_BYTES, ageing::full_core),
     ("images_leave_the_data_directory_for_the_log_or_on_request", ageing::FILESYSTEM_BYTES, ageing::making_way),
@@ -65,7 +67,8 @@ const TESTS: [Test; 20] = [
     ("sender_notices_a_writer_that_uses_another_mount", watching::FILESYSTEM_BYTES, watching::other_path),
 ];
 
-const ROOT_TESTS: [Test; 14] = [
+const ROOT_TESTS: [Test; 15] = [
+    ("node_with_a_key_or_peers_refuses_overlayfs", volatile::FILESYSTEM_BYTES, volatile::overlay),
     ("sparse_copy_is_allocated_and_outlasts_a_full_disk", copies::FILESYSTEM_BYTES, copies::sparse),
     ("sparse_copy_without_room_starts_and_says_so", copies::FILESYSTEM_BYTES, copies::cramped),
     ("node_that_shares_blocks_with_a_backup_outlasts_a_full_disk", copies::FILESYSTEM_BYTES, copies::shared),

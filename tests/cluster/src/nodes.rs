@@ -296,7 +296,7 @@ impl Cluster {
                 command
             }
         };
-        command.env_remove("RUST_LOG").env_remove("HELIO_NODES");
+        command.env_remove("RUST_LOG").env_remove("HELIO_NODES").env("HELIO_VOLATILE_DATA", "1");
         let log = &self.setup.log;
         let log = if self.setup.checks_discards { discards::with_errors(log) } else { log.clone() };
         command.args(["node", "--exit-with-parent", "--log", &log, "--config"]).arg(self.config_path(number));

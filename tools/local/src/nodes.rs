@@ -115,7 +115,7 @@ impl Cluster {
     /// The same for one that is not running.
     pub fn start_node(&mut self, number: u64) -> Result<(), Problem> {
         let mut command = Command::new(&self.setup.program);
-        command.env_remove("RUST_LOG").env_remove("HELIO_NODES");
+        command.env_remove("RUST_LOG").env_remove("HELIO_NODES").env("HELIO_VOLATILE_DATA", "1");
         command
             .args(["node", "--exit-with-parent", "--log", &self.setup.log, "--config"])
             .arg(self.path(number, ".toml"));

@@ -84,6 +84,8 @@ pub(crate) struct CoreStart {
     pub(crate) connections: ConnectionCounts,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
+    /// Why this node must not start if its log names other members, which its configuration need not do.
+    pub(crate) refusal_of_peers: Option<String>,
     /// Reports that this core has recovered, or why not.
     pub(crate) ready: Sender<Result<(), NodeError>>,
     /// Gets a message when all cores have recovered. Closes without one if a core has not.
@@ -124,6 +126,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         key_file,
         connections,
         client_percent,
+        refusal_of_peers,
         ready,
         go,
     } = start;
@@ -137,6 +140,9 @@ pub(crate) async fn run_core(start: CoreStart) {
         Err(error) => return drop(ready.send(Err(error))),
     };
     if let Some(((cluster, incarnation, members), listeners)) = shard.belonging().zip(listeners.as_ref()) {
+        if let Some(text) = refusal_of_peers.filter(|_| members.len() > 1) {
+            return drop(ready.send(Err(NodeError::Machine { text })));
+        }
         let (keys, bound) = (keys.as_ref(), listeners.peer.address());
         let starting = Starting { config: &config, keys, cluster, incarnation, members, bound };
         if let Err(error) = Box::pin(starting.check()).await {

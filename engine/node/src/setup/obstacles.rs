@@ -29,7 +29,12 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
     let capacity = config.capacity();
     let sizes = config.sizes(cores);
     let is_made = DataDirView::open(&config.data).is_ok();
-    let mut findings = Vec::from_iter(match &config.own_cpus()[..] {
+    let has_peers = config.members.len() > 1 || !config.join.is_empty();
+    let mut findings = Vec::new();
+    if has_peers || config.key_file().is_some() {
+        findings.extend(of_volatile_storage(config));
+    }
+    findings.extend(match &config.own_cpus()[..] {
         [] if config.cores == 0 && !is_made => capacity.check_limits(sizes.core_bytes),
         [] => machine::check_cpus(cores, capacity.cpus(), is_made),
         named => cpus::check(named, config.poll),
@@ -37,12 +42,26 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
     findings.extend(of_growth(config, cores));
     findings.extend(capacity.check_memory(cores, sizes.core_bytes));
     findings.extend(machine::check(&config.data, cores, bytes, sizes.connections_max));
-    if config.members.len() > 1 || !config.join.is_empty() {
+    if has_peers {
         findings.extend(capacity.check_peers(cores, sizes.connections_max));
     }
     findings.extend(of_drives(config));
     findings.extend([&config.data].into_iter().chain(&config.drives).filter_map(|path| of_network(path)));
     findings
+}
+
+/// Refuses storage that vanishes. Only a lone node without a key passes for a trial, and is spared this check.
+pub fn of_volatile_storage(config: &NodeConfig) -> Option<Finding> {
+    if config.volatile_data || std::env::var_os("HELIO_VOLATILE_DATA").is_some_and(|value| value == "1") {
+        return None;
+    }
+    let mut directories = [&config.data].into_iter().chain(&config.drives);
+    let (path, kind) = directories.find_map(|path| Some((path, machine::volatile_filesystem(path)?)))?;
+    Some(refusal(format!(
+        "{}: is on {kind}, so accepted images would vanish with a reboot or with the container: put it on a disk, or \
+         mount a volume there. If this node's data may vanish, set HELIO_VOLATILE_DATA=1 or use --volatile-data",
+        path.display()
+    )))
 }
 
 fn of_network(path: &Path) -> Option<Finding> {
