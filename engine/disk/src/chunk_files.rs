@@ -505,7 +505,7 @@ pub fn payload_offset(slot: &Slot) -> u64 {
     DATA_OFFSET + u64::from(slot.extent.block) * BLOCK_BYTES as u64 + CHUNK_HEADER_BYTES as u64
 }
 
-fn offset_of(extent: Extent) -> u64 {
+pub(crate) fn offset_of(extent: Extent) -> u64 {
     let end = u64::from(extent.block) + u64::from(extent.blocks);
     assert!(extent.blocks > 0 && end <= u64::from(FILE_BLOCKS), "{extent:?} lies outside of its file");
     DATA_OFFSET + u64::from(extent.block) * BLOCK_BYTES as u64

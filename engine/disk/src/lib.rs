@@ -45,6 +45,7 @@ mod no_descriptor_test;
 mod open_files;
 mod page_folder;
 pub mod reading;
+pub mod remains;
 pub mod repair;
 mod set_aside;
 pub mod small_files;

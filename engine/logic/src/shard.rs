@@ -319,6 +319,9 @@ impl Stages {
             Input::PeerLoading { node } => self.group.iter_mut().for_each(|group| group.on_loading(node, cx.now)),
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
+            Input::Overwritten { file, result } => {
+                self.holder.chunks.space.on_overwritten(file, result.is_ok(), cx.now.mono_us);
+            }
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
             Input::FileCreated { file, result } => self.holder.chunks.space.on_file_created(file, result),
             Input::FileOpened { file } => self.holder.chunks.space.on_file_opened(file),
@@ -672,6 +675,8 @@ impl Stages {
                         ClaimChange::Begun(claim) => self.holder.on_claim(cx, claim),
                         ClaimChange::Freed(image, index) => self.holder.on_free(cx, image, index),
                         ClaimChange::Lost(image, index) => self.holder.on_lost(cx, image, index),
+                        ClaimChange::Erased(image, index) => self.holder.on_erased(cx, image, index),
+                        ClaimChange::Erasure(index) => self.holder.on_erasure(index, cx.now),
                         ClaimChange::Upto(index) => self.holder.claims_upto = index,
                     }
                 }

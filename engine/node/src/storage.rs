@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 use disk::SmallFiles;
 use disk::error::{is_device_fault, is_forbidden, is_no_descriptor, is_no_space};
+use disk::remains::Remains;
 use link::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
@@ -51,6 +52,48 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
             Err(error) => failed_in(&own, extent.file, "write a chunk", &error),
         }
     });
+}
+
+/// `Effect::Overwrite`.
+pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u64) {
+    let own = core.clone();
+    let file = extents[0].file;
+    let id = drive_of(file);
+    core.operate("overwriting of erased bytes", async move {
+        let overwritten = match find_remains(&own, &extents, reserve_bytes).await {
+            // Logic is about to hear of it.
+            Ok(_) if own.writes.is_retired(id) => return,
+            Ok(remains) => {
+                let _write = (!remains.is_empty()).then(|| (own.writes.begin(id), own.drives[&id].writing.begin()));
+                match remains.overwrite().await {
+                    Err(error) if !is_no_space(&error) => {
+                        return failed_in(&own, file, "overwrite erased bytes", &error);
+                    }
+                    written => written,
+                }
+            }
+            Err(error) => Err(error),
+        };
+        let result = overwritten.map_err(|error| {
+            let path = own.chunks.path(file);
+            tracing::warn!(path = %path.display(), %error, "cannot overwrite erased bytes; trying again");
+            if is_forbidden(&error) {
+                own.read_faults.note_forbidden(id, path);
+            }
+            DiskError::Refused
+        });
+        own.inputs.push(Input::Overwritten { file, result });
+    });
+}
+
+/// Where a file shares its blocks with a copy, zeros need space. They must not take the reserve.
+async fn find_remains(core: &Core, extents: &[Extent], reserve_bytes: u64) -> io::Result<Remains> {
+    let file = extents[0].file;
+    let remains = Remains::find(&core.chunks.path(file), extents).await?;
+    let may_write = remains.is_empty()
+        || core.chunks.room(drive_of(file)).await?.free_bytes > reserve_bytes
+        || core.chunks.allocate(file, reserve_bytes).await?;
+    if may_write { Ok(remains) } else { Err(io::ErrorKind::StorageFull.into()) }
 }
 
 /// `Effect::FileCreate`.

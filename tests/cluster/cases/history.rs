@@ -2,5 +2,6 @@
 
 mod deleting;
 mod finding;
+mod overwriting;
 mod replaying;
 mod user;

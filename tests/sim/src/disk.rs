@@ -72,6 +72,8 @@ pub struct CoreDisk {
     fronts: BTreeMap<(FileId, u32), Slot>, // the slots in front of chunks, also of those that are gone
     copies: BTreeMap<(ObjectId, u32), Vec<Slot>>, // the same, by image and chunk
     extents: BTreeMap<(FileId, u32), (u32, Facts)>,
+    /// Runs of blocks with bytes of an image, whether or not its slot is left: the end of each, by its beginning.
+    traces: BTreeMap<(FileId, u32), (u32, ObjectId)>,
 }
 
 impl CoreDisk {
@@ -123,6 +125,7 @@ impl CoreDisk {
         let Extent { file, block, blocks } = slot.extent;
         self.overwrite(slot.extent);
         self.extents.insert((file, block), (blocks, facts));
+        self.traces.insert((file, block), (block + blocks, slot.object));
         self.fronts.insert((file, block), slot);
         self.copies.entry((slot.object, slot.chunk)).or_default().push(slot);
     }
@@ -134,9 +137,29 @@ impl CoreDisk {
             // Its slot, but not all of its payload.
             1 => self.write(slot, Facts { crc32: !facts.crc32, ..facts }),
             // Payload without its slot.
-            2 => self.overwrite(slot.extent),
+            2 => {
+                let Extent { file, block, blocks } = slot.extent;
+                self.overwrite(slot.extent);
+                self.traces.insert((file, block), (block + blocks, slot.object));
+            }
             _ => self.write(slot, facts),
         }
+    }
+
+    /// The process ended while it overwrote these extents: any part of each is done.
+    pub fn tear_zeros(&mut self, extents: &[Extent], random: &mut Random) {
+        for &extent in extents {
+            let skipped = random.within(0, u64::from(extent.blocks)) as u32;
+            let blocks = random.within(0, u64::from(extent.blocks - skipped) + 1) as u32;
+            if blocks > 0 {
+                self.overwrite(Extent { block: extent.block + skipped, blocks, ..extent });
+            }
+        }
+    }
+
+    /// The images of which any byte is in a file.
+    pub fn traces(&self) -> impl Iterator<Item = (FileId, ObjectId)> {
+        self.traces.iter().map(|(&(file, _), &(_, object))| (file, object))
     }
 
     /// Whether all bytes of an object are durable.
@@ -234,7 +257,14 @@ impl CoreDisk {
     }
 
     /// Other bytes take the place of what was there.
-    fn overwrite(&mut self, Extent { file, block, blocks }: Extent) {
+    pub fn overwrite(&mut self, Extent { file, block, blocks }: Extent) {
+        let end = block + blocks;
+        let near = (file, block.saturating_sub(512))..(file, end);
+        let hit = Vec::from_iter(self.traces.extract_if(near, |_, (until, _)| *until > block));
+        for ((_, from), (until, object)) in hit {
+            let rests = [from..block, end..until].into_iter().filter(|rest| !rest.is_empty());
+            self.traces.extend(rests.map(|rest| ((file, rest.start), (rest.end, object))));
+        }
         let gone: Vec<(FileId, u32)> = self
             .extents
             .range((file, block.saturating_sub(512))..(file, block + blocks))

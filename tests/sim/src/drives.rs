@@ -98,7 +98,7 @@ impl Node {
         self.cores.iter_mut().for_each(|core| core.bad_sectors.clear());
     }
 
-    fn is_retired(&self, core: CoreId, file: FileId) -> bool {
+    pub fn is_retired(&self, core: CoreId, file: FileId) -> bool {
         self.drives.retired.contains(&(core, drive_of(file)))
     }
 
@@ -144,6 +144,7 @@ impl World {
     pub(crate) fn unless_drive_fails(&mut self, at: Address, done: Done) -> Option<Done> {
         let file = match &done {
             Done::ChunkWrite { chunks, .. } => chunks[0].0.extent.file,
+            Done::Overwrite { extents } => extents[0].file,
             Done::File { file } | Done::FileOpen { file } | Done::FileClose { file, .. } => *file,
             _ => return Some(done),
         };
@@ -191,6 +192,10 @@ impl World {
             | Effect::FileOpen { file, .. }
             | Effect::FileClose { file, .. } => {
                 assert!(!node.is_retired(at.core, file), "{at} writes to a drive that has failed")
+            }
+            Effect::Overwrite { ref extents, .. } => {
+                assert!(!node.is_retired(at.core, extents[0].file), "{at} overwrites on a drive that has failed");
+                assert!(disk.files.contains_key(&extents[0].file), "{at} overwrites a file that it has removed");
             }
             Effect::Send { message: PeerMessage::Stored { image, fingerprint, .. }, .. } => {
                 confirms(&ObjectId { image, fingerprint });

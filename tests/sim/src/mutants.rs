@@ -130,6 +130,10 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         }
         Mutant::EvictInVain => Run::large_image_meets_a_small_history,
         Mutant::EraseInOtherInboxes => Run::forwarded_image_is_erased,
+        Mutant::OnlyErasedExtents
+        | Mutant::ErasureNotedEarly
+        | Mutant::SnapshotHidesErasures
+        | Mutant::OverwriteNeighbour => Run::erased_bytes_go_despite_crashes,
         Mutant::OutdatedRoute
         | Mutant::TakeOverLags
         | Mutant::RetryByTargets

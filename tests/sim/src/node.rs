@@ -44,6 +44,7 @@ const SPACE_INTERVAL_US: u64 = 1_000_000;
 pub(crate) enum Done {
     ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, Facts)>, dues: Vec<Dues> },
     ChunkRead { ticket: Ticket, extent: Extent },
+    Overwrite { extents: Vec<Extent> },
     File { file: FileId },
     Scan { drive: DriveId },
     FileOpen { file: FileId },
@@ -65,6 +66,7 @@ impl Done {
         matches!(
             self,
             Done::ChunkWrite { .. }
+                | Done::Overwrite { .. }
                 | Done::FileOpen { .. }
                 | Done::FileClose { .. }
                 | Done::Flush { .. }
@@ -442,6 +444,7 @@ impl World {
                 Done::ChunkWrite { chunks, .. } if happens => {
                     chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 }
+                Done::Overwrite { extents } => core.tear_zeros(&extents, &mut self.random),
                 Done::File { file } if happens => core.create(file, self.random.draw()),
                 Done::FileOpen { file } if happens => core.open(file),
                 Done::FileRemove { file } if happens => core.remove(file),
@@ -616,6 +619,15 @@ impl World {
                 drop(dues);
                 chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 Input::ChunkWritten { ticket }
+            }
+            Done::Overwrite { extents } => {
+                let file = extents[0].file;
+                if forbids(file) || node.is_full && file.0.is_multiple_of(2) {
+                    Input::Overwritten { file, result: Err(DiskError::Refused) }
+                } else {
+                    extents.into_iter().for_each(|extent| core.overwrite(extent));
+                    Input::Overwritten { file, result: Ok(()) }
+                }
             }
             Done::FileRemove { file } => {
                 core.remove(file);

@@ -606,6 +606,7 @@ impl Run {
             self.step();
         }
         self.world.compare_states();
+        self.check_erased_bytes_go();
         self.check_nothing_is_held();
         self.done()
     }

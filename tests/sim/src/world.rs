@@ -698,6 +698,7 @@ impl World {
                 assert_eq!(block, extent.block + extent.blocks, "the chunks fill their extent");
                 Done::ChunkWrite { ticket, chunks, dues }
             }
+            Effect::Overwrite { extents, .. } => Done::Overwrite { extents },
             Effect::FileRemove { file } => Done::FileRemove { file },
             Effect::FileOpen { file, .. } => Done::FileOpen { file },
             Effect::FileClose { file, table, .. } => Done::FileClose { file, table },

@@ -87,6 +87,11 @@ fn erasing_reaches_one_inbox_or_all_forwards() {
 }
 
 #[test]
+fn erased_bytes_leave_every_disk_and_their_neighbours_outlast_crashes() {
+    with_tiny_pages(|| runs(4).for_each(|mut run| run.erased_bytes_go_despite_crashes()));
+}
+
+#[test]
 fn images_that_a_change_of_their_route_overtakes_are_proposed_anew() {
     let overtaken: u64 = with_tiny_pages(|| runs(2).map(|mut run| run.route_changes_while_images_are_sent()).sum());
     assert!(overtaken > 0);

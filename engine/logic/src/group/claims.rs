@@ -2,9 +2,13 @@
 //!
 //! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken it. Each batch
 //! is of the present state, and travels in order with the claims that records make and end.
+//!
+//! Every core hears of every erasure, since it may once have had the bytes. For those that a snapshot covers, the audit
+//! trail answers.
 
 use std::collections::VecDeque;
 
+use proto::history::HistoryAction;
 use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
 
@@ -25,6 +29,8 @@ pub(super) struct Claims {
     untold: SmallMap<CoreId, Vec<ClaimChange>>,
     awaited: u16, // cores that have not taken the last batch
     tell_all_us: u64,
+    /// A record at or after the last erasure, unless the cores know it.
+    erasure: Option<LogIndex>,
 }
 
 impl Claims {
@@ -32,7 +38,9 @@ impl Claims {
     pub fn new((node, incarnation): (NodeId, Incarnation), cores: u16, state: &State, out: &mut Vec<Effect>) -> Claims {
         let walk = Some((LogIndex(0), state.applied()));
         let (replaced, untold) = Default::default();
-        let mut claims = Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0, tell_all_us: 0 };
+        let erasure = last_erasure(state);
+        let mut claims =
+            Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0, tell_all_us: 0, erasure };
         claims.ask(out);
         claims
     }
@@ -99,13 +107,30 @@ impl Claims {
                 self.note(&[copies.holder], ClaimChange::Begun(claim));
             }
         }
+        let has_erased = is_erasure(record) && matches!(outcome, Outcome::History(..));
+        if has_erased {
+            self.erasure = Some(index);
+        }
         for freed in outcome.freed() {
-            self.note(&freed.holders, end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..))));
+            let change = if has_erased {
+                ClaimChange::Erased(freed.image, freed.index)
+            } else {
+                end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..)))
+            };
+            self.note(&freed.holders, change);
         }
     }
 
     /// Tells the cores what was noted. That must come before any other word about the state.
     pub fn tell(&mut self, cx: &mut Context<'_>, state: &State) {
+        if self.walk.is_none()
+            && self.replaced.is_empty()
+            && let Some(index) = self.erasure.take()
+        {
+            for core in 0..self.cores {
+                self.untold.entry(CoreId(core)).or_default().push(ClaimChange::Erasure(index));
+            }
+        }
         for (core, mut changes) in std::mem::take(&mut self.untold).into_iter().filter(|(core, _)| core.0 < self.cores)
         {
             changes.extend(self.replaced.is_empty().then_some(ClaimChange::Upto(state.applied())));
@@ -127,6 +152,9 @@ impl Claims {
     /// A snapshot has replaced the state.
     pub fn on_replaced(&mut self, cx: &mut Context<'_>, before: State, after: &State) {
         self.replaced.push_back((before.into_images(), LogIndex(0)));
+        if !Mutant::SnapshotHidesErasures.is_planted() {
+            self.erasure = self.erasure.max(last_erasure(after));
+        }
         self.walk_again(cx, after);
     }
 
@@ -150,6 +178,19 @@ impl Claims {
             self.untold.entry(holder.address.core).or_default().push(change);
         }
     }
+}
+
+/// One in an archive counts, too: its images may have left the history, and still lie in free blocks.
+fn is_erasure(record: &RecordBody) -> bool {
+    let RecordBody::ChangeHistory(change) = record else { return false };
+    matches!(
+        change.body,
+        HistoryAction::Erase { .. } | HistoryAction::EraseAll { .. } | HistoryAction::NoteErasure { .. }
+    )
+}
+
+fn last_erasure(state: &State) -> Option<LogIndex> {
+    Some(state.trail().last_erasure()).filter(|index| *index > LogIndex(0))
 }
 
 fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> ClaimChange {

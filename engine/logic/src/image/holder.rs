@@ -20,6 +20,7 @@
 //! | `repair`, `repair_queue` | fetches them from other holders |
 //! | `agenda`, `throttle` | in which order; as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
+//! | `overwriting` | when the free blocks are overwritten after an erasure |
 //! | `settling` | when the room is known after a start |
 //! | `moves`, `moving` | moves chunks to make room |
 //! | `neighbours`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
@@ -30,6 +31,7 @@ mod moves;
 mod moving;
 mod neighbours;
 mod object;
+mod overwriting;
 mod packed;
 mod packing;
 mod repair;
@@ -59,6 +61,7 @@ use proto::versions::Version;
 use self::moves::Moves;
 use self::neighbours::Neighbours;
 use self::object::{Chunk, Object};
+use self::overwriting::Overwriting;
 use self::packed::Packed;
 pub(crate) use self::repair::is_of_repair;
 use self::repair_queue::Repairs;
@@ -96,6 +99,7 @@ pub(crate) struct Holder {
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
+    overwriting: Overwriting,
     settling: Settling,
     spares: Spares,
     bad_before: Vec<RangeInclusive<ImageId>>, // from the bookmark: read again before they count
@@ -132,6 +136,7 @@ impl Holder {
             look_us: 0,
             asked_upto: ObjectId::default(),
             repairs: Repairs::new(config.entropy[3], throttle),
+            overwriting: Overwriting::default(),
             settling: Settling::default(),
             spares: Spares::default(),
             bad_before: Vec::new(),
@@ -144,6 +149,7 @@ impl Holder {
     pub fn on_file_found(&mut self, found: ChunkFileStart, now: Now) {
         let slots = self.chunks.space.take_over(found);
         self.take_over(slots, now);
+        self.overwriting.on_file_found(&mut self.chunks, now.mono_us);
     }
 
     /// Core 0 tells what all cores store.
@@ -376,6 +382,20 @@ impl Holder {
         }
     }
 
+    /// The same for an image that was erased. Its bytes are overwritten at once.
+    pub fn on_erased(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex) {
+        self.unpack(image, cx.now);
+        let claimed = self.of_image(image).filter(|(_, known)| known.claim == index);
+        let slots: Vec<Slot> = claimed.flat_map(|(_, known)| known.chunks.iter().filter_map(Chunk::slot)).collect();
+        self.on_free(cx, image, index);
+        slots.iter().for_each(|slot| self.chunks.space.note_erased(slot.extent));
+    }
+
+    /// Something was erased, at the latest by this record.
+    pub fn on_erasure(&mut self, index: LogIndex, now: Now) {
+        self.overwriting.on_erasure(&mut self.chunks, index, now.mono_us);
+    }
+
     /// All claims of the records applied at start were told.
     pub fn on_claims_complete(&mut self, cx: &mut Context<'_>) {
         self.claims_complete = true;
@@ -477,6 +497,8 @@ impl Holder {
                 [self.image_bytes, self.image_bytes + self.neighbours.image_bytes, self.chunks.space.fullest_bytes()];
             self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
         }
+        let is_sorted_out = self.is_settled() && self.sweep.is_none() && !self.chunks.space.is_loading();
+        self.overwriting.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono_us);
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx, |id| self.moves.has(id));
         self.refuse_for_space(cx, hopeless);
@@ -666,7 +688,9 @@ impl Holder {
 
     fn drop_object(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         self.unpromise(object);
-        self.undecided.remove(&object);
+        if self.undecided.remove(&object) {
+            self.overwriting.on_stray(&mut self.chunks, cx.now.mono_us);
+        }
         self.spares.free_all(&mut self.chunks, object);
         self.abandon_repair(cx, object);
         let known = self.objects.remove(&object).expect("the caller found it");

@@ -5,9 +5,10 @@
 //! images     due_ms, 1 in a pass or else 0, the first birth that it skips or 0, the number of places; file and block of each
 //! snapshots  due_ms, 1 in a pass or else 0, index
 //! bad        for each range of images: session and sequence of the first, and of the last
+//! erasures   if there were any: the record up to which their bytes are overwritten. Releases up to 0.6.0 skip it
 //! ```
-//! It only ever causes reads. A damaged one makes a pass due at once. "HELIOSC1" has a session, a sequence and a chunk
-//! after its first two numbers, which name no place: such a pass begins again.
+//! Losing it only repeats work. A damaged one makes a pass due at once. "HELIOSC1" has a session, a sequence and a
+//! chunk after its first two numbers, which name no place: such a pass begins again.
 
 use std::ops::RangeInclusive;
 
@@ -29,6 +30,8 @@ pub(crate) struct Bookmark {
     pub snapshots: Progress<LogIndex>,
     /// Covers the images that read wrong or not at all, and are not repaired yet.
     pub bad: Vec<RangeInclusive<ImageId>>,
+    /// The bytes of what was erased up to this record are overwritten.
+    pub overwritten: LogIndex,
 }
 
 /// How far a pass over the chunks has come.
@@ -66,7 +69,7 @@ impl<At> Progress<At> {
 
 impl Bookmark {
     pub fn encode(&self) -> Vec<u8> {
-        let Bookmark { images, snapshots, bad } = self;
+        let Bookmark { images, snapshots, bad, overwritten } = self;
         let Places { births_end, of_drives } = images.at.clone().unwrap_or_default();
         let mut numbers =
             vec![images.due_ms, images.at.is_some().into(), births_end.unwrap_or(0), of_drives.len() as u64];
@@ -74,6 +77,9 @@ impl Bookmark {
         numbers.extend([snapshots.due_ms, snapshots.at.is_some().into(), snapshots.at.unwrap_or_default().0]);
         for image in bad.iter().flat_map(|range| [range.start(), range.end()]) {
             numbers.extend([image.session.0, image.sequence.0]);
+        }
+        if *overwritten > LogIndex(0) {
+            numbers.push(overwritten.0);
         }
         let mut bytes = MAGIC.to_vec();
         bytes.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
@@ -98,7 +104,8 @@ impl Bookmark {
         let (&[due_ms, in_pass, index], rest) = rest.split_first_chunk()?;
         let snapshots = Progress { due_ms, at: (in_pass == 1).then_some(LogIndex(index)) };
         let bad = rest.chunks_exact(4).map(|range| image(&range[..2])..=image(&range[2..])).collect();
-        Some(Bookmark { images, snapshots, bad })
+        let overwritten = LogIndex(rest.chunks_exact(4).remainder().first().copied().unwrap_or(0));
+        Some(Bookmark { images, snapshots, bad, overwritten })
     }
 }
 
@@ -131,9 +138,9 @@ mod tests {
     #[test]
     fn largest_bookmark_fits_into_a_block() {
         let bad = vec![image(1)..=image(1); BAD_RANGES_MAX];
-        assert!(
-            Bookmark { images: pass_over(DRIVES_MAX + 1), bad, ..Bookmark::default() }.encode().len() <= BLOCK_BYTES
-        );
+        let largest =
+            Bookmark { images: pass_over(DRIVES_MAX + 1), bad, overwritten: LogIndex(1), ..Bookmark::default() };
+        assert!(largest.encode().len() <= BLOCK_BYTES);
     }
 
     #[test]
@@ -145,6 +152,7 @@ mod tests {
             images: Progress { due_ms: 9, at: Some(Places::default()) },
             snapshots: Progress { due_ms: 7, at: Some(LogIndex(11)) },
             bad: vec![image(5)..=image(8)],
+            overwritten: LogIndex(0),
         };
         assert_eq!(Bookmark::decode(&bytes), Some(expected));
     }
@@ -155,6 +163,7 @@ mod tests {
             images: pass_over(2),
             snapshots: Progress { due_ms: 7, at: None },
             bad: vec![image(1)..=image(1), image(5)..=image(8)],
+            overwritten: LogIndex(12),
         };
         let bytes = bookmark.encode();
         assert_eq!(Bookmark::decode(&bytes), Some(bookmark));

@@ -317,6 +317,13 @@ pub enum Input {
         /// Which.
         ticket: Ticket,
     },
+    /// Completion of `Effect::Overwrite`.
+    Overwritten {
+        /// In which file.
+        file: FileId,
+        /// An error says that the file cannot be written now, and that its chunks are unharmed.
+        result: Result<(), DiskError>,
+    },
     /// Completion of `Effect::ChunkRead`.
     ChunkRead {
         /// Which.
@@ -536,6 +543,13 @@ pub enum Effect {
         extent: Extent,
         /// The buffers and their slots.
         chunks: Vec<(BufId, [u8; SLOT_BYTES])>,
+    },
+    /// Makes free blocks zeros, durably. Their file may be closed. One at a time for each drive.
+    Overwrite {
+        /// At least one, ascending, and all in one file.
+        extents: Vec<Extent>,
+        /// What must stay free on its filesystem, if the file shares blocks with a copy.
+        reserve_bytes: u64,
     },
     /// Reads a chunk into a new buffer, header included.
     ChunkRead {
@@ -973,6 +987,10 @@ pub enum ClaimChange {
     Freed(ImageId, LogIndex),
     /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
     Lost(ImageId, LogIndex),
+    /// The same as `Freed`, because the image was erased.
+    Erased(ImageId, LogIndex),
+    /// Something was erased, at the latest by this record. The core has heard of all claims that have ended until then.
+    Erasure(LogIndex),
     /// The core has now heard what all records up to this one mean for it.
     Upto(LogIndex),
 }

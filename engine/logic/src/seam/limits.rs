@@ -191,6 +191,19 @@ pub const FETCH_TIMEOUT_US: u64 = 2_000_000;
 pub const FETCH_AGAIN_US: u64 = 500_000;
 /// Missing bytes that a record claims are fetched after this long: right after a start, later records may free them.
 pub const REPAIR_AFTER_US: u64 = 500_000;
+/// Time from an erasure to the pass over the free blocks, and between two passes. Meanwhile a core drops its surplus
+/// copies, and further erasures come to share the pass.
+pub const OVERWRITE_PAUSE_US: u64 = 10_000_000;
+/// For so long after an erasure, dropping a surplus copy causes another pass.
+pub const OVERWRITE_STRAYS_US: u64 = 600_000_000;
+/// Extents that a core overwrites at a time on one drive.
+pub const OVERWRITE_EXTENTS_MAX: usize = 16;
+/// Their blocks.
+pub const OVERWRITE_BLOCKS_MAX: u32 = 512;
+/// Files or extents in which one turn looks for them.
+pub const OVERWRITE_LOOKS_MAX: usize = 256;
+/// Extents of erased images on one drive that are overwritten ahead of the pass.
+pub const OVERWRITE_URGENT_MAX: usize = 1 << 18;
 /// Time after which a read that failed is tried again.
 pub const REREAD_US: u64 = 1_000_000;
 /// A part of the log or of a snapshot is replaced when so many further reads of it have failed.

@@ -341,6 +341,14 @@ mutants! {
     TimesAscend = "times-ascend",
     /// A receiver erases an image for all others, too (P10).
     EraseInOtherInboxes = "erase-in-other-inboxes",
+    /// Only the extents that an erasure frees are overwritten, and no earlier copy.
+    OnlyErasedExtents = "only-erased-extents",
+    /// The bookmark names an erasure before its bytes are overwritten.
+    ErasureNotedEarly = "erasure-noted-early",
+    /// A node that catches up by a snapshot does not hear of the erasures in it.
+    SnapshotHidesErasures = "snapshot-hides-erasures",
+    /// Overwriting takes one block too many (P10).
+    OverwriteNeighbour = "overwrite-neighbour",
     /// An image follows rules that have changed since the leader read them (P2).
     OutdatedRoute = "outdated-route",
     /// An image reaches only an inbox whose name a route has taken meanwhile (P2).

@@ -71,6 +71,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         }
         Effect::TestPackets { node } => core.peers.test_packets(node),
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
+        Effect::Overwrite { extents, reserve_bytes } => storage::overwrite(core, extents, reserve_bytes),
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
         Effect::FileCreate { file, reserve_bytes } => storage::file_create(core, file, reserve_bytes),
         Effect::FileOpen { file, signature, reserve_bytes } => storage::file_open(core, file, signature, reserve_bytes),

@@ -86,7 +86,10 @@ fn passed_on_images_are_shown_and_saved_with_their_own_labels() {
     shell(&site.path("node1/snapshots"), "rm *.snap");
     let out = json_lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
     let is_graded = |line: &&Value| line["labels"]["by"] == "grade" && line["outcome"] == "intact";
-    assert_eq!(Vec::from_iter(out.iter().filter(is_graded).map(|line| &line["path"])), ["day/0.png", "day/1.png"]);
+    // The inboxes are named by their records, which say nothing about their order.
+    let mut graded = Vec::from_iter(out.iter().filter(is_graded).map(|line| line["path"].as_str().unwrap()));
+    graded.sort_unstable();
+    assert_eq!(graded, ["day/0.png", "day/1.png"], "{out:#?}");
 }
 
 #[test]

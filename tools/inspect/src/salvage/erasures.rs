@@ -9,7 +9,7 @@ use proto::history::Original;
 use proto::ids::ObjectId;
 use proto::record::RecordBody;
 
-use super::history::{History, Need};
+use super::history::{History, Need, input_of};
 use super::log::Log;
 
 /// `held` are the objects of which the directory or its drives have chunks.
@@ -34,6 +34,13 @@ pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectI
         if let Some(index) = everywhere.get(&image.original) {
             recorded.insert(image.original);
             history.erased.extend(counts(index).then(|| image.bytes()));
+        }
+        // Its input may have lost its record, and no chunk tells of bytes that are overwritten.
+        if image.lacks_owner
+            && let Some(input) = input_of(&image.description)
+            && everywhere.get(&input).is_some_and(counts)
+        {
+            history.erased.insert(ObjectId { image: input, ..image.object });
         }
         // An ordered inbox refuses to erase an image that waits behind others.
         let is_pool = history.receivers.get(&key.inbox).is_some_and(|receiver| receiver.is_pool);

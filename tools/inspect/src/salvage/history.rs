@@ -157,6 +157,11 @@ impl Image {
     }
 }
 
+/// The image that a worker has made this one of, as its label says.
+pub fn input_of(description: &Description) -> Option<ImageId> {
+    description.details().label("input")?.parse().ok()
+}
+
 impl Need {
     pub fn may_be_retained(self) -> bool {
         matches!(self, Need::Received | Need::Retained)
@@ -192,7 +197,7 @@ impl History {
 
     /// The image that a record passes on. Its label tells, also where places are unknown.
     fn passed_by(&self, ready: &Ready) -> Option<&Image> {
-        let image = ready.description.details().label("input").filter(|_| ready.passes())?.parse().ok()?;
+        let image = input_of(&ready.description).filter(|_| ready.passes())?;
         let (_, input) = self.images.range(Key::all_of(ObjectId { image, fingerprint: ready.fingerprint })).next()?;
         Some(&input.image)
     }

@@ -130,12 +130,19 @@ impl Holder {
         let mut images = self.repairs.bad.iter().map(|object| object.image);
         let mut bad: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();
         bad.extend(images.next().map(|first| first..=images.next_back().unwrap_or(first)));
-        self.claims_complete.then(|| Bookmark { images: self.scrub.progress(), bad, ..Bookmark::default() })
+        let overwritten = self.overwriting.noted;
+        self.claims_complete.then(|| Bookmark {
+            images: self.scrub.progress(),
+            bad,
+            overwritten,
+            ..Bookmark::default()
+        })
     }
 
     /// Continues where an earlier process ended.
     pub fn resume(&mut self, bookmark: &Bookmark, now: Now) {
         self.scrub.resume(&bookmark.images, now);
+        self.overwriting.noted = bookmark.overwritten;
         if !Mutant::ForgetBadCopies.is_planted() {
             self.bad_before.clone_from(&bookmark.bad);
         }

@@ -175,6 +175,16 @@ impl Chunks {
         self.writing.values().flatten().copied().collect()
     }
 
+    /// The newest read or write that is under way.
+    pub fn last_transfer(&self) -> Option<Ticket> {
+        self.writing.keys().next_back().max(self.reads.keys().next_back()).copied()
+    }
+
+    /// Whether that one and all before it have ended.
+    pub fn has_ended(&self, last: Option<Ticket>) -> bool {
+        self.writing.keys().next().into_iter().chain(self.reads.keys().next()).all(|first| Some(*first) > last)
+    }
+
     /// Asks for what the inputs so far made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.start_waiting(cx);
@@ -194,6 +204,12 @@ impl Chunks {
                 }
                 FileStep::Remove(file) => Effect::FileRemove { file },
             });
+        }
+        while let Some(mut extents) = self.space.take_overwrite(cx.now.mono_us) {
+            if Mutant::OverwriteNeighbour.is_planted() {
+                extents[0].blocks += 1;
+            }
+            cx.out.push(Effect::Overwrite { extents, reserve_bytes: self.space.reserve_bytes() });
         }
     }
 

@@ -231,6 +231,44 @@ impl Drives {
         self.space_of(extent.file).free(extent);
     }
 
+    /// See `Remains::note_erased`.
+    pub fn note_erased(&mut self, extent: Extent) {
+        self.space_of(extent.file).remains.note_erased(extent);
+    }
+
+    /// Whether free blocks may have erased bytes.
+    pub fn owe_overwriting(&mut self, is_owed: bool) {
+        self.drives.iter_mut().for_each(|drive| drive.space.remains.is_owed = is_owed);
+    }
+
+    /// Begins to overwrite all free blocks that may have bytes of images.
+    pub fn begin_pass(&mut self) {
+        self.drives.iter_mut().for_each(|drive| drive.space.remains.begin_pass());
+    }
+
+    /// Whether that has ended, on the drives that take writes.
+    pub fn is_pass_over(&self) -> bool {
+        self.writable().all(|space| space.remains.is_idle())
+    }
+
+    /// Whether it has left out none of their files.
+    pub fn was_pass_whole(&self) -> bool {
+        !self.writable().any(|space| space.remains.has_refused())
+    }
+
+    /// The free blocks to overwrite now. Ask until there are none. A chunk that finds no room gets its answer first.
+    pub fn take_overwrite(&mut self, now_us: u64) -> Option<Vec<Extent>> {
+        if self.writable().all(Space::lacks_room) {
+            return None;
+        }
+        self.drives.iter_mut().find_map(|drive| drive.writable()?.lend(now_us))
+    }
+
+    /// See `Space::on_overwritten`.
+    pub fn on_overwritten(&mut self, file: FileId, is_done: bool, now_us: u64) {
+        self.space_of(file).on_overwritten(file, is_done, now_us);
+    }
+
     /// A birth number for a new slot.
     pub fn next_birth(&mut self) -> u64 {
         self.next_birth += 1;

@@ -78,6 +78,22 @@ impl File {
         best
     }
 
+    /// The first free blocks in a row within a stretch.
+    pub fn first_free_in(&self, stretch: Range<u32>) -> Option<Range<u32>> {
+        let mut runs = self.free.range(..stretch.start).next_back().into_iter().chain(self.free.range(stretch.start..));
+        let (&start, &blocks) = runs.find(|&(start, blocks)| start + blocks > stretch.start)?;
+        Some(start.max(stretch.start)..stretch.end.min(start + blocks)).filter(|run| !run.is_empty())
+    }
+
+    /// Takes free extents for a while, also from a closed file.
+    pub fn lend(&mut self, extents: &[Extent]) {
+        for &extent in extents {
+            let was_free = self.take_exactly(extent);
+            assert!(was_free, "{extent:?} is in use");
+        }
+        self.run_blocks = self.free.values().copied().max().unwrap_or(0);
+    }
+
     /// Takes this very extent if all of it is free.
     pub fn take_exactly(&mut self, extent: Extent) -> bool {
         let Some((&start, &length)) = self.free.range(..=extent.block).next_back() else { return false };

@@ -7,6 +7,7 @@
 //! | `upkeep` | which files are drained, converted or removed |
 //! | `joining` | which gaps are joined for large chunks |
 //! | `shedding` | which files make way for the log |
+//! | `remains` | which free blocks are overwritten after an erasure |
 //! | `faults` | what follows when a read or write fails |
 //! | `layout`, `slot`, `slots` | the format of chunk files |
 
@@ -18,6 +19,7 @@ mod faults;
 mod file;
 mod joining;
 pub mod layout;
+mod remains;
 mod shedding;
 pub mod slot;
 mod slots;

@@ -63,7 +63,10 @@ impl Space {
     pub(super) fn take_leaving(&mut self) -> Option<FileStep> {
         let is_quiet = self.upkeep.draining.is_none() && !self.upkeep.is_removing;
         let id = self.upkeep.leaving.take_if(|id| {
-            is_quiet && self.files[id].stage == Stage::Closed && self.files[id].free_blocks == FILE_BLOCKS
+            is_quiet
+                && self.files[id].stage == Stage::Closed
+                && self.files[id].free_blocks == FILE_BLOCKS
+                && self.remains.release(*id)
         })?;
         Some(self.remove(id))
     }

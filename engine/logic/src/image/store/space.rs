@@ -15,6 +15,7 @@ use std::ops::Range;
 
 use crate::image::store::file::{File, Stage};
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
+use crate::image::store::remains::Remains;
 use crate::image::store::slot::{Slot, slots_in, table_of};
 use crate::image::store::slots::Slots;
 use crate::seam::io::{DiskError, Extent, FileId, Room};
@@ -99,6 +100,7 @@ pub struct Space {
     by_run: Ranking,             // and by the most in a row
     pub(super) upkeep: Upkeep,
     pub(super) joining: Joining,
+    pub(super) remains: Remains,
     closing: usize,                        // files
     pub(super) active: Vec<FileId>,        // neither closed nor closing
     is_preparing: bool,                    // a file is being made or opened
@@ -147,6 +149,7 @@ impl Space {
         self.is_stuck = false;
         file.live_blocks = FILE_BLOCKS - file.free_blocks;
         self.add_file(id, file);
+        self.remains.note_stale(id);
         self.change(id, File::close);
         slots
     }
@@ -230,6 +233,7 @@ impl Space {
     /// Gives an extent back. Its slot stays on disk until its blocks are used again.
     pub fn free(&mut self, extent: Extent) {
         let slot = self.slots.remove(extent);
+        self.remains.note_stale(extent.file);
         self.change(extent.file, |file| {
             file.give_back(extent);
             file.live_blocks -= slot.map_or(0, |_| extent.blocks);
@@ -242,6 +246,23 @@ impl Space {
         if self.unallocated.contains(&extent.file) {
             self.unallocated_blocks += u64::from(extent.blocks);
         }
+        self.is_stuck = false;
+    }
+
+    /// The free blocks to overwrite now, all in one file. No chunk gets them until `on_overwritten`.
+    pub(super) fn lend(&mut self, now_us: u64) -> Option<Vec<Extent>> {
+        if self.remains.is_idle() {
+            return None;
+        }
+        let extents = self.remains.lend(&self.files, now_us, self.writing_blocks > 0);
+        self.change(extents.first()?.file, |file| file.lend(&extents));
+        Some(extents)
+    }
+
+    /// They are free again.
+    pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now_us: u64) {
+        let extents = self.remains.take_back(id, is_done, now_us);
+        self.change(id, |file| extents.into_iter().for_each(|extent| file.give_back(extent)));
         self.is_stuck = false;
     }
 
@@ -398,11 +419,16 @@ impl Space {
 
     /// Whether a chunk found no room, and no file can give it any now.
     pub fn is_hopeless(&self) -> bool {
-        self.lacking > 0
-            && self.is_stuck
+        self.lacks_room()
             && self.closing == 0
             && self.upkeep.listing.is_none()
             && !self.upkeep.is_removing
+            && !self.remains.is_lending()
+    }
+
+    /// The same, but what is under way may still give it some.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.lacking > 0 && self.is_stuck
     }
 
     /// Keeps the rankings right.

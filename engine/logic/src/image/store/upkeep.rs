@@ -83,7 +83,9 @@ impl Space {
     pub(super) fn take_upkeep(&mut self) -> Option<FileStep> {
         let may_remove =
             self.upkeep.removable > 0 && !self.upkeep.is_removing && self.files.len() > sized(OPEN_FILES_MAX, 1);
-        if let Some(id) = may_remove.then(|| self.empty_files().next()).flatten() {
+        if let Some(id) = may_remove.then(|| self.empty_files().next()).flatten()
+            && self.remains.release(id)
+        {
             self.upkeep.removable -= 1;
             return Some(self.remove(id));
         }

@@ -51,6 +51,17 @@ impl Trail {
         self.events().rev().take(OPEN_EVENTS).map(|event| event.last_record).max().unwrap_or_default()
     }
 
+    /// A record at or after the last erasure; 0 if there was none. Any event that is forgotten may have been one.
+    pub(crate) fn last_erasure(&self) -> LogIndex {
+        let erasures = self.events().filter(|event| event.action == Action::Erase.word());
+        let known = erasures.map(|event| event.last_record).max().unwrap_or_default();
+        if self.forgotten == 0 {
+            return known;
+        }
+        // No forgotten event got a step after so many others had begun.
+        known.max(self.events().nth(OPEN_EVENTS).map_or_else(|| self.last_record(), |event| event.record))
+    }
+
     pub(crate) fn len(&self) -> u64 {
         self.events.len() as u64
     }

@@ -1,0 +1,125 @@
+//! The bytes of erased images leave every disk, and their neighbours stay.
+
+use std::collections::BTreeSet;
+
+use proto::history::HistoryAction;
+use proto::ids::{Address, CoreId, InboxId, InboxSeq, NodeId, ObjectId};
+
+use super::draws::{ATTIC, receive};
+use super::tasks::Task;
+use crate::faults::Fault;
+use crate::node::Done;
+use crate::scenario::Run;
+use crate::world::{Event, Plan};
+
+const SECOND_US: u64 = 1_000_000;
+/// What a running node is allowed.
+const DEADLINE_US: u64 = 60 * SECOND_US;
+/// Small images that are written together, and one of several chunks. Every other one is erased.
+const LENGTHS: [u64; 7] = [100, 5000, 100, 3 << 20, 70_000, 100, 5000];
+
+impl Run {
+    /// Within a minute, no drive that works has a byte of an image that was erased everywhere.
+    pub(crate) fn check_erased_bytes_go(&mut self) {
+        let deadline_us = self.world.now_us + DEADLINE_US;
+        while let Some((at, object)) = self.erased_trace() {
+            assert!(self.world.now_us < deadline_us, "{at} still has bytes of the erased image {}", object.image);
+            self.pass(SECOND_US);
+        }
+    }
+
+    /// One holder loses its power while it overwrites. The other is down, learns of the erasures from a snapshot, and
+    /// loses its power before it has overwritten anything.
+    pub fn erased_bytes_go_despite_crashes(&mut self) {
+        let seed = self.world.plan.seed;
+        *self = Run::new(Plan { cores: 1 + (seed % 2) as u16, segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) });
+        let [_, attic, _] = self.hire_historian();
+        self.scan(&[ATTIC], &LENGTHS);
+        self.carry_out(receive(ATTIC, (attic, InboxSeq(LENGTHS.len() as u64))));
+        let large = self.world.checks.history.image_at((attic, InboxSeq(4))).owner;
+        let holders = self.world.checks.state().images().holders_of(large).expect("it is retained");
+        let away = holders[0].address.node;
+        let struck = holders[1].address.node;
+
+        self.world.crash(away, Fault::Kill);
+        self.restarts.insert(away, u64::MAX);
+        for place in [2, 6, 4] {
+            let task = self.erasure_of(attic, place);
+            self.historian.as_mut().expect("he was hired").tasks.extend([task]);
+        }
+        let deadline_us = self.world.now_us + DEADLINE_US;
+        while !self.is_overwriting(struck) {
+            assert!(self.world.now_us < deadline_us, "{struck} overwrites nothing");
+            self.step();
+        }
+        self.world.crash(struck, Fault::Power);
+        self.carry_out([]);
+        self.check_erased_bytes_go();
+        self.check_neighbours_stay();
+
+        self.pile_up(400);
+        let caught_up = self.world.caught_up;
+        self.restarts.remove(&away);
+        self.eventually("it installs a snapshot", |run| run.world.caught_up > caught_up);
+        assert_eq!(self.erased_trace().map(|(at, _)| at.node), Some(away));
+        // For the other seeds, only the snapshot tells.
+        if seed % 4 < 2 {
+            self.pass(8 * SECOND_US);
+            self.world.crash(away, Fault::Power);
+            self.eventually("it runs again", |run| run.world.is_up(away));
+        }
+        self.check_erased_bytes_go();
+        self.check_neighbours_stay();
+        self.check_starts_overwrite_nothing(away);
+        self.receive_all();
+    }
+
+    /// Once the work is done, neither a start nor received images cause any.
+    fn check_starts_overwrite_nothing(&mut self, node: NodeId) {
+        self.pass(DEADLINE_US);
+        self.world.crash(node, Fault::Kill);
+        self.send_away(false);
+        let until_us = self.world.now_us + DEADLINE_US / 2;
+        while self.world.now_us < until_us {
+            self.step();
+            assert!(!self.is_overwriting(node), "{node} overwrites without a new erasure");
+        }
+    }
+
+    fn check_neighbours_stay(&self) {
+        let images = self.world.checks.state().images();
+        for (record, sound) in self.sound_copies() {
+            let holders = images.holders_of(record).expect("it has copies").iter().map(|holder| holder.address.node);
+            assert_eq!(sound, holders.collect(), "the intact copies of record {record}");
+        }
+    }
+
+    fn erasure_of(&self, inbox: InboxId, place: u64) -> Task {
+        let image = self.world.checks.history.image_at((inbox, InboxSeq(place)));
+        Task::change_cluster(HistoryAction::Erase { record: image.owner, original: image.id })
+    }
+
+    fn is_overwriting(&self, node: NodeId) -> bool {
+        let is_its =
+            |event: &Event| matches!(event, Event::Done { at, done: Done::Overwrite { .. }, .. } if at.node == node);
+        self.world.events.values().any(is_its)
+    }
+
+    /// A core of a running member that has such bytes. Taking a result back is no erasure.
+    fn erased_trace(&self) -> Option<(Address, ObjectId)> {
+        let history = &self.world.checks.history;
+        let owners = history.erased.keys().filter(|owner| !history.withdrawn.contains_key(owner));
+        let images = owners.map(|owner| &history.images[owner]);
+        let erased =
+            BTreeSet::from_iter(images.map(|image| ObjectId { image: image.id, fingerprint: image.fingerprint }));
+        let members = self.world.checks.members();
+        let mut nodes = self.world.nodes.iter().filter(|(id, _)| self.world.is_up(**id) && members.contains(id));
+        nodes.find_map(|(&id, node)| {
+            node.cores.iter().zip((0..).map(CoreId)).find_map(|(disk, core)| {
+                let mut traces = disk.traces().filter(|(file, _)| !node.is_retired(core, *file));
+                let (_, object) = traces.find(|(_, object)| erased.contains(object))?;
+                Some((Address { node: id, core }, object))
+            })
+        })
+    }
+}
