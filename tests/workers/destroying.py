@@ -130,7 +130,7 @@ TABLE: dict[str, list[Row]] = {
         ),
         *(
             (f"{words} --dry-run", "--dry-run")
-            for words in ("drop gallery 3", "unregister gallery", "register gallery --keep-for 1s")
+            for words in ("drop gallery 3", "unregister gallery", "register gallery --ttl 1s")
         ),
         *(
             (f"{words} --retain-for={wrong}", "retain-for")
@@ -142,7 +142,7 @@ TABLE: dict[str, list[Row]] = {
             for name in ("max-images", "max-bytes", "retain-bytes")
             for wrong in ("1.000", -1, "")
         ),
-        *((f"register gallery --keep-for={wrong}", "keep-for") for wrong in ("6mo", -1, "nan", "")),
+        *((f"register gallery --ttl={wrong}", "ttl") for wrong in ("6mo", -1, "nan", "")),
         ("register gallery --retain-for 7d --retain-bytes 0", "contradict"),
     ],
     "python": [

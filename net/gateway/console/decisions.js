@@ -126,10 +126,11 @@ export async function receivedUpTo(hold) {
   // Some of those places may have no image any more.
   const others = state.erased ? "all images" : `the ${older === 1 ? "image" : `${count(older)} images`}`;
   const which = older ? `${titleOf(image)} and ${others} before it` : titleOf(image);
-  const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
+  if (older && selection.filter.size) throw new Error("That would also mark the images that the filter hides. Clear the filter first.");
   const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
-  if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.${hidden}`, "Mark as received")) return undefined;
-  const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof });
+  if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.`, "Mark as received")) return undefined;
+  // The gallery loads in pieces, so the proof may name a place that its piece left out. The user has just agreed to those.
+  const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof.split(",")[0] });
   await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
   return { text: `Received: ${which}.`, kind: "Received", takeBack: selection.retains ? "replay it from the history" : "it is removed for good" };
 }

@@ -43,7 +43,7 @@ export function background(...words) {
 export function start(node) {
   const pinned = { ...process.env, HELIO_SHAPE: `${process.env.HELIO_SHAPE ?? ""} keys=on nodes=3` };
   const flags = execFileSync(shape, ["flags", node, net], { encoding: "utf8", env: pinned }).trim().split("\n");
-  processes[node] = spawn(program, ["node", "--log=error", ...flags, `--http=${net}.${node}:7480`], { cwd: work, stdio: ["ignore", "inherit", "pipe"] });
+  processes[node] = spawn(program, ["node", "--log=error", "--volatile-data", ...flags, `--http=${net}.${node}:7480`], { cwd: work, stdio: ["ignore", "inherit", "pipe"] });
   createInterface({ input: processes[node].stderr }).on("line", (line) => {
     console.error(line);
     if (line.includes("unexpected discard")) faults.push(line);

@@ -28,7 +28,7 @@ so do its original and all copies replayed from an inbox. Any other key erases t
 Results and outputs of an image are named, and go only with --derived. What receivers and linked clusters have got stays, and so \
 does an archive that --archive does not name: if the cluster knows one, --everywhere ends with exit code 3. All stages of a picture go together. A picture stays if a later stage has \
 another value for a label that you ask for. What may be a copy or result without proof is named, and stays. \
-Freed disk blocks are not overwritten at once.
+Running nodes overwrite the erased bytes within a minute.
 
 Examples:
   helio erase s109.1

@@ -115,9 +115,7 @@ impl Report<'_> {
         }
         print_remains_in(self.archives);
         say!("  whatever senders, receivers, workers and linked clusters have got");
-        say!(
-            "  its bytes in freed disk blocks, and its path and labels in logs and snapshots, until those are overwritten"
-        );
+        say!("  its path and labels in logs and snapshots, until those are overwritten");
     }
 
     fn print_separated(&self) {

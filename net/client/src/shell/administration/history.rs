@@ -139,8 +139,8 @@ impl AsyncClient {
     /// With an administrator's key: frees the bytes of an image, and removes it and all that share them from every inbox. Returns from
     /// how many places. One that waits behind others in an ordered inbox keeps its place, and is delivered as damaged: see `ERASED_TYPE`.
     ///
-    /// Its results stay, and so do the copies in archives, at receivers and in other clusters. Freed blocks are not
-    /// overwritten at once.
+    /// Its results stay, and so do the copies in archives, at receivers and in other clusters. Running nodes
+    /// overwrite the bytes within a minute.
     pub async fn erase(&mut self, image: &FoundImage) -> Result<u64, ClientError> {
         let action = HistoryAction::Erase { record: image.original_record, original: image.original };
         self.change_history(HistoryChange::of_cluster(action)).await

@@ -186,7 +186,7 @@ async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage
 /// Erase an image from every inbox, with all that share its bytes, as an administrator
 ///
 /// Its results stay, and so does what archives, receivers and other clusters have got.
-/// Freed blocks are not overwritten at once.
+/// Running nodes overwrite the bytes within a minute.
 /// 404 means that the key sees no such image, perhaps because an earlier try has erased it.
 #[utoipa::path(
     delete, path = "/v1/images/{id}", tag = "history",
