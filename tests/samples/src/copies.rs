@@ -16,7 +16,7 @@ const OBJECT: ObjectId = ObjectId {
     fingerprint: Fingerprint { length: 3 << 20, checksum: 77 },
 };
 
-pub(super) fn requests(request: RequestId) -> [ClientRequest; 6] {
+pub(super) fn requests(request: RequestId) -> [ClientRequest; 8] {
     let ObjectId { image, fingerprint } = OBJECT;
     let body = HistoryAction::Undo { place: InboxSeq(4), reviewer: "anna".into(), result: Some(image), witness: 6 };
     [
