@@ -128,6 +128,7 @@ pub struct BodyFacts {
 
 /// An input about a connection.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant)] // Nearly all are replies, and a box would cost each an allocation.
 pub enum LinkInput {
     /// Answers `Action::Connect`: the handshake succeeded.
     Connected {

@@ -87,7 +87,7 @@ pub struct Coverage {
 impl Coverage {
     /// For a client that has seen nothing yet. `None` for a pool, whose images leave one by one.
     pub fn new(inbox: &InboxStatus) -> Option<Coverage> {
-        inbox.pool.is_none().then(|| Coverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
+        inbox.pool.is_none().then_some(Coverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
     }
 
     /// The client has proved that it got this far in an earlier answer.
