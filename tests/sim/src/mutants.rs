@@ -130,10 +130,6 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         }
         Mutant::EvictInVain => Run::large_image_meets_a_small_history,
         Mutant::EraseInOtherInboxes => Run::forwarded_image_is_erased,
-        Mutant::OnlyErasedExtents
-        | Mutant::ErasureNotedEarly
-        | Mutant::SnapshotHidesErasures
-        | Mutant::OverwriteNeighbour => Run::erased_bytes_go_despite_crashes,
         Mutant::OutdatedRoute
         | Mutant::TakeOverLags
         | Mutant::RetryByTargets
@@ -287,6 +283,10 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
         Mutant::YieldAtOnce => try_with(6 + 20 * seed, scheduled, |run| run.full_node_has_the_last_copy()).err(),
         Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err(),
         Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err(),
+        Mutant::OnlyErasedExtents
+        | Mutant::ErasureNotedEarly
+        | Mutant::SnapshotHidesErasures
+        | Mutant::OverwriteNeighbour => try_with(seed, scheduled, Run::erased_bytes_go_despite_crashes).err(),
         _ if let Some(schedule) = history_schedule(mutant) => {
             with_tiny_pages(|| try_with(seed, scheduled, schedule)).err()
         }

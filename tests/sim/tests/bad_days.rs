@@ -88,7 +88,7 @@ fn erasing_reaches_one_inbox_or_all_forwards() {
 
 #[test]
 fn erased_bytes_leave_every_disk_and_their_neighbours_outlast_crashes() {
-    with_tiny_pages(|| runs(4).for_each(|mut run| run.erased_bytes_go_despite_crashes()));
+    runs(4).for_each(|mut run| run.erased_bytes_go_despite_crashes());
 }
 
 #[test]

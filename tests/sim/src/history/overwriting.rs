@@ -29,7 +29,7 @@ impl Run {
     }
 
     /// One holder loses its power while it overwrites. The other is down, learns of the erasures from a snapshot, and
-    /// loses its power before it has overwritten anything.
+    /// loses its power before it has overwritten anything. With tiny pages, it would remove the file instead.
     pub fn erased_bytes_go_despite_crashes(&mut self) {
         let seed = self.world.plan.seed;
         *self = Run::new(Plan { cores: 1 + (seed % 2) as u16, segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) });
@@ -48,7 +48,8 @@ impl Run {
             self.historian.as_mut().expect("he was hired").tasks.extend([task]);
         }
         let deadline_us = self.world.now_us + DEADLINE_US;
-        while !self.is_overwriting(struck) {
+        // A torn log could not heal while the other node is down.
+        while !self.is_overwriting(struck) || self.under_way(struck).any(|done| matches!(done, Done::Flush { .. })) {
             assert!(self.world.now_us < deadline_us, "{struck} overwrites nothing");
             self.step();
         }
@@ -100,9 +101,14 @@ impl Run {
     }
 
     fn is_overwriting(&self, node: NodeId) -> bool {
-        let is_its =
-            |event: &Event| matches!(event, Event::Done { at, done: Done::Overwrite { .. }, .. } if at.node == node);
-        self.world.events.values().any(is_its)
+        self.under_way(node).any(|done| matches!(done, Done::Overwrite { .. }))
+    }
+
+    fn under_way(&self, node: NodeId) -> impl Iterator<Item = &Done> {
+        self.world.events.values().filter_map(move |event| match event {
+            Event::Done { at, done, .. } if at.node == node => Some(done),
+            _ => None,
+        })
     }
 
     /// A core of a running member that has such bytes. Taking a result back is no erasure.
