@@ -158,12 +158,15 @@ TABLE: dict[str, list[Row]] = {
             (f"erase_matching(path='*png', {name}='')", f'{name}|""')
             for name in ("labels", "label", "sent_by", "receiver", "dry_run")
         ),
-        ("erase_matching(path='*png', sent_by=None, at_most=2)", "namely 3"),
+        ("erase_matching(path='*png', at_most=2)", "namely 3"),
+        ("erase_matching(path='*png', sent_by=None)", "`sent_by`.*leave it out"),
+        ("erase_matching(path='*png', labels={})", "`labels`.*leave it out"),
         ("erase_matching(path='*png', at_most=0)", "namely 3"),
         ("erase_matching(path='*png', derived='false')", "derived"),
         ("erase_matching(path='*png', state=[])", "state"),
         ("erase_matching(until=1_700_000_000_000)", "milliseconds"),
-        ("erase_matching(labels=None)", "needs a filter"),
+        ("erase_matching(labels=None)", "give it a value"),
+        ("erase_matching()", "needs a filter"),
         *((f"{call}(image, dry_run=True)", "dry_run") for call in ("erase", "delete", "acknowledge")),
         *((f"{call}(upto=image, dry_run=True)", "dry_run") for call in ("delete_waiting", "delete_retained")),
         *((f"{call}(upto=3)", "takes an image") for call in ("delete_waiting", "delete_retained")),
@@ -190,7 +193,9 @@ TABLE: dict[str, list[Row]] = {
             (f"eraseMatching({{ path: '*png', labels: {wrong} }})", "labels")
             for wrong in ("''", 7, "new URLSearchParams('day=2')")
         ),
-        ("eraseMatching({ path: '*png', sentBy: undefined, atMost: 2 })", "namely 3"),
+        ("eraseMatching({ path: '*png', atMost: 2 })", "namely 3"),
+        ("eraseMatching({ path: '*png', sentBy: undefined })", "`sentBy`.*leave it out"),
+        ("eraseMatching({ path: '*png', labels: {} })", "`labels`.*leave it out"),
         ("eraseMatching({ path: '*png', atMost: 0 })", "namely 3"),
         ("eraseMatching({ path: '*png', dry_run: true })", "dry_run"),
         ("eraseMatching({ path: '*png', dryRun: 1 })", "dry_run"),

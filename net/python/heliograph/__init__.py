@@ -392,7 +392,7 @@ class Heliograph:
         `receiver` limits the search to one inbox; an image that still waits in another is refused. `derived` also erases results and
         outputs, through any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
         Copies in archives stay: `helio erase --archive` erases those.
-        If more images than `at_most` would go, none does. Give it in programs: a filter that is `None` does not apply.
+        If more images than `at_most` would go, none does. A filter that is `None` or empty is refused.
         """
         eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)
         while progress := run(eraser.step()):

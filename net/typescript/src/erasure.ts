@@ -14,7 +14,7 @@ export interface Erasing extends Filter {
   derived?: boolean;
   /** Only count. */
   dryRun?: boolean;
-  /** If more images would go, none does. Give it in programs: a filter that is `undefined` does not apply. */
+  /** If more images would go, none does. */
   atMost?: number;
   /** Is awaited after each step. */
   onProgress?: (erasure: Erasure) => unknown;
@@ -68,6 +68,9 @@ export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasu
   const { receiver, derived, dryRun, atMost, onProgress, signal, ...filter } = erasing;
   check(erasing);
   const wanted = filterQuery(filter);
+  for (const [name, value] of Object.entries<unknown>(filter)) {
+    if (!filterQuery({ [name]: value })) throw new TypeError(`the filter \`${name}\` is empty: give it a value, or leave it out`);
+  }
   if (!wanted) throw new TypeError("erasing needs a filter, such as `labels` or `until`");
   const path = `/v1/erase?${query({ name: receiver, derived, dry_run: dryRun })}${wanted}`;
   const tally = new Tally();

@@ -119,9 +119,9 @@ def _check_options(derived: object, dry_run: object, at_most: object) -> None:
 def _check_filter(wanted: Mapping[str, object]) -> None:
     """Refuses what a search would take for no filter, or for a time around 1970."""
     for name, value in wanted.items():
-        if isinstance(value, bool):
-            raise TypeError(f"the filter `{name}` cannot be {value}: give a value, or None for no filter")
-        if name == "labels" and value is not None and not isinstance(value, Mapping):
+        if value is None or isinstance(value, bool) or (isinstance(value, Mapping) and not value):
+            raise TypeError(f"the filter `{name}` cannot be {value}: give it a value, or leave it out")
+        if name == "labels" and not isinstance(value, Mapping):
             raise TypeError(f"`labels` is a mapping, not {type(value).__name__}")
         if name.endswith("since") and isinstance(value, (int, float)) and value != 0 and value < _SECONDS_MIN:
             raise ValueError(f"`{name}` {value} looks like a year or an age, not seconds since 1970: give a datetime")

@@ -43,8 +43,8 @@ subprocess.run([os.environ["HELIO"], *"route add erasing-line --label customer=a
 assert helio.replay("erasing-kept", sender="operator", to="erasing-missed", key="customer", before_route="erasing-line").replayed == 1
 assert [image.name for image in helio.waiting("erasing-missed")] == ["one.png"]
 
-# Erasing. `None` is no filter.
-plan = helio.erase_matching(receiver="erasing-kept", labels={"customer": "acme"}, until=None, dry_run=True)
+# Erasing.
+plan = helio.erase_matching(receiver="erasing-kept", labels={"customer": "acme"}, dry_run=True)
 assert (plan.pictures, set(plan.remaining)) == (1, {result.image_id, output.image_id})
 steps: list[Erasure] = []
 erasure = helio.erase_matching(labels={"customer": "acme"}, derived=True, on_progress=steps.append)
