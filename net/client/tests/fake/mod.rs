@@ -298,6 +298,9 @@ impl Connection {
                 return Ok(());
             }
             self.stream.read_exact(&mut body)?;
+            if header.kind() == proto::frame::Kind::LinkKept {
+                continue; // It has part of a frame that was cut. A node may send all of it again.
+            }
             let request = decode_client_request(&header, &meta).unwrap();
             if !body.is_empty() {
                 header.check_body(&body).unwrap();
