@@ -409,8 +409,8 @@ mod tests {
                 text: text.to_owned(),
             }),
             &format!(
-                "h:1: no common protocol version ({text}): if it is older than 0.6.0, upgrade that cluster: stop all \
-                 its nodes, and start them with this program"
+                "h:1: no common protocol version ({text}): upgrade that node. If its whole cluster is older than \
+                 0.6.0, stop all its nodes, and start them with this program"
             ),
         );
     }
