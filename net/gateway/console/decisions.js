@@ -130,7 +130,7 @@ export async function receivedUpTo(hold) {
   const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
   if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.`, "Mark as received")) return undefined;
   // The gallery loads in pieces, so the proof may name a place that its piece left out. The user has just agreed to those.
-  const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof.split(",")[0] });
+  const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof.replace(/,.*/, "") });
   await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
   return { text: `Received: ${which}.`, kind: "Received", takeBack: selection.retains ? "replay it from the history" : "it is removed for good" };
 }
