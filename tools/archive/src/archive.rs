@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use proto::checksum::crc32;
 use proto::finding::Query;
 use serde_json::{Value, json};
 
@@ -56,12 +57,10 @@ impl Archive {
         };
         if intent == Intent::Create && archive.is_empty()? {
             archive.is_new = true;
-            let id = format!("{:016x}", getrandom::u64().expect("the kernel has random numbers"));
-            let text = format!("{}\n", json!({ "format": FORMAT, "version": VERSION, "id": id }));
+            let text = format!("{}\n", marker_with(getrandom::u64().expect("the kernel has random numbers")));
             archive.store.put(&[Object { name: MARKER.to_owned(), bytes: text.into() }])?;
         }
-        let marker = archive.marker()?;
-        archive.id = marker["id"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok()).unwrap_or(0);
+        archive.id = archive.read_id()?;
         Ok(archive)
     }
 
@@ -87,10 +86,10 @@ impl Archive {
 
     /// Fails unless the store answers, and still has an archive of this format.
     pub fn check(&self) -> Result<(), Error> {
-        self.marker().map(drop)
+        self.read_id().map(drop)
     }
 
-    fn marker(&self) -> Result<Value, Error> {
+    fn read_id(&self) -> Result<u64, Error> {
         let wrong = |text: &str| Err(Error::Setting(format!("{} {text}", self.name)));
         let marker: Value = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
             Err(Error::Missing(_)) if self.is_empty()? => {
@@ -110,9 +109,12 @@ impl Archive {
             }
             bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
         };
+        let id = marker["id"].as_str().and_then(|id| u64::from_str_radix(id.get(..16)?, 16).ok()).unwrap_or(0);
         match marker["version"].as_u64() {
-            Some(VERSION) if marker["format"] == FORMAT => Ok(marker),
-            Some(version) if marker["format"] == FORMAT => wrong(&format!("has format {version}: upgrade helio")),
+            _ if marker == marker_with(id) => Ok(id),
+            Some(version) if version != VERSION && marker["format"] == FORMAT => {
+                wrong(&format!("has format {version}: upgrade helio"))
+            }
             _ => wrong("has an archive.json that is damaged or another program's: restore it, or check the address"),
         }
     }
@@ -206,4 +208,13 @@ impl Archive {
         Ok(self.store.list("")?.iter().all(|entry| is_harmless(&entry.name))
             && self.store.folders("")?.iter().all(is_harmless))
     }
+}
+
+/// The content of `archive.json`. The id is followed by its checksum.
+fn marker_with(id: u64) -> Value {
+    let mut marker = json!({ "format": FORMAT, "version": VERSION });
+    if id != 0 {
+        marker["id"] = json!(format!("{id:016x}-{:08x}", crc32(&id.to_le_bytes())));
+    }
+    marker
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::table::Table;
 
-use super::ArchiveArguments;
+use super::arguments::ArchiveArguments;
 
 /// So often an archiver asks whether the cluster has been upgraded.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(10);

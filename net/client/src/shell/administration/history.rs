@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use client_macros::blocking;
+use proto::archives::{ARCHIVES_PAGE, KnownArchive, cut};
 use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
@@ -11,6 +12,7 @@ use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::timelines::{Past, Timelines, Witness};
+use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
@@ -255,6 +257,29 @@ impl AsyncClient {
     pub async fn note_erasure(&mut self, order: &str, images: u64) -> Result<(), ClientError> {
         let order = order[..order.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
         self.change_history(HistoryChange::of_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
+    }
+
+    /// The archives of the pools that the key may read.
+    pub async fn archives(&mut self) -> Result<Vec<KnownArchive>, ClientError> {
+        let Answer::Histories(page, _) = self.ask("listing archives", Question::Histories(ARCHIVES_PAGE)).await? else {
+            unmatched()
+        };
+        Ok(page.archives)
+    }
+
+    /// Says that images of a pool go to this archive. Returns false if the cluster cannot keep that until it is upgraded.
+    pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<bool, ClientError> {
+        if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
+            return Ok(false);
+        }
+        let body = HistoryAction::NoteArchive { address: cut(address).to_owned(), id };
+        self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(|_| true)
+    }
+
+    /// With an administrator's key: says that all archives at its address are gone. Nothing is deleted in them.
+    pub async fn forget_archive(&mut self, archive: &KnownArchive) -> Result<(), ClientError> {
+        let action = HistoryAction::ForgetArchive { address: archive.address.clone() };
+        self.change_history(HistoryChange::of_cluster(action)).await.map(drop)
     }
 
     /// With an administrator's key: all events that the cluster keeps, the oldest first.

@@ -13,7 +13,6 @@
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
 //! | `probe` | the load of commit measurements |
 
-mod archives;
 pub(crate) mod choice;
 pub mod client;
 pub(crate) mod erasure;

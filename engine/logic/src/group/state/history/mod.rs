@@ -2,7 +2,7 @@
 //! time.
 //!
 //! They have a table of their own. So no limit for waiting images counts them, and trimming cannot reach unfinished
-//! work.
+//! work. `archives` has the places outside the cluster where pools keep images for longer.
 
 mod archives;
 
