@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use proto::checksum::crc32;
 use proto::finding::Query;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::erasure_list;
 use crate::error::{Damage, Error};
@@ -91,7 +91,7 @@ impl Archive {
 
     fn read_id(&self) -> Result<u64, Error> {
         let wrong = |text: &str| Err(Error::Setting(format!("{} {text}", self.name)));
-        let marker: Value = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
+        let bytes = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
             Err(Error::Missing(_)) if self.is_empty()? => {
                 return wrong(
                     "is empty, and no archive: check the address, and that its drive is mounted. \
@@ -107,11 +107,12 @@ impl Archive {
                      or folder",
                 );
             }
-            bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
+            bytes => bytes?,
         };
+        let marker: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let id = marker["id"].as_str().and_then(|id| u64::from_str_radix(id.get(..16)?, 16).ok()).unwrap_or(0);
         match marker["version"].as_u64() {
-            _ if marker == marker_with(id) => Ok(id),
+            _ if bytes.trim_ascii() == marker_with(id).as_bytes() => Ok(id),
             Some(version) if version != VERSION && marker["format"] == FORMAT => {
                 wrong(&format!("has format {version}: upgrade helio"))
             }
@@ -211,10 +212,7 @@ impl Archive {
 }
 
 /// The content of `archive.json`. The id is followed by its checksum.
-fn marker_with(id: u64) -> Value {
-    let mut marker = json!({ "format": FORMAT, "version": VERSION });
-    if id != 0 {
-        marker["id"] = json!(format!("{id:016x}-{:08x}", crc32(&id.to_le_bytes())));
-    }
-    marker
+fn marker_with(id: u64) -> String {
+    let id = if id == 0 { String::new() } else { format!(r#","id":"{id:016x}-{:08x}""#, crc32(&id.to_le_bytes())) };
+    format!(r#"{{"format":"{FORMAT}","version":{VERSION}{id}}}"#)
 }
