@@ -147,6 +147,9 @@ impl Task {
                 !checks.history.is_available(*place) || checks.state().inboxes().name_of(place.0).is_none()
             }
             (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
+            (Task::Ask(Question::ChangeHistory(change)), Refusal::VersionUnsupported) => {
+                change.needs() > proto::versions::Version::BASE
+            }
             (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest)
                 if let HistoryAction::Erase { record, .. } = change.body =>
             {
