@@ -71,8 +71,7 @@ pub fn risks(client: &mut Client, plan: &Plan<'_>, present: &Present) -> Result<
                 let before = known.map_or_else(|| Route::new(name), |known| Route::clone(&known.route));
                 let after = wanted.applied_to(&before, *has_inbox, *prunes);
                 risks.extend(known.and_then(|known| risk(known, &after)));
-                // An inbox that the plan makes has no senders yet.
-                let is_fed = present.inboxes.contains_key(*name) && (known.is_none() || before.feeds_own_inbox());
+                let is_fed = plan.is_in_use(name) && (known.is_none() || before.feeds_own_inbox());
                 if *has_inbox && is_fed && !after.feeds_own_inbox() {
                     risks.push(starving(name));
                 }

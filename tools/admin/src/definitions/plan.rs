@@ -98,6 +98,12 @@ impl<'a> Plan<'a> {
         self.wanted.inboxes.contains_key(name) || stays && self.present.inboxes.contains_key(name)
     }
 
+    /// Whether an inbox may have senders. One of the file that has had no image may be of an apply that was interrupted.
+    pub fn is_in_use(&self, name: &str) -> bool {
+        self.present.used.contains(name)
+            || self.present.inboxes.contains_key(name) && !self.wanted.inboxes.contains_key(name)
+    }
+
     /// The settings while the inboxes change. An inbox cannot get a limit above the cluster's, but may keep one.
     fn loosened(&self, last: &Settings) -> Result<Settings, Failure> {
         let Plan { wanted, present, .. } = *self;

@@ -1,6 +1,6 @@
 //! The definitions that a cluster has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -28,6 +28,7 @@ pub struct Present {
     pub nodes: usize,
     pub staying_nodes: usize,             // without those that leave
     pub inboxes: BTreeMap<String, Inbox>, // also receivers behind links, but no outboxes
+    pub used: BTreeSet<String>,           // the inboxes that have ever had an image
     pub links: BTreeMap<String, Link>,    // also removed ones
     pub routes: BTreeMap<String, RouteStatus>,
     pub keys: BTreeMap<KeyId, Key>, // without sign-ins and revoked tokens
@@ -60,7 +61,7 @@ impl Present {
         let postponed = client.postponed_limits()?;
         let coming = |inbox| postponed.iter().find(|limits| limits.inbox == inbox).map(|limits| limits.change);
         let histories = client.histories()?;
-        let mut inboxes = BTreeMap::new();
+        let (mut inboxes, mut used) = (BTreeMap::new(), BTreeSet::new());
         loop {
             for status in &page.inboxes {
                 let inbox = Inbox {
@@ -70,6 +71,7 @@ impl Present {
                     retention: normal(history::among(&histories, status.inbox).and_then(|history| history.retention)),
                 };
                 inboxes.insert(status.name.clone(), inbox);
+                used.extend((status.acked.0 + status.images > 0).then(|| status.name.clone()));
             }
             let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
             page = client.inboxes("", &last.name)?;
@@ -86,6 +88,7 @@ impl Present {
             nodes: status.ring.members().len(),
             staying_nodes: status.ring.members().iter().filter(|member| member.leaving == Leaving::No).count(),
             inboxes,
+            used,
             links: client.links()?.into_iter().map(|link| (link.name.clone(), link)).collect(),
             routes: client.routes()?.into_iter().map(|status| (status.route.name.clone(), status)).collect(),
             keys: keys
