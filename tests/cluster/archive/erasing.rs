@@ -147,7 +147,7 @@ fn picture_with_a_later_verdict_stays_at_every_entrance() {
         assert!(!site.ok(&format!("{erase} --path good --dry-run")).contains("later stage"), "{reach}");
     }
     site.verify(9);
-    site.ok("helio erase --everywhere --label verdict=pass --yes");
+    site.says("helio erase --everywhere --label verdict=pass --yes", 3, "2 images erased");
     assert_eq!(site.finds("records"), "cracked cracked cracked");
     let report = site.json("helio erase --everywhere --archive $A --label verdict=pass --yes").remove(0);
     assert_eq!((&report["archives"][0]["images"], &report["archives"][0]["arrived"]), (&json!(6), &json!(0)));

@@ -28,7 +28,7 @@ fn path_is_a_whole_name_and_a_part_fails_with_its_pattern() {
     assert_eq!(site.finds("again"), "");
     site.ok("helio replay records --path 1.JPG --to again");
     assert_eq!(["again", "records --path 1.jpg", "--archive $A --path 1.jpg"].map(|it| site.finds(it)), ["1.jpg"; 3]);
-    site.ok("helio erase --everywhere --path 1.jpg --yes");
+    site.says("helio erase --everywhere --path 1.jpg --yes", 3, "copies may be left in");
     assert_eq!(site.finds("records"), "11.jpg 21.jpg");
     // Now only the archive has that name.
     site.says("helio erase --everywhere --archive $A --path 1.jpg --yes", 0, "1 image erased in");
