@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import functools
-import warnings
 from collections.abc import Awaitable, Callable
-from contextvars import ContextVar
 from typing import Any, final
 
+from .forgotten_awaits import ON_FORGOTTEN, watch_for_forgotten_awaits
 from .handler import Call, OnYield, cancelled, checked_function, frames_of, wait_for_tasks
 from .log import Frames
 
 #: How long an interrupted call waits for its function to clean up.
 _CLEANUP_SECONDS = 2.0
-
-_CALL: ContextVar[_TaskCall | None] = ContextVar("heliograph_call", default=None)
 
 
 @final
@@ -27,7 +23,7 @@ class TaskHandler:
         self._handle = checked_function(handle)
         self._patience = patience
         self._tasks: set[asyncio.Task[None]] = set()
-        _watch_for_forgotten_awaits()
+        watch_for_forgotten_awaits()
 
     async def run(self, image: object, on_yield: OnYield | None = None) -> object:
         call = self._call = _TaskCall(image, on_yield, self._patience)
@@ -67,7 +63,7 @@ class _TaskCall(Call):
         self._error: BaseException | None = None
 
     async def run(self, handle: Callable[[Any], object]) -> None:
-        _CALL.set(self)
+        ON_FORGOTTEN.set(self.fail)
         earlier = asyncio.all_tasks()
 
         def own_tasks() -> set[asyncio.Task[Any]]:
@@ -109,22 +105,3 @@ class _TaskCall(Call):
 
 def _holds(task: asyncio.Task[Any], images: list[object]) -> bool:
     return any(value is image for frame, _ in frames_of(task.get_coro()) for value in frame.f_locals.values() for image in images)
-
-
-@functools.lru_cache(maxsize=1)
-def _watch_for_forgotten_awaits() -> None:
-    """A function that drops a coroutine has not done its work, and must not cost its image.
-
-    Only this hook of the interpreter hears of each such coroutine: its warning is shown once, and may be filtered out.
-    """
-    hooks = vars(warnings)
-    report = hooks.get("_warn_unawaited_coroutine")
-    if report is None:
-        return
-
-    def on_dropped(coroutine: Any) -> None:
-        if call := _CALL.get():
-            call.fail(RuntimeError(f"`{coroutine.__qualname__}` was never awaited, so the image stays: add `await`"))
-        report(coroutine)
-
-    hooks["_warn_unawaited_coroutine"] = on_dropped

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, final
 
+from .forgotten_awaits import ON_FORGOTTEN, watch_for_forgotten_awaits
 from .handler import Call, OnYield, cancelled, checked_function, frames_of, wait_for_tasks
 from .log import Frames
 
@@ -32,6 +33,7 @@ class BlockingHandler:
         self._awaited: asyncio.Future[Any] | concurrent.futures.Future[Any] | None = None
         self._is_cancelled = False
         self._unseen: BaseException | None = None  # of a task or future that nobody awaited
+        watch_for_forgotten_awaits()
 
     def __enter__(self) -> BlockingHandler:
         return self
@@ -46,8 +48,13 @@ class BlockingHandler:
         self._call = _BlockingCall(self, on_yield)
         self._unseen = None
         self._is_cancelled = False
+        forgotten: list[BaseException] = []
+        outer = ON_FORGOTTEN.get()
+        ON_FORGOTTEN.set(forgotten.append)
         try:
             value = await self._call.finish(self._handle(image))
+            if forgotten:
+                raise forgotten[0]
             if self._is_cancelled:
                 raise asyncio.CancelledError
             if self._unseen:
@@ -56,6 +63,7 @@ class BlockingHandler:
         except asyncio.CancelledError as error:
             raise cancelled(error) from error
         finally:
+            ON_FORGOTTEN.set(outer)
             self._awaited = None
             # What a failed attempt leaves must not fail the next image.
             if self._loop and asyncio.all_tasks(self._loop):

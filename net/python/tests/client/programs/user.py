@@ -286,6 +286,18 @@ def receive_kinds():
         raises(RuntimeError, "last step", receive)
     assert receive() == 1 and steps == sorted(2 * [*range(1, len(kinds) + 1)]), steps
 
+    async def store(_image):
+        pass
+
+    def dropping(image):
+        _ = store(image)
+
+    sent(b"picture")
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        raises(RuntimeError, "never awaited", lambda: helio.receive(job["name"], dropping, forever=False))
+    assert helio.receive(job["name"], store, forever=False) == 1
+
 
 def receive_undone():
     async def endless(_image):
