@@ -57,6 +57,7 @@ fn nothing_is_written_without_rights_consent_and_the_expected_count() {
         ("--yes --at-most 2", 3, "namely 3"),
         ("--yes --key worker.pem", 3, "administrator"),
         ("--yes --key reader.pem", 3, "administrator"),
+        ("--yes --path '**'", 3, "the path has no value"),
         ("--yes --state waiting", 2, "about inboxes"),
     ] {
         site.says(&format!("{ERASE} {flags}"), code, part);

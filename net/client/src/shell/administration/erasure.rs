@@ -508,7 +508,8 @@ fn forget_description(image: &mut FoundImage) {
 /// refused: an unset variable must not choose what is erased.
 pub fn order_of(query: &Query) -> Result<String, ClientError> {
     let empty_label = query.details.labels().find(|(_, value)| value.trim().is_empty());
-    let is_path_blank = !query.path.is_empty() && query.path.trim().is_empty();
+    // As `*$NAME*` is with an unset variable.
+    let is_path_blank = !query.path.is_empty() && query.path.chars().all(|sign| sign == '*' || sign.is_whitespace());
     if empty_label.is_some() || is_path_blank {
         let filter = empty_label.map_or_else(|| "the path".to_owned(), |(key, _)| format!("the label {key}"));
         let text = format!("{filter} has no value, so nothing was erased: give one, or erase the images by their ids");
