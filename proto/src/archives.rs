@@ -24,9 +24,9 @@ pub struct KnownArchive {
 }
 
 impl KnownArchive {
-    /// Whether it is this archive. Other machines may have another path for it, or another archive at its path.
+    /// Whether it is this archive. A copy has its id, and another machine may have another archive at its path.
     pub fn is(&self, address: &str, id: u64) -> bool {
-        self.id == id && (id != 0 || self.address == cut(address))
+        self.id == id && self.address == cut(address)
     }
 }
 

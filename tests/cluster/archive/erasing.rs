@@ -30,16 +30,22 @@ fn erasing_everywhere_fails_while_a_known_archive_is_left_out() {
     site.says(&format!("{ERASE} --yes"), 3, "/other: run it again with --archive");
     assert_eq!((site.finds("--archive $A"), site.finds("--archive other")), (String::new(), "a".to_owned()));
 
-    // It is known at any path, and another archive at its path does not stand in for it.
+    // Neither a copy nor another archive at its path stands in for it.
     site.ok("mv other moved; helio archive --create other");
-    site.says(&format!("{ERASE} --archive other --yes"), 3, "copies may be left in");
-    site.ok(&format!("{ERASE} --archive moved --yes"));
-    assert_eq!(site.finds("--archive moved"), "");
+    site.says(&format!("{ERASE} --archive other --archive moved --yes"), 3, "copies may be left in");
+    site.ok(&format!("rm -r other; mv moved other; {ERASE} --archive other --yes"));
+    assert_eq!(site.finds("--archive other"), "");
 
     site.says("helio archive --forget other --key worker.pem", 3, "administrator");
     site.says("helio archive --forget moved", 3, "--list");
     site.ok(&format!("helio archive --forget other; {ERASE} --yes"));
     assert!(site.ok("helio audit").contains("forgot the archive"));
+
+    let _archiver = site.spawn(crate::archive::site::FOLLOW);
+    site.ok("send b --to records");
+    site.until(|| site.finds("--archive $A") == "b");
+    site.ok("helio archive --forget $A");
+    site.until(|| site.json("helio archive --list").len() == 1);
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Archive {
         &self.name
     }
 
-    /// Random, so that a cluster knows it under any address; 0 if a release before 0.7.0 has created it.
+    /// Random, so that a cluster tells it from another one at its address; 0 if a release before 0.7.0 has created it.
     pub fn id(&self) -> u64 {
         self.id
     }

@@ -7,35 +7,38 @@ use std::time::Duration;
 use admin::access::connect;
 use archive::{Archive, Location};
 use client::{Client, ClientError, Options};
-use proto::archives::cut;
+use proto::archives::{KnownArchive, cut};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::table::Table;
 
 use super::arguments::ArchiveArguments;
 
-/// So often an archiver asks whether the cluster has been upgraded.
-const UPGRADE_PAUSE: Duration = Duration::from_secs(10);
+/// So often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to forget.
+const PAUSE: Duration = Duration::from_secs(10);
 
 /// Call it before the first image is written, or an erasure could miss that.
 pub fn note(options: &Options, pool: &str, archive: &Archive, is_patient: bool) -> Result<(), ClientError> {
-    let (options, pool, address, id) = (options.clone(), pool.to_owned(), archive.name().to_owned(), archive.id());
-    let attempt = move || {
-        let mut client = Client::new(options.clone())?;
-        let pool = client.inbox(&pool)?;
-        client.note_archive(&pool, &address, id)
+    let own = KnownArchive { pool: pool.to_owned(), address: cut(archive.name()).to_owned(), id: archive.id() };
+    let mut client = Client::new(options.clone())?;
+    let mut attempt = move || {
+        if !client.archives()?.contains(&own) {
+            let pool = client.inbox(&own.pool)?;
+            client.note_archive(&pool, &own.address, own.id)?;
+        }
+        Ok(())
     };
     loop {
         match attempt() {
             Err(error @ ClientError::TimedOut { .. }) if is_patient => note!("helio: {error}; trying again"),
-            Ok(false) => break,
-            noted => return noted.map(drop),
+            noted => break noted?,
         }
     }
-    // It ends with the process.
+    // It ends with the process. The jobs report an outage.
     thread::spawn(move || {
-        while !attempt().unwrap_or(false) {
-            thread::sleep(UPGRADE_PAUSE);
+        loop {
+            thread::sleep(PAUSE);
+            attempt().unwrap_or_else(|error| tracing::debug!(%error, "the archive cannot be named to the cluster"));
         }
     });
     Ok(())
@@ -66,7 +69,7 @@ pub fn forget(arguments: &ArchiveArguments, address: &Path) -> Result<(), Failur
     if arguments.json {
         say!("{}", json!({ "archive": known.address, "forgotten": true }));
     } else {
-        say!("{} is forgotten, until an archiver starts for it again. Its images stay", known.address);
+        say!("{} is forgotten, unless an archiver runs for it. Its images stay", known.address);
     }
     Ok(())
 }

@@ -267,13 +267,13 @@ impl AsyncClient {
         Ok(page.archives)
     }
 
-    /// Says that images of a pool go to this archive. Returns false if the cluster cannot keep that until it is upgraded.
-    pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<bool, ClientError> {
+    /// Says that images of a pool go to this archive. It does nothing until the cluster is upgraded.
+    pub async fn note_archive(&mut self, pool: &InboxStatus, address: &str, id: u64) -> Result<(), ClientError> {
         if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
-            return Ok(false);
+            return Ok(());
         }
         let body = HistoryAction::NoteArchive { address: cut(address).to_owned(), id };
-        self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(|_| true)
+        self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(drop)
     }
 
     /// With an administrator's key: says that all archives at its address are gone. Nothing is deleted in them.

@@ -19,19 +19,18 @@ impl Archives {
         Archives(all)
     }
 
-    /// An archive that has moved takes its new address.
     pub(crate) fn note(&mut self, new: KnownArchive) -> Result<(), Fault> {
-        match self.0.iter().position(|known| known.pool == new.pool && known.is(&new.address, new.id)) {
-            Some(at) => self.0[at] = new,
-            None if self.0.len() < ARCHIVES_MAX => self.0.push(new),
-            None => {
-                let text = format!(
-                    "the cluster knows {ARCHIVES_MAX} archives of pools, which is the most: `helio archive --list` \
-                     shows them, and `helio archive --forget` removes one that is gone"
-                );
-                return Err((Refusal::BadRequest, text));
-            }
+        if self.0.contains(&new) {
+            return Ok(());
         }
+        if self.0.len() >= ARCHIVES_MAX {
+            let text = format!(
+                "the cluster knows {ARCHIVES_MAX} archives of pools, which is the most: `helio archive --list` shows \
+                 them, and `helio archive --forget` removes one that is gone"
+            );
+            return Err((Refusal::BadRequest, text));
+        }
+        self.0.push(new);
         Ok(())
     }
 
@@ -49,15 +48,15 @@ mod tests {
     }
 
     #[test]
-    fn archive_is_known_by_its_id_or_else_by_its_address() {
+    fn archive_is_known_by_its_id_and_its_address() {
         let mut archives = Archives::default();
         let notes = [("a", "/x", 1), ("a", "/moved", 1), ("a", "/moved", 2), ("b", "/old", 0), ("b", "/old", 0)];
         for (pool, address, id) in notes {
             archives.note(archive(pool, address, id)).unwrap();
         }
-        assert_eq!(archives.all(), [archive("a", "/moved", 1), archive("a", "/moved", 2), archive("b", "/old", 0)]);
+        assert_eq!(archives.all().len(), 4);
         archives.forget("/moved");
-        assert_eq!(archives.all(), [archive("b", "/old", 0)]);
+        assert_eq!(archives.all(), [archive("a", "/x", 1), archive("b", "/old", 0)]);
     }
 
     #[test]
