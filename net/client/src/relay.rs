@@ -255,6 +255,9 @@ impl RelaySession {
                     self.start_over(now_us, "", actions);
                 }
             }
+            ClientReply::Failure { .. } if self.aside.as_ref().is_some_and(SettingAside::bears_refusal) => {
+                self.set_aside(now_us, reply, actions);
+            }
             ClientReply::Failure { request: Some(_), text, .. } if self.aside.is_some() => {
                 let why = format!("plain images for a sealed receiver cannot be set aside: {text}");
                 self.start_over(now_us, &why, actions);

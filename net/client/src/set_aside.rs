@@ -48,6 +48,12 @@ impl SettingAside {
         (SettingAside::SealsThere, ClientRequest::Seals { request: REQUEST, names: refused.receivers })
     }
 
+    /// Whether it can go on if the open request is refused. The target of a route can have no key, for example.
+    pub fn bears_refusal(&self) -> bool {
+        let SettingAside::Orders(orders) = self else { return false };
+        matches!(orders.front(), Some(ClientRequest::Register { seal, .. }) if !seal.is_empty())
+    }
+
     /// Takes an answer, and returns the next request for the own node. `None` ends the attempt.
     pub fn on_answer(&mut self, relay: &Relay, refused: &Refused, answer: ClientReply) -> Option<ClientRequest> {
         let remote = refused.receivers.iter().map(|name| format!("{name}@{}", relay.link.name));
@@ -68,7 +74,9 @@ impl SettingAside {
             }
             (SettingAside::Orders(orders), answer) => {
                 match (orders.front()?, answer) {
-                    (ClientRequest::Register { .. }, ClientReply::Registered { .. }) => _ = orders.pop_front(),
+                    (ClientRequest::Register { .. }, ClientReply::Registered { .. } | ClientReply::Failure { .. }) => {
+                        _ = orders.pop_front()
+                    }
                     (ClientRequest::Forward { forwarding, .. }, ClientReply::Forwarded { forwarded, .. })
                         if forwarded.missing.is_empty() =>
                     {

@@ -240,6 +240,23 @@ fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
     assert!(!is_stored(&east, MARKER));
 }
 
+#[test]
+fn route_to_a_receiver_that_is_sealed_later_holds_up_no_other() {
+    let [west, east] = clusters();
+    let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
+    gallery.helio(&["register", "gallery", "open"]).ok();
+    helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
+    camera.helio(&["register", "gallery@east", "open@east"]).ok();
+    camera.helio(&["route", "add", "line", "--to", "gallery@east"]).ok();
+    gallery.seal("gallery");
+    camera.write("a.png", &picture(1000));
+    camera.write("b.png", b"for everybody");
+    camera.helio(&["send", "a.png", "--from", "camera", "--to", "line"]).ok();
+    camera.helio(&["send", "b.png", "--from", "camera", "--to", "open@east", "--wait", "received"]).ok();
+    assert_eq!(west.client().inbox("set-aside.east.gallery").unwrap().images, 1);
+    assert!(!is_stored(&east, MARKER));
+}
+
 fn count(folder: &Path) -> usize {
     fs::read_dir(folder).unwrap().count()
 }
