@@ -266,7 +266,7 @@ impl Sealing {
         {
             let text = format!(
                 "{name} is sealed for {before}, which is not the last key in {}. Nothing was changed. Copy the file \
-                 with that key there. If it is lost, or you want a new key, add --replace-key",
+                 with that key there. If it is lost, add --replace-key",
                 path.display()
             );
             return Err(Failure::new(Cause::Refused, text));

@@ -292,6 +292,11 @@ fn sender_tidies_only_its_own_files_among_kept_images() {
 }
 
 #[test]
+fn empty_idempotency_key_is_refused() {
+    Ground::of_one_node().helio("send in --to archive --idempotency-key=").fails(2, "--idempotency-key");
+}
+
+#[test]
 fn image_that_is_dropped_or_erased_does_not_count_as_received() {
     for order in ["drop archive 2 --yes", "erase archive 2 --yes"] {
         let mut ground = Ground::of_one_node();

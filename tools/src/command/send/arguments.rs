@@ -112,7 +112,7 @@ pub struct SendArguments {
     pub in_flight: usize,
     /// Makes it safe to repeat this command, for days and with any node: an image that was accepted under this key is not sent
     /// again. Use a new key for other images.
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub idempotency_key: Option<String>,
     /// Send only to receivers with this public key (age1...), and remember it. Without it, this machine trusts the
     /// first public key that it sees for each receiver.
