@@ -158,9 +158,8 @@ impl Patient {
         if leads && self.leader.is_none_or(|(leader, known, _)| term > known || (leader, term) != (from, known)) {
             self.leader = Some((from, term, extent.1));
         }
-        if self.answers.get(&from).is_none_or(|known| known.extent <= extent) {
-            self.answers.insert(from, answer);
-        }
+        // Any answer since the loss will do. An earlier one may name entries that its node has lost since, unsynced.
+        self.answers.insert(from, answer);
     }
 
     /// Whether the log is complete again. `committed`: the last entry that the node knows to be committed, in that term
@@ -286,6 +285,19 @@ mod tests {
         rotten.on_answer(NodeId(2), 7, answer(3, extent(2, 8), false));
         rotten.on_answer(NodeId(3), 7, answer(3, extent(2, 4), false));
         assert!(!rotten.may_elect(extent(2, 8), own), "what it lost was durable");
+    }
+
+    /// Seed 890803185: the leader died before its last entries were durable, and no log reached its first answer.
+    #[test]
+    fn uncertain_node_does_not_wait_for_entries_that_a_voter_no_longer_has() {
+        let mut healing = patient(Healing::Uncertain);
+        let all = voters(&[1, 2, 3]);
+        let own = (extent(1, 30), &all);
+        healing.on_answer(NodeId(2), 7, answer(1, extent(1, 39), true));
+        healing.on_answer(NodeId(3), 7, answer(1, extent(1, 9), false));
+        assert!(!healing.may_elect(own.0, own));
+        healing.on_answer(NodeId(2), 7, answer(1, extent(1, 26), false));
+        assert!(healing.may_elect(own.0, own));
     }
 
     /// MEMBERS, schedule V7: this node lost the round with the changes, and knows only the voters before them.
