@@ -44,7 +44,9 @@ pub(crate) struct Port {
     queued_us: SmallMap<NodeId, u64>, // likewise
     peaks: Peaks,
     of_peers: SmallMap<NodeId, Peaks>,
-    is_near: bool, // to the other nodes, when nothing queued last; a queue looks like distance
+    /// From the other nodes, when nothing queued last; a queue looks like distance. A port that is slow from the start
+    /// has a queue until its node is marked.
+    is_far: bool,
     slow_until_us: u64,
     silent_us: u64,
 }
@@ -86,7 +88,7 @@ impl Port {
         }
         self.of_peers.retain(|peer, _| self.active_us.contains_key(peer));
         if self.queued_us.is_empty() {
-            self.is_near = is_near.unwrap_or(self.is_near);
+            self.is_far = is_near.map_or(self.is_far, |is_near| !is_near);
         }
         if carried.from_nodes == 0 {
             self.silent_us = now.mono_us;
@@ -98,7 +100,7 @@ impl Port {
         let recent = rate_of(self.samples.iter().take(SAMPLES));
         self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
         self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
-        if is_queued && self.is_near && self.seems_slow() {
+        if is_queued && !self.is_far && self.seems_slow() {
             self.slow_until_us = now.mono_us + FINDING_US;
         }
     }
