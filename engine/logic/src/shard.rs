@@ -766,6 +766,7 @@ impl Stages {
                 self.holder.chunks.space.on_probed(&slot, read.is_ok());
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
+            ReadPurpose::Spare => read.into_iter().for_each(|body| cx.release(body.buf)),
             ReadPurpose::Sample => {
                 read.into_iter().for_each(|body| cx.release(body.buf));
                 self.holder.sample.on_read(read.is_ok());

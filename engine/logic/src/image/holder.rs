@@ -498,6 +498,9 @@ impl Holder {
             self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
         }
         let is_sorted_out = self.is_settled() && self.sweep.is_none() && !self.chunks.space.is_loading();
+        if self.overwriting.is_due(cx.now.mono_us) {
+            self.settle_spares(cx);
+        }
         self.overwriting.on_tick(&mut self.chunks, is_sorted_out, cx.now.mono_us);
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx, |id| self.moves.has(id));

@@ -196,6 +196,8 @@ pub const REPAIR_AFTER_US: u64 = 500_000;
 pub const OVERWRITE_PAUSE_US: u64 = 10_000_000;
 /// For so long after an erasure, dropping a surplus copy causes another pass.
 pub const OVERWRITE_STRAYS_US: u64 = 600_000_000;
+/// Chunks with spares that a core reads at the beginning of a pass. If that frees any, another pass follows.
+pub const OVERWRITE_SPARES_MAX: usize = 16;
 /// Extents that a core overwrites at a time on one drive.
 pub const OVERWRITE_EXTENTS_MAX: usize = 16;
 /// Their blocks.

@@ -15,15 +15,23 @@ use proto::ids::{ImageId, LogIndex, ObjectId};
 
 use super::Holder;
 use super::object::Chunk;
-use crate::image::store::chunks::{ChunkId, Unread};
+use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
 use crate::image::store::slot::Slot;
 use crate::seam::bookmark::{BAD_RANGES_MAX, Bookmark};
 use crate::seam::context::Context;
 use crate::seam::io::{DriveId, Now, Scanned, StoreStatus, Ticket};
-use crate::seam::limits::REPAIR_AFTER_US;
+use crate::seam::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER_US};
 use crate::seam::mutant::Mutant;
 
 impl Holder {
+    /// Reads some chunks that have spares, which frees those. A spare from an old list may lie under an erased image.
+    pub(super) fn settle_spares(&mut self, cx: &mut Context<'_>) {
+        let slots = self.spares.chunks().filter_map(|id| self.chunk(id)?.slot());
+        for slot in Vec::from_iter(slots.take(OVERWRITE_SPARES_MAX)) {
+            self.chunks.read(cx, slot, ReadPurpose::Spare);
+        }
+    }
+
     /// A chunk was read, for whatever purpose.
     pub fn note_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), Unread>) {
         let id = ChunkId::of(&slot);
@@ -39,7 +47,10 @@ impl Holder {
         }
         self.to_pack.push(object);
         match read {
-            Ok(()) => return self.spares.free(&mut self.chunks, id),
+            Ok(()) => {
+                self.spares.free(&mut self.chunks, id);
+                return self.overwriting.on_stray(&mut self.chunks, cx.now.mono_us);
+            }
             Err(Unread::Refused) => return,
             Err(Unread::Rotten) => {
                 self.chunks.free(slot.extent);

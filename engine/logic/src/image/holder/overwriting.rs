@@ -71,12 +71,17 @@ impl Overwriting {
         }
     }
 
-    /// A copy that no record names was dropped.
+    /// A copy that no record names was dropped, or a spare.
     pub fn on_stray(&mut self, chunks: &mut Chunks, now_us: u64) {
         if now_us < self.strays_until_us {
             self.noted = self.noted.min(LogIndex(self.heard.0 - 1));
             self.owe(chunks, now_us);
         }
+    }
+
+    /// Whether the next tick begins a pass.
+    pub fn is_due(&self, now_us: u64) -> bool {
+        matches!(self.stage, Stage::Waiting { until_us } if now_us >= until_us)
     }
 
     /// Time passes. `is_sorted_out`: the core has asked about all chunks that its start has found.

@@ -40,6 +40,11 @@ impl Spares {
         self.slots.contains_key(&object)
     }
 
+    /// The chunks that have any.
+    pub fn chunks(&self) -> impl Iterator<Item = ChunkId> {
+        self.slots.values().flatten().map(ChunkId::of)
+    }
+
     /// Takes out the first spare of a chunk.
     pub fn take(&mut self, id: ChunkId) -> Option<Slot> {
         let slots = self.slots.get_mut(&id.object)?;

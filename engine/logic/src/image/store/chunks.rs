@@ -65,6 +65,8 @@ pub(crate) enum ReadPurpose {
     Probe,
     /// To learn whether a drive can be relied on.
     Sample,
+    /// To learn that the spares of the chunk may go.
+    Spare,
 }
 
 /// Why a chunk was not read.
