@@ -50,7 +50,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
             ("PUT /v1/pools/detect/leases/0000000000000001", 403),
             (&format!("POST /v1/pools/detect/images/1/done?inbox={pool}"), 403),
             (&format!("DELETE /v1/pools/detect/images/1?inbox={pool}"), 403),
-            ("POST /v1/erase?path=a.png", 403),
+            ("POST /v1/erase?path=*a.png", 403),
         ] {
             let answer = http::ask(gateway.address(), line, &[("Authorization", &bearer)], b"")?;
             ensure(answer.status == status, || format!("{line}: {}", String::from_utf8_lossy(&answer.body)))?;
@@ -88,7 +88,7 @@ fn commands(ground: &Ground) -> Result<(), Problem> {
         "register gallery --retain-for off --yes",
         "unregister gallery --yes",
         "erase gallery 1 --yes",
-        "erase --everywhere --path a.png --yes",
+        "erase --everywhere --path *a.png --yes",
     ] {
         ensure_refused(ground.run("auditor", words), "may only read").map_err(problem(words))?;
     }

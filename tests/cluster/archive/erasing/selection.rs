@@ -23,7 +23,8 @@ fn path_is_a_whole_name_and_a_part_fails_with_its_pattern() {
     ] {
         site.says(&format!("helio {command} --path acme"), 3, "write '*acme*'");
         site.says(&format!("helio {command} --path acme/"), 3, "write 'acme/*'");
-        site.ok(&format!("helio {command} --path bolt"));
+        let code = if command == "erase --everywhere --yes" { 3 } else { 0 }; // It leaves out the archive.
+        site.says(&format!("helio {command} --path bolt"), code, "");
     }
     assert_eq!(site.finds("again"), "");
     site.ok("helio replay records --path 1.JPG --to again");

@@ -293,7 +293,8 @@ fn sender_tidies_only_its_own_files_among_kept_images() {
 
 #[test]
 fn empty_idempotency_key_is_refused() {
-    Ground::of_one_node().helio("send in --to archive --idempotency-key=").fails(2, "--idempotency-key");
+    let ran = Ground::of_one_node().helio("send in --to archive --idempotency-key=");
+    assert!(ran.code == 2 && ran.stderr.contains("a value is required for '--idempotency-key"), "{ran:?}");
 }
 
 #[test]

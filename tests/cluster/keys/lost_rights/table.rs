@@ -100,7 +100,7 @@ fn general() -> Vec<Route> {
         route(Key, "GET /v1/rights"),
         route(Key, "GET /v1/routes"),
         route(Key, "GET /v1/where").sent_as("GET /v1/where?id={image}"),
-        route(Key, "POST /v1/erase").sent_as("POST /v1/erase?path=none.png"),
+        route(Key, "POST /v1/erase").sent_as("POST /v1/erase?path=*none.png"),
         route(SameRights, "GET /v1/inboxes").headers(SESSION),
         route(SameRights, "DELETE /v1/sign-in").headers(SESSION),
         route(SameRights, "POST /v1/sign-in").body("{key file}"),
