@@ -96,7 +96,7 @@ def customer_is_found_and_erased_everywhere(stage):
     before = left(stage, stage.receiver)
     [result] = (image for image, name in before.items() if name == "acme.crops.unlabel")
 
-    matches(call(stage, "erase", labels={}, derived=True)["error"], "needs a filter")
+    matches(call(stage, "erase", labels={}, derived=True)["error"], "`labels`.*give it a value")
     own = call(stage, "erase", stage.key, labels=ACME, dry_run=True)
     equal((own["pictures"], own["is_everywhere"]), (1, False))
     plan = call(stage, "erase", labels=ACME, dry_run=True)

@@ -98,7 +98,7 @@ def readme_examples_run(stage):
     (stage.folder / "cat.png").write_bytes(picture)
     stage.cluster.run("register", "gallery", "review")
     for name, rights in re.findall(r"`helio keys client (\S+) (.*?)`", readme(site, stage.kind)):
-        stage.cluster.run("keys", "client", name, *rights.split(), "--out", stage.folder / f"{name}.pem")
+        stage.cluster.run("keys", "client", name, *rights.split(), "--more-rights", "--out", stage.folder / f"{name}.pem")
     imports = {}
     examples = [(language, code) for language, code in blocks(site, stage.kind) if language]
     assert examples
