@@ -107,7 +107,7 @@ impl Mapped {
             pending.push(submit(&self.rounds_jobs, files, entries_stored, None)?);
         }
         for done in pending {
-            done.await.map_err(|_| thread_is_gone())??;
+            executor::from_thread(done).await.map_err(|_| thread_is_gone())??;
         }
         self.close_old();
         Ok(())

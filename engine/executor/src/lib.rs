@@ -9,6 +9,8 @@
 //! - **Little registered memory.** All processes of a user share one limit of locked memory, often 8 MiB.
 //! - **More than one blocking thread.** rename, unlink and truncate share the pool with page faults of the log.
 //! - **No executor ends before its blocking work.** A thread of the pool panics if its executor is gone.
+//! - **Only a task without a handle, or one that lives as long as its core, may be woken by another thread.** If that
+//!   thread drops the last waker while the core drops the handle, glommio frees the task twice. See `from_thread`.
 //! - **Pinned only on request, never real-time.** Other processes may use the same CPUs, and the kernel's workers do.
 
 mod restrictions;
@@ -245,6 +247,15 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         result
     });
     task.detach().await.expect("nobody cancels a detached task")
+}
+
+/// Awaits a future that another thread wakes, without giving that thread the waker of the calling task.
+///
+/// The future runs to its end even if the returned one is dropped.
+pub async fn from_thread<T: 'static>(future: impl Future<Output = T> + 'static) -> T {
+    let (sender, receiver) = glommio::channels::oneshot::oneshot();
+    drop(glommio::spawn_local(async move { _ = sender.send(future.await) }).detach());
+    receiver.await.expect("nobody cancels a detached task")
 }
 
 /// The number of pieces of blocking work that this thread's executor has under way. It must not end before this is 0.

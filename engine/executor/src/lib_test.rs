@@ -34,6 +34,28 @@ fn pieces_of_blocking_work_run_at_the_same_time() {
 }
 
 #[test]
+fn other_thread_never_gets_the_waker_of_the_task_that_waits_for_it() {
+    run("woken", async {
+        let (wakers, given) = mpsc::channel();
+        let (answer, answered) = glommio::channels::oneshot::shared();
+        let other = thread::spawn(move || {
+            let waker = given.recv().unwrap();
+            answer.send(7).unwrap();
+            waker
+        });
+        let work = async move {
+            wakers.send(std::future::poll_fn(|context| context.waker().clone().into()).await).unwrap();
+            answered.await.unwrap()
+        };
+        assert_eq!(from_thread(work).await, 7);
+        let given: std::task::Waker = other.join().unwrap();
+        let own: std::task::Waker = std::future::poll_fn(|context| context.waker().clone().into()).await;
+        assert_ne!(given.data(), own.data());
+    })
+    .unwrap();
+}
+
+#[test]
 fn blocking_work_whose_caller_is_gone_counts_until_it_ends() {
     run("blocking", async {
         let (go, gate) = mpsc::channel::<()>();
