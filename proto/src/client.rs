@@ -735,7 +735,7 @@ pub enum ClientReply {
         /// Receivers that have not acknowledged the image. Those whose copy was dropped, or who are unregistered, do
         /// not count.
         missing: u32,
-        /// For how many it was deleted instead, as far as the node remembers.
+        /// For how many it was deleted instead. A node that may have forgotten that refuses with `NotWaiting`.
         deleted: u32,
     },
     /// Answers `Links`.

@@ -180,6 +180,8 @@ pub struct Head {
     /// Empty before version 14.
     #[wire(with = sparse)]
     pub archives: Vec<crate::archives::KnownArchive>,
+    /// No image with a later record was deleted unreceived. 0 before version 14.
+    pub highest_deleted: LogIndex,
 }
 
 /// What a member said last about its version.

@@ -649,6 +649,7 @@ impl<'a> Head<'a> {
   pub const VT_FORGOTTEN_MS: ::flatbuffers::VOffsetT = 64;
   pub const VT_REPAIR_RATE_MIN: ::flatbuffers::VOffsetT = 66;
   pub const VT_ARCHIVES: ::flatbuffers::VOffsetT = 68;
+  pub const VT_HIGHEST_DELETED: ::flatbuffers::VOffsetT = 70;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -660,6 +661,7 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_highest_deleted(args.highest_deleted);
     builder.add_repair_rate_min(args.repair_rate_min);
     builder.add_forgotten_ms(args.forgotten_ms);
     builder.add_forgotten(args.forgotten);
@@ -928,6 +930,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive>>>>(Head::VT_ARCHIVES, None)}
   }
+  #[inline]
+  pub fn highest_deleted(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_HIGHEST_DELETED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -969,6 +978,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("forgotten_ms", Self::VT_FORGOTTEN_MS, false)?
      .visit_field::<u64>("repair_rate_min", Self::VT_REPAIR_RATE_MIN, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive>>>>("archives", Self::VT_ARCHIVES, false)?
+     .visit_field::<u64>("highest_deleted", Self::VT_HIGHEST_DELETED, false)?
      .finish();
     Ok(())
   }
@@ -1007,6 +1017,7 @@ pub struct HeadArgs<'a> {
     pub forgotten_ms: u64,
     pub repair_rate_min: u64,
     pub archives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive<'a>>>>>,
+    pub highest_deleted: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -1045,6 +1056,7 @@ impl<'a> Default for HeadArgs<'a> {
       forgotten_ms: 0,
       repair_rate_min: 0,
       archives: None,
+      highest_deleted: 0,
     }
   }
 }
@@ -1187,6 +1199,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_ARCHIVES, archives);
   }
   #[inline]
+  pub fn add_highest_deleted(&mut self, highest_deleted: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_HIGHEST_DELETED, highest_deleted, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1239,6 +1255,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("forgotten_ms", &self.forgotten_ms());
       ds.field("repair_rate_min", &self.repair_rate_min());
       ds.field("archives", &self.archives());
+      ds.field("highest_deleted", &self.highest_deleted());
       ds.finish()
   }
 }

@@ -1152,6 +1152,7 @@ pub fn pieces() -> Vec<Piece> {
         timelines: Vec::new(),
         forgotten: 0,
         forgotten_ms: 0,
+        highest_deleted: LogIndex(0),
     };
     let archives = vec![proto::archives::KnownArchive { pool: "records".into(), address: "s3://a".into(), id: 3 }];
     let archived = Piece { head: Some(Head { archives, ..head.clone() }), ..Piece::default() };

@@ -54,6 +54,11 @@ impl Clerk {
             (Err(Refusal::UnknownReceiver), Task::Delete { unregister: true, found: Some(_), .. }) => {
                 Some(Answer::Dropped(InboxDropped::default()))
             }
+            // The node has forgotten whether the image was deleted.
+            (Err(Refusal::NotWaiting), Task::Receipt { .. }) => {
+                self.tasks.pop_front();
+                None
+            }
             // The leader's disk is full, and nobody else could lead: he asks again.
             (Err(Refusal::NoSpace), _) => None,
             (Err(refusal), task) => panic!("{refusal:?} answers {task:?}"),

@@ -142,6 +142,9 @@ impl State {
                 if enabled < Version::CASELESS_ROUTES && *version >= Version::CASELESS_ROUTES {
                     self.routes.revise(index);
                 }
+                if !ApplyRule::HighestDeleted.holds_in(enabled) && ApplyRule::HighestDeleted.holds_in(*version) {
+                    self.inboxes.align_deleted(index);
+                }
                 Outcome::Changed
             }
             RecordBody::Timeline { id, directory } => {

@@ -42,15 +42,19 @@ impl Question {
 
     fn answer(&self, cx: &mut Context<'_>, state: &State) {
         let (request, missing) = (self.request, state.missing(&self.records));
+        let deleted = state.inboxes().deleted(&self.records);
         if self.pries(state) {
             let text = "this key may neither send as the image's sender, nor receive it";
             self.asker.refuse(cx, request, Refusal::NotPermitted, text);
         } else if missing > 0 && !cx.view.contact {
             let text = "this node has no leader and may not know yet that the image was received; ask another";
             self.asker.refuse(cx, request, Refusal::NoLeader, text);
+        } else if missing == 0 && deleted == 0 && self.records.iter().any(|&record| state.is_receipt_in_doubt(record)) {
+            let text = "the image has left its inbox, and this node has forgotten whether it was received or deleted: \
+                        ask its receiver. An inbox with a history keeps that proof";
+            self.asker.refuse(cx, request, Refusal::NotWaiting, text);
         } else {
-            self.asker
-                .tell(cx, ClientReply::Received { request, missing, deleted: state.inboxes().deleted(&self.records) });
+            self.asker.tell(cx, ClientReply::Received { request, missing, deleted });
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::shell::transport::runtime::Runtime;
 pub struct Settled {
     /// For so many receivers it still waits.
     pub missing: u32,
-    /// For so many it was deleted, by a limit or from a pool. A node remembers that for the newest images, until it restarts.
+    /// For so many it was deleted, by a limit or from a pool. A node that may have forgotten that refuses to answer.
     pub deleted: u32,
 }
 

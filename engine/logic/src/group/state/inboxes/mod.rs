@@ -291,6 +291,24 @@ impl Inboxes {
         }
     }
 
+    /// No image with a later record was deleted.
+    pub(crate) fn highest_deleted(&self) -> LogIndex {
+        self.deleted.highest()
+    }
+
+    pub(crate) fn may_have_forgotten_deletion(&self, record: LogIndex) -> bool {
+        self.deleted.may_have_forgotten(record)
+    }
+
+    /// `ApplyRule::HighestDeleted` begins at this record.
+    pub(crate) fn align_deleted(&mut self, applied: LogIndex) {
+        self.deleted.align(applied);
+    }
+
+    pub(crate) fn restore_deleted(&mut self, highest: LogIndex) {
+        self.deleted = Deleted::resume(highest);
+    }
+
     pub(crate) fn remember_deleted(&mut self, id: InboxId, record: LogIndex) {
         self.deleted.insert(id, record);
     }

@@ -133,7 +133,9 @@ impl State {
             repair_rate_min,
         } = self.cluster.config();
         let (forgotten, forgotten_ms) = self.trail.forgotten();
+        let has_highest_deleted = ApplyRule::HighestDeleted.holds_in(self.enabled());
         Head {
+            highest_deleted: if has_highest_deleted { self.inboxes.highest_deleted() } else { LogIndex(0) },
             forgotten,
             forgotten_ms,
             cluster: self.cluster.id(),

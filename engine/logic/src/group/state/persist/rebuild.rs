@@ -20,7 +20,7 @@ use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, V
 use crate::group::state::history::Archives;
 use crate::group::state::images::{Descriptions, Image, Receivers};
 use crate::group::state::routing::Links;
-use crate::group::state::shared::{Amount, Holders};
+use crate::group::state::shared::{Amount, ApplyRule, Holders};
 use crate::group::state::trail::Trail;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
@@ -164,6 +164,7 @@ impl Rebuild {
             forgotten,
             forgotten_ms,
             archives,
+            highest_deleted,
         } = head;
         let own = self.own.take();
         self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
@@ -195,6 +196,8 @@ impl Rebuild {
         *state.history.archives_to_change() = Archives::restore(archives);
         state.routes.revise(routes_revision);
         state.inboxes.set_postponed(ALL_INBOXES, postponed);
+        let is_told = ApplyRule::HighestDeleted.holds_in(enabled);
+        state.inboxes.restore_deleted(if is_told { highest_deleted } else { self.upto });
     }
 
     fn add_grant(&mut self, grant: Arc<Grant>) -> Result<(), BadSnapshot> {

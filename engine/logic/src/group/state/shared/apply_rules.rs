@@ -57,6 +57,8 @@ pub enum ApplyRule {
     MemberAudit,
     /// An output is skipped if one of its number was accepted, whatever its content.
     OutputContents,
+    /// A snapshot does not tell which images may have been deleted unreceived.
+    HighestDeleted,
 }
 
 impl ApplyRule {
@@ -90,7 +92,7 @@ impl ApplyRule {
             | Self::NewestImageStays
             | Self::OversizedImagesSkipHistory
             | Self::MemberAudit => Version(10),
-            Self::OutputContents => Version(14),
+            Self::OutputContents | Self::HighestDeleted => Version(14),
         }
     }
 }

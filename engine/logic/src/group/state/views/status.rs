@@ -219,6 +219,16 @@ impl State {
         records.iter().map(of).sum()
     }
 
+    /// Whether this node cannot tell if an image that waits nowhere was received: it may have forgotten a deletion, and
+    /// not every receiver retains the image.
+    pub fn is_receipt_in_doubt(&self, record: LogIndex) -> bool {
+        let retains = |&inbox: &InboxId| {
+            self.find_place(inbox, record).is_some_and(|place| self.history.is_retained(inbox, place))
+        };
+        self.inboxes.may_have_forgotten_deletion(record)
+            && !self.images.get(record).is_some_and(|ready| ready.receivers.as_slice().iter().all(retains))
+    }
+
     /// The place at which an inbox has this record, waiting or retained.
     pub fn find_place(&self, inbox: InboxId, record: LogIndex) -> Option<InboxSeq> {
         self.place_from(inbox, record).filter(|(_, found)| *found == record).map(|(place, _)| place)
