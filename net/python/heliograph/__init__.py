@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Optional, U
 
 from ._administration import history as _history
 from ._administration import registering as _registering
-from ._administration.erasure import Eraser, Erasure, KeptPlace
+from ._administration.erasure import Eraser, Erasure, ErasureFilter, KeptPlace
 from ._administration.history import Delivery, Filter, Retention, Trace
 from ._administration.replay import MissingError, Order, Replay, Replayer
 from ._receiving import inbox as _inbox
@@ -380,12 +380,11 @@ class Heliograph:
     def erase_matching(
         self,
         *,
-        receiver: str | None = None,
         derived: bool = False,
         dry_run: bool = False,
         at_most: int | None = None,
         on_progress: Callable[[Erasure], object] | None = None,
-        **wanted: Unpack[Filter],
+        **wanted: Unpack[ErasureFilter],
     ) -> Erasure:
         """Erases the images that match the filter, with all that share their bytes, for good. After a failure, repeat the call.
 
@@ -394,7 +393,7 @@ class Heliograph:
         Copies in archives stay: `helio erase --archive` erases those.
         If more images than `at_most` would go, none does. A filter that is `None` or empty is refused.
         """
-        eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)
+        eraser = Eraser(self._door, derived, dry_run, at_most, wanted)
         while progress := run(eraser.step()):
             if on_progress:
                 on_progress(progress)

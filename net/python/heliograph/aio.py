@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol, Union, overload
 
 from ._administration import history as _history
 from ._administration import registering as _registering
-from ._administration.erasure import Eraser, Erasure
+from ._administration.erasure import Eraser, Erasure, ErasureFilter
 from ._administration.history import Filter, Retention, Trace
 from ._administration.replay import Order, Replay, Replayer
 from ._receiving import inbox as _inbox
@@ -362,15 +362,14 @@ class AsyncHeliograph:
     async def erase_matching(
         self,
         *,
-        receiver: str | None = None,
         derived: bool = False,
         dry_run: bool = False,
         at_most: int | None = None,
         on_progress: Callable[[Erasure], object] | None = None,
-        **wanted: Unpack[Filter],
+        **wanted: Unpack[ErasureFilter],
     ) -> Erasure:
         """As `Heliograph.erase_matching`. `on_progress` may be a coroutine function."""
-        eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)
+        eraser = Eraser(self._door, derived, dry_run, at_most, wanted)
         while progress := await eraser.step():
             if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
                 await reporting

@@ -67,6 +67,7 @@ interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed" 
 export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
   const { receiver, derived, dryRun, atMost, onProgress, signal, ...filter } = erasing;
   check(erasing);
+  if ("receiver" in erasing && !receiver) throw new TypeError("`receiver` is empty: name an inbox, or leave it out to erase in all");
   const wanted = filterQuery(filter);
   for (const [name, value] of Object.entries<unknown>(filter)) {
     if (!filterQuery({ [name]: value })) throw new TypeError(`the filter \`${name}\` is empty: give it a value, or leave it out`);

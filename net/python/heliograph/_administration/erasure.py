@@ -52,14 +52,20 @@ class Erasure:
     archives_left: tuple[str, ...] = ()
 
 
+class ErasureFilter(Filter, total=False):
+    """Which images are erased. Unlike in a search, no value may be `None`."""
+
+    #: Search only this inbox.
+    receiver: str
+
+
 class Eraser:
     """One call of `erase_matching`."""
 
-    def __init__(
-        self, door: Door, receiver: str | None, derived: bool, dry_run: bool, at_most: int | None, wanted: Filter
-    ) -> None:
+    def __init__(self, door: Door, derived: bool, dry_run: bool, at_most: int | None, wanted: ErasureFilter) -> None:
         _check_options(derived, dry_run, at_most)
         _check_filter(wanted)
+        receiver = wanted.pop("receiver", None)
         pairs = filter_pairs(wanted)
         if not pairs:
             raise TypeError("erasing needs a filter, such as `labels` or `until`")
