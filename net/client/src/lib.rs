@@ -74,6 +74,7 @@ pub mod utc;
 pub mod window;
 #[doc(hidden)]
 pub mod worker;
+pub mod writers;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, refuse_if_public, warn_if_public};
 pub use error::{ClientError, SendError};

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::file_name::name_as_text;
 use client::sidecar::is_sidecar;
+use client::writers;
 use client::{Description, Details, ImageSource};
 
 use crate::backlog::{Steady, Waiting};
@@ -25,7 +26,7 @@ use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
 use crate::sidecar::{self, Reading};
 use crate::stamp::{Name, Version, changed_apart};
-use crate::{truncation, writers};
+use crate::truncation;
 
 /// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be lost.
 const OPEN_BY_EVENTS: Duration = Duration::from_secs(120);

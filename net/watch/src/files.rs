@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use client::sidecar;
+use client::writers;
 use proto::ids::ClusterId;
 use proto::timelines::Timelines;
 
@@ -26,7 +27,6 @@ use crate::settings::Settings;
 use crate::siblings::Siblings;
 use crate::sidecar::Reading;
 use crate::stamp::{Name, Stamp};
-use crate::writers;
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);

@@ -22,7 +22,7 @@
 //! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
 //! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
 //!
-//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`], [`is_open_for_writing`] and [`may_hide_growth`] let a
+//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`] and [`may_hide_growth`] let a
 //! program that sends files once treat them as the watcher does.
 
 #![warn(missing_docs)]
@@ -63,7 +63,6 @@ mod stamp;
 mod tracks;
 mod truncation;
 mod watcher;
-mod writers;
 
 pub use connector::Connector;
 pub use description::describe;
@@ -78,4 +77,3 @@ pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
 pub use sidecar::{add_sidecar, add_sidecar_fields};
 pub use watcher::run;
-pub use writers::is_open_for_writing;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
 use client::folder::Folder;
+use client::writers;
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
@@ -20,7 +21,6 @@ use crate::filesystem::Filesystem;
 use crate::opened::Opened;
 use crate::places::{Target, is_same_folder, make_folder};
 use crate::stamp::{Stamp, Version};
-use crate::writers;
 
 const ASIDE: &str = ".heliograph-leaving-";
 const TAG_BYTES: usize = 17;

@@ -10,12 +10,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use client::writers::OPEN_MAX;
 use rustix::fs::{Mode, OFlags};
 
 /// A file is sent when it has been unchanged for this long.
 const QUIET: Duration = Duration::from_millis(250);
-/// A file that is open for writing is not sent if it stays open and unchanged for this long.
-const OPEN_MAX: Duration = Duration::from_secs(2);
 /// A file that still changes after this time is not sent.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -95,7 +94,7 @@ impl Writers {
     fn have(&mut self, path: &Path, quiet: Duration) -> io::Result<bool> {
         // A pipe may have taken the place of the file.
         let file = File::from(rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?);
-        match watch::is_open_for_writing(&file) {
+        match client::writers::is_open_for_writing(&file) {
             Some(is_open) => Ok(is_open),
             None => Ok(self.find_in_processes(&fs::canonicalize(path)?, quiet)),
         }

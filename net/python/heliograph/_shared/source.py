@@ -15,6 +15,7 @@ from typing import IO, Any
 from .checksum import crc64
 from .errors import HeliographError, SourceError
 from .runtime import LIGHT_BYTES_MAX, Body, Runtime, entered
+from .writers import wait_until_closed
 
 PIECE_BYTES = 1 << 20
 #: Larger copies of an image wait in a temporary file.
@@ -95,8 +96,9 @@ def _opened(image: Any, check: Callable[[int], None]) -> Iterator[Picture]:
         yield Picture(io.BytesIO(bytes(image)))
     elif isinstance(image, (str, os.PathLike)):
         with open(image, "rb", buffering=0) as file:
-            if stat.S_ISREG((facts := os.fstat(file.fileno())).st_mode):
-                check(facts.st_size)
+            if stat.S_ISREG(os.fstat(file.fileno()).st_mode):
+                wait_until_closed(file.fileno(), os.fsdecode(image))
+                check(os.fstat(file.fileno()).st_size)
                 yield Picture(file, os.fsdecode(image))
             else:
                 with _copied(file, check) as picture:
@@ -111,6 +113,8 @@ def _opened(image: Any, check: Callable[[int], None]) -> Iterator[Picture]:
 @contextmanager
 def _copied(file: Any, check: Callable[[int], None]) -> Iterator[Picture]:
     _rewind(file)
+    if _modified_ns(file) is not None and not file.writable():
+        wait_until_closed(file.fileno(), file.name)
     modified_ns = _modified_ns(file)
     if modified_ns is not None:
         check(os.fstat(file.fileno()).st_size)

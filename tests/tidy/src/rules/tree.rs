@@ -7,8 +7,8 @@ use crate::source::{self, Source, has_word, root, sources};
 /// Folders and files that may contain `unsafe`. Generated code is always allowed.
 const UNSAFE_ALLOWED: &[&str] = &[
     "engine/disk/src/",
+    "net/client/src/writers.rs",
     "net/link/src/",
-    "net/watch/src/writers.rs",
     "proto/src/checksum/wide.rs",
     "tools/src/process/name_service.rs",
 ];

@@ -77,7 +77,7 @@ impl Image {
         Image::new(Arc::new(MemorySource(Arc::new(bytes)))).named(name)
     }
 
-    /// A file, under its own name.
+    /// A file, under its own name. One that a program keeps open for writing is refused.
     pub fn open(path: impl AsRef<Path>) -> Result<Image, SendError> {
         let path = path.as_ref();
         let source =

@@ -12,6 +12,7 @@ use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::limits::SUM_PIECE_BYTES;
+use crate::writers;
 
 /// Bytes of an image: may be read more than once, in pieces, and must stay the same.
 pub trait ImageSource: Send + Sync {
@@ -55,7 +56,8 @@ pub struct FileSource {
 }
 
 impl FileSource {
-    /// Opens `path`, which must be a regular file. Reading its end fails if it was written to since this call.
+    /// Opens `path`, which must be a regular file that no program keeps open for writing. That is awaited for
+    /// [two seconds](writers::OPEN_MAX). Reading its end fails if it was written to since this call.
     pub fn open(path: &Path) -> io::Result<FileSource> {
         // Check before opening: opening a pipe would wait for its other end.
         let metadata = std::fs::metadata(path)?;
@@ -63,6 +65,7 @@ impl FileSource {
             return Err(io::Error::new(ErrorKind::InvalidInput, "not a regular file"));
         }
         let file = File::open(path)?;
+        writers::wait_until_closed(&file)?;
         let metadata = file.metadata()?;
         Ok(FileSource { file, length: metadata.len(), modified: metadata.modified().ok() })
     }
@@ -157,6 +160,16 @@ mod tests {
     }
 
     #[test]
+    fn file_that_is_open_for_writing_is_refused_until_it_is_closed() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(b"half").unwrap();
+        let error = FileSource::open(file.path()).unwrap_err();
+        assert!(error.to_string().contains("open for writing"), "{error}");
+        file.write_all(b" and half").unwrap();
+        assert_eq!(FileSource::open(&file.into_temp_path()).unwrap().length(), 13);
+    }
+
+    #[test]
     fn file_that_grows_or_shrinks_or_is_overwritten_is_noticed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("image");
@@ -167,10 +180,10 @@ mod tests {
         assert_eq!(source.read_at(0, &mut [0; 1000]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
         std::fs::write(&path, [7; 10]).unwrap();
         assert_eq!(source.read_at(0, &mut [0; 1000]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
-        let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
-        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        let for_writing = || std::fs::OpenOptions::new().write(true).open(&path).unwrap();
+        for_writing().set_modified(std::time::UNIX_EPOCH).unwrap();
         let source = FileSource::open(&path).unwrap();
-        (&file).write_all(b"x").unwrap();
+        for_writing().write_all(b"x").unwrap();
         assert_eq!(source.read_at(0, &mut [0; 10]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
         assert!(FileSource::open(directory.path()).is_err());
         assert!(FileSource::open(&directory.path().join("none")).is_err());

@@ -4,11 +4,30 @@ use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::AsRawFd;
+use std::thread;
+use std::time::{Duration, Instant};
 
+/// A file that stays open for writing for this long is not sent. A closed one can seem open for a moment: a process
+/// that was just forked has a copy of every descriptor.
+pub const OPEN_MAX: Duration = Duration::from_secs(2);
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// The same on every architecture but PA-RISC; the crate `libc` lacks it.
 const F_SETSIG: libc::c_int = 10;
 /// NFS, SMB, CIFS and SMB2 refuse a lease whenever their server has granted none.
 const NETWORK_FILESYSTEMS: [u32; 4] = [0x6969, 0x517b, 0xff53_4d42, 0xfe53_4d42];
+
+/// Fails if the kernel says for `OPEN_MAX` that the file is open for writing.
+pub(crate) fn wait_until_closed(file: &File) -> io::Result<()> {
+    let start = Instant::now();
+    while is_open_for_writing(file) == Some(true) {
+        if start.elapsed() >= OPEN_MAX {
+            let text = "a program has it open for writing, so it may be incomplete: close it first";
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
+        }
+        thread::sleep(LOOK_AGAIN);
+    }
+    Ok(())
+}
 
 /// Whether any process of this machine has the file open or mapped for writing. `file` must be open for reading only.
 ///
