@@ -144,6 +144,7 @@ fn check_log(data: &Path) -> Result<(), Problem> {
 }
 
 fn helio(arguments: &[&str], path: &Path) -> Result<(i32, String), Problem> {
-    let ran = cluster::run(cluster::command(HELIO).args(arguments).arg(path));
+    // As the nodes have it. Without it, the doctor refuses the one on overlayfs.
+    let ran = cluster::run(cluster::command(HELIO).env("HELIO_VOLATILE_DATA", "1").args(arguments).arg(path));
     Ok((ran.code, ran.said()))
 }
