@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import IO
 
 from .._files import folders
+from .._sending.upload import Ticket
 from .._shared.errors import SpoolFullError
 from .format import LOCK, PARTIAL, REFUSED, RESEND, WAITING, Head, Name, Note, names_in, prefix_of, read_frame, read_head, write_note
 from .lock import SpoolLock
@@ -77,8 +78,23 @@ class SpoolFolder:
     def __len__(self) -> int:
         return len(self._queue)
 
-    def add(self, nonce: str, head: Head, data: bytes, *, syncs: bool = False) -> None:
-        """On return the frame survives a kill. It survives a power cut with `syncs`, or after the next `tend`."""
+    @property
+    def used_bytes(self) -> int:
+        return self._waiting_bytes + self._refused_bytes
+
+    def oldest_time(self) -> float:
+        """When the first waiting frame was written, in seconds since 1970; 0 if none waits."""
+        with self._adding:
+            first = next(iter(self._queue), None)
+        with self._moving, contextlib.suppress(FileNotFoundError):
+            return (self.path / WAITING / str(first.name)).stat().st_mtime if first else 0
+        return 0
+
+    def add(self, nonce: str, head: Head, data: bytes, *, syncs: bool = False, ticket: Ticket | None = None) -> None:
+        """On return the frame survives a kill. It survives a power cut with `syncs`, or after the next `tend`.
+
+        `ticket` is that of a request for this frame that may have arrived.
+        """
         prefix = prefix_of(head, data)
         size = _on_disk(len(prefix) + len(data))
         partial = self.path / PARTIAL
@@ -93,7 +109,7 @@ class SpoolFolder:
                     if syncs:
                         file.flush()
                         os.fsync(file.fileno())
-                self._enqueue(partial, nonce, size)
+                self._enqueue(partial, nonce, size, ticket)
             except OSError as error:
                 with contextlib.suppress(OSError):
                     partial.unlink()
@@ -115,7 +131,7 @@ class SpoolFolder:
         """Raises `SpoolFullError` unless so many more bytes fit."""
         if size > self._bytes_max:
             raise SpoolFullError(507, f"the frame is larger than the whole spool: raise `spool_bytes`, which is {self._bytes_max}")
-        if self._waiting_bytes + self._refused_bytes + size > self._bytes_max:
+        if self.used_bytes + size > self._bytes_max:
             raise self._full(f"raise `spool_bytes`, which is {self._bytes_max}")
         if len(self._queue) >= _FRAMES_MAX:
             raise self._full("use a second spool")
@@ -183,9 +199,11 @@ class SpoolFolder:
             self.lock.check()
             yield self.path / WAITING / str(frame.name)
 
-    def _enqueue(self, file: Path, nonce: str, size: int) -> None:
+    def _enqueue(self, file: Path, nonce: str, size: int, ticket: Ticket | None = None) -> None:
         self._last_number += 1
         name = Name(self._last_number, nonce)
+        if ticket:
+            name = name._replace(key=ticket.key, after=ticket.after, keyed_at=int(time.time()))
         file.rename(self.path / WAITING / str(name))
         frame = Frame(name, size)
         self._queue[frame] = None

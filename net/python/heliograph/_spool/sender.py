@@ -96,10 +96,14 @@ class SpoolSender:
         elif len(batch) == 1 and self._sending.has_left:
             self._turns.on_refused(lane, min(time.monotonic() - began, _QUIET_SECONDS))
 
+    @property
+    def is_held_up(self) -> bool:
+        return time.monotonic() - self._failing_since >= _QUIET_SECONDS
+
     def on_failure(self, failure: Exception) -> None:
         self._turns.slow_down()
         self._failing_since = min(self._failing_since, time.monotonic())
-        if time.monotonic() - self._failing_since >= _QUIET_SECONDS:
+        if self.is_held_up:
             self._outage.warn(f"{len(self._folder)} frames wait in the spool {self._folder.path}: {failure}")
 
     def _sort(self) -> None:

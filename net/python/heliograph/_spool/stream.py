@@ -13,6 +13,7 @@ from typing import Any
 
 from .._sending.dispatch import Entry
 from .._sending.parcel import Parcel, Receipt, described, receipt_of, stamped
+from .._sending.upload import Ticket
 from .._shared.errors import HeliographError
 from .._shared.frames import unwrapped
 from .._shared.log import LOG, Reminder
@@ -61,10 +62,14 @@ class Spooler:
         self.wake()
         return entry
 
-    def add_synced(self, head: Head, data: bytes) -> None:
+    @property
+    def is_held_up(self) -> bool:
+        return bool(len(self._folder)) and self._sender.is_held_up
+
+    def add_synced(self, head: Head, data: bytes, ticket: Ticket | None = None) -> None:
         """Blocks until the frame would survive a power cut."""
         try:
-            self._folder.add(os.urandom(8).hex(), head, data, syncs=True)
+            self._folder.add(os.urandom(8).hex(), head, data, syncs=True, ticket=ticket)
         finally:
             self.wake()
 
