@@ -1,22 +1,28 @@
-"""Follows the structure of a JPEG, PNG, BMP or TIFF to its end, in bounded time and memory. It decodes no pixels.
+"""Follows the structure of a picture or video to its end, in bounded time and memory. It decodes no pixels.
 
 A decoder cannot do this job: it stops at the last pixel, and fails alike for half a file and for a rare encoding.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import struct
-import time
+import zlib
 from collections.abc import Iterator
-from typing import IO, Any
+from typing import IO
 
-_SECONDS_MAX = 10.0
+from ._containers import follow_iso_media, follow_riff
+from ._reader import Reader, TooComplexError, TruncatedError
+
+#: So many tell the format.
+HEAD_BYTES = 18
 _PIECE_BYTES = 64 << 10
 _PNG = b"\x89PNG\r\n\x1a\n"
 _JPEG = b"\xff\xd8\xff"
 _SIGNATURES = {_JPEG: "JPEG", _PNG: "PNG", b"II*\0": "TIFF", b"MM\0*": "TIFF", b"II+\0": "TIFF", b"MM\0+": "TIFF"}
+_RIFF_FORMS = (b"AVI ", b"WEBP", b"WAVE")
+#: Of each colour type of PNG.
+_PNG_CHANNELS = {0: 1, 2: 3, 3: 1, 4: 2, 6: 4}
 _BMP_HEADER_BYTES = (12, 16, 40, 52, 56, 64, 108, 124)
 #: The start or end of a picture, or a segment. libjpeg passes over all else.
 _MARKER = re.compile(rb"\xff[\xc0-\xcf\xd8-\xfe]")
@@ -31,39 +37,8 @@ _TIFF_VALUES_MAX = 1 << 20
 _MP_ENTRIES = 0xB002
 
 
-class TruncatedError(Exception):
-    """The text says what is missing."""
-
-
-class TooComplexError(Exception):
-    """The check has reached one of its bounds."""
-
-
-class _Reader:
-    def __init__(self, file: IO[bytes]) -> None:
-        self._file = file
-        self.length = file.seek(0, os.SEEK_END)
-        self._until = time.monotonic() + _SECONDS_MAX
-
-    def peek(self, at: int, count: int) -> bytes:
-        """Fewer at the end of the file."""
-        if time.monotonic() > self._until:
-            raise TooComplexError(f"its check takes over {_SECONDS_MAX:.0f} s")
-        self._file.seek(min(at, self.length))
-        return self._file.read(count)
-
-    def need(self, end: int) -> None:
-        if end > self.length:
-            raise TruncatedError(f"it has {self.length} of at least {end} bytes")
-
-    def unpack(self, layout: str, at: int) -> tuple[Any, ...]:
-        count = struct.calcsize(layout)
-        self.need(at + count)
-        return struct.unpack(layout, self.peek(at, count))
-
-
 def format_of(head: bytes) -> str | None:
-    """By the first 18 bytes. A file that ends within a signature counts as a picture."""
+    """By the first `HEAD_BYTES`. A file that ends within a signature counts as a picture."""
     for signature, name in _SIGNATURES.items():
         if head and signature.startswith(head[: len(signature)]):
             return name
@@ -71,15 +46,20 @@ def format_of(head: bytes) -> str | None:
         if len(head) < 18:
             return "BMP" if len(head) <= 6 or 0 in head else None
         return "BMP" if int.from_bytes(head[14:18], "little") in _BMP_HEADER_BYTES else None
+    if head.startswith(b"RIFF") and (len(head) < 12 or head[8:12] in _RIFF_FORMS):
+        return "RIFF file"
+    if head.startswith(b"\0\0") and len(head) > 4 and b"ftyp".startswith(head[4:8]):
+        return "ISO media file"
     return None
 
 
 def follow(file: IO[bytes], name: str) -> bool:
     """Raises `TruncatedError` unless the picture has its end. Returns whether its pixels may still end too early."""
-    return {"JPEG": _jpeg, "PNG": _png, "BMP": _bmp, "TIFF": _tiff}[name](_Reader(file))
+    followers = {"JPEG": _jpeg, "PNG": _png, "BMP": _bmp, "TIFF": _tiff, "RIFF file": follow_riff, "ISO media file": follow_iso_media}
+    return followers[name](Reader(file))
 
 
-def _jpeg(reader: _Reader) -> bool:
+def _jpeg(reader: Reader) -> bool:
     end = 0
     # A preview or a second view may follow.
     while end == 0 or reader.peek(end, len(_JPEG)) == _JPEG:
@@ -87,7 +67,7 @@ def _jpeg(reader: _Reader) -> bool:
     return False
 
 
-def _jpeg_end(reader: _Reader, start: int) -> int:
+def _jpeg_end(reader: Reader, start: int) -> int:
     at = start + 2
     has_pixels = False
     index = None
@@ -114,7 +94,7 @@ def _jpeg_end(reader: _Reader, start: int) -> int:
     return at
 
 
-def _announced_end(reader: _Reader, index: int, first_bytes: int) -> int:
+def _announced_end(reader: Reader, index: int, first_bytes: int) -> int:
     """Where the last picture ends that an index of the Multi-Picture Format names; 0 if the index is of no use."""
     try:
         tiff = _Tiff(reader, index)
@@ -128,19 +108,43 @@ def _announced_end(reader: _Reader, index: int, first_bytes: int) -> int:
     return max((index + offset + length for length, offset in entries[1:]), default=0)
 
 
-def _png(reader: _Reader) -> bool:
+def _png(reader: Reader) -> bool:
     at = len(_PNG)
+    pixels = []
     while True:
         length, kind = reader.unpack(">I4s", at)
         if not kind.isalpha():
             raise TruncatedError(f"it breaks off before byte {at + 8}")
+        if kind == b"IDAT":
+            pixels.append(range(at + 8, at + 8 + length))
         at += 12 + length
         reader.need(at)
         if kind == b"IEND":
-            return True
+            break
+    width, height, depth, colour = reader.unpack(">IIBB", len(_PNG) + 8)
+    if _ends_early(reader, pixels, height * (1 + (width * depth * _PNG_CHANNELS.get(colour, 0) + 7) // 8)):
+        raise TruncatedError("its pixels end too early")
+    return False
 
 
-def _bmp(reader: _Reader) -> bool:
+def _ends_early(reader: Reader, parts: list[range], bytes_min: int) -> bool:
+    """Whether a stream of zlib breaks off before it has given so many bytes."""
+    stream = zlib.decompressobj()
+    for part in parts:
+        for at in part[::_PIECE_BYTES]:
+            piece = reader.peek(at, min(_PIECE_BYTES, part.stop - at))
+            try:
+                while inflated := len(stream.decompress(piece, 16 * _PIECE_BYTES)):
+                    bytes_min -= inflated
+                    piece = stream.unconsumed_tail
+            except zlib.error:
+                return False
+            if stream.eof or bytes_min <= 0:
+                return False
+    return True
+
+
+def _bmp(reader: Reader) -> bool:
     file_bytes, start, header_bytes = reader.unpack("<2xI4xII", 0)
     reader.need(14 + header_bytes)
     width, height, bits = reader.unpack("<HH2xH" if header_bytes == 12 else "<ii2xH", 18)
@@ -157,7 +161,7 @@ def _bmp(reader: _Reader) -> bool:
     return False
 
 
-def _tiff(reader: _Reader) -> bool:
+def _tiff(reader: Reader) -> bool:
     tiff = _Tiff(reader, 0)
     # A writer may leave this offset for last.
     if not tiff.first:
@@ -193,7 +197,7 @@ _Field = tuple[str, int, int]
 class _Tiff:
     """Directories of tags, as TIFF, BigTIFF and the Multi-Picture Format have them. Their offsets count from `base`."""
 
-    def __init__(self, reader: _Reader, base: int) -> None:
+    def __init__(self, reader: Reader, base: int) -> None:
         self._reader = reader
         self._base = base
         self.order = "<" if reader.peek(base, 1) == b"I" else ">"

@@ -1,4 +1,5 @@
-"""Checks the file on standard input. Exits with 1 if it is empty, or a truncated JPEG, PNG, BMP or TIFF.
+"""Checks the file on standard input. Exits with 1 if it is empty, or a truncated JPEG, PNG, BMP, TIFF,
+ISO media file (MP4, MOV, HEIC, AVIF, CR3) or RIFF file (AVI, WebP, WAV).
 
 Any other file passes, and so does a whole picture in an encoding that Pillow does not know.
 """
@@ -15,9 +16,10 @@ import subprocess
 import sys
 import tempfile
 import threading
-from typing import IO
+from typing import IO, NamedTuple
 
-from ._structure import TooComplexError, TruncatedError, follow, format_of
+from ._reader import TooComplexError, TruncatedError, UncheckableError
+from ._structure import HEAD_BYTES, follow, format_of
 
 __all__ = ["flaw_of"]
 
@@ -27,23 +29,37 @@ _DECODER_WAIT_SECONDS = 1.0
 _DECODER_SECONDS = 10.0
 
 
+class Verdict(NamedTuple):
+    """Of a file that cannot be checked, it has neither."""
+
+    is_whole: bool = False
+    flaw: str | None = None
+
+
 def flaw_of(file: IO[bytes]) -> str | None:
     """Why this regular file is not whole; None if it may be."""
+    return verdict_of(file).flaw
+
+
+def verdict_of(file: IO[bytes]) -> Verdict:
     file.seek(0)
-    head = file.read(18)
+    head = file.read(HEAD_BYTES)
     if not head:
-        return "the file is empty"
+        return Verdict(flaw="the file is empty")
     name = format_of(head)
     if name is None:
-        return None
+        return Verdict()
     try:
         if follow(file, name) and _lacks_pixels(file, name):
-            return f"the {name} is truncated: its pixels end too early"
+            raise TruncatedError("its pixels end too early")
     except TruncatedError as error:
-        return f"the {name} is truncated: {error}"
+        return Verdict(flaw=f"the {name} is truncated: {error}")
     except TooComplexError as error:
-        logging.getLogger("heliograph").warning("a %s passes without a check to its end: %s", name, error)
-    return None
+        logging.getLogger("heliograph").warning("a %s is not checked to its end: %s", name, error)
+        return Verdict()
+    except UncheckableError:
+        return Verdict()
+    return Verdict(is_whole=True)
 
 
 def _lacks_pixels(file: IO[bytes], name: str) -> bool:

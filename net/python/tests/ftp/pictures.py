@@ -36,3 +36,20 @@ def bmp_with_runs(rows=8, stated=True):
     pixels = b"\x08\x01\0\0" * rows + b"\0\x01"
     header = struct.pack("<IiiHHIIiiII", 40, 8, 8, 1, 8, 1, len(pixels) * stated, 0, 0, 2, 0)
     return b"BM" + struct.pack("<I4xI", (62 + len(pixels)) * stated, 62) + header + b"\0\0\0\0\xff\0\0\0" + pixels
+
+
+def box(kind, body=b"", length=None):
+    return struct.pack(">I4s", 8 + len(body) if length is None else length, kind) + body
+
+
+def video(number, *, is_fragmented=False, size=600):
+    """The boxes of an MP4, around bytes that are no video."""
+    start = box(b"ftyp", b"isom\0\0\2\0isommp41")
+    frames = box(b"mdat", random.Random(number).randbytes(size))
+    if is_fragmented:
+        return start + box(b"moov", box(b"mvex")) + box(b"moof", box(b"traf")) + frames
+    return start + frames + box(b"moov", box(b"trak"))
+
+
+def riff(form, body, length=None):
+    return b"RIFF" + struct.pack("<I", 4 + len(body) if length is None else length) + form + body

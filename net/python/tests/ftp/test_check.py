@@ -11,8 +11,8 @@ import zlib
 
 import pytest
 from harness.checks import ROOT
-from heliograph.ftp import _structure, check
-from pictures import bmp_with_runs, pages, shot, tiff
+from heliograph.ftp import _reader, _structure, check
+from pictures import bmp_with_runs, box, pages, riff, shot, tiff, video
 
 THUMBNAIL = shot(9, size=(8, 8))
 WHOLE = {
@@ -50,6 +50,36 @@ def test_whole_picture_passes_and_no_cut_does(name):
     assert [end for end in range(len(whole)) if not flaw_of(whole[:end])] == []
 
 
+START = box(b"ftyp", b"heic\0\0\0\0")
+CONTAINERS = {
+    "mp4": video(1),
+    "index first": START + box(b"moov", box(b"trak")) + box(b"mdat", b"frames"),
+    "long box": START + box(b"mdat", struct.pack(">Q", 22) + b"frames", length=1) + box(b"moov", box(b"trak")),
+    "heic": START + box(b"meta", box(b"iloc")) + box(b"mdat", b"pixels"),
+    "heic in one box": START + box(b"meta", box(b"idat", b"pixels")),
+    "webp": shot(1, "WEBP"),
+    "avi": riff(b"AVI ", b"LIST" + bytes(range(99))),
+}
+
+
+@pytest.mark.parametrize("name", CONTAINERS)
+def test_container_is_whole_only_at_the_length_that_it_states(name):
+    whole = CONTAINERS[name]
+    assert check.verdict_of(io.BytesIO(whole)).is_whole and check.verdict_of(io.BytesIO(whole + bytes(100))).is_whole
+    verdicts = {end: check.verdict_of(io.BytesIO(whole[:end])) for end in range(5, len(whole))}
+    assert not any(verdict.is_whole for verdict in verdicts.values())
+    # That one looks like the file of a recorder that counts its header.
+    assert [end for end, verdict in verdicts.items() if not verdict.flaw] == ([len(whole) - 8] if name == "avi" else [])
+
+
+def test_stream_with_a_placeholder_is_neither_whole_nor_truncated():
+    streams = [riff(b"AVI ", b"frames" * 9, length) for length in (0, 36, 0x7FFF_FFFF, 0xFFFF_FFFF)]
+    streams += [START + box(b"mdat", b"frames", length=0), video(1, is_fragmented=True)]
+    assert {check.verdict_of(io.BytesIO(stream)) for stream in streams} == {check.Verdict()}
+    assert check.verdict_of(io.BytesIO(streams[-1] + box(b"mfra", box(b"mfro")))).is_whole
+    assert flaw_of(streams[-1][:-1])
+
+
 def test_photographs_pass_and_their_halves_do_not():
     photographs = [path.read_bytes() for path in (ROOT / "tools/images").iterdir() if path.suffix in (".jpg", ".png")]
     assert len(photographs) > 4
@@ -70,9 +100,9 @@ def test_pixels_that_end_too_early_are_found_by_decoding():
     assert flaw_of(bmp_with_runs(stated=False)) is None and "pixels" in flaw_of(bmp_with_runs(stated=False)[:-12])
 
 
-def test_other_files_never_reach_the_decoder(monkeypatch):
+def test_pngs_and_other_files_never_reach_the_decoder(monkeypatch):
     monkeypatch.setattr(subprocess, "run", None)
-    for data in (b"GIF89a", b"%!PS-Adobe-3.0 EPSF-3.0", b"BMW 320i, second shift", b"BMW 320i", b"{}", bytes(100)):
+    for data in (WHOLE["png"], b"GIF89a", b"%!PS-Adobe-3.0 EPSF-3.0", b"BMW 320i, second shift", b"BMW 320i", b"{}", bytes(100)):
         assert flaw_of(data) is None
 
 
@@ -89,7 +119,7 @@ def test_check_has_bounds(monkeypatch):
     ring = bytearray(tiff({}, bytes(64)))
     ring[-68] = 8
     assert flaw_of(ring) is None
-    monkeypatch.setattr(_structure, "_SECONDS_MAX", 0.05)
+    monkeypatch.setattr(_reader, "_SECONDS_MAX", 0.05)
     assert flaw_of(b"\xff\xd8" + b"\xff\xfe\0\x02" * 2_000_000) is None
 
 
@@ -103,7 +133,7 @@ def test_damage_raises_nothing_unexpected():
             if name := _structure.format_of(bytes(data[:18])):
                 try:
                     assert _structure.follow(io.BytesIO(data), name) in (True, False)
-                except (_structure.TruncatedError, _structure.TooComplexError):
+                except (_reader.TruncatedError, _reader.TooComplexError, _reader.UncheckableError):
                     pass
 
 
