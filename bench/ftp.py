@@ -1,6 +1,6 @@
-"""Cameras upload BMPs to the FTP server, and in turns to a pyftpdlib that only writes and syncs files.
+"""Cameras upload JPEGs, PNGs and BMPs to the FTP server, and in turns to a pyftpdlib that only writes and syncs files.
 
-    PYTHONPATH=net/python python3 bench/ftp.py --helio target/release/helio
+    cargo build --release && PYTHONPATH=net/python python3 bench/ftp.py
 
 It needs pyftpdlib and Pillow, and starts its own cluster, with keys, on loopback.
 """
@@ -16,7 +16,6 @@ import random
 import re
 import socket
 import statistics
-import struct
 import subprocess
 import sys
 import tempfile
@@ -25,8 +24,14 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from PIL import Image  # type: ignore[import-not-found, unused-ignore]
+
 _START_SECONDS = 60
-#: As ours, it has a thread for each connection, and syncs a file and its name before it says 226.
+_PHOTOGRAPH = Path(__file__).absolute().parents[1] / "tools/images/retina.jpg"
+#: At these sizes each file has about 1 MiB.
+_FORMATS = {"JPEG": (2448, 2048), "PNG": (800, 600), "BMP": (680, 512)}
+#: As ours, it has a thread for each connection, and syncs a file and its name before it says 226. It takes any passive
+#: port: in a range, its threads collide.
 _PLAIN = """
 import logging, os, sys
 from pyftpdlib import authorizers, handlers, servers
@@ -71,6 +76,15 @@ def _listens(host: str, port: int) -> bool:
         return probe.connect_ex((host, port)) == 0
 
 
+def _picture(name: str) -> bytes:
+    """A photograph with the noise of a sensor."""
+    size = _FORMATS[name]
+    noise = Image.merge("RGB", [Image.effect_noise(size, 64) for _ in range(3)])
+    file = io.BytesIO()
+    Image.blend(Image.open(_PHOTOGRAPH).resize(size), noise, 0.1).save(file, name, quality=90)
+    return file.getvalue()
+
+
 def _rate(host: str, port: int, cameras: list[str], picture: bytes, seconds: float) -> float:
     """Confirmed uploads a second. Any other answer ends the run."""
 
@@ -78,7 +92,7 @@ def _rate(host: str, port: int, cameras: list[str], picture: bytes, seconds: flo
         count = 0
         with session:
             while time.monotonic() < began + seconds:
-                session.storbinary(f"STOR {id(session)}-{count}.bmp", io.BytesIO(picture), len(picture))
+                session.storbinary(f"STOR {id(session)}-{count}", io.BytesIO(picture), len(picture))
                 count += 1
         return count
 
@@ -119,27 +133,29 @@ def _measure(options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     module = [sys.executable, "-m", "heliograph.ftp"]
     hashed = subprocess.run([*module, "--hash-password"], input="password", text=True, stdout=subprocess.PIPE).stdout
     config = f"[server]\nnodes = {','.join(f'https://{host}:7480' for host in hosts)}\nkey_file = cameras.pem\n"
-    config += f"folder = ftp\nlisten = {hosts[0]}:2121\n"
+    config += f"folder = ftp\nlisten = {hosts[0]}:2121\npassive_ports = 50000-50099\n"
     config += "".join(f"[camera {name}]\npassword = {hashed}to = archive\n" for name in cameras)
     Path("ftp.conf").write_text(config)
     pid = stack.enter_context(_running([*module, "--config=ftp.conf"], hosts[0], 2121))
     stack.enter_context(_running([sys.executable, "-c", _PLAIN, hosts[0], *cameras], hosts[0], 2122))
 
-    head = struct.pack("<2sI4xIIiiHH24x", b"BM", 54 + (1 << 20), 54, 40, 512, 512, 1, 32)
-    picture = head + os.urandom(1 << 20)
-    ours = []
-    plain = []
-    for _ in range(options.turns):
-        ours.append(_rate(hosts[0], 2121, cameras, picture, options.seconds))
-        plain.append(_rate(hosts[0], 2122, cameras, picture, options.seconds))
-        for file in Path("plain").iterdir():
-            file.unlink()
+    print(f"{options.cameras} cameras, {options.nodes} nodes; medians of {options.turns} turns, with their ranges")
+    print("| format | KiB | uploads a second | plain pyftpdlib | ratio | server's CPU for each |")
+    for name in _FORMATS:
+        picture = _picture(name)
+        ours = []
+        plain = []
+        cpu_before = _cpu_seconds(pid)
+        for _ in range(options.turns):
+            ours.append(_rate(hosts[0], 2121, cameras, picture, options.seconds))
+            plain.append(_rate(hosts[0], 2122, cameras, picture, options.seconds))
+            for file in Path("plain").iterdir():
+                file.unlink()
+        cpu_ms = 1000 * (_cpu_seconds(pid) - cpu_before) / (sum(ours) * options.seconds)
+        ratio = _spread([one / other for one, other in zip(ours, plain)], 2)
+        print(f"| {name} | {len(picture) >> 10} | {_spread(ours, 0)} | {_spread(plain, 0)} | {ratio} | {cpu_ms:.1f} ms |")
     peak_kib = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[0]
-    print(f"{options.cameras} cameras, BMPs of 1 MiB, {options.nodes} nodes; medians of {options.turns} turns")
-    print(f"heliograph.ftp: {_spread(ours, 0)} uploads/s, at most {int(peak_kib) >> 10} MiB of memory")
-    print(f"its process:    about {1000 * _cpu_seconds(pid) / (sum(ours) * options.seconds):.1f} ms of CPU for each")
-    print(f"pyftpdlib:      {_spread(plain, 0)} uploads/s")
-    print(f"ratio:          {_spread([one / other for one, other in zip(ours, plain)], 2)}")
+    print(f"The server had at most {int(peak_kib) >> 10} MiB of memory.")
 
 
 def main() -> None:
