@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ._config import ConfigError, read_config
 from ._passwords import hash_of
+from ._probe import faults_of
 
 _REMEDY = "run `pip install 'heliograph[ftp]'`, or `apt install python3-pyftpdlib python3-pil python3-openssl`"
 
@@ -20,8 +21,11 @@ def _main() -> None:
     job = parser.add_mutually_exclusive_group(required=True)
     job.add_argument("--config", metavar="FILE", type=Path, help="serve the cameras of this file until stopped")
     job.add_argument("--hash-password", action="store_true", help="read a password, and print its hash for that file")
+    parser.add_argument("--probe", action="store_true", help="exit with 0 if that file's server runs and the cluster takes its images")
     parser.add_argument("--verbose", action="store_true", help="log every command and reply")
     options = parser.parse_args()
+    if options.probe and not options.config:
+        parser.error("--probe needs --config")
     if options.hash_password:
         password = getpass.getpass() if sys.stdin.isatty() else sys.stdin.readline(1024).rstrip("\r\n")
         if not password:
@@ -33,12 +37,15 @@ def _main() -> None:
     logging.getLogger("pyftpdlib").setLevel(logging.DEBUG if options.verbose else logging.WARNING)
     try:
         config = read_config(options.config)
+        if options.probe:
+            sys.exit("\n".join(faults_of(config)) or None)
         for module in ("pyftpdlib", "PIL", *(["OpenSSL"] if config.tls_certificate else [])):
             if importlib.util.find_spec(module) is None:
                 sys.exit(f"the module {module} is missing: {_REMEDY}")
         from ._server import serve
 
-        serve(config)
+        if not serve(config):
+            sys.exit("the server has failed: start it again")
     except (ConfigError, OSError) as error:
         sys.exit(f"{options.config}: {error}")
 

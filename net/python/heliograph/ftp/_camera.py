@@ -3,156 +3,140 @@
 from __future__ import annotations
 
 import contextlib
-import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterator
-from typing import IO, NamedTuple
+from collections.abc import Callable
+from typing import IO
 
-from .._shared.details import Details, type_of
 from .._shared.errors import HeliographError
-from .._shared.frames import kind_of
 from .._shared.log import LOG
-from .._shared.source import Picture
 from .._spool.folder import SpoolFolder
-from .._spool.format import Head
-from .._spool.stream import Spooler
 from .._transport.door import Door
 from ._config import CameraConfig, Config
-from ._delivery import Delivery
-from ._held import Held, HeldFile
+from ._delivery import Waits
+from ._handover import HANG_UP_SECONDS, Handover
+from ._held import HeldFile
+from ._listing import Listing
+from ._metrics import Tally
+from ._order import UploadOrder
 from ._passwords import Password
-from ._structure import format_of
+from ._structure import HEAD_BYTES, format_of
 from ._uploads import Upload, Uploads
-from .check import flaw_of
+from .check import verdict_of
 
-#: Of one camera. Those that it has forgotten count until they time out.
-CONNECTIONS_MAX = 16
-_POLL_SECONDS = 0.01
-_HEAD_BYTES = 18
+#: The two connections of a client that dies end within so long.
+_DEATH_SECONDS = 0.02
 
 
-class Outcome(NamedTuple):
-    reply: str
-    held: HeldFile | None = None
+class _NotWholeError(Exception):
+    """The text is for the log."""
 
-    @property
-    def is_confirmed(self) -> bool:
-        return self.reply.startswith("226")
+    def __init__(self, text: str, reason: str, reply: str, *, may_resume: bool = True) -> None:
+        super().__init__(text)
+        self.reason = reason
+        self.reply = reply
+        self.may_resume = may_resume
 
 
 class Camera:
     def __init__(self, own: CameraConfig, config: Config, door: Door, spool: SpoolFolder) -> None:
-        folder = spool.path.parent
         self.name = own.name
+        self.own = own
         self.password = Password(own.password)
-        self.connections = threading.Semaphore(CONNECTIONS_MAX)
-        self.uploads = Uploads(folder, config.image_bytes_max, config.unfinished_bytes)
-        self._own = own
+        self.uploads = Uploads(spool.path.parent, config.image_bytes_max, config.unfinished_bytes, own.resumes)
+        self.listing = Listing()
+        self.tally = Tally()
+        self.handover = Handover(own, config, door, spool)
+        self.held = self.handover.held
         self._config = config
-        self._spool = spool
-        self._spooler = Spooler(door, spool, contextlib.AsyncExitStack())
-        self.held = Held(folder, config, spool, self._spooler.wake)
-        self._delivery = Delivery(door, folder / "doubts", own.name, own.to)
-        #: The uploads that have ended, in their order. The first is being handled.
-        self._line: deque[Upload] = deque()
-        self._line_moved = threading.Condition()
+        self._order = UploadOrder()
 
-    def finish(self, upload: Upload, is_heard: Callable[[], bool]) -> Outcome:
-        """Handles an upload whose last byte has come. It blocks until the reply is known."""
+    def begin(self, path: str, offset: int | None) -> Upload | None:
+        """None if there is nothing to continue at that offset. Without an offset it appends, if it can."""
+        upload = None if offset == 0 else self.uploads.resume(path, offset)
+        if upload:
+            return upload
+        if offset:
+            self.refuse(repr(path), "resume", f"is refused: {self._why_not_resumed()}")
+            return None
+        if self._config.is_temporary(path):
+            self.held.on_upload(path)
+        upload = self.uploads.begin(path)
+        upload.may_lack_start = offset is None
+        return upload
+
+    def finish(self, upload: Upload, waits: Waits, on_confirmed: Callable[[Upload, HeldFile | None], None]) -> str:
+        """The reply to an upload whose transfer has ended, in whatever way. It blocks until that is known."""
         deadline = time.monotonic() + self._config.timeout
-        kept = None
         try:
-            with self._turn(upload, deadline), open(upload.file, "rb") as file:
-                begins_anew = _begins_anew(upload, file)
-                flaw = "it should continue an upload, but begins anew" if begins_anew else self._flaw_of(upload, file)
-                if flaw is None:
-                    return self._hand_over(upload.path, file, deadline, is_heard)
+            with self._order.place() as is_first, open(upload.file, "rb") as file:
+                self._check(upload, file, waits)
+                while not is_first(HANG_UP_SECONDS):
+                    if time.monotonic() >= deadline and waits(0):
+                        raise TimeoutError("an earlier upload of this camera is still under way")
+                reply, held = self.handover.take(upload.path, file, deadline, waits)
+        except _NotWholeError as flaw:
             # A client that has just been refused may have sent all that it has. At its own length, it would skip it.
-            kept = self.uploads.keep(upload, may_resume=not begins_anew, shows_length=not is_heard())
-            self.warn(upload.path, f"is not sent: {flaw}" + (f". It is kept as {kept}" if kept else ""))
-            return Outcome(f"451 Not sent: {flaw}.")
-        except (HeliographError, OSError, RuntimeError) as failure:
-            self.warn(upload.path, f"is not confirmed, so the camera must repeat it: {failure}")
-            if isinstance(failure, HeliographError) and failure.status == 413:
-                return Outcome("552 The cluster takes no image of that size.")
+            shows_length = bool(upload.interruption) or not waits(0)
+            self._keep(upload, flaw.reason, str(flaw), may_resume=flaw.may_resume, shows_length=shows_length)
+            return flaw.reply
+        except (HeliographError, MemoryError, OSError, RuntimeError) as failure:
+            is_too_large = isinstance(failure, HeliographError) and failure.status == 413
+            reason = "too_large" if is_too_large else "not_delivered"
+            if waits(HANG_UP_SECONDS):
+                self.refuse(repr(upload.path), reason, f"is not confirmed, so the camera must repeat it: {failure}")
+            else:
+                self._keep(upload, reason, f"it is whole, and the camera has hung up: {failure}", may_resume=False)
             # The reason may name addresses, folders and receivers.
-            return Outcome("451 Not delivered; try again. The server's log has the reason.")
-        finally:
-            if kept is None:
-                self.uploads.discard(upload)
+            return "552 The cluster takes no image of that size." if is_too_large else "451 Not delivered; try again. The server's log has the reason."
+        self.tally.on_upload()
+        on_confirmed(upload, held)
+        return reply
 
-    def break_off(self, upload: Upload, reason: str) -> None:
-        """Handles an upload whose connection has failed, or that was aborted."""
-        upload.close()
-        try:
-            with open(upload.file, "rb") as file:
-                # A client that finds the whole length would take the picture for delivered.
-                is_whole = format_of(file.read(_HEAD_BYTES)) is not None and flaw_of(file) is None
-            kept = self.uploads.keep(upload, may_resume=not is_whole and not upload.failure)
-        except OSError:
-            kept = None
-            self.uploads.discard(upload)
-        self.warn(upload.path, f"is not sent: {reason}" + (f". It is kept as {kept}" if kept else ""))
+    def refuse(self, subject: str, reason: str, text: str) -> None:
+        """Counts and logs it."""
+        self.tally.on_refusal(reason)
+        LOG.warning("%s: %s %s", self.name, subject, text)
 
-    def can_check(self, upload: Upload) -> bool:
-        with contextlib.suppress(OSError), open(upload.file, "rb") as file:
-            return self._own.checks and format_of(file.read(_HEAD_BYTES)) is not None
-        return False
+    def _check(self, upload: Upload, file: IO[bytes], waits: Waits) -> None:
+        """Raises unless the file is whole by its structure, or else by the way in which its transfer has ended."""
+        if upload.failure:
+            reason = "too_large" if upload.failure.startswith("552") else "disk"
+            raise _NotWholeError(upload.failure[4:-1], reason, upload.failure, may_resume=False)
+        if _begins_anew(upload, file):
+            text = "it should continue an upload, but begins anew"
+            raise _NotWholeError(text, "resume", f"451 Not sent: {text}.", may_resume=False)
+        verdict = verdict_of(file)
+        if verdict.is_whole:
+            return
+        if upload.interruption:
+            raise _NotWholeError(upload.interruption, "broken", "426 The upload broke off.")
+        if upload.may_lack_start:
+            reply = "554 This upload cannot be continued: send the whole file with STOR."
+            raise _NotWholeError(f"it is appended, and {self._why_not_resumed()}", "resume", reply, may_resume=False)
+        if verdict.flaw and (self.own.checks or not upload.length):
+            raise _NotWholeError(verdict.flaw, "truncated", f"451 Not sent: {verdict.flaw}.")
+        if not upload.has_said_quit and not waits(_DEATH_SECONDS):
+            text = "the camera has hung up, and nothing shows that the file is whole"
+            raise _NotWholeError(text, "broken", "426 The upload broke off.")
 
-    def warn(self, path: str, text: str) -> None:
-        LOG.warning("%s: %r %s", self.name, path, text)
+    def _keep(self, upload: Upload, reason: str, text: str, *, may_resume: bool, shows_length: bool = False) -> None:
+        kept = None
+        with contextlib.suppress(OSError):
+            kept = self.uploads.keep(upload, may_resume=may_resume, shows_length=shows_length)
+        self.refuse(repr(upload.path), reason, f"is not sent: {text}" + (f". It is kept as {kept}" if kept else ""))
 
-    @contextlib.contextmanager
-    def _turn(self, upload: Upload, deadline: float) -> Iterator[None]:
-        with self._line_moved:
-            self._line.append(upload)
-            has_turn = self._line_moved.wait_for(lambda: self._line[0] is upload, deadline - time.monotonic())
-        try:
-            if not has_turn:
-                raise TimeoutError("an earlier upload of this camera is still under way")
-            yield
-        finally:
-            with self._line_moved:
-                self._line.remove(upload)
-                self._line_moved.notify_all()
-
-    def _flaw_of(self, upload: Upload, file: IO[bytes]) -> str | None:
-        return flaw_of(file) if self._own.checks or not upload.length else None
-
-    def _hand_over(self, path: str, file: IO[bytes], deadline: float, is_heard: Callable[[], bool]) -> Outcome:
-        file.seek(0)
-        kind = kind_of(file.read(_HEAD_BYTES))
-        is_temporary = self._config.is_temporary(path)
-        content_type = kind.content_type if kind else None if is_temporary else type_of(path)
-        if not is_temporary and not self._own.has_spool:
-            self._await_empty_spool(deadline)
-            image = self._delivery.send(Picture(file), path, content_type, deadline, is_heard)
-            LOG.info("%s: %r is accepted as %s", self.name, path, image)
-            return Outcome(f"226 Accepted as {image}.")
-        head = Head(self.name, self._own.to, "", Details(path, time.time_ns(), content_type, None).query, "")
-        file.seek(0)
-        if is_temporary:
-            held = self.held.add(path, head, file.read())
-            LOG.info("%s: %r waits for its rename", self.name, path)
-            return Outcome("226 Stored; it is sent at its rename.", held)
-        self._spooler.add_synced(head, file.read())
-        LOG.info("%s: %r is spooled", self.name, path)
-        return Outcome("226 Stored in the spool.")
-
-    def _await_empty_spool(self, deadline: float) -> None:
-        """Renamed uploads go through it, and must not be overtaken."""
-        while len(self._spool):
-            if time.monotonic() >= deadline:
-                raise TimeoutError(f"{len(self._spool)} earlier images still wait in {self._spool.path}")
-            time.sleep(_POLL_SECONDS)
+    def _why_not_resumed(self) -> str:
+        if self.own.resumes:
+            return "no unfinished upload of that name and length can be continued"
+        return "resuming is off. If this camera never uses a name twice, set `resume = yes`"
 
 
 def _begins_anew(upload: Upload, file: IO[bytes]) -> bool:
     """Whether the camera has appended another picture to an unfinished one."""
-    first = format_of(file.read(_HEAD_BYTES))
+    if not upload.offset:
+        return False
+    first = format_of(file.read(HEAD_BYTES))
     file.seek(upload.offset)
-    appended = file.read(_HEAD_BYTES)
-    # A JPEG may be continued just where its thumbnail begins, and its check notices a second picture.
-    is_picture = len(appended) == _HEAD_BYTES and format_of(appended) == first
-    return upload.offset > 0 and first in ("BMP", "TIFF") and is_picture
+    appended = file.read(HEAD_BYTES)
+    # A JPEG may be continued just where its thumbnail begins, and its check notices a second picture, as does a PNG's.
+    return first not in (None, "JPEG", "PNG") and len(appended) == HEAD_BYTES and format_of(appended) == first

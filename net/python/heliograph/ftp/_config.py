@@ -15,6 +15,7 @@ from typing import TypeVar
 from .._shared.source import IMAGE_BYTES_MAX
 from .._shared.text_file import decoded
 from .._spool.stream import SPOOL_BYTES
+from . import _values
 from ._passwords import HASH
 
 T = TypeVar("T")
@@ -34,6 +35,7 @@ class CameraConfig:
     to: str
     has_spool: bool
     checks: bool
+    resumes: bool
 
 
 @dataclass(frozen=True)
@@ -41,6 +43,7 @@ class Config:
     nodes: tuple[str, ...]
     key_file: Path | None
     folder: Path
+    metrics_file: Path
     listen: tuple[str, int]
     passive_ports: range | None
     passive_address: str | None
@@ -71,9 +74,13 @@ class _Section:
         if key not in self._values:
             return default
         try:
-            return parse(self._values[key])
+            return parse(_values.text_of(self._values[key]))
         except ValueError as error:
             raise ConfigError(f"[{self._title}] {key}: {error}") from None
+
+    def literally(self, key: str) -> str:
+        """With its quotes."""
+        return _values.without_comments(self._values.get(key, ""))
 
     def check(self, *required: str) -> None:
         """Call it after each `take`."""
@@ -86,7 +93,7 @@ class _Section:
 
 
 def read_config(file: Path) -> Config:
-    parser = configparser.ConfigParser(interpolation=None, default_section="", inline_comment_prefixes=["#"])
+    parser = configparser.ConfigParser(interpolation=None, default_section="")
     try:
         parser.read_string(decoded(file.read_bytes(), "the file"), source=file.name)
     except (configparser.Error, UnicodeDecodeError) as error:
@@ -95,27 +102,31 @@ def read_config(file: Path) -> Config:
         raise ConfigError(str(error)) from None
 
     def path(text: str) -> Path:
-        return file.absolute().parent / _matching(r".+", "a path", text)[0]
+        return file.absolute().parent / os.path.expanduser(_matching(r"[^$\0][^\n\0]*", "a path without variables", text)[0])
 
     server = _Section(parser, "server")
     has_spool = server.take("spool", _boolean, False)
     of_systemd = os.environ.get("STATE_DIRECTORY", "")
+    folder = server.take("folder", path, Path(of_systemd))
+    if written := server.literally("folder"):
+        _check_no_image_is_left(file.absolute().parent / written, folder)
     config = Config(
         nodes=server.take("nodes", _nodes, ("http://127.0.0.1:7480",)),
         key_file=server.take("key_file", path, None),
-        folder=server.take("folder", path, Path(of_systemd)),
+        folder=folder,
+        metrics_file=server.take("metrics_file", path, folder / "metrics.prom"),
         listen=server.take("listen", _address, ("127.0.0.1", 2121)),
         passive_ports=server.take("passive_ports", _ports, None),
         passive_address=server.take("passive_address", lambda text: str(ipaddress.IPv4Address(text)), None),
         tls_certificate=server.take("tls_certificate", path, None),
         tls_key=server.take("tls_key", path, None),
         requires_tls=server.take("require_tls", _boolean, False),
-        timeout=server.take("timeout", _seconds, 15.0),
+        timeout=server.take("timeout", _values.seconds, 15.0),
         temporary_endings=server.take("temporary_endings", _endings, _ENDINGS),
-        rename_wait=server.take("rename_wait", _seconds, 60.0),
+        rename_wait=server.take("rename_wait", _values.seconds, 60.0),
         image_bytes_max=server.take("image_bytes_max", _image_bytes, 64 << 20),
-        spool_bytes=server.take("spool_bytes", _bytes, SPOOL_BYTES),
-        unfinished_bytes=server.take("unfinished_bytes", _bytes, 256 << 20),
+        spool_bytes=server.take("spool_bytes", _values.size, SPOOL_BYTES),
+        unfinished_bytes=server.take("unfinished_bytes", _values.size, 256 << 20),
         connections_max=server.take("connections_max", _count, 256),
         cameras=tuple(_camera(parser, title, has_spool) for title in parser.sections() if title != "server"),
     )
@@ -125,6 +136,12 @@ def read_config(file: Path) -> Config:
     if not config.cameras:
         raise ConfigError("there is no camera: add a section [camera NAME], with `password` and `to`")
     return config
+
+
+def _check_no_image_is_left(literal: Path, folder: Path) -> None:
+    """A folder whose name has the quotes or the `~` of its setting may hold confirmed images."""
+    if literal != folder and (any(literal.glob("*/held/*.frame")) or any(literal.glob("*/spool/*/*.frame"))):
+        raise ConfigError(f"[server] folder: confirmed images wait in {literal}: move all that it holds into {folder}")
 
 
 def _camera(parser: configparser.ConfigParser, title: str, has_spool: bool) -> CameraConfig:
@@ -138,6 +155,7 @@ def _camera(parser: configparser.ConfigParser, title: str, has_spool: bool) -> C
         to=section.take("to", _receivers, ""),
         has_spool=section.take("spool", _boolean, has_spool),
         checks=section.take("check", _boolean, True),
+        resumes=section.take("resume", _boolean, False),
     )
     section.check("password", "to")
     return camera
@@ -195,17 +213,7 @@ def _endings(text: str) -> tuple[str, ...]:
     return tuple(_matching(r"[^*/]+", "endings, such as `.tmp, .part`", ending)[0].lower() for ending in _list(text))
 
 
-def _seconds(text: str) -> float:
-    found = _matching(r"([1-9]\d{0,5}) *(ms|s|m|min|h|)", "a time, such as `30s` or `5m`", text)
-    return int(found[1]) * {"ms": 0.001, "m": 60.0, "min": 60.0, "h": 3600.0}.get(found[2].lower(), 1.0)
-
-
-def _bytes(text: str) -> int:
-    found = _matching(r"([1-9]\d*) *(?:([KMGT])(?:iB)?)?", "a size, such as `500M` or `20G`", text)
-    return int(found[1]) << 10 * " KMGT".index((found[2] or " ").upper())
-
-
 def _image_bytes(text: str) -> int:
-    if (count := _bytes(text)) > IMAGE_BYTES_MAX:
+    if (count := _values.size(text)) > IMAGE_BYTES_MAX:
         raise ValueError("no cluster takes an image of over 1G")
     return count

@@ -1,31 +1,42 @@
-"""A camera's connections, as pyftpdlib's handlers. Each control connection has a thread, so it may block.
+"""A camera's control connection. pyftpdlib parses and answers its commands, in a thread for each connection.
 
-The library says 226 as soon as a data connection closes, and then calls `on_file_received`. Here that reply is held
-back, and `on_file_received` gives the real one.
+Transfers block that thread, as in vsftpd: later commands and a hang-up take effect only after them.
 """
 
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import re
 import socket
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pyftpdlib import authorizers, handlers  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
 from .._shared.log import LOG
-from ._camera import CONNECTIONS_MAX, Camera
+from ._admission import Slot
+from ._camera import Camera
 from ._config import Config
+from ._data import ActivePort, DataConnection, PassivePort, TransferError
 from ._passwords import hash_of
 from ._uploads import Upload
-from ._view import Entry, View, path_of
+from ._view import View, path_of
 
+_TICK_SECONDS = 0.25
 _LOGIN_SECONDS = 30
 _IDLE_SECONDS = 300
+_CONNECT_SECONDS = 30
 _STALLED_SECONDS = 60
+#: A transfer that is silent for so long is lost, if the camera has gone on to another command.
+_LOST_SECONDS = 5
+_UNREAD_BYTES_MAX = 8 << 10
+#: Telnet's interrupt may precede a command.
+_UNREAD_COMMAND = re.compile(rb"^[^A-Za-z\n]*([A-Za-z]+).*\n", re.MULTILINE)
+#: A client may say these during a transfer, and mean it to go on.
+_PATIENT_COMMANDS = {b"NOOP", b"STAT", b"QUIT"}
 #: Of the library's permissions, all but reading. It has none to set a time.
 _PERMISSIONS = "eladfmwM"
 
@@ -43,104 +54,91 @@ class Authorizer(authorizers.DummyAuthorizer):  # type: ignore[misc, unused-igno
             hash_of(password)  # An unknown user takes as long.
         if camera is None or not camera.password.matches(password):
             LOG.warning("%s: wrong user or password for %r", handler.remote_ip, username)
+            if camera:
+                camera.tally.on_refusal("password")
             raise authorizers.AuthenticationFailed("Wrong user or password.")
-        if not camera.connections.acquire(blocking=False):
-            LOG.warning("%s has %d connections, and gets no more", username, CONNECTIONS_MAX)
-            raise authorizers.AuthenticationFailed("This user has too many connections.")
         handler.camera = camera
-
-
-class DataConnection(handlers.DTPHandler):  # type: ignore[misc, unused-ignore]
-    timeout = _STALLED_SECONDS
-    ac_in_buffer_size = 256 << 10
-
-    def handle_read_event(self) -> None:
-        super().handle_read_event()
-        if not self._closed and self.file_obj is not None and self.file_obj.failure:
-            self.close()
-
-    def handle_close(self) -> None:
-        # The library takes a reset for the end of the file.
-        if self.receive and self.file_obj is not None and not self._closed and self._was_reset():
-            self.file_obj.is_broken = True
-        super().handle_close()
-
-    def _was_reset(self) -> bool:
-        try:
-            self.socket.getpeername()
-        except OSError:
-            return True
-        return False
-
-
-def secure_data_connection() -> type[DataConnection]:
-    """It needs pyOpenSSL."""
-
-    # The library's layer for TLS calls only the classes after it.
-    class SecureDataConnection(handlers.TLS_DTPHandler, DataConnection):  # type: ignore[misc, unused-ignore]
-        def readable(self) -> bool:
-            # pyftpdlib 1.5 would close a connection whose handshake begins before its command.
-            return bool(self._ssl_accepting or super().readable())
-
-        def handle_failed_ssl_handshake(self) -> None:
-            # A client closes the connection of a refused command, and expects no further reply.
-            if self._initialized and not self.receive:
-                super().handle_failed_ssl_handshake()
-            self.close()
-
-    return SecureDataConnection
 
 
 class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
     config: Config
     banner = "Heliograph is ready."
-    timeout = _LOGIN_SECONDS
+    timeout = 0  # `run` keeps the time.
     abstracted_fs = View
-    dtp_handler: type[DataConnection] = DataConnection
-    camera: Camera | None = None
-    #: From its command until its reply.
-    upload: Upload | None = None
-    #: Whose that is. The connection may have logged out since.
-    _uploader: Camera
-    _is_answered = False
-    #: It has said QUIT during an upload.
-    _is_leaving = False
+    #: Both from the login on.
+    camera: Camera
+    view: View
+    ac_in_buffer: bytes
     _restart_position: int
+    _prot = False
+    _is_dismissed = False
+
+    def __init__(self, accepted: socket.socket, server: Any, ioloop: Any, slot: Slot) -> None:
+        self.slot = slot
+        host, port, *_ = accepted.getsockname()
+        self._own = (host.removeprefix("::ffff:"), port)
+        #: For the next transfer.
+        self._port: ActivePort | PassivePort | None = None
+        self._was_aborted = False
+        super().__init__(accepted, server, ioloop=ioloop)
+        self.set_terminator(b"\n")
+        self._port = ActivePort(self._own, (slot.host, self.remote_port))
+
+    def run(self) -> None:
+        """Serves the connection until it ends."""
+        try:
+            self.handle()
+            while not self._closed:
+                if self.ioloop.socket_map:
+                    self.ioloop.poll(_TICK_SECONDS)
+                else:
+                    time.sleep(_TICK_SECONDS)  # The pause after a wrong password.
+                self.ioloop.sched.poll()
+                self._tend_passive_port()
+                if self.slot.is_evicted or self._is_overdue():
+                    self._dismiss()
+                    break
+        finally:
+            self._set_port(None)
+            self.close()
+
+    def handle_close(self) -> None:
+        # To the library, an eviction looks like a hang-up.
+        if self.slot.is_evicted:
+            self._dismiss()
+        super().handle_close()
+
+    def _dismiss(self) -> None:
+        if not self._is_dismissed:
+            self._is_dismissed = True
+            self.respond("421 The connection was idle for too long.")
+
+    def _is_overdue(self) -> bool:
+        if self.authenticated:
+            return time.monotonic() - self.slot.heard_at > _IDLE_SECONDS
+        return bool(time.time() - self.started > _LOGIN_SECONDS)
 
     def decode(self, line: bytes) -> str:
         """Bytes that are no UTF-8 are written as in a URL, as `helio send` does."""
-        text = line.decode(errors="surrogateescape")
+        self.slot.heard_at = time.monotonic()
+        text = line.removesuffix(b"\r").decode(errors="surrogateescape")
         return re.sub("[\udc80-\udcff]", lambda found: f"%{ord(found[0]) & 0xFF:02X}", text)
 
-    def process_command(self, command: str, *arguments: Any, **options: Any) -> None:
-        if not self.authenticated and time.time() - self.started > _LOGIN_SECONDS:
-            self.handle_timeout()
-        else:
-            super().process_command(command, *arguments, **options)
-
-    def respond(self, reply: str, *arguments: Any, **options: Any) -> None:
-        if self.upload and self.upload.closed:
-            if reply.startswith("226"):
-                return
-            self._is_answered = True
-        if not self._closed:
-            super().respond(reply, *arguments, **options)
+    def push(self, text: str) -> None:
+        # A reply that fails would close the connection, with commands that are still to be carried out.
+        if not self._closed and not self.slot.is_reset():
+            super().push(text)
 
     def on_login(self, username: str) -> None:
         self._current_type = "i"
-        self.timeout = _IDLE_SECONDS
-        if self.data_channel is None:
-            self._on_dtp_close()  # It starts the timer anew.
+        self.slot.camera = username
+        self.view = self.fs
 
     def flush_account(self) -> None:
-        self._drop_waiting_upload()
-        self._leave_camera()
+        self._set_port(None)
+        self.slot.camera = None
         self.started = time.time()
         super().flush_account()
-
-    def on_disconnect(self) -> None:
-        self._drop_waiting_upload()
-        self._leave_camera()
 
     def ftp_TYPE(self, line: str) -> None:
         super().ftp_TYPE(line.upper().removesuffix(" N"))
@@ -158,126 +156,209 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
         # Some cameras hang up after the usual 202.
         self.respond("200 No allocation is needed.")
 
-    def ftp_QUIT(self, line: str) -> None:
-        if self.upload and self.data_channel:
-            # The upload's reply comes first.
-            self._is_leaving = True
-            self.del_channel()
-        else:
-            super().ftp_QUIT(line)
+    def ftp_ABOR(self, line: str) -> None:
+        self.respond("226 The transfer has ended." if self._was_aborted else "225 No transfer to abort.")
+        self._was_aborted = False
 
-    def _on_dtp_close(self) -> None:
-        super()._on_dtp_close()
-        if self._is_leaving and not self._closed:
-            self.add_channel()
-            super().ftp_QUIT("")
+    # Data ports. The library calls the first two once it has checked PORT, EPRT, PASV or EPSV.
+
+    def active_dtp(self, host: str, port: int, _: object) -> None:
+        self._set_port(ActivePort(self._own, (host, port)))
+        self.respond("200 PORT command successful.")
+
+    def passive_dtp(self, _: object, is_extended: bool) -> None:
+        self._set_port(None)
+        told_host = self._own[0] if is_extended else self.config.passive_address or self._own[0]
+        if ":" in told_host and not is_extended:
+            self.respond("425 Use EPSV with IPv6.")
+            return
+        try:
+            port = self._port = PassivePort(self._own[0], self.config.passive_ports, self.slot.host, told_host)
+        except OSError as error:
+            self.camera.refuse("a transfer", "data_connection", f"gets no port: {error.strerror}")
+            self.respond("425 No data port is free; try again.")
+            return
+        if is_extended:
+            self.respond(f"229 Entering Extended Passive Mode (|||{port.number}|)")
+        else:
+            self.respond(f"227 Entering Passive Mode ({told_host.replace('.', ',')},{port.number >> 8},{port.number & 255}).")
+
+    def _set_port(self, port: ActivePort | PassivePort | None) -> None:
+        if isinstance(self._port, PassivePort):
+            if self._port.accept(0) is None:
+                self.camera.refuse("a transfer", "data_connection", f"got no data connection: {self._port.advice}")
+            self._port.close()
+        self._port = port
+
+    def _tend_passive_port(self) -> None:
+        port = self._port
+        if not isinstance(port, PassivePort):
+            return
+        connection = port.accept(0)
+        if connection is None and time.monotonic() - port.opened > _CONNECT_SECONDS:
+            self._set_port(None)
+        elif connection and self._prot and connection.has_spoken():
+            # Some clients finish the handshake before they say what to transfer.
+            try:
+                port.connection = connection.secured(self.ssl_context, self._check_transfer)
+            except TransferError:
+                self._set_port(None)
+
+    # Transfers.
 
     def ftp_STOR(self, file: str, mode: str = "w") -> None:
-        offset = self._restart_position
-        self._restart_position = 0
-        if self._begin(file, None if mode == "a" else offset):
-            super().ftp_STOR(file, mode)
+        offset, self._restart_position = self._restart_position, 0
+        self._upload(file, None if mode == "a" else offset, "150 Ok to send data.")
 
     def ftp_STOU(self, line: str) -> None:
         stem, extension = os.path.splitext(line or "image")
-        file = self.fs.ftp2fs(f"{stem}-{os.urandom(4).hex()}{extension}")
-        if self._restart_position or self._begin(file, 0):
-            super().ftp_STOU("")
+        name = f"{stem}-{os.urandom(4).hex()}{extension}"
+        offset, self._restart_position = self._restart_position, 0
+        self._upload(self.view.ftp2fs(name), offset, f"150 FILE: {name}")
 
-    def ftp_ABOR(self, line: str) -> None:
-        # The library gives both replies.
-        self._is_answered = True
-        super().ftp_ABOR(line)
-        self._drop_waiting_upload()
-
-    def on_file_received(self, file: str) -> None:
-        upload = self.upload
-        if upload is None or upload.is_broken or upload.failure or self._was_killed(upload):
-            self.on_incomplete_file_received(file)
+    def push_dtp_data(self, data: Any, isproducer: bool = False, **_: object) -> None:
+        """Sends a listing."""
+        if not self._may_transfer():
             return
-        self.upload = None
-        outcome = self._uploader.finish(upload, self._is_heard)
-        if outcome.is_confirmed and self.camera is self._uploader and self.fs:
-            self.fs.add(f"/{upload.path}", Entry(upload.length, outcome.held))
-        self.respond(outcome.reply)
+        with self._busy():
+            connection = self._connect("a listing", "150 Here comes the listing.")
+            if connection is None:
+                return
+            try:
+                with contextlib.closing(connection):
+                    for piece in iter(data.more, b"") if isproducer else [data]:
+                        connection.send(piece, self._check_transfer)
+                        self._on_progress()
+                self.respond("226 The listing is complete.")
+            except TransferError:
+                self.respond("426 The listing broke off.")
 
-    def on_incomplete_file_received(self, file: str) -> None:
-        upload = self.upload
-        self.upload = None
-        if upload is None:
+    def _upload(self, file: str, offset: int | None, opening: str) -> None:
+        """`offset` is None to append."""
+        if not self._may_transfer() or (upload := self._begin(file, offset)) is None:
             return
-        reason = upload.failure[4:-1] if upload.failure else f"it broke off after {upload.length} bytes"
-        self._uploader.break_off(upload, reason)
-        if not self._is_answered:
-            self.respond(upload.failure or "426 The upload broke off.")
+        try:
+            with self._busy():
+                connection = self._connect(repr(upload.path), opening)
+                if connection is None:
+                    self.camera.uploads.keep(upload, may_resume=True)
+                    return
+                self._receive(connection, upload)
+                self.slot.busy_until = math.inf
+                upload.has_said_quit = b"QUIT" in self._unread_commands()
+                self.respond(self.camera.finish(upload, self.slot.stays_open, self.view.on_confirmed))
+        finally:
+            self.camera.uploads.discard(upload)
 
-    def _begin(self, file: str, offset: int | None) -> bool:
-        """Prepares `upload`, or refuses. `offset` is None to append."""
-        camera = self.camera
-        assert camera is not None
-        if self.upload and self.upload.length > self.upload.offset:
-            self.respond("503 Finish the present upload first.")
-            return False
-        self._drop_waiting_upload()
+    def _begin(self, file: str, offset: int | None) -> Upload | None:
+        """None if it was refused."""
         try:
             path = path_of(file)
         except OSError as error:
-            camera.warn(file, f"is refused: {error.strerror}")
+            self.camera.refuse(repr(file), "name", f"is refused: {error.strerror}")
             self.respond(f"553 {error.strerror}.")
-            return False
+            return None
         try:
-            if offset == 0 and self.config.is_temporary(path):
-                camera.held.on_upload(path)
-            upload = camera.uploads.begin(path) if offset == 0 else camera.uploads.resume(path, offset)
+            upload = self.camera.begin(path, offset)
         except OSError as error:
-            camera.warn(path, f"is refused: {error}")
+            self.camera.refuse(repr(path), "disk", f"is refused: {error}")
             self.respond("452 The server cannot write the file.")
-            return False
+            return None
         if upload is None:
-            camera.warn(path, "is refused: no unfinished upload of that name and length can be continued")
-            self.respond("554 No unfinished upload has that name and length: send the whole file with STOR.")
-            return False
-        self.fs.forget(file)
-        self.upload = upload
-        self._uploader = camera
-        self._is_answered = False
-        return True
+            self.respond("554 This upload cannot be continued: send the whole file with STOR.")
+        else:
+            self.view.forget(file)
+        return upload
 
-    def _drop_waiting_upload(self) -> None:
-        """Ends an upload of which no byte has come."""
-        upload = self.upload
-        if upload is None or (upload.length > upload.offset and not upload.closed):
-            return
-        self.upload = None
-        self._in_dtp_queue = None
-        if getattr(self, "data_channel", None) and self.data_channel.file_obj is upload:
-            self.data_channel.close()
-        with contextlib.suppress(OSError):
-            self._uploader.uploads.keep(upload, may_resume=True)
+    def _may_transfer(self) -> bool:
+        if self.config.requires_tls and not self._prot:
+            self.respond("550 SSL/TLS required on the data channel.")
+        elif self._port is None:
+            self.respond("425 Use PORT or PASV first.")
+        else:
+            return True
+        return False
 
-    def _leave_camera(self) -> None:
-        camera = self.camera
-        self.camera = None
-        if camera:
-            camera.connections.release()
-
-    def _was_killed(self, upload: Upload) -> bool:
-        """A client that dies closes both connections. Only a check could tell whether it had finished."""
-        return not self._is_leaving and not self._is_heard() and not self._uploader.can_check(upload)
-
-    def _is_heard(self) -> bool:
-        """False if the camera has hung up."""
+    @contextlib.contextmanager
+    def _busy(self) -> Iterator[None]:
+        self._was_aborted = False
+        self._on_progress()
         try:
-            with socket.socket(fileno=os.dup(self.socket.fileno())) as plain:
-                return _is_open(plain)
-        except OSError:
-            return False
+            yield
+        finally:
+            self.slot.heard_at = time.monotonic()
+            self.slot.busy_until = 0.0
 
+    def _connect(self, subject: str, opening: str) -> DataConnection | None:
+        """None if no connection has come. The camera then has its reply."""
+        port = self._port
+        assert port is not None
+        if isinstance(port, PassivePort):
+            self._port = None
+        # Simple firmware knows only 150, even if it has already connected.
+        self.respond(opening)
+        connection = None
+        try:
+            connection = port.open(self._check_connecting)
+            return connection.secured(self.ssl_context, self._check_connecting) if self._prot else connection
+        except TransferError as error:
+            if connection:
+                connection.close()
+            advice = "check the camera's settings for TLS" if connection else port.advice
+            self.camera.refuse(subject, "data_connection", f"got no data connection ({error}): {advice}")
+            # A camera that has gone on would take this reply for that of its next command.
+            if self._was_aborted or not self._has_gone_on():
+                self.respond("426 The transfer was aborted." if self._was_aborted else "425 No data connection has come.")
+            return None
+        finally:
+            if isinstance(port, PassivePort):
+                port.close()
 
-def _is_open(plain: socket.socket) -> bool:
-    if hasattr(socket, "TCP_INFO"):
-        # This also sees an end behind unread bytes, such as those of QUIT or of TLS.
-        return plain.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == b"\1"
-    with contextlib.suppress(BlockingIOError):
-        return bool(plain.recv(1, socket.MSG_PEEK))
-    return True
+    def _receive(self, connection: DataConnection, upload: Upload) -> None:
+        try:
+            with contextlib.closing(connection):
+                checked_at = time.monotonic()
+                for piece in connection.pieces(self._check_transfer):
+                    upload.write(piece)
+                    if upload.failure:
+                        return
+                    self._on_progress()
+                    if time.monotonic() - checked_at > _TICK_SECONDS:
+                        checked_at = time.monotonic()
+                        self._check_transfer()
+            self._check_aborted()
+        except TransferError as error:
+            upload.interruption = f"it broke off after {upload.length} bytes, since {error}"
+        finally:
+            upload.close()
+
+    def _on_progress(self) -> None:
+        self.slot.heard_at = time.monotonic()
+        self.slot.busy_until = self.slot.heard_at + _LOST_SECONDS
+
+    def _check_connecting(self) -> None:
+        self._check_transfer()
+        if time.monotonic() - self.slot.heard_at > (_CONNECT_SECONDS if self.slot.stays_open() else _LOST_SECONDS):
+            raise TransferError("timed out")
+
+    def _check_transfer(self) -> None:
+        self._check_aborted()
+        silent = time.monotonic() - self.slot.heard_at
+        if silent > _STALLED_SECONDS or (silent > _LOST_SECONDS and (self.slot.is_evicted or self._has_gone_on())):
+            raise TransferError(f"nothing came for {silent:.0f} s")
+
+    def _check_aborted(self) -> None:
+        if b"ABOR" in self._unread_commands():
+            self._was_aborted = True
+            raise TransferError("the camera aborted it")
+
+    def _has_gone_on(self) -> bool:
+        return not self._unread_commands() <= _PATIENT_COMMANDS
+
+    def _unread_commands(self) -> set[bytes]:
+        """Those that have come during this one. They stay in the library's buffer, which it works off afterwards."""
+        # Also pyOpenSSL's errors: the library meets the end of the connection by itself.
+        with contextlib.suppress(Exception):
+            while len(self.ac_in_buffer) < _UNREAD_BYTES_MAX and (more := self.socket.recv(_UNREAD_BYTES_MAX)):
+                self.ac_in_buffer += more
+        return {command.upper() for command in _UNREAD_COMMAND.findall(self.ac_in_buffer)}

@@ -16,6 +16,7 @@ import uuid
 from collections import OrderedDict
 from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 from .._files import folders
 from .._sending.upload import Ticket, Uploader
@@ -27,17 +28,28 @@ from .._transport.door import Door, Retries
 
 _DOUBTS_MAX = 10_000
 
+#: Whether the camera still waits for its reply, after so many seconds.
+Waits = Callable[[float], bool]
+
+
+class Doubt(NamedTuple):
+    """A request that may have arrived."""
+
+    ticket: Ticket
+    modified_ns: int
+
 
 class _Retries(Retries):
-    """They end at a fixed time, since the camera has a timeout of its own. A request that makes progress goes on."""
+    """They end at a fixed time, since the camera has a timeout of its own, or when it hangs up. A request that makes progress goes on."""
 
-    def __init__(self, door: Door, deadline: float) -> None:
+    def __init__(self, door: Door, deadline: float, waits: Waits) -> None:
         super().__init__(door)
+        self._waits = waits
         self._deadline = deadline
         self._limit_silence()
 
     async def after(self, failure: HeliographError) -> None:
-        if time.monotonic() >= self._deadline:
+        if time.monotonic() >= self._deadline or not self._waits(0):
             raise failure
         await super().after(failure)
         self._limit_silence()
@@ -50,22 +62,27 @@ class Delivery:
     """One thread at a time may call it."""
 
     def __init__(self, door: Door, folder: Path, sender: str, to: str) -> None:
-        self._door = door.with_retries(lambda door: _Retries(door, self._deadline))
+        self._door = door.with_retries(lambda door: _Retries(door, self._deadline, self._waits))
         self._uploader = Uploader(self._door)
         self._query = {"from": sender, "to": to, "name": ""}
         self._deadline = 0.0
+        self._waits: Waits = lambda _: True
         self._folder = folder
         folders.make(folder)
         #: Oldest first.
         self._doubts = OrderedDict.fromkeys(sorted(folder.glob("*.json"), key=os.path.getmtime))
 
-    def send(
-        self, picture: Picture, path: str, content_type: str | None, deadline: float, is_heard: Callable[[], bool]
-    ) -> str:
-        """Returns the id of the accepted image. `is_heard` says whether the camera still waits for its answer."""
-        identity = json.dumps([self._query["to"], path, picture.length, picture.checksum]).encode()
-        note = self._folder / f"{hashlib.sha256(identity).hexdigest()[:32]}.json"
-        earlier = self._read(note)
+    def doubt_about(self, picture: Picture, path: str) -> Doubt | None:
+        return self._read(self._note_of(picture, path))
+
+    def forget(self, picture: Picture, path: str) -> None:
+        """The camera hears 226, so the same upload is a new image from now on."""
+        self._remove(self._note_of(picture, path))
+
+    def send(self, picture: Picture, path: str, content_type: str | None, deadline: float, waits: Waits, is_retry: bool) -> str:
+        """Returns the id of the accepted image."""
+        note = self._note_of(picture, path)
+        earlier = self._read(note) if is_retry else None
         ticket, modified_ns = earlier or (self._uploader.take_ticket(self._query["from"], None), time.time_ns())
 
         def noted(fresh: Ticket | None = None) -> Ticket:
@@ -78,6 +95,7 @@ class Delivery:
         first = ticket._replace(is_reusable=False) if earlier else noted(ticket)
         details = Details(path, modified_ns, content_type, None)
         self._deadline = deadline
+        self._waits = waits
         try:
             receipt = run(self._uploader.send(picture, self._query, details, first, bool(earlier), noted))
         except HeliographError as failure:
@@ -87,18 +105,22 @@ class Delivery:
             else:
                 self._sync(note)
             raise
-        if is_heard():
+        if waits(0):
             self._remove(note)
             self._uploader.on_accepted(self._query["from"], ticket, receipt)
         else:
             self._sync(note)
         return str(receipt["image"])
 
-    def _read(self, note: Path) -> tuple[Ticket, int] | None:
+    def _note_of(self, picture: Picture, path: str) -> Path:
+        identity = json.dumps([self._query["to"], path, picture.length, picture.checksum]).encode()
+        return self._folder / f"{hashlib.sha256(identity).hexdigest()[:32]}.json"
+
+    def _read(self, note: Path) -> Doubt | None:
         with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
             if note in self._doubts:
                 fields = json.loads(note.read_bytes())
-                return Ticket(fields["key"], fields["after"]), int(fields["modified_ns"])
+                return Doubt(Ticket(fields["key"], fields["after"]), int(fields["modified_ns"]))
         return None
 
     def _write(self, note: Path, ticket: Ticket, modified_ns: int) -> None:

@@ -6,44 +6,83 @@ import contextlib
 import errno
 import signal
 import threading
-from collections.abc import Iterable
+import time
 from typing import Any
 
-from pyftpdlib import handlers, servers  # type: ignore[import-not-found, import-untyped, unused-ignore]
+from pyftpdlib import handlers  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
 from .._shared.errors import HeliographError
-from .._shared.log import LOG, Reminder
+from .._shared.log import LOG
 from .._spool.folder import SpoolFolder
 from .._spool.stream import opened_spool
 from .._transport.blocking import Blocking
 from .._transport.door import Door
+from ._admission import Admission
 from ._camera import Camera
 from ._config import Config, ConfigError
-from ._connection import Authorizer, Connection, secure_data_connection
+from ._connection import Authorizer, Connection
+from ._listener import Listener
+from ._passwords import hash_of
+from ._upkeep import Upkeep
 
-_TEND_SECONDS = 0.25
-#: Each connection may have a data connection, a file, and one to the cluster; each camera some for its spool.
-_FILES_EACH = 6
+_POLL_SECONDS = 0.1
+#: The usual 8 MiB count against a limit of memory, even if they are never used.
+_STACK_BYTES = 1 << 20
+#: After a stop, uploads may take so much longer than `timeout`.
+_STOP_SECONDS = 5.0
+#: A connection has two descriptors and a poller, and may have a port, a data connection, a file, and one to the cluster.
+_FILES_EACH = 8
 
 
-def serve(config: Config) -> None:
+def serve(config: Config) -> bool:
+    """Returns whether it was told to stop. Otherwise one of its threads has failed."""
     try:
         door = Door(Blocking(), config.nodes, None, config.key_file, config.timeout)
     except (HeliographError, OSError, ValueError) as error:
         raise ConfigError(f"[server] nodes or key_file: {error}") from None
     _allow_files(_FILES_EACH * (config.connections_max + len(config.cameras)) + 64)
+    threading.stack_size(_STACK_BYTES)
+    hash_of("")  # It starts the thread for passwords while there is memory for that.
     handler = _handler_for(config)
+    failed = _watch_threads()
     with contextlib.ExitStack() as stack:
         cameras = {own.name: Camera(own, config, door, _spool(stack, config, own.name)) for own in config.cameras}
         _report_former_cameras(config)
         handler.authorizer = Authorizer(cameras)
-        server = _listen(config, handler)
+        admission = Admission(config.connections_max)
+        upkeep = Upkeep(config, door, list(cameras.values()), admission)
         stopped = threading.Event()
         stack.callback(stopped.set)
-        threading.Thread(target=_tend, args=(cameras.values(), stopped), name="heliograph-ftp", daemon=True).start()
+        upkeep.start(stopped)
+        stack.callback(_finish_uploads, admission, config.timeout + _STOP_SECONDS)
+        listener = stack.enter_context(_listen(config, handler, admission))
         signal.signal(signal.SIGTERM, signal.default_int_handler)
-        LOG.info("listening on %s:%d for %s", *server.address, ", ".join(cameras))
-        server.serve_forever()
+        try:
+            LOG.info("listening on %s:%d for %s", *listener.address, ", ".join(cameras))
+            while not failed.is_set() and listener.accepting:
+                listener.ioloop.poll(_POLL_SECONDS)
+        except KeyboardInterrupt:
+            return True
+    return False
+
+
+def _watch_threads() -> threading.Event:
+    """Is set when a thread ends by an exception. A spool without its thread would confirm images, and send none."""
+    failed = threading.Event()
+
+    def on_failure(arguments: threading.ExceptHookArgs) -> None:
+        failed.set()
+        LOG.error("a thread has failed", exc_info=arguments.exc_value)
+
+    threading.excepthook = on_failure
+    return failed
+
+
+def _finish_uploads(admission: Admission, seconds: float) -> None:
+    until = time.monotonic() + seconds
+    while len(admission) and time.monotonic() < until:
+        admission.evict_idle()
+        time.sleep(_POLL_SECONDS)
 
 
 def _spool(stack: contextlib.ExitStack, config: Config, name: str) -> SpoolFolder:
@@ -57,14 +96,12 @@ def _spool(stack: contextlib.ExitStack, config: Config, name: str) -> SpoolFolde
 
 def _handler_for(config: Config) -> type[Connection]:
     # A class for each server, since the library takes its settings from there.
-    settings: dict[str, object] = {"config": config, "passive_ports": config.passive_ports}
-    settings["masquerade_address"] = config.passive_address
+    settings: dict[str, object] = {"config": config}
     bases: tuple[type, ...] = (Connection,)
     commands = handlers.FTPHandler.proto_cmds
     if config.tls_certificate:
         bases = (Connection, handlers.TLS_FTPHandler)
         commands = handlers.TLS_FTPHandler.proto_cmds
-        settings["dtp_handler"] = secure_data_connection()
         settings["ssl_context"] = _tls_context(config)
         settings["tls_control_required"] = settings["tls_data_required"] = config.requires_tls
     settings["proto_cmds"] = {name: command for name, command in commands.items() if name != "MFMT"}
@@ -91,26 +128,12 @@ def _tls_context(config: Config) -> Any:
     return context
 
 
-def _listen(config: Config, handler: type[Connection]) -> Any:
+def _listen(config: Config, handler: type[Connection], admission: Admission) -> Listener:
     try:
-        server = servers.ThreadedFTPServer(config.listen, handler)
+        return Listener(config.listen, handler, admission)
     except OSError as error:
         remedy = "choose a free port at an address of this machine; below 1024, only root and the service may"
         raise ConfigError(f"[server] listen: {error}: {remedy}") from None
-    server.max_cons = config.connections_max
-    # One address cannot lock out all others.
-    server.max_cons_per_ip = max(1, config.connections_max // 2)
-    return server
-
-
-def _tend(cameras: Iterable[Camera], stopped: threading.Event) -> None:
-    reminder = Reminder()
-    while not stopped.wait(_TEND_SECONDS):
-        for camera in cameras:
-            try:
-                camera.held.release_due()
-            except (OSError, RuntimeError) as failure:
-                reminder.warn(f"{camera.name}: an upload with a temporary name is kept, and not sent yet: {failure}")
 
 
 def _report_former_cameras(config: Config) -> None:

@@ -27,29 +27,28 @@ _RESUME_SECONDS = 600.0
 
 
 class Upload:
-    """The bytes of one upload. pyftpdlib writes to it as to a file."""
+    """The bytes of one upload, and how its transfer went."""
 
     def __init__(self, path: str, file: Path, bytes_max: int) -> None:
         #: As the camera has named it, without the first slash.
         self.path = path
         self.file = file
-        self.name = f"/{path}"
         self._writer = open(file, "ab", buffering=0)
         self._bytes_max = bytes_max
         #: Where this transfer has begun.
         self.offset = self.length = self._writer.tell()
         #: The reply, once it can take no more bytes.
         self.failure: str | None = None
-        #: Its connection was reset.
-        self.is_broken = False
+        #: Why its transfer did not end in the ordinary way.
+        self.interruption: str | None = None
+        #: It was appended, though there was nothing to continue.
+        self.may_lack_start = False
+        #: Then its client has not died, even if it has hung up.
+        self.has_said_quit = False
+        #: It is confirmed or refused.
+        self.ended = threading.Event()
 
-    @property
-    def closed(self) -> bool:
-        return self._writer.closed
-
-    def write(self, data: bytes) -> None:
-        if self.failure:
-            return
+    def write(self, data: memoryview) -> None:
         if self.length + len(data) > self._bytes_max:
             self.failure = f"552 The file has over {self._bytes_max} bytes: raise `image_bytes_max`."
             return
@@ -75,11 +74,12 @@ class _Unfinished(NamedTuple):
 class Uploads:
     """Any thread may call it."""
 
-    def __init__(self, folder: Path, image_bytes_max: int, unfinished_bytes: int) -> None:
+    def __init__(self, folder: Path, image_bytes_max: int, unfinished_bytes: int, resumes: bool) -> None:
         self._incoming = folder / "incoming"
         self._unfinished = folder / "unfinished"
         self._image_bytes_max = image_bytes_max
         self._kept_bytes_max = unfinished_bytes
+        self._resumes = resumes
         self._lock = threading.Lock()
         #: For each path, the last upload that was begun, while it arrives or can be continued.
         self._last: dict[str, Upload | _Unfinished] = {}
@@ -99,6 +99,12 @@ class Uploads:
         with self._lock:
             last = self._resumable(path)
             return last.length if last and last.shows_length else None
+
+    def await_end(self, path: str, seconds: float) -> None:
+        """Waits while an upload of this path arrives or is handed over."""
+        last = self._last.get(path)
+        if isinstance(last, Upload):
+            last.ended.wait(seconds)
 
     def begin(self, path: str) -> Upload:
         moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -134,12 +140,15 @@ class Uploads:
                 return None
             file = upload.file.rename(self._unfinished / upload.file.name)
             self._add_kept(file, upload.path, upload.length)
-            if is_last and may_resume:
+            if is_last and may_resume and self._resumes:
                 until = time.monotonic() + _RESUME_SECONDS
                 self._last[upload.path] = _Unfinished(file, upload.length, until, shows_length)
             return file
 
     def discard(self, upload: Upload) -> None:
+        """Does nothing for one that was kept: its file may already belong to a later transfer."""
+        if upload.ended.is_set():
+            return
         with self._lock:
             self._end(upload)
         with contextlib.suppress(OSError):
@@ -148,6 +157,7 @@ class Uploads:
     def _end(self, upload: Upload) -> bool:
         """Whether no upload of its path was begun since."""
         upload.close()
+        upload.ended.set()
         is_last = self._last.get(upload.path) is upload
         if is_last:
             del self._last[upload.path]

@@ -1,7 +1,6 @@
 """The files and folders that one connection sees. None is real, so there is nothing to download or to overwrite.
 
-Every folder exists. The files are the connection's own confirmed uploads, and the camera's unfinished ones. If
-another connection saw a finished upload, its client could skip the next picture of that name.
+Every folder exists. The files are the camera's recent uploads, and the unfinished ones that it may continue.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ import os
 import posixpath
 import stat
 import time
-from typing import Any, NamedTuple
+from typing import Any
 
 from pyftpdlib.filesystems import AbstractedFS  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
@@ -20,17 +19,14 @@ from .._shared.log import LOG
 from ._camera import Camera
 from ._config import Config
 from ._held import HeldFile
+from ._listing import Entry, Listing
 from ._uploads import Upload
 
-_ENTRIES_MAX = 1024
+_HELD_MAX = 1024
+#: A question about a file waits so long while another connection uploads it.
+_UPLOAD_SECONDS = 5.0
 _PATH_BYTES_MAX = 1024
 _NAME_BYTES_MAX = 255
-
-
-class Entry(NamedTuple):
-    #: None for a folder.
-    length: int | None
-    held: HeldFile | None = None
 
 
 def path_of(absolute: str) -> str:
@@ -48,24 +44,17 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
         super().__init__(root, connection)
         self._camera: Camera = connection.camera
         self._config: Config = connection.config
-        #: By absolute path, oldest first.
-        self._entries: dict[str, Entry] = {}
+        self._slot = connection.slot
+        self._listing: Listing = self._camera.listing
+        #: This connection's uploads that wait for their rename, oldest first. Another one may use the same names.
+        self._held: dict[str, HeldFile] = {}
 
-    def add(self, absolute: str, entry: Entry) -> None:
-        self._entries.pop(absolute, None)
-        self._entries[absolute] = entry
-        if len(self._entries) > _ENTRIES_MAX:
-            del self._entries[next(iter(self._entries))]
+    def on_confirmed(self, upload: Upload, held: HeldFile | None) -> None:
+        self._add(f"/{upload.path}", upload.length, held)
 
     def forget(self, absolute: str) -> None:
-        self._entries.pop(absolute, None)
-
-    def open(self, filename: str, mode: str) -> Upload:
-        upload: Upload = self.cmd_channel.upload
-        return upload
-
-    def mkstemp(self, *_: object, **__: object) -> Upload:
-        return self.open("", "wb")
+        self._listing.remove(absolute)
+        self._held.pop(absolute, None)
 
     def chdir(self, path: str) -> None:
         if not self.isdir(path):
@@ -73,7 +62,7 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
         self.cwd = path
 
     def mkdir(self, path: str) -> None:
-        self.add(path, Entry(None))
+        self._add(path, None)
 
     def rmdir(self, path: str) -> None:
         self.forget(path)
@@ -86,50 +75,54 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
     def rename(self, source: str, target: str) -> None:
         before = path_of(source)
         after = path_of(target)
-        entry = self._entries.get(source)
+        entry = self._listing.get(source)
+        own = self._held.get(source)
         is_folder = entry is not None and entry.length is None
         try:
-            was_held = not is_folder and self._camera.held.rename(before, after, entry.held if entry else None)
+            was_held = not is_folder and self._camera.held.rename(before, after, own)
         except (OSError, ValueError) as failure:
-            self._camera.warn(before, f"is kept, but could not be renamed: {failure}")
+            LOG.warning("%s: %r is kept, but could not be renamed: %s", self._camera.name, before, failure)
             raise OSError(errno.EIO, os.strerror(errno.EIO)) from failure
         if was_held:
             LOG.info("%s: %r is renamed to %r", self._camera.name, before, after)
         else:
             remedy = "raise `rename_wait`" if self._config.is_temporary(before) else "see `temporary_endings`"
-            self._camera.warn(before, f"is renamed to {after!r}, but what was sent keeps its name: {remedy}")
+            LOG.warning("%s: %r is renamed to %r, but what was sent keeps its name: %s", self._camera.name, before, after, remedy)
         self.forget(source)
         self._camera.uploads.forget(after)
         if entry:
-            self.add(target, entry)
+            self._add(target, entry.length, own)
 
     def listdir(self, path: str) -> list[str]:
-        prefix = path.rstrip("/") + "/"
-        return list({each[len(prefix) :].split("/")[0] for each in self._entries if each.startswith(prefix)} - {""})
+        return self._listing.names_in(path)
 
     def stat(self, path: str) -> os.stat_result:
+        entry = self._listing.get(path)
         length = self._length_of(path)
-        if length is None and not self.isdir(path):
+        # A client that asks before it uploads must not find a folder under the name of its file.
+        if entry is None and length is None and posixpath.splitext(path)[1] and path != self.cwd and not self.listdir(path):
             raise OSError(errno.ENOENT, os.strerror(errno.ENOENT))
         mode = stat.S_IFDIR | 0o700 if length is None else stat.S_IFREG | 0o200
-        now = int(time.time())
-        return os.stat_result((mode, hash(path) & 0xFFFFFFFF, 0, 1, 0, 0, length or 0, now, now, now))
+        modified = int(entry.modified if entry else time.time())
+        return os.stat_result((mode, hash(path) & 0xFFFFFFFF, 0, 1, 0, 0, length or 0, modified, modified, modified))
 
     lstat = stat
 
     def isdir(self, path: str) -> bool:
-        if path in self._entries:
-            return self._entries[path].length is None
+        if entry := self._listing.get(path):
+            return entry.length is None
         # Some clients try to enter the name of their file, and would upload into that folder.
-        is_picture = (type_of(posixpath.basename(path)) or "").startswith("image/")
-        return not (is_picture or self._config.is_temporary(path) or self.isfile(path))
+        is_picture = (type_of(posixpath.basename(path)) or "").startswith(("image/", "video/"))
+        return not (is_picture or self._config.is_temporary(path) or self._length_of(path) is not None)
 
     def isfile(self, path: str) -> bool:
+        self._await_upload(path)
         return self._length_of(path) is not None
 
     def lexists(self, path: str) -> bool:
         """Whether it can be renamed."""
-        return path in self._entries or self._camera.held.knows(path.lstrip("/"))
+        self._await_upload(path)
+        return self._listing.get(path) is not None or path in self._held or self._camera.held.knows(path.lstrip("/"))
 
     def getsize(self, path: str) -> int:
         return self.stat(path).st_size
@@ -148,7 +141,17 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
 
     get_group_by_gid = get_user_by_uid
 
+    def _add(self, absolute: str, length: int | None, held: HeldFile | None = None) -> None:
+        self._listing.add(absolute, Entry(length, time.time(), self._slot.stays_open))
+        if held:
+            self._held[absolute] = held
+            if len(self._held) > _HELD_MAX:
+                del self._held[next(iter(self._held))]
+
+    def _await_upload(self, path: str) -> None:
+        """A client that did not wait for its reply may already ask on its next connection."""
+        self._camera.uploads.await_end(path.lstrip("/"), _UPLOAD_SECONDS)
+
     def _length_of(self, path: str) -> int | None:
-        if path in self._entries:
-            return self._entries[path].length
-        return self._camera.uploads.unfinished_length(path.lstrip("/"))
+        entry = self._listing.get(path)
+        return entry.length if entry else self._camera.uploads.unfinished_length(path.lstrip("/"))

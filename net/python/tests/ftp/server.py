@@ -6,7 +6,9 @@ import io
 import os
 import random
 import secrets
+import socket
 import ssl
+import struct
 import subprocess
 import sys
 
@@ -34,11 +36,11 @@ class Server(contextlib.ExitStack):
         cluster.run("register", self.inbox)
         cluster.run("keys", "client", self.inbox, "--send-as=*", "--send-to=n*", "--out", folder / "key.pem")
 
-    def configure(self, cameras=("gate", "dock"), more="", **settings):
+    def configure(self, cameras=("gate", "dock"), each="", more="", **settings):
         nodes = ", ".join(line.url for line in self.lines)
         settings = {"nodes": nodes, "key_file": "key.pem", "folder": "state", "listen": f"{self.host}:2121", **settings}
         text = "[server]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items())
-        text += "".join(f"[camera {name}]\npassword = {HASH}\nto = {self.inbox}\n" for name in cameras)
+        text += "".join(f"[camera {name}]\npassword = {HASH}\nto = {self.inbox}\n{each}" for name in cameras)
         (self.folder / "ftp.conf").write_text(text + more)
 
     def start(self, **settings):
@@ -81,6 +83,16 @@ class Server(contextlib.ExitStack):
     def files(self, pattern):
         return [file.read_bytes() for file in sorted((self.folder / "state").glob(pattern))]
 
+    def metric(self, name, camera="gate", **labels):
+        pairs = "".join(f',{key}="{value}"' for key, value in {"camera": camera, **labels}.items())
+        start = f'heliograph_ftp_{name}{{server="{self.host}:2121"{pairs}}} '
+        [line] = [line for line in (self.folder / "state/metrics.prom").read_text().splitlines() if line.startswith(start)]
+        return int(line.removeprefix(start))
+
+    def run(self, *arguments, **options):
+        command = [*COMMAND, *arguments]
+        return subprocess.run(command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=TIMEOUT, **options)
+
     def arrived(self, count=0):
         """The path and the bytes of each image, once there are at least so many."""
         until(f"{count} images", lambda: len(self.cluster.images(self.inbox)) >= count, every=0.05)
@@ -100,3 +112,8 @@ def ask(session, command):
     """The reply, also if it is a refusal."""
     session.putcmd(command)
     return session.getmultiline()
+
+
+def reset(connection):
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    connection.close()

@@ -1,21 +1,16 @@
 """Who gets in, the server's bounds, and mistakes in its configuration."""
 
 import ftplib
+import resource
 import socket
-import subprocess
 
 import pytest
 from harness.checks import until
-from server import COMMAND, HASH, PASSWORD, ask, put
-
-
-def run(server, *arguments, **options):
-    command = [*COMMAND, *arguments]
-    return subprocess.run(command, cwd=server.folder, env=server.environment, capture_output=True, text=True, **options)
+from server import HASH, PASSWORD, ask, put
 
 
 def test_only_the_right_password_gets_in(server):
-    hashed = run(server, "--hash-password", input="100% #own\n").stdout
+    hashed = server.run("--hash-password", input="100% #own\n").stdout
     server.start(more=f"[camera own]\npassword = {hashed}to = {server.inbox}\n", **server.certificate())
     server.connect().login("own", "100% #own")
     wrong = [(server.connect(), *pair) for pair in (("own", PASSWORD), ("gate", HASH), ("anonymous", ""))]
@@ -46,28 +41,54 @@ def test_data_connections_are_only_with_the_camera(server):
         third.setblocking(False)
         with pytest.raises(BlockingIOError):
             third.accept()
-    with socket.create_connection(camera.makepasv(), source_address=(server.host, 0)):
-        assert camera.getmultiline().startswith("425")
+    address = camera.makepasv()
+    with socket.create_connection(address, source_address=(server.host, 0)) as stranger:
+        assert camera.sendcmd("STOR a").startswith("150") and stranger.recv(1) == b""
+    with socket.create_connection(address) as data:
+        data.sendall(b"own")
+    assert camera.getresp().startswith("226") and server.arrived() == [("a", b"own")]
 
 
-def test_connections_have_bounds(server):
+def test_connections_that_were_left_open_make_room(server):
     server.start(connections_max=40)
-    cameras = [server.login() for _ in range(16)]
-    with pytest.raises(ftplib.error_perm, match="too many"):
-        server.login()
-    assert put(server.login("dock"), "a", b"a") == 226
+    dock = server.login("dock")
+    forgotten = [server.login() for _ in range(50)] + [server.connect() for _ in range(30)]
+    assert put(server.login(), "a", b"a") == put(dock, "b", b"b") == 226
+    assert forgotten[0].getmultiline().startswith("421")
+    assert ask(forgotten[49], "NOOP").startswith("200"), "connections without a login go first"
+
+
+def test_connections_at_work_have_a_bound(server):
+    server.start(connections_max=4, timeout="60s")
+    server.lines[0].state = "cut"
+    cameras = [server.login(name) for name in ("gate", "dock")]
+    for camera in cameras:
+        with camera.transfercmd("STOR a") as data:
+            data.sendall(b"a")
     with pytest.raises(ftplib.error_temp, match="421"):
-        for _ in range(3):
-            server.connect()
-    for camera in cameras[:4]:
-        camera.close()
+        server.connect()
+    server.lines[0].mend()
+    assert [camera.getresp()[:3] for camera in cameras] == ["226"] * 2
     assert put(until("room", server.login, despite=ftplib.Error), "a", b"a") == 226
+
+
+@pytest.mark.parametrize("limit", [resource.RLIMIT_AS, resource.RLIMIT_NOFILE])
+def test_lack_of_threads_or_descriptors_refuses_only_new_connections(server, limit):
+    camera = server.start().login()
+    before = resource.prlimit(server.process.pid, limit)
+    resource.prlimit(server.process.pid, limit, (3, before[1]))
+    others = [server.enter_context(socket.create_connection((server.host, 2121))) for _ in range(20)]
+    server.process.says("is refused: the server lacks|cannot be accepted")
+    resource.prlimit(server.process.pid, limit, before)
+    for other in others:
+        other.close()
+    assert put(camera, "a", b"a") == put(server.login(), "b", b"b") == 226
 
 
 def test_default_is_loopback_and_sigterm_ends_it(server):
     server.start()
     camera = server.login()
-    assert "another server" in run(server, "--config=ftp.conf").stderr
+    assert "another server" in server.run("--config=ftp.conf").stderr
     server.process.stop()
     assert camera.sock.recv(1) == b""
     from heliograph.ftp._config import read_config
@@ -89,8 +110,41 @@ def test_configuration_is_read_by_its_byte_order_mark(server):
         assert read_config(file) == clean, encoding
     for encoding, remedy in ("utf-16-le", "without a byte order mark: save it as UTF-8"), ("latin-1", "in UTF-8"):
         file.write_bytes(text.encode(encoding))
-        ended = run(server, "--config=ftp.conf", timeout=60)
+        ended = server.run("--config=ftp.conf")
         assert ended.returncode == 1 and remedy in ended.stderr and "Traceback" not in ended.stderr
+
+
+def test_values_are_written_as_in_node_toml(server, monkeypatch):
+    from heliograph.ftp._config import read_config
+
+    def read(**settings):
+        server.configure(**settings)
+        return read_config(server.folder / "ftp.conf")
+
+    monkeypatch.setenv("HOME", "/home/anna")
+    for written in '"/home/anna/a"', "'/home/anna/a'  # it's large", '"/home/anna/a"# large', "~/a # large", '"~/a"':
+        assert str(read(folder=written).folder) == "/home/anna/a", written
+    for written, meant in ('"/a #1; b"', "/a #1; b"), ("/a#1", "/a#1"), ("/anna's", "/anna's"):
+        assert str(read(folder=written).folder) == meant
+    for written in '["http://a", "http://b"]', '"http://a, http://b"', '[\n  "http://a", # first\n  "http://b",\n  ]', "http://a # first\n  http://b":
+        assert read(nodes=written).nodes == ("http://a", "http://b"), written
+    sizes = {"20GB": 20 << 30, '"1.5G"': 3 << 29, "64 MiB": 64 << 20, "1_000": 1000, ".5k": 512}
+    assert {written: read(spool_bytes=written).spool_bytes for written in sizes} == sizes
+    times = {"1m30s": 90, '"1h 30m"': 5400, "0.5": 0.5, "250ms": 0.25, "2 days": 172_800, "15": 15}
+    assert {written: read(rename_wait=written).rename_wait for written in times} == times
+    assert read(temporary_endings="[]").temporary_endings == read(temporary_endings="").temporary_endings == ()
+
+
+def test_images_in_a_folder_with_quotes_in_its_name_are_not_abandoned(server):
+    server.lines[0].state = "cut"
+    assert put(server.start(folder="'\"state\"'", spool="yes").login(), "a", b"a") == 226
+    server.process.kill()
+    server.configure(folder='"state"')
+    assert "confirmed images wait in" in server.run("--config=ftp.conf").stderr
+    (server.folder / '"state"').rename(server.folder / "state")
+    server.lines[0].mend()
+    server.restart()
+    assert server.arrived(1) == [("a", b"a")]
 
 
 @pytest.mark.parametrize(
@@ -99,6 +153,14 @@ def test_configuration_is_read_by_its_byte_order_mark(server):
         ({"spol": "yes"}, "use spool"),
         ({"spool": "/var/spool"}, "`yes` or `no`"),
         ({"nodes": "10.0.0.1:7400"}, "https://"),
+        ({"folder": "/disk ; the large one"}, "begins with `#`"),
+        ({"folder": '"/disk'}, "closed quotes"),
+        ({"folder": "“/disk”"}, "straight quotes"),
+        ({"folder": '"D:\\images"'}, "backslash"),
+        ({"folder": "$HOME/disk"}, "without variables"),
+        ({"spool_bytes": "1,5G"}, "1.5G"),
+        ({"timeout": "1m30"}, "1m30s"),
+        ({"metrics_file": "key.pem"}, "holds something else"),
         ({"listen": "21"}, "address and a port"),
         ({"key_file": "absent.pem"}, "absent.pem"),
         ({"require_tls": "yes"}, "needs `tls_certificate"),
@@ -113,5 +175,5 @@ def test_configuration_is_read_by_its_byte_order_mark(server):
 )
 def test_mistake_is_named_with_its_remedy(server, settings, remedy):
     server.configure(**settings)
-    ended = run(server, "--config=ftp.conf", timeout=60)
+    ended = server.run("--config=ftp.conf")
     assert ended.returncode == 1 and remedy in ended.stderr and "Traceback" not in ended.stderr

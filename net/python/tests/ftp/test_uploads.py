@@ -4,22 +4,16 @@ import ftplib
 import io
 import signal
 import socket
-import struct
 import threading
 
 import pytest
 from harness.checks import until
 from heliograph import spool
 from pictures import shot
-from server import ask, put
+from server import ask, put, reset
 
 BMP = shot(1, "BMP")
 OTHER = shot(2, "BMP")
-
-
-def reset(connection):
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    connection.close()
 
 
 def test_each_upload_is_an_image_that_has_arrived_at_its_226(server):
@@ -76,7 +70,7 @@ def test_camera_that_reads_nothing_before_it_leaves_loses_no_byte(server, has_tl
 
 
 def test_file_of_a_client_that_dies_is_continued_and_not_sent_in_part(server):
-    server.start()
+    server.start(each="resume = yes\n")
     for name, whole in (("a.mp4", bytes(range(256)) * 9), ("a.bmp", BMP)):
         camera = server.login()
         with camera.transfercmd(f"STOR {name}") as data:
@@ -118,7 +112,7 @@ def test_camera_that_hung_up_before_its_answer_may_repeat_its_upload(server):
     until("it is under way", lambda: server.files("gate/doubts/*"), every=0.02)
     camera.close()
     server.lines[0].mend()
-    server.process.says("is accepted")
+    server.process.says("is accepted|is spooled")
     assert put(server.login(), "a.bmp", BMP) == 226
     assert server.arrived() == [("a.bmp", BMP)]
 
@@ -169,7 +163,7 @@ def test_truncated_pictures_are_kept_within_a_limit(server):
 
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_upload_that_is_reset_aborted_or_too_large_is_not_sent(server, has_tls):
-    camera = server.start(image_bytes_max="100K", **server.certificate()).login(has_tls=has_tls)
+    camera = server.start(each="resume = yes\n", image_bytes_max="100K", **server.certificate()).login(has_tls=has_tls)
 
     def begin(name, data):
         connection = camera.transfercmd(f"STOR {name}")
@@ -179,11 +173,9 @@ def test_upload_that_is_reset_aborted_or_too_large_is_not_sent(server, has_tls):
 
     reset(begin("a.raw", b"no format"))
     assert camera.getmultiline().startswith("426") and camera.size("a.raw") == 9
-    reset(begin("a.bmp", BMP))
+    reset(begin("a.bmp", BMP[:-1]))
     assert camera.getmultiline().startswith("426")
-    assert ask(camera, "SIZE a.bmp").startswith("550"), "a client would skip it"
     with begin("b.raw", b"no format"):
-        assert ask(camera, "STOR c.raw").startswith("503")
         assert ask(camera, "ABOR").startswith("426") and camera.getresp().startswith("226")
     with camera.transfercmd("STOR large.raw") as data, pytest.raises(OSError):
         while True:
@@ -194,7 +186,7 @@ def test_upload_that_is_reset_aborted_or_too_large_is_not_sent(server, has_tls):
 
 
 def test_only_the_last_unfinished_upload_is_continued_at_its_length(server):
-    first = server.start().login()
+    first = server.start(each="resume = yes\n").login()
     second = server.login()
     dock = server.login("dock")
     assert put(first, "a.bmp", BMP[:1000]) == 451
@@ -203,7 +195,7 @@ def test_only_the_last_unfinished_upload_is_continued_at_its_length(server):
     assert put(second, "a.bmp", BMP[999:], rest=999) == put(second, "a.bmp", BMP[1001:], rest=1001) == 554
     assert put(second, "a.bmp", BMP[1000:2000], rest=1000) == 451
     assert put(second, "a.bmp", BMP[2000:], "APPE") == 226
-    assert second.size("a.bmp") == len(BMP) and ask(first, "SIZE a.bmp").startswith("550") and first.nlst() == []
+    assert second.size("a.bmp") == first.size("a.bmp") == len(BMP) and dock.nlst() == []
     assert put(second, "a.bmp", b"more", "APPE") == put(second, "a.bmp", b"more", rest=len(BMP)) == 554
 
     # An earlier upload breaks off after a later one of its name has finished.
@@ -215,6 +207,31 @@ def test_only_the_last_unfinished_upload_is_continued_at_its_length(server):
     assert put(first, "c.bmp", BMP[:1000]) == put(first, "c.bmp", OTHER, "APPE") == 451
     assert ask(first, "SIZE c.bmp").startswith("550")
     assert server.arrived() == [("a.bmp", BMP), ("b.bmp", OTHER)]
+
+
+def test_nothing_is_resumed_by_default(server):
+    camera = server.start().login()
+    with camera.transfercmd("STOR current.bmp") as data:
+        data.sendall(BMP[:1000])
+        until("its bytes", lambda: server.files("gate/incoming/*") == [BMP[:1000]], every=0.02)
+        reset(data)
+    assert camera.getmultiline().startswith("426") and ask(camera, "SIZE current.bmp").startswith("550")
+    assert put(camera, "current.bmp", OTHER[1000:], rest=1000) == put(camera, "current.bmp", OTHER[1000:], "APPE") == 554
+    assert server.log().count("resume = yes") == 2
+    assert put(camera, "current.bmp", OTHER, "APPE") == put(camera, "current.bmp", BMP, rest=0) == 226
+    assert server.arrived() == [("current.bmp", OTHER), ("current.bmp", BMP)]
+
+
+def test_connections_of_one_camera_see_each_others_uploads(server):
+    first = server.start().login()
+    assert put(first, "day/a.bmp", BMP) == put(first, "day/b.bmp.partial", OTHER) == 226
+    first.quit()
+    second = server.login()
+    assert second.size("day/a.bmp") == len(BMP) and second.nlst("day") == ["a.bmp", "b.bmp.partial"]
+    assert ask(second, "MLST day/notes.txt").startswith("550") and server.login("dock").nlst("day") == []
+    second.rename("day/b.bmp.partial", "day/b.bmp")
+    assert server.login().size("day/b.bmp") == len(OTHER)
+    assert server.arrived(2) == [("day/a.bmp", BMP), ("day/b.bmp", OTHER)]
 
 
 def test_temporary_name_is_sent_at_its_rename_and_takes_its_place_then(server):
