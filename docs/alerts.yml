@@ -208,3 +208,43 @@ groups:
         for: 15m
         annotations:
           summary: The index of {{ $labels.archive }} is damaged, or cannot be merged or erased from. The archiver's log says why.
+
+  # The FTP server writes its metrics into a file, which the node exporter serves.
+  - name: heliograph-ftp
+    rules:
+      - alert: HeliographFtpDown
+        expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?helio-ftp-[^/]*"} > 120
+        for: 3m
+        annotations:
+          summary: The FTP server that writes {{ $labels.file }} on {{ $labels.instance }} does not run. Check its log.
+      - alert: HeliographFtpSilent
+        # After a week the server counts as retired.
+        expr: max_over_time(heliograph_ftp_connections[7d]) unless heliograph_ftp_connections
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics for {{ $labels.server }}. Check the machine and its node exporter."
+      - alert: HeliographFtpHeldUp
+        expr: heliograph_ftp_held_up == 1
+        for: 5m
+        annotations:
+          summary: The cluster takes no images of {{ $labels.camera }} from {{ $labels.instance }}. The FTP server's log says why.
+      - alert: HeliographFtpSpoolBehind
+        # 0 means that no image waits.
+        expr: time() - (heliograph_ftp_spool_oldest_timestamp_seconds != 0) > 900
+        for: 15m
+        annotations:
+          summary: Old images of {{ $labels.camera }} are only on {{ $labels.instance }}. Check the FTP server's log and its network.
+      - alert: HeliographFtpSpoolFills
+        expr: heliograph_ftp_spool_bytes / heliograph_ftp_spool_limit_bytes > 0.8
+        for: 1m
+        annotations:
+          summary: The spool of {{ $labels.camera }} on {{ $labels.instance }} is nearly full. Raise spool_bytes, or end the outage.
+      - alert: HeliographFtpImagesRefused
+        expr: heliograph_ftp_spool_refused_files > 0
+        for: 5m
+        annotations:
+          summary: The cluster has refused confirmed images of {{ $labels.camera }}. The log on {{ $labels.instance }} says how to resend them.
+      - alert: HeliographFtpUploadsFail
+        expr: increase(heliograph_ftp_refusals_total[15m]) > 0
+        annotations:
+          summary: Uploads of {{ $labels.camera }} fail ({{ $labels.reason }}), and it may not repeat them. See the log on {{ $labels.instance }}.

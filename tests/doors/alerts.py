@@ -66,6 +66,17 @@ WATCHER = {
 }
 ARCHIVER_WRITTEN = "node_textfile_mtime_seconds file=/var/lib/prometheus/node-exporter/helio-archive-a.prom"
 ARCHIVER = {ARCHIVER_WRITTEN: DAY, "archive_held_up pool=a": 0, "archive_upkeep_failing pool=a": 0, "archive_damaged_files pool=a": 0}
+FTP_WRITTEN = "node_textfile_mtime_seconds file=/var/lib/prometheus/node-exporter/helio-ftp-a.prom"
+FTP = {
+    FTP_WRITTEN: DAY,
+    "ftp_connections server=a": 0,
+    "ftp_held_up camera=a": 0,
+    "ftp_spool_oldest_timestamp_seconds camera=a": 0,
+    "ftp_spool_bytes camera=a": 10,
+    "ftp_spool_limit_bytes camera=a": 100,
+    "ftp_spool_refused_files camera=a": 0,
+    "ftp_refusals_total camera=a reason=broken": 0,
+}
 DEAD = {**dict.fromkeys(WELL), "up": 0}
 LEADERLESS = {"has_leader": 0, "health state=stopped": 1}
 #: The alerts, and what differs on each node from minute 10 to minute 50.
@@ -127,6 +138,16 @@ ARCHIVER_SITUATIONS = [
     ("ArchiveNeedsRepair", [{"archive_upkeep_failing pool=a": 1}, {}]),
     ("ArchiveNeedsRepair", [{"archive_damaged_files pool=a": 1}, {}]),
 ]
+FTP_SITUATIONS = [
+    ("FtpDown", [{FTP_WRITTEN: 600}, {}]),
+    ("FtpSilent", [dict.fromkeys(FTP), {}]),
+    ("FtpHeldUp", [{"ftp_held_up camera=a": 1}, {}]),
+    ("FtpSpoolBehind", [{"ftp_spool_oldest_timestamp_seconds camera=a": 600}, {}]),
+    ("FtpSpoolFills", [{"ftp_spool_bytes camera=a": 90}, {}]),
+    ("FtpImagesRefused", [{"ftp_spool_refused_files camera=a": 1}, {}]),
+    ("FtpUploadsFail", [{"ftp_refusals_total camera=a reason=broken": "0+1"}, {}]),
+]
+CLIENT_SITUATIONS = WATCHER_SITUATIONS + ARCHIVER_SITUATIONS + FTP_SITUATIONS
 
 
 def lasting(value, minutes):
@@ -154,16 +175,16 @@ def test(alerts, nodes, clients):
     return {
         "name": f"{alerts}: {nodes} {clients}",
         "interval": "1m",
-        "input_series": all_series("heliograph", WELL, nodes) + all_series("node", WATCHER | ARCHIVER, clients),
+        "input_series": all_series("heliograph", WELL, nodes) + all_series("node", WATCHER | ARCHIVER | FTP, clients),
         "promql_expr_test": [firing(9, ""), firing(45, alerts), firing(95, "")],
     }
 
 
-tested = {alert for alerts, _ in SITUATIONS + WATCHER_SITUATIONS + ARCHIVER_SITUATIONS for alert in alerts.split()}
+tested = {alert for alerts, _ in SITUATIONS + CLIENT_SITUATIONS for alert in alerts.split()}
 tested.add("SendersRefusedForHours")  # It takes longer than a situation lasts.
 assert tested == set(re.findall(r"alert: Heliograph(\w+)", RULES.read_text())), "each alert needs a situation"
 tests = [test(alerts, nodes, []) for alerts, nodes in SITUATIONS]
-tests += [test(alerts, [{}], clients) for alerts, clients in WATCHER_SITUATIONS + ARCHIVER_SITUATIONS]
+tests += [test(alerts, [{}], clients) for alerts, clients in CLIENT_SITUATIONS]
 with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
     json.dump({"rule_files": [str(RULES)], "tests": tests}, file)
     file.flush()

@@ -39,9 +39,9 @@ fn every_metric_of_the_alert_rules_is_served() {
         assert_eq!(page.contains("heliograph_inbox_retained_images{inbox=\"gallery\"} 1\n"), has_inboxes, "{page}");
         let served: Vec<&str> = page.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
         let words = RULES.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-        // Watchers and archivers write their metrics into files. `tests/recipes` checks those.
-        let is_of_clients =
-            |word: &str| word.starts_with("heliograph_watch_") || word.starts_with("heliograph_archive_");
+        // Watchers, archivers and the FTP server write their metrics into files. Their own tests check those.
+        let of_clients = ["heliograph_watch_", "heliograph_archive_", "heliograph_ftp_"];
+        let is_of_clients = |word: &str| of_clients.iter().any(|prefix| word.starts_with(prefix));
         let is_of_nodes = |word: &&str| word.starts_with("heliograph_") && !is_of_clients(word);
         let used: Vec<&str> = words.filter(is_of_nodes).collect();
         assert!(used.len() > 10, "{used:?}");
