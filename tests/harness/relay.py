@@ -69,17 +69,25 @@ class Line(Relay):
 
     state = "open"
 
+    def __init__(self, url):
+        super().__init__(url)
+        self._mending = threading.Lock()
+
     def mend(self):
-        broken, self._sockets = self._sockets, []
-        for end in broken:
-            hang_up(end)
-        self.state = "open"
+        # A client that reconnects at once must not lose its first bytes.
+        with self._mending:
+            broken, self._sockets = self._sockets, []
+            for end in broken:
+                hang_up(end)
+            self.state = "open"
 
     def _copy(self, source, target, direction):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
-                if self.state == "open" or (self.state == "deaf" and direction == "up"):
+                with self._mending:
+                    state = self.state
+                if state == "open" or (state == "deaf" and direction == "up"):
                     target.sendall(data)
         hang_up(target)
 
