@@ -14,10 +14,9 @@ _PADDING_BYTES = 64
 _INDEX_BYTES_MAX = 1 << 20
 
 
-def follow_iso_media(reader: Reader) -> bool:
+def follow_iso_media(reader: Reader, at: int = 0) -> bool:
     boxes: dict[bytes, range] = {}
     kind = b""
-    at = 0
     while at < reader.length and not _is_padding(reader, at):
         length, following = reader.unpack(">I4s", at)
         if not following.isascii() or not following.decode().isprintable():
@@ -45,7 +44,7 @@ def follow_iso_media(reader: Reader) -> bool:
 def follow_riff(reader: Reader) -> bool:
     at = 0
     # A large AVI has several parts.
-    while reader.peek(at, 4) == b"RIFF":
+    while at == 0 or reader.peek(at, 4) == b"RIFF":
         length, form = reader.unpack("<4xI4s", at)
         # Some recorders count the header, too.
         if length <= 4 or length >= _PLACEHOLDER_MIN or (length == reader.length and form != b"WEBP"):

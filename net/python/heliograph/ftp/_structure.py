@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import IO
 
 from ._containers import follow_iso_media, follow_riff
-from ._reader import Reader, TooComplexError, TruncatedError
+from ._reader import Reader, TooComplexError, TruncatedError, UncheckableError
 
 #: So many tell the format.
 HEAD_BYTES = 18
@@ -26,6 +26,7 @@ _PNG_CHANNELS = {0: 1, 2: 3, 3: 1, 4: 2, 6: 4}
 _BMP_HEADER_BYTES = (12, 16, 40, 52, 56, 64, 108, 124)
 #: The start or end of a picture, or a segment. libjpeg passes over all else.
 _MARKER = re.compile(rb"\xff[\xc0-\xcf\xd8-\xfe]")
+_ISO_MEDIA = re.compile(rb"\x00\x00\x00[\x10-\xff]ftyp")
 #: The formats of TIFF's types, by their numbers. Only the size of a text or a fraction matters.
 _TIFF_TYPES = dict(zip((*range(1, 14), 16, 17, 18), "BBHIQBBHIQIQIQQQ"))
 #: Tags with offsets of data, and those with its lengths: strips, tiles and a JPEG.
@@ -46,9 +47,9 @@ def format_of(head: bytes) -> str | None:
         if len(head) < 18:
             return "BMP" if len(head) <= 6 or 0 in head else None
         return "BMP" if int.from_bytes(head[14:18], "little") in _BMP_HEADER_BYTES else None
-    if head.startswith(b"RIFF") and (len(head) < 12 or head[8:12] in _RIFF_FORMS):
+    if len(head) > 1 and b"RIFF".startswith(head[:4]) and (len(head) < 12 or head[8:12] in _RIFF_FORMS):
         return "RIFF file"
-    if head.startswith(b"\0\0") and len(head) > 4 and b"ftyp".startswith(head[4:8]):
+    if head.startswith(b"\0\0") and b"ftyp".startswith(head[4:8]):
         return "ISO media file"
     return None
 
@@ -60,14 +61,22 @@ def follow(file: IO[bytes], name: str) -> bool:
 
 
 def _jpeg(reader: Reader) -> bool:
-    end = 0
+    end, has_index = _jpeg_end(reader, 0)
+    count = 1
     # A preview or a second view may follow.
-    while end == 0 or reader.peek(end, len(_JPEG)) == _JPEG:
-        end = _jpeg_end(reader, end)
+    while reader.peek(end, len(_JPEG)) == _JPEG:
+        end, _ = _jpeg_end(reader, end)
+        count += 1
+    if count > 2 and not has_index:
+        raise UncheckableError  # Motion JPEG, which may be cut between two frames.
+    # A motion photo.
+    if video := _ISO_MEDIA.search(reader.peek(end, _PIECE_BYTES)):
+        follow_iso_media(reader, end + video.start())
     return False
 
 
-def _jpeg_end(reader: Reader, start: int) -> int:
+def _jpeg_end(reader: Reader, start: int) -> tuple[int, bool]:
+    """Also whether it has an index of further pictures."""
     at = start + 2
     has_pixels = False
     index = None
@@ -91,7 +100,7 @@ def _jpeg_end(reader: Reader, start: int) -> int:
         at += max(2, reader.unpack(">H", at)[0])
     if index is not None and start == 0:
         reader.need(_announced_end(reader, index, at))
-    return at
+    return at, index is not None
 
 
 def _announced_end(reader: Reader, index: int, first_bytes: int) -> int:

@@ -66,7 +66,7 @@ CONTAINERS = {
 def test_container_is_whole_only_at_the_length_that_it_states(name):
     whole = CONTAINERS[name]
     assert check.verdict_of(io.BytesIO(whole)).is_whole and check.verdict_of(io.BytesIO(whole + bytes(100))).is_whole
-    verdicts = {end: check.verdict_of(io.BytesIO(whole[:end])) for end in range(5, len(whole))}
+    verdicts = {end: check.verdict_of(io.BytesIO(whole[:end])) for end in range(2, len(whole))}
     assert not any(verdict.is_whole for verdict in verdicts.values())
     # That one looks like the file of a recorder that counts its header.
     assert [end for end, verdict in verdicts.items() if not verdict.flaw] == ([len(whole) - 8] if name == "avi" else [])
@@ -78,6 +78,15 @@ def test_stream_with_a_placeholder_is_neither_whole_nor_truncated():
     assert {check.verdict_of(io.BytesIO(stream)) for stream in streams} == {check.Verdict()}
     assert check.verdict_of(io.BytesIO(streams[-1] + box(b"mfra", box(b"mfro")))).is_whole
     assert flaw_of(streams[-1][:-1])
+
+
+def test_video_behind_a_photo_is_followed_and_a_stream_of_frames_proves_nothing():
+    photo = shot(1)
+    for start in photo, photo + b"\0\0\x30\x0a\x10\0\0\0MotionPhoto_Data":
+        whole = start + video(1)
+        assert check.verdict_of(io.BytesIO(whole + b"SEFHk\0\0\0" + bytes(range(20)))).is_whole
+        assert [end for end in range(len(start) + 8, len(whole)) if not flaw_of(whole[:end])] == []
+    assert check.verdict_of(io.BytesIO(photo * 2)).is_whole and check.verdict_of(io.BytesIO(photo * 3)) == check.Verdict()
 
 
 def test_photographs_pass_and_their_halves_do_not():
