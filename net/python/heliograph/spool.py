@@ -88,7 +88,8 @@ def _handle(frame: RefusedFrame, options: argparse.Namespace) -> str:
         head, _ = read_frame(frame.file)
     except (DamagedError, OSError) as error:
         return f"{frame.file}: {error}"
-    line = f"{dict(parse_qsl(head.details)).get('modified')} {head.name!r} from {head.sender} to {head.to}: {frame.reason}"
+    given = dict(parse_qsl(head.details))
+    line = f"{given.get('modified')} {head.name or given.get('path', '')!r} from {head.sender} to {head.to}: {frame.reason}"
     if options.save:
         frame.save(options.save)
         line += f" (saved in {options.save})"

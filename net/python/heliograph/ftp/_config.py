@@ -21,6 +21,8 @@ from ._passwords import HASH
 T = TypeVar("T")
 
 _NAME = r"[A-Za-z0-9._-]{1,64}"
+#: Before a setting or a section. The parser would take that line for a part of the value above it.
+_INDENT = re.compile(r"^[ \t]+(?=\w+[ \t]*=|\[(server|camera))", re.MULTILINE)
 _ENDINGS = (".tmp", ".temp", ".part", ".partial", ".filepart", ".crdownload", ".download")
 
 
@@ -95,7 +97,7 @@ class _Section:
 def read_config(file: Path) -> Config:
     parser = configparser.ConfigParser(interpolation=None, default_section="")
     try:
-        parser.read_string(decoded(file.read_bytes(), "the file"), source=file.name)
+        parser.read_string(_INDENT.sub("", decoded(file.read_bytes(), "the file")), source=file.name)
     except (configparser.Error, UnicodeDecodeError) as error:
         raise ConfigError(f"expected sections with lines of `key = value`, in UTF-8: {error}") from None
     except ValueError as error:

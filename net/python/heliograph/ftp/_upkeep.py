@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 
 from .._shared.errors import HeliographError, UntrustedError
@@ -16,7 +17,9 @@ from ._preflight import check_camera
 
 _RELEASE_SECONDS = 0.25
 _METRICS_SECONDS = 0.5
+#: For cameras that have failed, and for all.
 _CHECK_SECONDS = 5.0
+_CHECK_ALL_SECONDS = 60.0
 
 
 class Upkeep:
@@ -27,6 +30,7 @@ class Upkeep:
         self._cameras = cameras
         self._admission = admission
         self._reminders = {camera.name: Reminder() for camera in cameras}
+        self._checked_at = time.monotonic()
         refusals = self._check(cameras)
         if len(refusals) == len(cameras):
             raise ConfigError(refusals[0])
@@ -41,12 +45,15 @@ class Upkeep:
         for job, seconds, what in (
             (self._release, _RELEASE_SECONDS, "an upload with a temporary name is kept, and not sent yet"),
             (self._write_metrics, _METRICS_SECONDS, "the metrics are not written"),
-            (self._check_failed, _CHECK_SECONDS, "the cluster is not checked"),
+            (self._check_due, _CHECK_SECONDS, "the cluster is not checked"),
         ):
             threading.Thread(target=_repeat, args=(job, seconds, what, stopped), name="heliograph-ftp", daemon=True).start()
 
-    def _check_failed(self) -> None:
-        self._check([camera for camera in self._cameras if camera.handover.failure])
+    def _check_due(self) -> None:
+        is_due = time.monotonic() - self._checked_at >= _CHECK_ALL_SECONDS
+        if is_due:
+            self._checked_at = time.monotonic()
+        self._check([camera for camera in self._cameras if is_due or camera.handover.failure])
 
     def _check(self, cameras: Sequence[Camera]) -> list[str]:
         """Returns the refusals."""
@@ -63,7 +70,7 @@ class Upkeep:
                 reminder.warn(refusals[-1])
             else:
                 if outage is None:
-                    reminder.warn(f"the cluster does not answer, so keys and receivers are checked later: {failure}")
+                    reminder.warn(f"the cluster does not answer at its HTTP ports (usually 7480), so it is checked later: {failure}")
                 outage = failure
         return refusals
 

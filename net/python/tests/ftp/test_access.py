@@ -90,7 +90,7 @@ def test_default_is_loopback_and_sigterm_ends_it(server):
     camera = server.login()
     assert "another server" in server.run("--config=ftp.conf").stderr
     server.process.stop()
-    assert camera.sock.recv(1) == b""
+    assert camera.getmultiline().startswith("421") and camera.sock.recv(1) == b""
     from heliograph.ftp._config import read_config
 
     file = server.folder / "ftp.conf"
@@ -108,6 +108,8 @@ def test_configuration_is_read_by_its_byte_order_mark(server):
     for mark, encoding in ("", "utf-8"), ("\ufeff", "utf-8"), ("\ufeff", "utf-16-le"), ("\ufeff", "utf-16-be"):
         file.write_bytes((mark + text).encode(encoding))
         assert read_config(file) == clean, encoding
+    file.write_text(text.replace("\n", "\n  ").replace("  to", "\t\t\tto"))
+    assert read_config(file) == clean
     for encoding, remedy in ("utf-16-le", "without a byte order mark: save it as UTF-8"), ("latin-1", "in UTF-8"):
         file.write_bytes(text.encode(encoding))
         ended = server.run("--config=ftp.conf")
