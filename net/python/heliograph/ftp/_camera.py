@@ -70,10 +70,12 @@ class Camera:
         try:
             with self._order.place() as is_first, open(upload.file, "rb") as file:
                 self._check(upload, file, waits)
+                has_waited = False
                 while not is_first(HANG_UP_SECONDS):
+                    has_waited |= waits(0)
                     if time.monotonic() >= deadline and waits(0):
                         raise TimeoutError("an earlier upload of this camera is still under way")
-                reply, held = self.handover.take(upload.path, file, deadline, waits)
+                reply, held = self.handover.take(upload.path, file, deadline, waits, has_waited)
         except _NotWholeError as flaw:
             # A client that has just been refused may have sent all that it has. At its own length, it would skip it.
             shows_length = bool(upload.interruption) or not waits(0)
@@ -114,9 +116,10 @@ class Camera:
             reply = "554 This upload cannot be continued: send the whole file with STOR."
             raise _NotWholeError(f"it is appended, and {self._why_not_resumed()}", "resume", reply, may_resume=False)
         if verdict.flaw and (self.own.checks or not upload.length):
-            raise _NotWholeError(verdict.flaw, "truncated", f"451 Not sent: {verdict.flaw}.")
+            remedy = ". If this camera writes all its files so, set `check = no`" if upload.length else ""
+            raise _NotWholeError(verdict.flaw + remedy, "truncated", f"451 Not sent: {verdict.flaw}.")
         if not upload.has_said_quit and not waits(_DEATH_SECONDS):
-            text = "the camera has hung up, and nothing shows that the file is whole"
+            text = "the camera has hung up, and nothing shows that the file is whole. Let it wait for its reply, as curl does"
             raise _NotWholeError(text, "broken", "426 The upload broke off.")
 
     def _keep(self, upload: Upload, reason: str, text: str, *, may_resume: bool, shows_length: bool = False) -> None:

@@ -6,9 +6,9 @@ A camera that has hung up will hear no refusal, so its upload is spooled even wi
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import time
-import zlib
 from collections import OrderedDict
 from typing import IO
 
@@ -49,22 +49,22 @@ class Handover:
         self.failure: str | None = None
         #: It did not wait for its last reply, so it will hardly wait for the next.
         self._hangs_up = False
-        #: Spooled uploads whose 226 nobody heard, by path and length: their checksums and times. Oldest first.
-        self._unheard: OrderedDict[tuple[str, int], tuple[int, float]] = OrderedDict()
+        #: Spooled uploads whose 226 nobody heard, by path and length: their digests and times. Oldest first.
+        self._unheard: OrderedDict[tuple[str, int], tuple[bytes, float]] = OrderedDict()
 
     @property
     def is_held_up(self) -> bool:
         return self.failure is not None or self._spooler.is_held_up
 
-    def take(self, path: str, file: IO[bytes], deadline: float, waits: Waits) -> tuple[str, HeldFile | None]:
-        """The reply, once the image is safe."""
+    def take(self, path: str, file: IO[bytes], deadline: float, waits: Waits, has_waited: bool) -> tuple[str, HeldFile | None]:
+        """The reply, once the image is safe. A camera that `has_waited` wanted its reply, even if it has given up since."""
         kind = kind_of(_read(file, HEAD_BYTES))
         if self._config.is_temporary(path):
             held = self.held.add(path, self._head(path, time.time_ns(), kind.content_type if kind else None), _read(file))
             LOG.info("%s: %r waits for its rename", self._own.name, path)
             return "226 Stored; it is sent at its rename.", held
         content_type = kind.content_type if kind else type_of(path)
-        if self._is_repeated(path, file, waits):
+        if self._is_repeated(path, file, waits, has_waited):
             LOG.info("%s: %r was spooled before", self._own.name, path)
             return _SPOOLED, None
         doubt = None
@@ -76,6 +76,8 @@ class Handover:
                 if waits(HANG_UP_SECONDS):
                     raise
                 doubt = self._delivery.doubt_about(picture, path)
+        elif has_waited and not self._own.has_spool:
+            doubt = self._delivery.doubt_about(Picture(file), path)
         self._add_to_spool(path, _read(file), content_type, doubt, waits)
         return _SPOOLED, None
 
@@ -106,23 +108,32 @@ class Handover:
         self._hangs_up = not waits(0)
         if self._hangs_up:
             self._unheard.pop((path, len(data)), None)
-            self._unheard[path, len(data)] = (zlib.crc32(data), time.monotonic())
+            self._unheard[path, len(data)] = (_digest(data), time.monotonic())
             if len(self._unheard) > _UNHEARD_MAX:
                 self._unheard.popitem(last=False)
 
-    def _is_repeated(self, path: str, file: IO[bytes], waits: Waits) -> bool:
+    def _is_repeated(self, path: str, file: IO[bytes], waits: Waits, has_waited: bool) -> bool:
         """Whether the camera repeats a spooled upload because it did not hear the reply."""
         identity = (path, file.seek(0, os.SEEK_END))
         if identity not in self._unheard:
             return False
-        checksum, spooled_at = self._unheard.pop(identity)
-        if time.monotonic() - spooled_at > _UNHEARD_SECONDS or checksum != zlib.crc32(_read(file)) or not waits(HANG_UP_SECONDS):
+        digest, spooled_at = self._unheard.pop(identity)
+        if time.monotonic() - spooled_at > _UNHEARD_SECONDS or digest != _digest(_read(file)):
             return False
-        self._delivery.forget(Picture(file), path)
+        if not (has_waited or waits(HANG_UP_SECONDS)):
+            return False
+        if waits(0):
+            self._delivery.forget(Picture(file), path)
+        else:
+            self._unheard[identity] = (digest, time.monotonic())
         return True
 
     def _head(self, path: str, modified_ns: int, content_type: str | None) -> Head:
         return Head(self._own.name, self._own.to, "", Details(path, modified_ns, content_type, None).query, "")
+
+
+def _digest(data: bytes) -> bytes:
+    return hashlib.sha256(data).digest()
 
 
 def _read(file: IO[bytes], count: int = -1) -> bytes:

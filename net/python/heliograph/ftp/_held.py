@@ -35,6 +35,8 @@ class HeldFile:
     path: str
     size: int
     due: float
+    #: Whether the connection that uploaded it may still rename it.
+    is_claimed: Callable[[], bool] | None = None
 
 
 class Held:
@@ -102,6 +104,7 @@ class Held:
             else:
                 file.due = 0.0
                 self._release(file)
+                self._drop_earlier_tries(source, data)
             return True
 
     def release_due(self) -> None:
@@ -113,6 +116,15 @@ class Held:
                     self._mark_released(file.path)
                     del self._newest[file.path]
                 self._release(file)
+
+    def _drop_earlier_tries(self, path: str, data: bytes) -> None:
+        """A camera that was cut off before its rename repeats the upload. These very bytes are in the spool now."""
+        for file in [file for file in self._files if file.path == path and file is not self._newest.get(path)]:
+            frame = self._folder / str(file.name)
+            with contextlib.suppress(OSError, ValueError):
+                if not (file.is_claimed and file.is_claimed()) and read_frame(frame)[1] == data:
+                    frame.unlink()
+                    self._files.remove(file)
 
     def _remember(self, name: Name, path: str, size: int) -> HeldFile:
         is_temporary = self._config.is_temporary(path)

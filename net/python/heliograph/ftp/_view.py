@@ -54,7 +54,8 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
 
     def forget(self, absolute: str) -> None:
         self._listing.remove(absolute)
-        self._held.pop(absolute, None)
+        if held := self._held.pop(absolute, None):
+            held.is_claimed = None
 
     def chdir(self, path: str) -> None:
         if not self.isdir(path):
@@ -144,6 +145,7 @@ class View(AbstractedFS):  # type: ignore[misc, unused-ignore]
     def _add(self, absolute: str, length: int | None, held: HeldFile | None = None) -> None:
         self._listing.add(absolute, Entry(length, time.time(), self._slot.stays_open))
         if held:
+            held.is_claimed = self._slot.stays_open
             self._held[absolute] = held
             if len(self._held) > _HELD_MAX:
                 del self._held[next(iter(self._held))]

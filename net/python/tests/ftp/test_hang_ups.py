@@ -63,6 +63,37 @@ def test_camera_that_repeats_an_unheard_upload_makes_no_duplicate(server):
     assert put(server.login(), "a.bmp", BMP) == 226 and len(server.arrived()) == 2
 
 
+@pytest.mark.parametrize("outage", ["cut", "deaf"])
+def test_camera_that_gives_up_sooner_than_the_server_makes_no_duplicate(server, outage):
+    server.start(timeout="60s")
+    server.lines[0].state = outage
+    for _ in range(4):
+        camera = server.login()
+        with camera.transfercmd("STOR a.bmp") as connection:
+            connection.sendall(BMP)
+            connection.shutdown(socket.SHUT_WR)
+            assert connection.recv(1) == b""
+        time.sleep(1.5)
+        camera.close()
+    server.lines[0].mend()
+    assert put(server.login(), "a.bmp", BMP) == put(server.login(), "b.bmp", BMP) == 226
+    assert server.arrived() == [("a.bmp", BMP), ("b.bmp", BMP)]
+
+
+def test_upload_that_is_repeated_for_its_rename_arrives_once(server):
+    server.start(rename_wait="3s")
+    other = shot(2, "BMP")
+    for data in other, BMP:
+        with server.login() as cut_off:
+            assert put(cut_off, "a.tmp", data) == 226
+    first, second = server.login(), server.login()
+    assert put(first, "a.tmp", BMP) == put(second, "a.tmp", BMP) == 226
+    second.rename("a.tmp", "b.bmp")
+    first.rename("a.tmp", "a.bmp")
+    until("all is sent", lambda: not server.files("gate/held/*") and not server.files("gate/spool/waiting/*"))
+    assert sorted(server.arrived(3)) == [("a.bmp", BMP), ("a.tmp", other), ("b.bmp", BMP)]
+
+
 def test_whole_upload_that_no_spool_takes_is_kept(server):
     server.start(spool_bytes="1K")
     put_and_hang_up(server, "a.bmp", BMP)
