@@ -554,7 +554,10 @@ def auditor() -> None:
     door.create_bucket(Bucket="audited")
     image = {"Bucket": "audited", "Key": "a.jpg"}
     door.put_object(**image, Body=b"cat")
-    reader = client(PROXY, make_key("auditor", "--read", "audited"))
+    key = make_key("auditor", "--read", "audited")
+    for host in cluster.hosts:
+        refused("AccessDenied", client(f"http://{host}:9000", key).delete_object, **image)
+    reader = client(PROXY, key)
     assert [bucket["Name"] for bucket in reader.list_buckets()["Buckets"]] == ["audited"]
     assert [found["Key"] for found in reader.list_objects_v2(Bucket="audited")["Contents"]] == ["a.jpg"]
     assert reader.get_object(**image)["Body"].read() == b"cat"

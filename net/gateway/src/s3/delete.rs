@@ -168,6 +168,9 @@ impl<'a> Deletion<'a> {
                 Err(fault) => _ = faults.insert(named.key.as_str(), fault),
             }
         }
+        if !faults.is_empty() {
+            self.check_right().await?;
+        }
         let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(Target::is_withdrawn);
         let mut is_restored = false;
         for batch in withdrawn.chunks(PLACES_MAX).chain(received.chunks(PLACES_MAX)) {
@@ -188,6 +191,19 @@ impl<'a> Deletion<'a> {
             self.shelf.rebuild(self.call.viewer()).await?;
         }
         Ok(faults)
+    }
+
+    /// The cluster checks this for each deletion that reaches it. The remedies of other faults would not help such a key.
+    async fn check_right(&self) -> Result<(), Fault> {
+        let caller = &self.call.caller;
+        let bucket = &self.call.bucket;
+        if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(bucket)) {
+            return Err(Fault::denied(
+                "AccessDenied",
+                format!("this key may only read '{bucket}': deleting needs --receive"),
+            ));
+        }
+        Ok(())
     }
 
     /// Whether the client has downloaded exactly one of the images under this key.
