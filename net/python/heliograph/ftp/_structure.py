@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import struct
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import IO
 
 from ._containers import follow_iso_media, follow_riff
@@ -56,7 +56,14 @@ def format_of(head: bytes) -> str | None:
 
 def follow(file: IO[bytes], name: str) -> bool:
     """Raises `TruncatedError` unless the picture has its end. Returns whether its pixels may still end too early."""
-    followers = {"JPEG": _jpeg, "PNG": _png, "BMP": _bmp, "TIFF": _tiff, "RIFF file": follow_riff, "ISO media file": follow_iso_media}
+    followers: dict[str, Callable[[Reader], bool]] = {
+        "JPEG": _jpeg,
+        "PNG": _png,
+        "BMP": _bmp,
+        "TIFF": _tiff,
+        "RIFF file": follow_riff,
+        "ISO media file": follow_iso_media,
+    }
     return followers[name](Reader(file))
 
 
