@@ -13,7 +13,7 @@ pub const FAULTS_MAX: usize = 8;
 /// See `Condition::refused_lately`.
 pub const LATELY_SECONDS: u64 = 300;
 
-/// See the top of this file.
+/// A node's report of faults and missing copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = reply::Condition)]
 #[non_exhaustive]

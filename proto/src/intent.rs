@@ -8,7 +8,7 @@ use crate::links::Origin;
 use crate::pools::PoolPlace;
 use crate::record::Output;
 
-/// See the top of this file.
+/// An ingest's request that the leader accept an image.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ask::Intent)]
 pub struct Intent {

@@ -12,7 +12,7 @@ use crate::ids::NodeId;
 /// The phrase of `Reason::Unrouted`.
 pub const TEXT_OF_UNROUTED: &str = "the image cannot be routed";
 
-/// See the top of this file.
+/// A machine-readable cause of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {

@@ -15,7 +15,7 @@ pub const SIGN_IN_MS: u64 = 12 * 3_600_000;
 /// Keys derived from one key, including revoked ones. A further one replaces the oldest.
 pub const DERIVED_MAX: usize = 64;
 
-/// See the top of this file. They last as long as the key has any grant.
+/// A key's restrictions, and the key from which it was derived. They last as long as the key has any grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Terms)]
 pub struct Terms {

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use crate::failure::failed;
 use crate::harness::testbed::PATIENCE;
 
-/// See the top of this file.
+/// A keep-alive HTTP connection to a gateway, without pipelining.
 pub struct Line {
     stream: BufReader<TcpStream>,
     headers: String, // of every request

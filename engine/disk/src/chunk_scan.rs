@@ -19,7 +19,8 @@ use crate::drives;
 use crate::error::is_no_space;
 use crate::inventory::{self, Inventory};
 
-/// See the top of this file. Its methods return only errors that are not the device's fault.
+/// Scans one drive's chunk files at startup, and tracks the unreadable ones for a retry. Its methods return only errors that are not
+/// the device's fault.
 #[derive(Debug)]
 pub struct ChunkScan {
     dir: Arc<DataDir>,

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use glommio::io::DmaFile;
 use logic::seam::io::FileId;
 
-/// See the top of this file. What its methods return is to be closed.
+/// An LRU cache of the descriptors of a core's chunk files. What its methods return is to be closed.
 #[derive(Default)]
 pub(crate) struct OpenFiles {
     writable: BTreeMap<FileId, Rc<DmaFile>>,

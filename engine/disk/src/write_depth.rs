@@ -13,7 +13,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_millis(300);
 /// Until the drive has shown its speed.
 const DEPTH_FIRST: u64 = 4;
 
-/// See the top of this file.
+/// An adaptive limit on concurrent chunk writes to the log's drive.
 #[derive(Debug)]
 pub(crate) struct WriteDepth {
     depth_max: u64,

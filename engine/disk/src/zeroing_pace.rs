@@ -11,7 +11,7 @@ use logic::seam::io::SegmentId;
 /// Without a flush for so long, there is nobody to disturb. The log may even wait for the segment.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// See the top of this file.
+/// Decides whether the next log segment may be zeroed at a reduced rate.
 #[derive(Debug, Default)]
 pub(crate) struct ZeroingPace {
     first: Cell<Option<SegmentId>>, // that this process has written to

@@ -26,7 +26,7 @@ use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, Pool
 
 use crate::restrictions::{POLICY_REMEDY, Restrictions, SECCOMP_REMEDY};
 
-/// Longer than any process is stopped or waits for a CPU; see the top of this file.
+/// Longer than any process is stopped or waits for a CPU, so that it never fires.
 const PREEMPT_TIMER: Duration = Duration::from_secs(3600);
 /// Registered memory of one executor: the least that glommio accepts. Larger buffers come from the allocator.
 const IO_MEMORY_BYTES: usize = 64 << 10;

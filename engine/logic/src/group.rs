@@ -80,7 +80,7 @@ const STRANGER: &str = "the cluster exists, but this node's data directory does 
 
 type VoteSector = Box<[u8; SECTOR_BYTES]>;
 
-/// See the top of this file.
+/// This node's part of the Raft group, from bootstrap to running member.
 pub(crate) struct Group {
     config: ShardConfig,
     identity: Identity,

@@ -38,7 +38,7 @@ const NONCE: u128 = 0x99aa_bbcc_ddee_ff00_1122_3344_5566_7788;
 const SEGMENT_BYTES: u32 = 4096;
 /// Of the slots of a chunk file.
 const SIGNATURE: u64 = 0x1234_5678_9abc_def0;
-/// See the top of this file.
+/// With this variable set, the test creates the fixtures that are missing.
 const MAKE: &str = "HELIO_MAKE_SECOND_FORMAT";
 /// The part of the ring of identifiers that is kept: the rest was never used.
 const ROUNDS_KEPT: usize = 64 << 10;

@@ -103,7 +103,7 @@ struct Incoming {
 
 type Actions = Vec<Action<RelayEvent>>;
 
-/// See the top of this file.
+/// Forwards the images of an outbox to another cluster. It does no I/O.
 #[derive(Debug)]
 pub struct RelaySession {
     relay: Relay,

@@ -49,7 +49,7 @@ pub struct Sidecar {
 #[error("{0}")]
 pub struct SidecarError(String);
 
-/// See the top of this file.
+/// The JSON of a sidecar that an archive has written.
 #[derive(PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Archived<Labels> {

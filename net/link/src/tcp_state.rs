@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
-/// See the top of this file.
+/// The fields of `TCP_INFO` that show whether the peer acknowledges data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TcpState {
     pub backlog: Backlog,

@@ -110,7 +110,7 @@ impl Drop for Deadline {
     }
 }
 
-/// Waits for so long. Use it instead of glommio's: see the top of this file.
+/// Waits for so long. Use it instead of glommio's timers, of which a core may have only 256.
 pub async fn sleep(time: Duration) {
     let mut deadline = Deadline::after(time);
     poll_fn(|context| deadline.poll(context)).await;

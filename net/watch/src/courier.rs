@@ -54,7 +54,7 @@ const FORGET_EVERY: Duration = Duration::from_millis(500);
 /// Entries of files that vanished while nobody watched. They may be on a drive that comes back.
 const AWAY_MAX: usize = 1_000_000;
 
-/// See the top of this file.
+/// The uploader: it sends the backlog's files, and records their outcomes in the journal.
 pub struct Courier<'a> {
     settings: &'a Settings,
     connector: &'a dyn Connector,

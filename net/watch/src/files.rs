@@ -31,7 +31,7 @@ use crate::stamp::{Name, Stamp};
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// See the top of this file.
+/// The state of the files, shared by the threads that find and send them.
 pub struct Shared<'a> {
     pub events: Events<'a>,
     pub root: PathBuf,

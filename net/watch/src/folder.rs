@@ -49,7 +49,7 @@ pub struct Standing {
     pub is_target_missing: bool,
 }
 
-/// See the top of this file.
+/// Watches a folder by inotify events and periodic scans.
 pub struct Folder<'a> {
     shared: &'a Shared<'a>,
     source: Source,

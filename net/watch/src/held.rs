@@ -52,7 +52,7 @@ impl Held {
     }
 }
 
-/// See the top of this file.
+/// Open descriptors of renamed files, in a queue for each name.
 pub struct HeldFiles {
     /// None is empty, and all but the last of each are replaced.
     queues: BTreeMap<Name, VecDeque<Held>>,

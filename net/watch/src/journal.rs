@@ -97,7 +97,7 @@ pub struct Doubt {
 
 pub type Entries = HashMap<Name, Entry>;
 
-/// See the top of this file.
+/// One entry of a watched folder's journal.
 #[derive(Clone, Debug)]
 pub enum Record<'a> {
     Begun(&'a OsStr, Version, Track),

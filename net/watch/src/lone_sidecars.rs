@@ -22,7 +22,7 @@ const LEAD_MAX: Duration = Duration::from_mins(10);
 /// So many are remembered, and so many wait for the search for their pictures.
 const COUNT_MAX: usize = 100_000;
 
-/// See the top of this file. Paths are relative to the watched folder.
+/// The persistent set of sidecars that were seen without their image. Paths are relative to the watched folder.
 #[derive(Default)]
 pub struct LoneSidecars {
     known: HashMap<u64, Lone>,

@@ -13,7 +13,7 @@ use crate::metrics_file::MetricsFile;
 
 const LOOK: Duration = Duration::from_millis(500);
 
-/// See the top of this file.
+/// A watcher's Prometheus metrics.
 pub struct Metrics {
     file: MetricsFile,
     looked_at: Instant,

@@ -17,7 +17,7 @@ const WRITE_AGAIN: Duration = Duration::from_secs(30);
 /// So much is read of a file that is there already.
 const CHECKED_BYTES: u64 = 64 << 10;
 
-/// See the top of this file.
+/// A file for the textfile collector of Prometheus.
 #[derive(Debug)]
 pub struct MetricsFile {
     path: PathBuf,

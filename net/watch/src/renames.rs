@@ -29,7 +29,7 @@ impl Renamed {
     }
 }
 
-/// See the top of this file.
+/// Opens each file as soon as it is renamed into the folder.
 #[derive(Default)]
 pub struct Renames {
     queued: Arc<()>,

@@ -19,7 +19,7 @@ pub enum Way {
     Accepted(Track),
 }
 
-/// See the top of this file.
+/// Allocates the ids by which the cluster recognises a file that is sent again.
 #[derive(Default)]
 pub struct Tracks {
     free: Vec<Track>, // each with its next id

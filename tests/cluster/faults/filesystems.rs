@@ -45,7 +45,7 @@ impl Disk {
     }
 }
 
-/// See the module.
+/// Runs a cluster with one node on each kind of filesystem.
 pub fn filesystems(case: &mut Case) -> Result<(), Problem> {
     if let Some(reason) = crate::power::forbidden(case) {
         case.outcome.not_run.push(format!("sectors of 4096 bytes: {reason}"));

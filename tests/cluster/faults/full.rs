@@ -21,7 +21,7 @@ const IMAGE_BYTES: usize = 3 << 20;
 const REFUSED_IN_A_ROW: usize = 3;
 const RECEIVERS: [&str; 3] = ["receiver-1", "receiver-2", "receiver-3"];
 
-/// See the module.
+/// Fills the nodes' disks repeatedly under load.
 pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     if case.rights < Rights::User {
         let reason = "needs a small filesystem: run as root, or allow user namespaces";

@@ -85,7 +85,7 @@ impl Cut {
     }
 }
 
-/// See the module.
+/// Partitions the network of five nodes under load.
 pub fn partitions(case: &mut Case) -> Result<(), Problem> {
     if !case.has_networks() {
         return Ok(());

@@ -24,7 +24,7 @@ const STAGES: [(&str, &str, &str); 2] = [
     ("second", "final", r#"read -r text; echo "$text second""#),
 ];
 
-/// See the module.
+/// Runs two chained pools through kills, pauses and partitions.
 pub fn pools(case: &mut Case) -> Result<(), Problem> {
     let (images, poisoned) = case.scale((50_000, 100), (600, 5));
     let mut network = (case.rights >= Rights::User).then(|| Network::make(3)).transpose()?;

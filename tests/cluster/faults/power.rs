@@ -138,7 +138,7 @@ fn mount(case: &Case, life: u64, number: u64) -> Result<Volume, Problem> {
     Volume::mount_with_sectors(&base, &point, &mounted, sector_bytes)
 }
 
-/// See the module.
+/// Cuts the power of all nodes at once, repeatedly.
 pub fn cuts(case: &mut Case) -> Result<(), Problem> {
     lives(case, "power cuts", (48, 8), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a power cut")?;

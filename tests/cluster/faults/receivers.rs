@@ -73,7 +73,7 @@ impl Machine {
     }
 }
 
-/// See the module.
+/// Kills `helio inbox`, and cuts its power.
 pub fn receivers(case: &mut Case) -> Result<(), Problem> {
     if let Some(reason) = forbidden(case) {
         case.outcome.not_run.push(format!("power cuts of receivers: {reason}"));

@@ -21,7 +21,7 @@ const WORKERS: usize = 32;
 /// Images that are sent at once.
 const BATCH: usize = 500;
 
-/// See the module.
+/// Replays a pool's history while the replay and the leader are killed.
 pub fn replay(case: &mut Case) -> Result<(), Problem> {
     let images = case.scale(50_000, 2000);
     let mut setup = case.setup(3, Vec::new());

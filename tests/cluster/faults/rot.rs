@@ -57,7 +57,7 @@ impl Kind {
     }
 }
 
-/// See the top of this file.
+/// Corrupts the disks of two nodes of five under load.
 pub fn rot(case: &mut Case) -> Result<(), Problem> {
     let counts = case.scale([24, 12, 24, 12], [2, 1, 2, 1]);
     let kinds = [Kind::Log, Kind::Chunks, Kind::LiveChunks, Kind::Snapshots];

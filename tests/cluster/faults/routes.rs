@@ -23,7 +23,7 @@ const WORKERS: usize = 3;
 /// Images that a camera sends at once.
 const BATCH: usize = 8;
 
-/// See the module.
+/// Changes two chained routes while nodes and workers are killed.
 pub fn routes(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.cluster()?;
     let options = cluster.options(Routing::Any, PATIENCE);

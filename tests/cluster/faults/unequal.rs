@@ -50,7 +50,7 @@ enum Fault {
     CutLink,
 }
 
-/// See the module.
+/// Runs a whole pipeline through faults, on nodes with 2, 8 and 32 cores.
 pub fn unequal(case: &mut Case) -> Result<(), Problem> {
     let mut site = Site::start(case)?;
     let traffic = Traffic::start(&site.near, &site.far, case.scale(GAP.0, GAP.1), &mut case.random);

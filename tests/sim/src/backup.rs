@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::rejoin::Lives;
 use crate::world::World;
 
-/// See the top of this file. What was committed then is part of it: after a restore, other records follow.
+/// A copy of all disks at one moment. What was committed then is part of it: after a restore, other records follow.
 pub(crate) struct Backup {
     nodes: BTreeMap<NodeId, Kept>,
     checks: Checks,

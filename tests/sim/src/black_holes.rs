@@ -20,7 +20,7 @@ const TEST_US: (u64, u64) = (30_000, 1_600_000);
 /// Source, target and lane.
 pub(crate) type Connection = (Address, Address, Lane);
 
-/// See the top of this file.
+/// The simulated connections that silently drop their bytes.
 #[derive(Debug, Default)]
 pub(crate) struct BlackHoles {
     pub(crate) narrow: BTreeSet<NodeId>, // their ports drop large packets

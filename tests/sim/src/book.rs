@@ -23,7 +23,7 @@ struct Image {
     rival: Option<u64>, // the image whose id it reuses
 }
 
-/// See the top of this file.
+/// The oracle: what users have sent, and what became of it.
 #[derive(Debug, Default)]
 pub(crate) struct Book {
     pub wants: Vec<Want>,

@@ -10,7 +10,7 @@ use crate::disk::Facts;
 use crate::user::{Links, options};
 use crate::world::{Heard, World};
 
-/// See the top of this file.
+/// A simulated client that makes one request at a time.
 pub(crate) struct Caller {
     session: RequestSession,
     links: Links,

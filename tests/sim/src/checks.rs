@@ -57,7 +57,7 @@ const VOTE_RESPONSE: u8 = 6;
 /// Buffers that one core may hold: its cache and all transfers under way.
 const BUFFERS_MAX: usize = 4096;
 
-/// See the top of this file. A violation panics.
+/// Checks the invariants of Raft and of storage after each step. A violation panics.
 #[derive(Clone, Debug)]
 pub struct Checks {
     /// The secret of each session that was opened.

@@ -28,7 +28,7 @@ pub(crate) enum Task {
     Receipt { content: Option<u64> },
 }
 
-/// See the top of this file.
+/// A simulated operator who deletes images and unregisters receivers.
 pub(crate) struct Clerk {
     caller: Caller,
     tasks: VecDeque<Task>, // the first is the current one

@@ -5,7 +5,7 @@ use logic::seam::io::Now;
 /// Clock skew is given in parts per million.
 const MILLION: i64 = 1_000_000;
 
-/// See the top of this file.
+/// A node's monotonic and wall clocks, with drift and jumps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     base_us: u64,      // time of the world at the last skew

@@ -39,7 +39,7 @@ const ATTEMPT_MS: u64 = 6000;
 /// Above the contents of the images for galleries.
 const CONTENT_FIRST: u64 = 1 << 20;
 
-/// See the top of this file.
+/// A simulated pipeline of two pools, with correct and misbehaving workers.
 pub(crate) struct Crew {
     feeder: SenderUser,
     feed_us: u64,

@@ -5,7 +5,7 @@ const SILENCE_US: u64 = 400_000;
 /// Two losses count within a minute. A node learns of each when it has caught up.
 const APART_US_MAX: u64 = 70_000_000;
 
-/// See the top of this file.
+/// Records when a node hears from others, to check the marks for flapping.
 #[derive(Debug, Default)]
 pub(crate) struct Hearing {
     /// One of its processes has lost all peers twice within a minute.

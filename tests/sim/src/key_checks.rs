@@ -10,7 +10,7 @@ use proto::ids::LogIndex;
 use proto::record::RecordBody;
 use proto::terms::{SignIn, SignInStep};
 
-/// See the top of this file.
+/// Checks the keys' rights against a reference model after each record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyChecks {
     table: Arc<Grants>,

@@ -23,7 +23,7 @@ const STEPS_PER_ROUND: u8 = 8;
 /// Within this time all cores of a node learn what it has applied.
 const LOOK_US: u64 = 50_000;
 
-/// See the top of this file.
+/// Simulated users who make, restrict and revoke keys concurrently.
 pub(crate) struct Keyholders {
     random: Random,
     steps: u8,

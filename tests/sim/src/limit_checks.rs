@@ -12,7 +12,7 @@ use proto::postponing::ALL_INBOXES;
 use proto::record::RecordBody;
 use proto::rules::Rules;
 
-/// See the top of this file.
+/// Checks the inboxes' limits against a reference model after each record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LimitChecks {
     inboxes: BTreeMap<InboxId, [Limit; 4]>,

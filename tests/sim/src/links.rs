@@ -31,7 +31,7 @@ const SENDERS: usize = 2;
 /// Simulated seconds within which healed clusters must have delivered everything.
 const HEALED_SECONDS: u64 = 180;
 
-/// See the top of this file.
+/// A simulation of linked clusters, with the relays between them.
 pub struct Clusters {
     runs: Vec<Run>,
     relays: Vec<RelayUser>,

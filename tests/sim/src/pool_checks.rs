@@ -79,7 +79,7 @@ impl Image {
     }
 }
 
-/// See the top of this file.
+/// Checks each record's effect on the images of pools.
 #[derive(Clone, Debug, Default)]
 pub struct PoolChecks {
     pools: Vec<InboxId>,

@@ -15,7 +15,7 @@ use proto::record::RecordBody;
 use proto::search::Search;
 use proto::slips::Slip;
 
-/// See the top of this file.
+/// Checks that queries are linearizable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryChecks {
     open: BTreeMap<ConnId, (ClientRequest, Vec<Truth>)>,

@@ -20,7 +20,7 @@ const QUERY: RequestId = RequestId(2);
 /// Beyond this number the oldest query is given up.
 const OPEN_MAX: usize = 8;
 
-/// See the top of this file.
+/// Simulated clients that only make queries.
 pub(crate) struct Readers {
     random: Random,
     next_us: u64,

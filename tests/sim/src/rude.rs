@@ -23,7 +23,7 @@ const FAR: InboxSeq = InboxSeq(1 << 40);
 /// The contents of their images are numbered from here.
 const CONTENT: u64 = 1 << 50;
 
-/// See the top of this file.
+/// Simulated clients that send valid messages in invalid orders.
 pub(crate) struct Rude {
     foreign: BTreeSet<SessionId>, // in which it has begun images
     inbox: InboxId,

@@ -20,7 +20,7 @@ const SETTLE_US: u64 = 12_000_000;
 /// Simulated time within which all nodes must agree.
 const AGREE_US: u64 = 60_000_000;
 
-/// See the top of this file. All times are simulated.
+/// The leader's messages and delays in a cluster of one size. All times are simulated.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
     /// How many nodes.

@@ -8,7 +8,7 @@ use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 use proto::slips::{REPEAT_MS, WITHDRAWAL};
 
-/// See the top of this file. All uploads have one sender and one path.
+/// Checks the deduplication of uploads with an ETag. All uploads have one sender and one path.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlipChecks {
     accepted: Vec<Upload>,

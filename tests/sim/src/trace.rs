@@ -7,7 +7,7 @@ pub const LINES: usize = 400;
 /// Maximum characters of a line.
 const LINE_CHARS_MAX: usize = 260;
 
-/// See the top of this file.
+/// The last events of a run, printed when it fails.
 #[derive(Debug, Default)]
 pub struct Trace {
     lines: VecDeque<String>,

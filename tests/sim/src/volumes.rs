@@ -26,7 +26,7 @@ struct Volume {
 }
 
 impl Run {
-    /// See the top of this file. The seed draws the copies, the nodes, the failed drive, and what the operator does.
+    /// Restarts nodes on empty volumes. The seed draws the copies, the nodes, the failed drive, and what the operator does.
     pub fn volumes_go_missing(&mut self, mask: Mask) -> Done {
         self.world.upgrade(true);
         if self.world.nodes().len() == 3 && self.weather.chance(60) {

@@ -22,7 +22,7 @@ const SENDER: &str = "watcher";
 /// No image has this key.
 const OPENING: Key = Key(0);
 
-/// See the top of this file.
+/// A simulated watcher of a folder, which is killed at any moment.
 pub(crate) struct Watcher {
     random: Random,
     journal: Journal,

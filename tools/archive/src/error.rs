@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The index files that cannot be read, and why.
 pub type Damage = BTreeMap<String, String>;
 
-/// See the top of this file.
+/// A failure of an archive or of its store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address or a variable is wrong, or the place holds something else.

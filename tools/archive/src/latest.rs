@@ -20,7 +20,7 @@ use crate::row::Row;
 use crate::search::Search;
 use crate::stages::Stage;
 
-/// See the top of this file. It takes eight bytes for each row that it has found.
+/// Selects each picture's stage that counts for a query, by partitioning the rows. It takes eight bytes for each row that it has found.
 pub struct Latest {
     checksums: Option<HashSet<u64>>, // of all that were found, if they are few
     parts: Vec<Box<[u64]>>,          // of `Stage::name`, ascending

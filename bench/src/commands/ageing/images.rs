@@ -9,7 +9,7 @@ const IMAGE_BYTES_MIN: usize = 4 << 10;
 /// Images begin at so many different places of the same noise.
 const OFFSETS: usize = 1 << 20;
 
-/// See the top of this file.
+/// Generates each image of a run from its number, so that a receiver can check it.
 pub struct Images(Arc<Vec<u8>>);
 
 impl Images {

@@ -21,7 +21,7 @@ use crate::traffic::{python, stream};
 pub const RESULT_BYTES: usize = 16;
 const POOLS: [&str; 3] = ["first", "second", "third"];
 
-/// See the top of this file.
+/// Runs each stage of the pipeline once, and measures its images per second.
 pub struct Turns<'a> {
     testbed: &'a Testbed,
     load: Workload,

@@ -19,7 +19,7 @@ use crate::seam::limits::{CLAIMS_MAX, REPORT_US};
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file.
+/// Tells this node's cores which images the replicated state still needs.
 pub(super) struct Claims {
     node: NodeId,
     incarnation: Incarnation,

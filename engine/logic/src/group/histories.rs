@@ -41,7 +41,7 @@ pub(super) struct Source {
     pub link: u64,
 }
 
-/// See the top of this file.
+/// Detects divergent logs by comparing chained checksums before this node follows another.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
     peers: SmallMap<NodeId, Peer>,

@@ -59,7 +59,7 @@ use crate::seam::view::{View, revoked};
 const ELECTION_TICKS: (usize, usize) = (10, 20);
 const HEARTBEAT_TICKS: usize = 2;
 
-/// See the top of this file.
+/// A member of the Raft group: it drives raft, and applies committed entries.
 pub(super) struct Running {
     pub membership: Membership,
     pub manager: RaftManager,

@@ -15,7 +15,7 @@ const WAIT_US_MAX: u64 = 10_000_000;
 /// Nor do more events, so that each has its line before the trail forgets it.
 const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 
-/// See the top of this file.
+/// The audit logger: it writes each event of the trail into the node's log.
 #[derive(Debug, Default)]
 pub(super) struct Scribe {
     written: LogIndex,         // the newest step that has a line

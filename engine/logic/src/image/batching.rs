@@ -13,7 +13,7 @@ use proto::runs::{BATCH_IMAGES_MAX, Run, weight_of};
 use crate::seam::context::Context;
 use crate::seam::mutant::sized;
 
-/// See the top of this file.
+/// Batches the requests to accept small images that have their copies.
 #[derive(Debug, Default)]
 pub(super) struct Batching {
     storing: BTreeMap<ImageId, Batched>,

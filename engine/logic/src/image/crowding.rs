@@ -17,7 +17,7 @@ const TICKS_MIN: u32 = 10;
 /// Then it is relieved for this long.
 const RELIEF_US: u64 = 10_000_000;
 
-/// See the top of this file.
+/// Tracks the nodes that fall behind one ingest, so that its images spread over all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Crowding {
     ticks: SmallMap<NodeId, u32>,

@@ -7,7 +7,7 @@ use crate::seam::io::Now;
 use crate::seam::limits::DETOUR_US;
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file. At most one entry for each core of the cluster.
+/// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Detours {
     of_planned: SmallMap<Address, (CoreId, u64)>, // and until when

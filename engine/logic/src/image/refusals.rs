@@ -11,7 +11,7 @@ pub(super) const NO_LEADER: &str = "no leader: fewer than a majority of the vote
 /// Refusals within this time are forgotten together. That bounds the table.
 const SPAN_US: u64 = 10_000_000;
 
-/// See the top of this file.
+/// Counts the recent refusals of senders.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     spans: VecDeque<Span>, // the oldest first

@@ -22,7 +22,7 @@ const MAGIC_BY_IMAGE: &[u8] = b"HELIOSC1";
 /// Ranges in a bookmark, so that it fits into one block beside the places of all drives.
 pub(crate) const BAD_RANGES_MAX: usize = 90;
 
-/// See the top of this file.
+/// The saved progress and findings of a core's scrub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bookmark {
     pub images: Progress<Places>,

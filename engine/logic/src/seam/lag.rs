@@ -11,7 +11,7 @@ use proto::limits::BLOCK_BYTES;
 use crate::seam::io::{CoreLag, Effect, Input, Now, Ticket};
 use crate::seam::limits::{DISK_BYTES_PER_SECOND_MIN, TICK_US};
 
-/// See the top of this file.
+/// The time-weighted mean delay of this core's ticks and disk writes.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     tick_us: Option<u64>,

@@ -22,7 +22,7 @@ pub(crate) enum Suspicion {
     Silent,
 }
 
-/// See the top of this file. At most three entries for each core of the cluster, and one for each node.
+/// When each connection to another core last made progress. At most three entries for each core of the cluster, and one for each node.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     moved_us: SmallMap<(Address, Lane), u64>,

@@ -16,7 +16,7 @@ const PADDING: usize = 8;
 /// Unused bytes that are never worth giving back.
 const SPARE_BYTES: usize = 128;
 
-/// See the top of this file.
+/// Rows of `N` integers, compressed by frame-of-reference encoding in whole bytes.
 #[derive(Clone)]
 pub struct Page<const N: usize> {
     /// No other content of a page of this table has it.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::seam::limits::{STALL_FORGOTTEN_LOOKS, STALL_LOOKS, STALLS_MAX};
 
-/// See the top of this file.
+/// A watchdog that reports work whose progress does not change.
 #[derive(Debug)]
 pub(crate) struct Stalls<K> {
     waits: BTreeMap<K, Wait>,

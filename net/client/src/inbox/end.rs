@@ -22,7 +22,7 @@ enum Phase {
     Reached,
 }
 
-/// See the top of this file.
+/// Asks for the last place of an inbox, and tracks whether the receiver has reached it.
 #[derive(Debug)]
 pub(super) struct End {
     phase: Phase,

@@ -8,7 +8,7 @@ use proto::ids::NodeId;
 
 use crate::limits::{FAILBACK_FIRST_US, FAILBACK_US_MAX};
 
-/// See the top of this file.
+/// Decides when a client that failed over returns to its first address.
 #[derive(Debug)]
 pub(super) struct Failback {
     address: String,

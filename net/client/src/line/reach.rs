@@ -27,7 +27,7 @@ enum State {
     Open,
 }
 
-/// See the top of this file.
+/// Tracks whether the nodes' advertised addresses are reachable from this client.
 #[derive(Debug)]
 pub(super) struct Reach {
     given: Vec<String>,

@@ -46,7 +46,7 @@ pub struct S3 {
     pub uploads: Uploads,
 }
 
-/// See the top of this file.
+/// An authenticated S3 request, with its bucket and key.
 pub struct Call {
     pub s3: Arc<S3>,
     pub head: Parts,

@@ -42,7 +42,7 @@ type Owner = (Option<String>, String); // token and bucket
 #[derive(Default)]
 pub struct Shelves(Mutex<BTreeMap<Owner, (Arc<Shelf>, Instant)>>);
 
-/// See the top of this file.
+/// The index from S3 keys to the images that wait in one inbox.
 #[derive(Default)]
 pub struct Shelf {
     asked: tokio::sync::Mutex<Asked>,

@@ -26,7 +26,7 @@ const FINISHED_MAX: usize = 4096;
 /// Who has begun an upload, and for which bucket and key.
 pub type Subject = ((Option<String>, String), String, String);
 
-/// See the top of this file.
+/// The unfinished multipart uploads of this gateway.
 pub struct Uploads {
     idle: Duration,
     parts: Arc<Semaphore>,

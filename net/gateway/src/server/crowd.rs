@@ -13,7 +13,7 @@ use super::line::Line;
 use crate::shared::limits::SURPLUS_MAX;
 use crate::shared::waiting::Waiting;
 
-/// See the top of this file.
+/// Bounds the open connections, and evicts idle or stalled ones.
 pub struct Crowd {
     served: Vec<Weak<Line>>,       // at most `served_max` and those that wait; some may have ended
     surplus: VecDeque<Weak<Line>>, // at most `SURPLUS_MAX`, the oldest first

@@ -21,7 +21,7 @@ use super::traffic::{count_received, count_sent};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::{LINGER_BYTES_MAX, UNSENT_BYTES, YIELD_IDLE, YIELD_STALLED};
 
-/// See the top of this file.
+/// A client's socket, with an idle timeout.
 pub struct Line {
     stream: TcpStream,
     silence: Duration,

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 /// They always lead to this machine.
 const BUILT_IN: [&str; 2] = ["localhost", "s3.localhost"];
 
-/// See the top of this file. The default has none, not even the built-in ones.
+/// The domains for virtual-hosted-style S3 requests. The default has none, not even the built-in ones.
 #[derive(Clone, Default)]
 pub struct Domains {
     domains: Vec<String>,

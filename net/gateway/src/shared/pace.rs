@@ -14,7 +14,7 @@ use tokio::time::timeout_at;
 
 use crate::shared::limits::{WINDOW_COUNTS, WINDOW_FIRST, WINDOW_MIN};
 
-/// See the top of this file.
+/// A window that limits the images in flight from all requests of a gateway.
 pub struct Pace {
     queue: tokio::sync::Mutex<()>, // it is fair, so images begin in the order in which they came
     flights: Mutex<Flights>,

@@ -22,7 +22,7 @@ const LOST_PLACES_MAX: u64 = 100_000_000;
 /// In place of a digest, which is never 0.
 const LEFT_OUT: u64 = 0;
 
-/// See the top of this file.
+/// A client's proof of which image it saw at a place.
 #[derive(Clone, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Seen {

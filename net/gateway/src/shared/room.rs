@@ -21,7 +21,7 @@ const PLENTY_BYTES: u64 = 1 << 30;
 /// What bodies leave free on a drive that has no log.
 const DRIVE_FLOOR_BYTES: u64 = 8 << 20;
 
-/// See the top of this file.
+/// Allocates temporary files for request bodies.
 pub struct Room {
     first: Place,
     drives: Vec<Place>,

@@ -16,7 +16,7 @@ pub trait Expiring {
     fn has_expired(&mut self) -> bool;
 }
 
-/// See the top of this file.
+/// The unfinished uploads of one API, tus or S3, by name.
 pub struct Table<T> {
     pub node: u64, // 0 for a gateway without one
     by_id: Mutex<BTreeMap<String, T>>,

@@ -10,7 +10,7 @@ use crate::shared::problem::Problem;
 /// A key gets no more once it has so many times what is free. So the first takes three quarters at most, and the next finds room.
 const SHARE: usize = 3;
 
-/// See the top of this file. It counts descriptors.
+/// Bounds the long polls and streams of receivers and workers. It counts descriptors.
 pub struct Waiting {
     pub descriptors_max: usize,
     counts: Mutex<Counts>,

@@ -14,7 +14,7 @@ use proto::batches::leases_from;
 use proto::ids::InboxSeq;
 use proto::pools::{Back, InboxAction};
 
-/// See the top of this file.
+/// Checks a worker's requests against what its function has done.
 #[derive(Default)]
 pub(super) struct Ledger {
     leases: BTreeMap<u64, Lease>,

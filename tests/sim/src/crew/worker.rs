@@ -43,7 +43,7 @@ pub fn with_worker_mutant<T>(mutant: WorkerMutant, runs: impl FnOnce() -> T) -> 
     outcome
 }
 
-/// See the top of this file.
+/// A simulated worker around the real `WorkerSession`.
 pub(super) struct Worker {
     pool: usize,
     callers: [Caller; 3],

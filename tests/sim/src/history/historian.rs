@@ -32,7 +32,7 @@ pub(crate) enum Mode {
     Ending,
 }
 
-/// See the top of this file.
+/// A simulated operator who searches, replays and erases history.
 pub(crate) struct Historian {
     pub mode: Mode,
     pub(super) tasks: VecDeque<Task>,

@@ -54,7 +54,7 @@ pub(crate) struct Decision {
     pub is_undone: bool,
 }
 
-/// See the top of this file.
+/// A reference model of waiting and retained images.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
     pub images: BTreeMap<LogIndex, Image>,

@@ -17,7 +17,7 @@ use crate::checks::Checks;
 const BATCH_PLACES: usize = 4;
 const REPLAY_PLACES_MAX: usize = 7;
 
-/// See the top of this file.
+/// One operation of the `Historian`, with its progress.
 #[derive(Clone, Debug)]
 pub(crate) enum Task {
     /// The model judges its records.

@@ -12,7 +12,7 @@ use proto::record::{Record, RecordBody};
 
 use super::model::Model;
 
-/// See the top of this file.
+/// Checks each record's effect on the audit trail.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TrailChecks {
     counts: Vec<(LogIndex, u64)>, // of the events that are kept

@@ -18,7 +18,7 @@ pub(crate) const LINE: &str = "line";
 /// The administrator's own inbox, which comes and goes.
 const SPARE: &str = "spare";
 
-/// See the top of this file.
+/// A simulated administrator who makes, changes and removes routes.
 pub(crate) struct Administrator {
     /// From now on `SPARE` is only emptied.
     pub is_ending: bool,

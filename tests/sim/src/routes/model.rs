@@ -17,7 +17,7 @@ use proto::record::{Ready, RecordBody};
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::versions::Version;
 
-/// See the top of this file.
+/// A reference model of the routes and their counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RouteModel {
     pub revision: LogIndex,

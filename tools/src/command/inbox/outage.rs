@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const WARN_AFTER: Duration = Duration::from_secs(3);
 const WARN_AGAIN: Duration = Duration::from_secs(60);
 
-/// See the top of this file.
+/// The retries and warnings of `helio inbox --follow` during an outage.
 #[derive(Default)]
 pub struct Outage {
     was_admitted: bool,

@@ -26,7 +26,7 @@ const WORKERS_OF_A_NODE: usize = 2;
 const LOOK: Duration = Duration::from_millis(20);
 const READER_LOOK: Duration = Duration::from_millis(500);
 
-/// See the top of this file.
+/// Background senders and receivers whose images are counted and checked.
 pub struct Traffic<'a> {
     case: Case,
     load: &'a Workload,

@@ -17,7 +17,7 @@ use crate::seam::io::Now;
 use crate::seam::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK_US};
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file.
+/// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     round_trips_us: SmallMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one

@@ -112,7 +112,7 @@ enum Asked {
     Scrub,
 }
 
-/// Leader election and log replication. See the top of this file.
+/// Raft's leader election and log replication for this node.
 pub struct RaftManager {
     config: ManagerConfig,
     // Who votes by the newest record in the log, and by the newest that was handed out.
@@ -415,7 +415,7 @@ impl RaftManager {
         UNCOMMITTED_BYTES_MAX.saturating_sub(self.raw.raft.uncommitted_size() as u64)
     }
 
-    /// Does what can be done now; see the top of this file. Call it once all pending inputs were given, and again after
+    /// Processes raft's `Ready` states. Call it once all pending inputs were given, and again after
     /// committed entries were taken and applied, until `take_committed` gives none. A leader that has just begun to
     /// serve admits the requests it held: propose what the desk got, and call it once more.
     pub fn turn(&mut self, now: Now, desk: &mut dyn Desk, effects: &mut Vec<Effect>) {

@@ -20,7 +20,7 @@ use crate::seam::io::Effect;
 use crate::seam::limits::{BEAT_TICKS, BEAT_TICKS_OF_MANY, CHILDREN_MAX, CHILDREN_OF_LEADER, OBSERVER_SILENT_TICKS};
 use crate::seam::small_map::SmallMap;
 
-/// What the leader knows of another member. See the top of this file.
+/// What the leader knows of another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
     committed: u64,    // as it said last

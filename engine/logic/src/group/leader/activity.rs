@@ -25,7 +25,7 @@ const SWEEP_MS: u64 = 1000;
 
 type Place = (InboxId, InboxSeq);
 
-/// See the top of this file. All times are log time.
+/// The leader's statistics of pools and workers. All times are log time.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     pools: BTreeMap<InboxId, Pool>,

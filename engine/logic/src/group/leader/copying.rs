@@ -34,7 +34,7 @@ const LOADING_KNOWN_US: u64 = 60_000_000;
 /// copies.
 const LOADING_GRACE_MS: u64 = 3_600_000;
 
-/// See the top of this file.
+/// Re-replicates images that lack a copy, or whose copies are badly placed.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
     searches: SmallMap<Urgency, [u64; 2]>, // where each continues

@@ -8,7 +8,7 @@ use proto::ids::{Address, LogIndex};
 use crate::group::state::Outcome;
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file.
+/// Rejects a core's report of a copy if it predates the last order to free that copy.
 #[derive(Debug, Default)]
 pub(super) struct Fence {
     since: Option<LogIndex>,            // earlier records may have freed any copy

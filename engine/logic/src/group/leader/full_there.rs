@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::seam::limits::{FULL_THERE_MAX, FULL_THERE_US};
 
-/// See the top of this file.
+/// Remote receivers whose cluster has reported a full inbox.
 #[derive(Debug, Default)]
 pub(super) struct FullThere {
     clients: BTreeMap<String, Mark>,

@@ -27,7 +27,7 @@ impl Sums {
     }
 }
 
-/// See the top of this file. Time must not run backwards.
+/// A sum over a sliding window of about a minute. Time must not run backwards.
 #[derive(Debug)]
 pub(super) struct LastMinute {
     since_ms: u64,

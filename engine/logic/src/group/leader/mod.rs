@@ -69,7 +69,7 @@ use crate::seam::limits::{
 use crate::seam::mutant::Mutant;
 use crate::seam::start::ShardConfig;
 
-/// See the top of this file. Every member has them, since it may lead at any time.
+/// The leader's in-memory state and background jobs. Every member has them, since it may lead at any time.
 #[derive(Default)]
 pub(super) struct Duties {
     pub admission: Admission,

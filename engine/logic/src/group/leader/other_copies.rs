@@ -18,7 +18,7 @@ use crate::seam::small_map::SmallMap;
 /// Nodes that a refusal names.
 const NODES_SHOWN: usize = 5;
 
-/// See the top of this file. It has at most one entry for each member.
+/// Asks nodes whether they can read their copies, before the leader frees any others. It has at most one entry for each member.
 #[derive(Debug, Default)]
 pub(crate) struct OtherCopies {
     asked: SmallMap<NodeId, Asked>,

@@ -13,7 +13,7 @@ use crate::seam::limits::IDLE_WORKERS_MAX;
 /// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken one.
 const RANK_MAX: u32 = 3;
 
-/// See the top of this file.
+/// The recently active workers, with their nodes and their success.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     present: BTreeMap<(InboxId, u32, u64), u64>, // by pool, rank and hash of the name: until when

@@ -20,7 +20,7 @@ use crate::seam::limits::{
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file. The maps have only members.
+/// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
 #[derive(Debug, Default)]
 pub(super) struct Slowness {
     lags: SmallMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag

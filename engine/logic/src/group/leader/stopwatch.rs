@@ -33,7 +33,7 @@ struct Request {
     has_expired: bool,
 }
 
-/// See the top of this file. Time must not run backwards.
+/// Estimates the duration of one worker's jobs from its leases. Time must not run backwards.
 #[derive(Debug)]
 pub(super) struct Stopwatch {
     requests: BTreeMap<u64, Request>, // by their first lease

@@ -12,7 +12,7 @@ use proto::record::RecordBody;
 use crate::group::state::State;
 use crate::seam::limits::{LOG_TIME_STEP_MS, RECEIVING_KNOWN_US, REQUEST_RETRY_US, SPARE_US, TIDY_LOOKS_MAX};
 
-/// See the top of this file.
+/// Schedules the records that expire leases and delete images.
 #[derive(Debug, Default)]
 pub(super) struct Tidying {
     receiving: BTreeMap<InboxId, u64>, // ordered inboxes with a connected receiver, and until when that is believed

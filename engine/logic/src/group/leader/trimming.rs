@@ -16,7 +16,7 @@ const FREEING_US: u64 = 2_000_000;
 /// What each node frees at least for an image.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// See the top of this file.
+/// Schedules the records that trim history.
 #[derive(Debug, Default)]
 pub(super) struct Trimming {
     wanted_bytes: u64,

@@ -22,7 +22,7 @@ use crate::group::state::{Addressed, Standing, State, content_of, earlier_conten
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
 
-/// See the top of this file.
+/// Images whose acceptance waits for enough copies, or for their turn in a session.
 #[derive(Debug, Default)]
 pub(super) struct Undecided {
     images: BTreeMap<ImageId, Open>,

@@ -17,7 +17,7 @@ use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
 /// A proposal that was not applied within this time has failed.
 const PROPOSED_MS_MAX: u64 = 30_000;
 
-/// See the top of this file.
+/// Queues of idle workers that wait for an image.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     idle: BTreeMap<(InboxId, u64), Idle>,    // by their number of arrival

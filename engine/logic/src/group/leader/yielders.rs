@@ -12,7 +12,7 @@ use crate::group::state::{State, Wanting};
 use crate::seam::limits::LACKING_MAX;
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file.
+/// Holders that lack the space for a repair, and have asked to be replaced.
 #[derive(Debug, Default)]
 pub(super) struct Yielders {
     by_record: BTreeMap<LogIndex, Holder>, // at most `LACKING_MAX`

@@ -70,7 +70,7 @@ struct Plan<'a> {
     roll: Option<usize>,
 }
 
-/// See the top of this file.
+/// The positions of the log's entries in its segment files.
 pub(super) struct Segments {
     config: LogConfig,
     // All segments up to the active one. The active one is missing while it must be created.

@@ -11,7 +11,7 @@ use crate::seam::limits::REQUEST_RETRY_US;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 
-/// See the top of this file.
+/// Whether this node has passed a read barrier since it started or was cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CatchingUp {
     /// It asks for a barrier at this time, or once it has a leader.

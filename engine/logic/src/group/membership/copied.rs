@@ -11,7 +11,7 @@ use crate::seam::io::Now;
 /// How long clients wait for a leader, and then for its timeline, which a full log may refuse.
 const PATIENCE_US: u64 = 5_000_000;
 
-/// See the top of this file.
+/// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
 pub(crate) struct Copied {
     directory: u64, // `ShardConfig::directory`; 0 once the log has told

@@ -14,7 +14,7 @@ const AFTER_PAUSE_US: u64 = 2_000_000;
 /// It does only within this time after hearing no node at all. On a full network, some bytes always arrive.
 const AFTER_SILENCE_US: u64 = 5_000_000;
 
-/// See the top of this file.
+/// Counts how often this node has lost its connection to the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Flaps {
     was_serving: bool, // up and caught up, since it was last down

@@ -14,7 +14,7 @@ use crate::seam::lag::of_node_us;
 use crate::seam::limits::{LAG_US_MIN, NETWORK_LAG_US};
 use crate::seam::small_map::SmallMap;
 
-/// See the top of this file.
+/// Collects the cores' lags, and reports the worst to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
     pub port: Port,

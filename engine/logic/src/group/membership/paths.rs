@@ -17,7 +17,8 @@ const STALLS_APART_US: u64 = 1_000_000;
 /// Large packets are first tested again after this long. The time doubles, up to the second one.
 const RETEST_US: (u64, u64) = (10_000_000, 80_000_000);
 
-/// See the top of this file. It has an entry for each node that has stalled lately, or gets small packets.
+/// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node that has stalled
+/// lately, or gets small packets.
 #[derive(Debug)]
 pub(crate) struct Paths {
     cores: u16,

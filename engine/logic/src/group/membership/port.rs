@@ -34,7 +34,7 @@ pub(crate) struct Peaks {
     pub from_nodes: u64,
 }
 
-/// See the top of this file.
+/// Detects that this node's own network port has become slow.
 #[derive(Debug, Default)]
 pub(crate) struct Port {
     gathered: Traffic, // of all cores, for the next sample

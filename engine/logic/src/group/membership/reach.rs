@@ -28,7 +28,7 @@ const ALL_PAIRS_MAX: usize = 16;
 /// Nodes that one node pings.
 const PROBES_MAX: usize = 64;
 
-/// See the top of this file.
+/// Pings other nodes, to detect partial partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
     probes: SmallMap<NodeId, Probe>,

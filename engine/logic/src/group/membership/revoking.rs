@@ -12,7 +12,7 @@ use proto::ids::LogIndex;
 use proto::record::RecordBody;
 use proto::terms::SignInStep;
 
-/// See the top of this file.
+/// Keys whose revocation is in the log on disk, but not known to be committed.
 #[derive(Debug, Default)]
 pub(crate) struct Revoking {
     keys: Arc<BTreeSet<KeyId>>,

@@ -16,7 +16,7 @@ const FULL_PERCENT: u64 = 90;
 /// It stays so until it is this much below.
 const MARGIN_PERCENT: u64 = 10;
 
-/// See the top of this file.
+/// Reports this node's memory and free disk space to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct RoomReports {
     due_us: u64,

@@ -39,7 +39,7 @@ pub(super) enum Progress {
     At(LogIndex),
 }
 
-/// See the top of this file. Bounded by the connections of the node.
+/// Holds linearizable reads until an empty record has been committed after them. Bounded by the connections of the node.
 #[derive(Debug, Default)]
 pub(super) struct Barrier {
     pub next: Batch, // for the next barrier

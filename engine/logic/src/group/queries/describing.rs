@@ -22,7 +22,7 @@ pub(super) enum Job {
     Peer(Address),
 }
 
-/// See the top of this file.
+/// Replies that wait for images' descriptions to be read from disk.
 #[derive(Debug, Default)]
 pub(super) struct Describing {
     queue: VecDeque<Waiting>,

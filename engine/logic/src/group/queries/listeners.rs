@@ -16,7 +16,7 @@ const AGAIN_US: u64 = 2_000_000;
 /// The leader believes it until the last watch that began meanwhile has ended.
 const KNOWN_US: u64 = AGAIN_US + RECEIVED_WAIT_MS_MAX as u64 * 1000;
 
-/// See the top of this file. What exceeds `WATCHES_MAX` is only told later.
+/// The nodes at which clients wait for new images. What exceeds `WATCHES_MAX` is only told later.
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
     told: BTreeMap<InboxId, NodeId>,         // which leader, since the last sweep

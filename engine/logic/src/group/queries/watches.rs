@@ -11,7 +11,7 @@ use super::asker::Asker;
 use crate::seam::io::ConnId;
 use crate::seam::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 
-/// See the top of this file.
+/// Long polls: listings that are answered when their inbox changes, or at a deadline.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     by_id: BTreeMap<WatchId, Watch>,

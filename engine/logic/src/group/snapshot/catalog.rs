@@ -9,7 +9,7 @@ use super::layout::piece_bytes;
 use crate::group::state::PageId;
 use crate::seam::io::PageFile;
 
-/// See the top of this file. It belongs to the state that was written or loaded, and to no other.
+/// The index of the pages that a snapshot has on disk. It belongs to the state that was written or loaded, and to no other.
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) rows: BTreeMap<PageId, PageRef>,

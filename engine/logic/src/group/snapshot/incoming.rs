@@ -29,7 +29,7 @@ use crate::seam::io::{DiskError, Now, Ticket};
 use crate::seam::limits::{PAGES_ASKED_MAX, SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX, SNAPSHOT_GAP_US_MAX};
 use crate::seam::mutant::Mutant;
 
-/// See the top of this file.
+/// A snapshot that is being fetched from another node.
 #[derive(Default)]
 pub(super) struct Incoming {
     pub from: Address,

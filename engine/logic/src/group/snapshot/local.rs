@@ -56,7 +56,7 @@ struct Failed {
     under_way: Option<Ticket>,
 }
 
-/// See the top of this file.
+/// Makes, keeps and serves this node's own snapshots.
 #[derive(Default)]
 pub(super) struct Local {
     kept: Vec<Kept>,      // ascending

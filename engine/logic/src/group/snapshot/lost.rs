@@ -17,7 +17,7 @@ use crate::seam::limits::{FETCH_AGAIN_US, PAGES_ASKED_MAX};
 /// After so many attempts a page counts as stranded.
 const ATTEMPTS: usize = 6;
 
-/// See the top of this file.
+/// Pages of descriptions that are unreadable in both copies, and are being retried.
 #[derive(Debug, Default)]
 pub(super) struct Lost {
     pages: BTreeMap<LogIndex, Search>, // by their first record

@@ -35,7 +35,7 @@ pub(super) enum Purpose {
 /// A read, and the page if a copy had it.
 pub(super) type PageRead = (Purpose, PageRef, Option<Vec<u8>>);
 
-/// See the top of this file.
+/// Reads, compacts and removes the page files of this node's snapshots.
 #[derive(Debug, Default)]
 pub(super) struct PageFiles {
     lengths: BTreeMap<PageFile, u64>,

@@ -65,7 +65,7 @@ pub struct Written {
     pub catalog: Catalog,
 }
 
-/// See the top of this file.
+/// Writes one incremental snapshot in small steps, so that commits go on.
 pub struct Writer {
     header: SnapshotHeader,
     base: Base,

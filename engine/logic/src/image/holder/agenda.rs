@@ -10,7 +10,7 @@ use proto::ids::ObjectId;
 use crate::seam::io::Urgency;
 use crate::seam::limits::{FETCH_AGAIN_US, REPAIR_LOOKS_MAX};
 
-/// See the top of this file. Each object is in one of the three sets.
+/// A priority queue of repairs, with delayed retries. Each object is in one of the three sets.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     entries: BTreeMap<ObjectId, Entry>,

@@ -4,7 +4,7 @@ use crate::image::store::chunks::ChunkId;
 use crate::image::store::slot::Slot;
 use crate::seam::io::FileId;
 
-/// See the top of this file.
+/// The chunks that are being moved out of a file.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
     pub at: Option<((FileId, u32), u32)>, // what is drained, and the next block to look at

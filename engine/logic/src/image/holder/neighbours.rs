@@ -8,7 +8,7 @@ use crate::image::store::layout::FILE_BYTES;
 use crate::seam::io::CoreRoom;
 use crate::seam::rooms::usable_bytes;
 
-/// See the top of this file. Empty on a node with one core.
+/// The latest figures of storage from this node's other cores. Empty on a node with one core.
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
     rooms: Arc<[CoreRoom]>,

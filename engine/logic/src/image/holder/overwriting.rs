@@ -17,7 +17,7 @@ use crate::seam::io::Ticket;
 use crate::seam::limits::{OVERWRITE_PAUSE_US, OVERWRITE_STRAYS_US};
 use crate::seam::mutant::Mutant;
 
-/// See the top of this file.
+/// Schedules the passes that overwrite a core's free blocks after an erasure.
 #[derive(Debug, Default)]
 pub(super) struct Overwriting {
     stage: Stage,

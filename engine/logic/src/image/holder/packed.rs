@@ -37,7 +37,7 @@ impl Row {
     }
 }
 
-/// See the top of this file. A claimed object has one row for each chunk.
+/// A compact index of the stored objects that are idle. A claimed object has one row for each chunk.
 #[derive(Debug, Default)]
 pub(super) struct Packed {
     rows: Table<5, 6>,

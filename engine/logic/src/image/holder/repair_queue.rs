@@ -11,7 +11,7 @@ use crate::seam::io::Urgency;
 use crate::seam::limits::{LACKING_MAX, REPAIR_LOOKS_MAX, REPAIRS_MAX};
 use crate::seam::mutant::sized;
 
-/// See the top of this file.
+/// The repairs of one holder: waiting, under way, or not yet reported.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     pub lacking: Agenda,                  // claimed objects that are not sound

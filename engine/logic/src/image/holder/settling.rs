@@ -4,7 +4,7 @@
 /// The room counts as known when nothing more was freed for this long. A core asks four times meanwhile.
 const QUIET_US: u64 = 2_000_000;
 
-/// See the top of this file.
+/// Tracks whether a core has freed the stale chunks that it found at its start.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     until_us: Option<u64>,

@@ -11,7 +11,7 @@ use crate::image::store::chunks::{ChunkId, Chunks};
 use crate::image::store::slot::Slot;
 use crate::seam::mutant::Mutant;
 
-/// See the top of this file. A chunk that is `Missing` has none.
+/// Older or newer copies of a chunk, kept until the current one is verified. A chunk that is `Missing` has none.
 #[derive(Debug, Default)]
 pub(super) struct Spares {
     slots: BTreeMap<ObjectId, Vec<Slot>>,

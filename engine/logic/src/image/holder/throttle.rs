@@ -22,7 +22,7 @@ const WEIGHT_MIN: u64 = CHUNK_BYTES_MAX as u64 / 8;
 /// A chunk without news for this long waits for a silent or distant node, and keeps no other one waiting.
 const SILENT_US: u64 = 2 * TICK_US;
 
-/// See the top of this file.
+/// Delay-based congestion control for the fetches of repairs.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     pace: Pace,

@@ -18,7 +18,7 @@ use crate::seam::io::{ConnId, Now};
 use crate::seam::limits::{FRONT_UPLOADS, QUIET_US_MAX, REPEATS_A_TICK, REPEATS_APART_US, REPEATS_EARNED, RESEND_US};
 use crate::seam::mutant::Mutant;
 
-/// See the top of this file.
+/// Chooses the waiting uploads that retransmit their requests.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     earned: BTreeMap<ConnId, usize>, // since the last tick

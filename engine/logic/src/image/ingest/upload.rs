@@ -29,7 +29,7 @@ use crate::seam::limits::{
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
 
-/// See the top of this file.
+/// The state of one image, from its first chunk to its acceptance.
 #[derive(Debug)]
 pub(super) struct Upload {
     pub payer: Payer,

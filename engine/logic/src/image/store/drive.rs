@@ -3,7 +3,7 @@
 use crate::image::store::space::Space;
 use crate::seam::io::{DriveId, Extent, FileId};
 
-/// See the top of this file.
+/// One core's view of one drive: its files, its space and its health.
 #[derive(Debug)]
 pub(super) struct Drive {
     pub id: DriveId,

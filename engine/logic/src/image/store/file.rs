@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
 use crate::seam::io::Extent;
 
-/// See the top of this file.
+/// The block allocator of one chunk file.
 #[derive(Debug)]
 pub(super) struct File {
     pub signature: u64,

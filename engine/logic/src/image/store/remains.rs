@@ -17,7 +17,7 @@ use crate::seam::limits::{OVERWRITE_BLOCKS_MAX, OVERWRITE_EXTENTS_MAX, OVERWRITE
 /// Blocks of one extent that is overwritten: as many as a chunk's write has, so that neither holds the other up.
 const PIECE_BLOCKS: u32 = 256;
 
-/// See the top of this file.
+/// Tracks the free blocks of one drive that may still hold the bytes of an image.
 #[derive(Debug, Default)]
 pub(super) struct Remains {
     stale: BTreeSet<FileId>,

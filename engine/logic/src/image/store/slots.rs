@@ -8,7 +8,7 @@ use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::io::{Extent, FileId};
 use crate::seam::table::Table;
 
-/// See the top of this file.
+/// The slots of one drive's durable chunks, in a table sorted by their place.
 #[derive(Debug, Default)]
 pub(super) struct Slots(Table<2, 10>);
 

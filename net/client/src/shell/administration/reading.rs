@@ -11,7 +11,7 @@ use crate::error::ClientError;
 use crate::request::Question;
 use crate::shell::administration::client::AsyncClient;
 
-/// See the top of this file.
+/// A streaming read of one image, verified at its end.
 #[derive(Debug)]
 pub(in crate::shell) struct Pieces<'a> {
     client: &'a mut AsyncClient,

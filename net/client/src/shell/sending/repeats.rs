@@ -26,7 +26,7 @@ use crate::shell::transport::options::SealOptions;
 /// Begins the name of a file that is being written.
 const PARTIAL: &str = ".heliograph-sealing-";
 
-/// See the top of this file.
+/// An on-disk cache of sealed images, so that a retry under an idempotency key sends the same bytes.
 #[derive(Debug)]
 pub(super) struct Repeats {
     folder: Option<PathBuf>,

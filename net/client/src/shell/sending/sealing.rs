@@ -41,7 +41,7 @@ pub(super) struct Outgoing {
     pub repeat: Option<Box<Repeat>>,
 }
 
-/// See the top of this file.
+/// A sender's end-to-end encryption, with the receivers' public keys.
 #[derive(Debug)]
 pub(super) struct Sealing {
     options: Options,

@@ -53,7 +53,7 @@ impl Reply {
     }
 }
 
-/// See the top of this file. `C` is what other tasks tell it.
+/// The I/O driver of a `RequestSession`. `C` is what other tasks tell it.
 #[derive(Debug)]
 pub(in crate::shell) struct Requests<C> {
     pub wire: Wire<C>,

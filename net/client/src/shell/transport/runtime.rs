@@ -9,7 +9,7 @@ use std::time::Duration;
 use event_listener::{EventListener, Listener};
 use futures_lite::future::block_on;
 
-/// See the top of this file.
+/// Whether a driver waits by blocking its thread, or on tokio.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Runtime {
     /// Futures block while they are polled, so each needs a thread for itself.

@@ -18,7 +18,7 @@ use crate::limits::{ENCRYPTED_BYTES_MAX, SENT_PIECE_BYTES};
 use crate::shell::transport::allowance::Allowance;
 use crate::shell::transport::runtime::Tcp;
 
-/// See the top of this file.
+/// A non-blocking TCP connection to a node, with TLS if the client has a key.
 pub(crate) struct Socket {
     tcp: Tcp,
     tunnel: Option<Box<Tunnel>>,

@@ -9,7 +9,7 @@ use crate::limits::{WORKER_PAUSE, WORKER_WARNS_AGAIN};
 use crate::shell::transport::runtime::Runtime;
 use crate::worker::Recovery;
 
-/// See the top of this file.
+/// A worker's retries and warnings during an outage.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Retrying {
     pub is_endless: bool,

@@ -18,7 +18,7 @@ use crate::shell::sending::sender::AsyncSender;
 /// Outputs of one job that are under way together.
 const OUTPUTS_AT_ONCE: usize = 16;
 
-/// See the top of this file.
+/// The result and outputs of one job that are not accepted yet.
 #[derive(Debug)]
 pub(super) struct Shipment {
     outputs: BTreeMap<usize, Image>, // by number

@@ -13,7 +13,7 @@ const ENTRY_BYTES: usize = 256;
 /// An image, its checksum, and the pixels of the longer side.
 pub type Key = (ImageId, u64, u32);
 
-/// See the top of this file.
+/// A bounded FIFO cache of thumbnails, and of failures to make one.
 pub struct Cache {
     bytes_max: usize,
     kept: Mutex<Kept>,

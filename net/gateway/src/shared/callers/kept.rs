@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// See the top of this file.
+/// One key's pool of idle connections to the cluster.
 pub struct Kept<T> {
     items: Vec<T>,                      // the one kept last at the end
     permits: Vec<OwnedSemaphorePermit>, // one for each item but the first

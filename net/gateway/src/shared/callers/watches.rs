@@ -14,7 +14,7 @@ use crate::shared::problem::Problem;
 pub type Seen = Result<(Arc<WaitingPage>, ClusterName), Problem>;
 type Open = BTreeMap<(String, InboxSeq), Weak<OnceCell<Seen>>>;
 
-/// See the top of this file.
+/// Coalesces the requests of clients that wait for the same image.
 #[derive(Default)]
 pub struct Watches(Mutex<Open>);
 

@@ -17,7 +17,7 @@ const RECENT_MAX: usize = 1 << 16;
 /// A checkpoint follows the last one after this many entries at the latest.
 const SPACING_MAX: u64 = 1 << 24;
 
-/// See the top of this file.
+/// A running checksum of all applied entries, with checkpoints at which nodes compare it.
 #[derive(Clone, Debug, Default)]
 pub struct Chain {
     upto: LogIndex,

@@ -12,7 +12,7 @@ use super::texts::Texts;
 use crate::seam::limits::{DESCRIPTIONS_CACHED_BYTES, DESCRIPTIONS_PAGE_BYTES};
 use crate::seam::mutant::sized;
 
-/// See the top of this file.
+/// The images' descriptions, in pages that may be evicted once a snapshot has them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Descriptions {
     pages: BTreeMap<LogIndex, TextPage>, // by their first record

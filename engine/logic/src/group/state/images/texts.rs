@@ -11,7 +11,7 @@ use proto::ids::LogIndex;
 
 const HEADER_BYTES: usize = 10;
 
-/// See the top of this file.
+/// One page of packed descriptions, sorted by record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts {
     bytes: Vec<u8>,

@@ -2,7 +2,7 @@
 
 use proto::ids::Holder;
 
-/// See the top of this file.
+/// The cores that store an image's bytes, or are to get or free them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Holders {
     pub whole: Vec<Holder>,  // they have all bytes

@@ -23,7 +23,7 @@ pub(crate) struct Step {
     pub is_total: bool, // `images` includes those of the earlier steps
 }
 
-/// See the top of this file.
+/// A bounded log of audit events.
 #[derive(Clone, Debug, Default)]
 pub struct Trail {
     events: CowMap<LogIndex, AuditEvent>,

@@ -16,7 +16,7 @@ use proto::limits::SEQUENCE_MAX;
 use crate::shared::limits::REPLAY_RUNS_MAX;
 use crate::shared::problem::Problem;
 
-/// See the top of this file.
+/// The continuation token of a paged replay.
 #[derive(Debug, Default, PartialEq)]
 pub struct Cursor {
     pub plan: ReplayPlan,

@@ -39,7 +39,7 @@ pub(super) enum Cursor {
     Undelivered(LogIndex),
 }
 
-/// See the top of this file.
+/// A copy-on-write view of the state at one index, from which a snapshot is written.
 #[derive(Clone, Debug)]
 pub(crate) struct Frozen {
     pub(super) upto: LogIndex,

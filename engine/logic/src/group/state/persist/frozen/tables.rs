@@ -26,7 +26,7 @@ pub(crate) const RETAINED: u8 = 6;
 /// The kind of a page of rows, and its stamp. In one state, it always stands for the same content.
 pub(crate) type PageId = (u8, u64);
 
-/// See the top of this file. Take the descriptions before the rows.
+/// A copy-on-write view of the state's large tables, read page by page. Take the descriptions before the rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tables {
     pub images: Images,
