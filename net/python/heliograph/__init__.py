@@ -36,7 +36,7 @@ from ._shared.labels import Labels
 from ._shared.source import MEMORY_BYTES_MAX, PIECE_BYTES
 from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
 from ._transport.blocking import Blocking, run
-from ._transport.door import Door
+from ._transport.transport import Transport
 from ._transport.outage import Stop
 from ._worker import work as _work
 
@@ -152,17 +152,17 @@ class Heliograph:
 
         A request that fails for now is repeated for `patience` seconds.
         """
-        self._door = Door(Blocking(), addresses, token, key_file, patience)
-        self._uploader = Uploader(self._door)
+        self._transport = Transport(Blocking(), addresses, token, key_file, patience)
+        self._uploader = Uploader(self._transport)
         self._unreported: dict[str, _UnreadError] = {}  # see `LateReads`
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        run(_registering.register(self._door, name))
+        run(_registering.register(self._transport, name))
 
     def register_pool(self, name: str, **rules: Union[int, bool]) -> None:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        run(_registering.register_pool(self._door, name, rules))
+        run(_registering.register_pool(self._transport, name, rules))
 
     @overload
     def work(
@@ -226,8 +226,8 @@ class Heliograph:
         """
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(Image, self)
-        with BlockingHandler(handle, self._door.patience) as handler:
-            return run(_work.work(self._door, image_of, name, handler, options, LateReads(name, self._unreported)))
+        with BlockingHandler(handle, self._transport.patience) as handler:
+            return run(_work.work(self._transport, image_of, name, handler, options, LateReads(name, self._unreported)))
 
     def send(
         self,
@@ -248,7 +248,7 @@ class Heliograph:
         `path` is relative, and ends with the name. A file gives its own time, and its extension the content type.
         """
         parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
-        return run(_parcel.send(self._door.runtime, self._uploader, image, parcel))
+        return run(_parcel.send(self._transport.runtime, self._uploader, image, parcel))
 
     @contextlib.contextmanager
     def sending(self, *, spool: str | os.PathLike[str] | None = None, spool_bytes: int = SPOOL_BYTES) -> Iterator[SendStream]:
@@ -261,10 +261,10 @@ class Heliograph:
         with contextlib.ExitStack() as stack:
             window: Window | Spooler
             if spool is None:
-                window = Window(self._door, self._uploader)
+                window = Window(self._transport, self._uploader)
             else:
                 folder = stack.enter_context(opened_spool(spool, spool_bytes))
-                window = Spooler(self._door, folder, contextlib.AsyncExitStack())
+                window = Spooler(self._transport, folder, contextlib.AsyncExitStack())
             try:
                 yield SendStream(window)
             except BaseException as error:
@@ -277,11 +277,11 @@ class Heliograph:
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
         """
-        return run(_inbox.waiting(self._door, partial(Image, self), name, after, labels))
+        return run(_inbox.waiting(self._transport, partial(Image, self), name, after, labels))
 
     def acknowledge(self, image: Image) -> None:
         """Says that this image and all before it were received. They are retained for as long as the inbox says."""
-        run(_inbox.acknowledge(self._door, image))
+        run(_inbox.acknowledge(self._transport, image))
 
     def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
@@ -292,18 +292,18 @@ class Heliograph:
         With `forever` it outlasts any outage. Once the event `stop` is set, it finishes its image and returns.
         A name has one receiver at a time: when a newer one begins, this one ends with `SupersededError`.
         """
-        with BlockingHandler(handle, self._door.patience) as handler:
-            return run(Receiver(self._door, partial(Image, self), name, forever, stop, LateReads(name, self._unreported)).run(handler))
+        with BlockingHandler(handle, self._transport.patience) as handler:
+            return run(Receiver(self._transport, partial(Image, self), name, forever, stop, LateReads(name, self._unreported)).run(handler))
 
     def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""
-        search = _history.Search(self._door, partial(Image, self), name, wanted, newest_first)
+        search = _history.Search(self._transport, partial(Image, self), name, wanted, newest_first)
         while images := run(search.next_page()):
             yield from images
 
     def find_everywhere(self, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
         """As `find`, in all inboxes that the key may read. An image comes once for each inbox, which its `receiver` names."""
-        search = _history.SearchEverywhere(self._door, partial(Image, self), wanted, newest_first)
+        search = _history.SearchEverywhere(self._transport, partial(Image, self), wanted, newest_first)
         while images := run(search.next_page()):
             yield from images
 
@@ -327,7 +327,7 @@ class Heliograph:
 
         With `before_route`, only what that route's rules now send to the one receiver, and this has not got.
         """
-        replayer = Replayer(self._door, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
+        replayer = Replayer(self._transport, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
         while progress := run(replayer.step()):
             if on_progress:
                 on_progress(progress)
@@ -343,39 +343,39 @@ class Heliograph:
         place: int | None = None,
     ) -> list[Trace]:
         """What became of an image, or of all with that path, newest first. A text is the `image` of a receipt."""
-        return run(_history.where(self._door, image, record=record, path=path, name=receiver, place=place))
+        return run(_history.where(self._transport, image, record=record, path=path, name=receiver, place=place))
 
     def retention(self, name: str) -> Retention:
         """What an inbox retains, and for how long."""
-        return run(_history.retention(self._door, name))
+        return run(_history.retention(self._transport, name))
 
     def retain(self, name: str, *, time: timedelta | None = None, max_bytes: int | None = None) -> Retention:
         """Sets both limits of an inbox's history; one that is left out does not apply. What exceeds them is deleted at once."""
-        return run(_history.retain(self._door, name, time, max_bytes))
+        return run(_history.retain(self._transport, name, time, max_bytes))
 
     def reset_retention(self, name: str) -> Retention:
         """Returns an inbox to the cluster's default. What exceeds that is deleted at once."""
-        return run(_history.reset_retention(self._door, name))
+        return run(_history.reset_retention(self._transport, name))
 
     def retain_by_default(self, time: timedelta) -> None:
         """Sets the cluster's default, as an administrator. What is older is deleted at once."""
-        run(_history.retain_by_default(self._door, time))
+        run(_history.retain_by_default(self._transport, time))
 
     def delete(self, image: Image) -> None:
         """Removes one image from its inbox for good. In an ordered inbox, no image may wait before it."""
-        run(_history.delete(self._door, image))
+        run(_history.delete(self._transport, image))
 
     def delete_waiting(self, *, upto: Image) -> int:
         """Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many."""
-        return run(_history.delete_waiting(self._door, upto))
+        return run(_history.delete_waiting(self._transport, upto))
 
     def delete_retained(self, *, upto: Image) -> int:
         """Deletes all images that an inbox retains up to this one. Returns how many."""
-        return run(_history.delete_retained(self._door, upto))
+        return run(_history.delete_retained(self._transport, upto))
 
     def erase(self, image: Receipt | Trace | Image) -> int:
         """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
-        return run(_history.erase(self._door, image))
+        return run(_history.erase(self._transport, image))
 
     def erase_matching(
         self,
@@ -393,7 +393,7 @@ class Heliograph:
         Copies in archives stay: `helio erase --archive` erases those.
         If more images than `at_most` would go, none does. A filter that is `None` or empty is refused.
         """
-        eraser = Eraser(self._door, derived, dry_run, at_most, wanted)
+        eraser = Eraser(self._transport, derived, dry_run, at_most, wanted)
         while progress := run(eraser.step()):
             if on_progress:
                 on_progress(progress)

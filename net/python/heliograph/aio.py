@@ -34,7 +34,7 @@ from ._shared.runtime import Runtime, T, entered
 from ._shared.source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
 from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
 from ._transport.aio_runtime import OnLoop
-from ._transport.door import Door
+from ._transport.transport import Transport
 from ._transport.outage import Stop
 from ._worker import work as _work
 
@@ -60,7 +60,7 @@ class AsyncImage(BaseImage):
         return self._pieces()
 
     async def _pieces(self) -> AsyncIterator[bytes]:
-        runtime = self._door.runtime
+        runtime = self._transport.runtime
         async with entered(runtime, tempfile.SpooledTemporaryFile(MEMORY_BYTES_MAX), self._is_light) as file:
             await self._spool(file)
             while piece := await runtime.offload(lambda: file.read(PIECE_BYTES), self._is_light):
@@ -140,8 +140,8 @@ class AsyncHeliograph:
     ) -> None:
         """The arguments are those of `Heliograph`."""
         self._runtime = OnLoop()
-        self._door = Door(self._runtime, addresses, token, key_file, patience)
-        self._uploader = Uploader(self._door)
+        self._transport = Transport(self._runtime, addresses, token, key_file, patience)
+        self._uploader = Uploader(self._transport)
         self._unreported: dict[str, UnreadError] = {}  # see `LateReads`
 
     async def __aenter__(self) -> AsyncHeliograph:
@@ -157,11 +157,11 @@ class AsyncHeliograph:
 
     async def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        await _registering.register(self._door, name)
+        await _registering.register(self._transport, name)
 
     async def register_pool(self, name: str, **rules: int | bool) -> None:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        await _registering.register_pool(self._door, name, rules)
+        await _registering.register_pool(self._transport, name, rules)
 
     @overload
     async def work(
@@ -213,11 +213,11 @@ class AsyncHeliograph:
 
         Cancelling this call gives its image back, and costs no attempt.
         """
-        handler = TaskHandler(handle, self._door.patience)
+        handler = TaskHandler(handle, self._transport.patience)
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(AsyncImage, self)
         with self._runtime.lasting(f"the worker of {name}"):
-            return await _work.work(self._door, image_of, name, handler, options, LateReads(name, self._unreported))
+            return await _work.work(self._transport, image_of, name, handler, options, LateReads(name, self._unreported))
 
     async def send(
         self,
@@ -253,10 +253,10 @@ class AsyncHeliograph:
         async with contextlib.AsyncExitStack() as stack:
             window: Window | Spooler
             if spool is None:
-                window = Window(self._door, self._uploader)
+                window = Window(self._transport, self._uploader)
             else:
                 folder = await stack.enter_async_context(entered(self._runtime, opened_spool(spool, spool_bytes)))
-                window = Spooler(self._door, folder, asyncio.Lock())
+                window = Spooler(self._transport, folder, asyncio.Lock())
             try:
                 yield AsyncSendStream(self._runtime, window)
             except BaseException as error:
@@ -269,28 +269,28 @@ class AsyncHeliograph:
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
         """
-        return await _inbox.waiting(self._door, partial(AsyncImage, self), name, after, labels)
+        return await _inbox.waiting(self._transport, partial(AsyncImage, self), name, after, labels)
 
     async def acknowledge(self, image: AsyncImage) -> None:
         """Says that this image and all before it were received. They are retained for as long as the inbox says."""
-        await _inbox.acknowledge(self._door, image)
+        await _inbox.acknowledge(self._transport, image)
 
     async def receive(self, name: str, handle: Callable[[AsyncImage], object], *, forever: bool = True, stop: Stop | None = None) -> int:
         """As `Heliograph.receive`. `handle` runs on this event loop. Cancelling this call leaves its image in the inbox."""
-        handler = TaskHandler(handle, self._door.patience)
+        handler = TaskHandler(handle, self._transport.patience)
         with self._runtime.lasting(f"the receiver of {name}"):
-            return await Receiver(self._door, partial(AsyncImage, self), name, forever, stop, LateReads(name, self._unreported)).run(handler)
+            return await Receiver(self._transport, partial(AsyncImage, self), name, forever, stop, LateReads(name, self._unreported)).run(handler)
 
     async def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""
-        search = _history.Search(self._door, partial(AsyncImage, self), name, wanted, newest_first)
+        search = _history.Search(self._transport, partial(AsyncImage, self), name, wanted, newest_first)
         while images := await search.next_page():
             for image in images:
                 yield image
 
     async def find_everywhere(self, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
         """As `find`, in all inboxes that the key may read. An image comes once for each inbox, which its `receiver` names."""
-        search = _history.SearchEverywhere(self._door, partial(AsyncImage, self), wanted, newest_first)
+        search = _history.SearchEverywhere(self._transport, partial(AsyncImage, self), wanted, newest_first)
         while images := await search.next_page():
             for image in images:
                 yield image
@@ -309,7 +309,7 @@ class AsyncHeliograph:
         **wanted: Unpack[Filter],
     ) -> Replay:
         """As `Heliograph.replay`. `on_progress` may be a coroutine function."""
-        replayer = Replayer(self._door, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
+        replayer = Replayer(self._transport, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
         while progress := await replayer.step():
             if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
                 await reporting
@@ -325,39 +325,39 @@ class AsyncHeliograph:
         place: int | None = None,
     ) -> list[Trace]:
         """What became of an image, or of all with that path, newest first. A text is the `image` of a receipt."""
-        return await _history.where(self._door, image, record=record, path=path, name=receiver, place=place)
+        return await _history.where(self._transport, image, record=record, path=path, name=receiver, place=place)
 
     async def retention(self, name: str) -> Retention:
         """What an inbox retains, and for how long."""
-        return await _history.retention(self._door, name)
+        return await _history.retention(self._transport, name)
 
     async def retain(self, name: str, *, time: timedelta | None = None, max_bytes: int | None = None) -> Retention:
         """Sets both limits of an inbox's history; one that is left out does not apply. What exceeds them is deleted at once."""
-        return await _history.retain(self._door, name, time, max_bytes)
+        return await _history.retain(self._transport, name, time, max_bytes)
 
     async def reset_retention(self, name: str) -> Retention:
         """Returns an inbox to the cluster's default. What exceeds that is deleted at once."""
-        return await _history.reset_retention(self._door, name)
+        return await _history.reset_retention(self._transport, name)
 
     async def retain_by_default(self, time: timedelta) -> None:
         """Sets the cluster's default, as an administrator. What is older is deleted at once."""
-        await _history.retain_by_default(self._door, time)
+        await _history.retain_by_default(self._transport, time)
 
     async def delete(self, image: AsyncImage) -> None:
         """Removes one image from its inbox for good. In an ordered inbox, no image may wait before it."""
-        await _history.delete(self._door, image)
+        await _history.delete(self._transport, image)
 
     async def delete_waiting(self, *, upto: AsyncImage) -> int:
         """Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many."""
-        return await _history.delete_waiting(self._door, upto)
+        return await _history.delete_waiting(self._transport, upto)
 
     async def delete_retained(self, *, upto: AsyncImage) -> int:
         """Deletes all images that an inbox retains up to this one. Returns how many."""
-        return await _history.delete_retained(self._door, upto)
+        return await _history.delete_retained(self._transport, upto)
 
     async def erase(self, image: Receipt | Trace | AsyncImage) -> int:
         """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
-        return await _history.erase(self._door, image)
+        return await _history.erase(self._transport, image)
 
     async def erase_matching(
         self,
@@ -369,7 +369,7 @@ class AsyncHeliograph:
         **wanted: Unpack[ErasureFilter],
     ) -> Erasure:
         """As `Heliograph.erase_matching`. `on_progress` may be a coroutine function."""
-        eraser = Eraser(self._door, derived, dry_run, at_most, wanted)
+        eraser = Eraser(self._transport, derived, dry_run, at_most, wanted)
         while progress := await eraser.step():
             if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
                 await reporting

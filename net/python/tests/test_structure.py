@@ -33,7 +33,7 @@ def imports():
 
 def test_files_import_each_other_in_no_circle():
     found = imports()
-    assert len(found) > 70 and "heliograph._transport.door" in found["heliograph._sending.upload"]
+    assert len(found) > 70 and "heliograph._transport.transport" in found["heliograph._sending.upload"]
     graphlib.TopologicalSorter(found).prepare()
 
 

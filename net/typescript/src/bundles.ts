@@ -1,6 +1,6 @@
 // Several small images in one request: a line of JSON that lists them, and then their bytes.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { ForeignError, type HeliographError, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, codeOf } from "./refusals.js";
 import type { Receipt } from "./upload.js";
@@ -46,10 +46,10 @@ export class Bundles {
   }
 
   /** One try. The outcome of items past the last answer is unknown. Nothing if certainly no gateway has taken the request. */
-  async send(door: Door, path: string, items: readonly Item[]): Promise<ItemAnswer[] | undefined> {
+  async send(transport: Transport, path: string, items: readonly Item[]): Promise<ItemAnswer[] | undefined> {
     const body = encode(items);
     try {
-      const answer = await door.once("POST", path, { headers: { "Content-Type": "application/octet-stream" }, body });
+      const answer = await transport.once("POST", path, { headers: { "Content-Type": "application/octet-stream" }, body });
       const { answers } = await answer.document<{ answers: ItemAnswer[] }>("answers");
       const isValid = Array.isArray(answers) && answers.length <= items.length && answers.every((one) => Number.isInteger(one?.status));
       return isValid ? answers : [];

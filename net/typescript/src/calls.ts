@@ -1,6 +1,6 @@
 // Calls a worker's function, and decides whose fault a failure is.
 
-import type { Observer } from "./door.js";
+import type { Observer } from "./transport.js";
 import { type HeliographError, MisuseError } from "./errors.js";
 import { Image, checkRead, lateReadsOf, prefetched, readsOf, requested } from "./image.js";
 import type { LateReads } from "./late_reads.js";
@@ -79,9 +79,9 @@ export class Calls {
   }
 
   #jobOf(input: Input, signal: AbortSignal): Job {
-    const { door, pool, outages } = this.#setup;
+    const { transport, pool, outages } = this.#setup;
     const reading = new Reading(outages);
-    const image = new Image(door.observed(reading), { name: pool, inbox: input.inbox }, input.facts, undefined, signal);
+    const image = new Image(transport.observed(reading), { name: pool, inbox: input.inbox }, input.facts, undefined, signal);
     if (input.prefetched) prefetched.set(image, input.prefetched);
     // The function may change the bytes, so a second call fetches them again.
     input.prefetched = undefined;

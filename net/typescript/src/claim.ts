@@ -3,7 +3,7 @@
 // The gateway's stream of events is read beside the receiver's work, so the claim is kept, and renewed at another gateway, however
 // long a handler runs. The receiver begins an image only while the gateway has just confirmed the claim.
 
-import { type Answer, type Door, Retries, SILENCE_MS, parsed } from "./door.js";
+import { type Answer, type Transport, Retries, SILENCE_MS, parsed } from "./transport.js";
 import { HeliographError, SilenceError, SupersededError, ours } from "./errors.js";
 import type { Outages } from "./outages.js";
 
@@ -30,7 +30,7 @@ interface Facts {
 
 /** A claim on an inbox, until it is closed. */
 export class Claim {
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #outages: Outages;
   readonly #path: string;
   readonly #onEvent: (hasEnded: boolean) => void;
@@ -48,9 +48,9 @@ export class Claim {
   #wake = (): void => undefined;
 
   /** `onEvent` is called with false for each confirmation, and with true when the claim has ended. */
-  constructor(door: Door, outages: Outages, path: string, onEvent: (hasEnded: boolean) => void) {
+  constructor(transport: Transport, outages: Outages, path: string, onEvent: (hasEnded: boolean) => void) {
     // Behind some proxies every claim fails and the receiver still works, so only `check` reports an outage.
-    this.#door = door.observed({ onProgress: () => outages.onProgress(false), onFailure: (failure) => outages.waitsOut(failure) });
+    this.#transport = transport.observed({ onProgress: () => outages.onProgress(false), onFailure: (failure) => outages.waitsOut(failure) });
     this.#outages = outages;
     this.#path = path;
     this.#onEvent = onEvent;
@@ -77,7 +77,7 @@ export class Claim {
         if (!isAtOnce && this.#until < Infinity) this.#outages.onProgress(true);
         return isAtOnce;
       }
-      const isLate = now - began >= this.#door.patience + (this.#failure ? 0 : SILENCE_MS);
+      const isLate = now - began >= this.#transport.patience + (this.#failure ? 0 : SILENCE_MS);
       if (this.#failure || isLate) {
         const failure = this.#failure ?? new HeliographError(0, "the inbox cannot be claimed: check `helio status`");
         if (!this.#outages.onFailure(failure) && isLate) throw failure;
@@ -99,7 +99,7 @@ export class Claim {
   }
 
   async #keep(): Promise<void> {
-    const retries = new Retries(this.#door, Infinity);
+    const retries = new Retries(this.#transport, Infinity);
     while (!this.#stop.signal.aborted) {
       let failure = new HeliographError(0, "the claim was lost");
       try {
@@ -116,7 +116,7 @@ export class Claim {
     if (this.#until < Infinity) this.#permit(performance.now() + HELD_BACK_MS, Infinity);
     let answer: Answer;
     try {
-      answer = this.#answer = await this.#door.once("POST", `${this.#path}/claim${this.#query}`, { signal: this.#stop.signal });
+      answer = this.#answer = await this.#transport.once("POST", `${this.#path}/claim${this.#query}`, { signal: this.#stop.signal });
       if (this.#stop.signal.aborted) answer.close();
     } catch (error) {
       const { status } = ours(error);

@@ -1,7 +1,7 @@
 // Fetches one image, and checks it before any of its bytes are given out.
 
 import { Checksum } from "./checksum.js";
-import { type Answer, type Door, Retries } from "./door.js";
+import { type Answer, type Transport, Retries } from "./transport.js";
 import { HeliographError } from "./errors.js";
 
 /** An image that arrives with wrong bytes is fetched this often. */
@@ -18,22 +18,22 @@ export interface Wanted {
 }
 
 /** All bytes. */
-export async function download(door: Door, wanted: Wanted): Promise<Uint8Array> {
+export async function download(transport: Transport, wanted: Wanted): Promise<Uint8Array> {
   let all: Uint8Array = new Uint8Array();
-  await check(door, wanted, wanted.length, (block) => (all = block));
+  await check(transport, wanted, wanted.length, (block) => (all = block));
   return all;
 }
 
 /** The bytes in blocks. A large image is fetched twice: first to check it, and to note the checksum up to each block. */
-export async function* downloadBlocks(door: Door, wanted: Wanted): AsyncGenerator<Uint8Array> {
+export async function* downloadBlocks(transport: Transport, wanted: Wanted): AsyncGenerator<Uint8Array> {
   if (wanted.length <= MEMORY_BYTES_MAX) {
-    yield await download(door, wanted);
+    yield await download(transport, wanted);
     return;
   }
   const sums: string[] = [];
-  await check(door, wanted, BLOCK_BYTES, (_, number, sum) => (sums[number] = sum));
+  await check(transport, wanted, BLOCK_BYTES, (_, number, sum) => (sums[number] = sum));
   const checksum = new Checksum();
-  for await (const block of blocks(door, wanted, BLOCK_BYTES)) {
+  for await (const block of blocks(transport, wanted, BLOCK_BYTES)) {
     if (String(checksum.add(block)) !== sums.shift()) throw wrong(wanted);
     yield block;
   }
@@ -42,7 +42,7 @@ export async function* downloadBlocks(door: Door, wanted: Wanted): AsyncGenerato
 
 /** Fetches the image until it is right. `note` sees every block of every attempt. */
 async function check(
-  door: Door,
+  transport: Transport,
   wanted: Wanted,
   blockBytes: number,
   note: (block: Uint8Array, number: number, checksum: string) => unknown,
@@ -50,24 +50,24 @@ async function check(
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const checksum = new Checksum();
     let [number, length] = [0, 0];
-    for await (const block of blocks(door, wanted, blockBytes, attempt ? "reload" : undefined)) {
+    for await (const block of blocks(transport, wanted, blockBytes, attempt ? "reload" : undefined)) {
       note(block, number++, String(checksum.add(block)));
       length += block.length;
     }
     if (length === wanted.length && String(checksum) === wanted.checksum) return;
-    door.leave();
+    transport.leave();
   }
   throw wrong(wanted);
 }
 
 /** Unchecked blocks. They end early if too many bytes come. If a node fails, another one continues. */
-async function* blocks(door: Door, { path, length }: Wanted, blockBytes: number, cache?: "reload"): AsyncGenerator<Uint8Array> {
-  const retries = new Retries(door);
+async function* blocks(transport: Transport, { path, length }: Wanted, blockBytes: number, cache?: "reload"): AsyncGenerator<Uint8Array> {
+  const retries = new Retries(transport);
   let block = new Uint8Array(Math.min(blockBytes, length));
   for (let done = 0; done < length; ) {
     let answer: Answer | undefined;
     try {
-      answer = await door.once("GET", path, { headers: done ? { Range: `bytes=${done}-` } : {}, cache });
+      answer = await transport.once("GET", path, { headers: done ? { Range: `bytes=${done}-` } : {}, cache });
       let at = start(answer, done);
       for (let piece; (piece = await answer.piece()); at += piece.length) {
         if (at + piece.length > length) return;

@@ -1,6 +1,6 @@
 // Erases the images that match a filter. The gateway does the work, a step for each request.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { type Filter, filterQuery, query } from "./history.js";
 import { isPlain, labelQuery } from "./labels.js";
 
@@ -64,7 +64,7 @@ interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed" 
   archives_left?: string[];
 }
 
-export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
+export async function eraseMatching(transport: Transport, erasing: Erasing): Promise<Erasure> {
   const { receiver, derived, dryRun, atMost, onProgress, signal, ...filter } = erasing;
   check(erasing);
   if ("receiver" in erasing && !receiver) throw new TypeError("`receiver` is empty: name an inbox, or leave it out to erase in all");
@@ -77,7 +77,7 @@ export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasu
   const tally = new Tally();
   // The first request counts for all.
   for (let position = query({ at_most: atMost }); ; ) {
-    const step = await door.json<Step>("POST", path + position, { expects: "remaining", signal });
+    const step = await transport.json<Step>("POST", path + position, { expects: "remaining", signal });
     const progress = tally.add(step);
     await onProgress?.(progress);
     if (step.next_past === null) return progress;

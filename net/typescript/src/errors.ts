@@ -29,7 +29,7 @@ export class ForeignError extends HeliographError {}
 /** The server's certificate was not accepted. */
 export class UntrustedError extends HeliographError {}
 
-/** The gateway belongs to another cluster than the client. Callers of a door never see it. */
+/** The gateway belongs to another cluster than the client. Callers of a transport never see it. */
 export class StrangerError extends HeliographError {}
 
 /** No connection came about. */

@@ -1,7 +1,7 @@
 // The requests about history: retaining, finding, tracing and deleting.
 
 import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
@@ -131,10 +131,10 @@ interface Spread extends Omit<Facts, "place"> {
 }
 
 /** Images that arrive after the first page are left out, so it ends. */
-export async function* pages<T>(door: Door, name: string, { newestFirst, ...filter }: Finding): AsyncGenerator<InboxPage<T>> {
+export async function* pages<T>(transport: Transport, name: string, { newestFirst, ...filter }: Finding): AsyncGenerator<InboxPage<T>> {
   let path = `${inboxPath(name)}/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
   for (let past: number | null = 0; past !== null; ) {
-    const page: InboxPage<T> = await door.json("GET", `${path}&past=${past}`, { expects: "retained" });
+    const page: InboxPage<T> = await transport.json("GET", `${path}&past=${past}`, { expects: "retained" });
     if (!past) path += query({ inbox: page.inbox, seen: page.seen, before: page.seen + 1 });
     past = page.next_past;
     yield page;
@@ -142,10 +142,10 @@ export async function* pages<T>(door: Door, name: string, { newestFirst, ...filt
 }
 
 /** The same for all inboxes. The gateway lists an image once, with its inboxes; this makes one hit of each. */
-export async function* hits(door: Door, { newestFirst, ...filter }: Finding): AsyncGenerator<{ name: string; inbox: string; facts: Facts }> {
+export async function* hits(transport: Transport, { newestFirst, ...filter }: Finding): AsyncGenerator<{ name: string; inbox: string; facts: Facts }> {
   let path = `/v1/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
   for (let past: number | null = 0; past !== null; ) {
-    const page: Page<Spread> = await door.json("GET", `${path}&past=${past}`, { expects: "next_past" });
+    const page: Page<Spread> = await transport.json("GET", `${path}&past=${past}`, { expects: "next_past" });
     if (!past) path += query({ seen: page.seen, before: page.seen + 1 });
     past = page.next_past;
     for (const { receivers, ...shared } of page.images) {
@@ -157,10 +157,10 @@ export async function* hits(door: Door, { newestFirst, ...filter }: Finding): As
   }
 }
 
-export async function retention(door: Door, method: string, name: string, { forMs, maxBytes, ...rest }: Retaining = {}): Promise<Retention> {
+export async function retention(transport: Transport, method: string, name: string, { forMs, maxBytes, ...rest }: Retaining = {}): Promise<Retention> {
   refuseUnknown(rest);
   const path = `${inboxPath(name)}/retention?${query({ for_ms: forMs, bytes: maxBytes })}`;
-  const answer = await door.json<Retained>(method, path, { expects: "retention" });
+  const answer = await transport.json<Retained>(method, path, { expects: "retention" });
   const limits = answer.retention ?? { for_ms: answer.default_for_ms, bytes: null };
   return {
     forMs: limits.for_ms ?? undefined,
@@ -172,42 +172,42 @@ export async function retention(door: Door, method: string, name: string, { forM
   };
 }
 
-export async function retainByDefault(door: Door, forMs: number): Promise<void> {
-  await door.json("PUT", `/v1/retention?${query({ for_ms: forMs })}`, { expects: "default_for_ms" });
+export async function retainByDefault(transport: Transport, forMs: number): Promise<void> {
+  await transport.json("PUT", `/v1/retention?${query({ for_ms: forMs })}`, { expects: "default_for_ms" });
 }
 
-export async function where(door: Door, sought: Sought): Promise<Trace[]> {
+export async function where(transport: Transport, sought: Sought): Promise<Trace[]> {
   // Another cluster may have another image under a receipt's record.
   const isMeant = (found: Located): boolean => typeof sought === "string" || !("checksum" in sought) || sought.checksum === found.checksum;
   const traces: Trace[] = [];
   for (let rest = ""; ; ) {
-    const page = await door.json<Page<Located>>("GET", `/v1/where?${soughtQuery(sought)}${rest}`, { expects: "next_past" });
+    const page = await transport.json<Page<Located>>("GET", `/v1/where?${soughtQuery(sought)}${rest}`, { expects: "next_past" });
     traces.push(...page.images.filter(isMeant).map(traceOf));
     if (page.next_past === null) return traces;
     rest = query({ past: page.next_past, seen: page.seen });
   }
 }
 
-export async function erase(door: Door, image: Accepted | Placed): Promise<number> {
+export async function erase(transport: Transport, image: Accepted | Placed): Promise<number> {
   if (typeof image !== "object") throw new TypeError("`erase` takes an image, a receipt, or what `where` has found");
-  const found = "place" in image ? (await where(door, image))[0] : image;
+  const found = "place" in image ? (await where(transport, image))[0] : image;
   if (!found) throw new HeliographError(404, "its inbox does not have the image any more: look for it with `where`, by its path");
-  return count(door, "DELETE", `/v1/images/${encodeURIComponent(found.image)}?record=${found.record}&checksum=${found.checksum}`);
+  return count(transport, "DELETE", `/v1/images/${encodeURIComponent(found.image)}?record=${found.record}&checksum=${found.checksum}`);
 }
 
-export function deleteOne(door: Door, image: Placed): Promise<number> {
+export function deleteOne(transport: Transport, image: Placed): Promise<number> {
   const { to, inbox, place } = image;
-  return count(door, "DELETE", `${inboxPath(to)}/history/${place}?inbox=${inbox}` + proofQuery(proofs.get(image)));
+  return count(transport, "DELETE", `${inboxPath(to)}/history/${place}?inbox=${inbox}` + proofQuery(proofs.get(image)));
 }
 
-export function deleteWaiting(door: Door, image: Placed): Promise<number> {
+export function deleteWaiting(transport: Transport, image: Placed): Promise<number> {
   const { to, inbox, place } = image;
-  return count(door, "POST", `${inboxPath(to)}/drop?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
+  return count(transport, "POST", `${inboxPath(to)}/drop?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
-export function deleteRetained(door: Door, image: Placed): Promise<number> {
+export function deleteRetained(transport: Transport, image: Placed): Promise<number> {
   const { to, inbox, place } = image;
-  return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
+  return count(transport, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
 export function filterQuery(filter: Filter): string {
@@ -227,8 +227,8 @@ export function inboxPath(name: string): string {
   return `/v1/inboxes/${encodeURIComponent(name)}`;
 }
 
-async function count(door: Door, method: string, path: string): Promise<number> {
-  return (await door.json<{ images: number }>(method, path, { expects: "images" })).images;
+async function count(transport: Transport, method: string, path: string): Promise<number> {
+  return (await transport.json<{ images: number }>(method, path, { expects: "images" })).images;
 }
 
 /** For calls that delete. JavaScript would drop options that they do not take, such as `{ dryRun: true }`. */

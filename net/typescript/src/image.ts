@@ -1,6 +1,6 @@
 // An image as a program sees it, and what the module notes about it.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError, UPGRADE } from "./errors.js";
 import type { State } from "./history.js";
@@ -103,11 +103,11 @@ export class Image {
   readonly isErased: boolean;
   /** How many attempts workers have begun with it, if it is in a pool. */
   readonly attempt: number;
-  readonly #door: Door;
+  readonly #transport: Transport;
   #signal: AbortSignal | undefined;
 
   /** @internal */
-  constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page), signal?: AbortSignal) {
+  constructor(transport: Transport, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(transport, page), signal?: AbortSignal) {
     // Such a gateway may hide labels, ignore a filter, and delete without proof.
     if (!facts.id) throw new HeliographError(501, `the gateway is too old for this module: ${UPGRADE}`);
     this.#signal = signal;
@@ -115,7 +115,7 @@ export class Image {
     proofs.set(this, facts.proof);
     this.to = page.name;
     this.inbox = page.inbox;
-    this.#door = door;
+    this.#transport = transport;
     this.place = facts.place;
     this.from = facts.from;
     this.origin = facts.origin ?? undefined;
@@ -178,7 +178,7 @@ export class Image {
 
   async *#blocks(): AsyncGenerator<Uint8Array> {
     if (prefetched.has(this)) yield await this.#whole();
-    else yield* downloadBlocks(this.#door, this.#wanted);
+    else yield* downloadBlocks(this.#transport, this.#wanted);
   }
 
   async #whole(): Promise<Uint8Array> {
@@ -187,7 +187,7 @@ export class Image {
     prefetched.delete(this);
     // A read that the function has not awaited must still be running when it returns, or nobody would notice.
     if (ahead) await nextTurn();
-    return (await ahead) ?? download(this.#door, this.#wanted);
+    return (await ahead) ?? download(this.#transport, this.#wanted);
   }
 }
 
@@ -200,6 +200,6 @@ export async function checkRead(image: Image): Promise<void> {
   await readsOf.get(image)?.check(image.place);
 }
 
-export function newReads(door: Door, page: Pick<Page, "name" | "inbox">): Reads {
-  return new Reads(door, `${inbox(page.name)}?inbox=${page.inbox}`);
+export function newReads(transport: Transport, page: Pick<Page, "name" | "inbox">): Reads {
+  return new Reads(transport, `${inbox(page.name)}?inbox=${page.inbox}`);
 }

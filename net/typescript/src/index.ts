@@ -8,7 +8,7 @@ import type { BatchHandler, ImageHandler } from "./calls.js";
 import { Claim } from "./claim.js";
 import type { Details } from "./details.js";
 import { type GivenLabels, type LabelValue, type LabelValues, type Labels, labelQuery } from "./labels.js";
-import { Door } from "./door.js";
+import { Transport } from "./transport.js";
 import { type Erasing, type Erasure, eraseMatching } from "./erasure.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
@@ -67,11 +67,11 @@ export class Heliograph {
   readonly #bundles = new Bundles();
   /** See `LateReads`. */
   readonly #unreported = new Map<string, HeliographError>();
-  readonly #door: Door;
+  readonly #door: Transport;
 
   constructor(addresses: string | string[] = "http://127.0.0.1:7480", options: Options = {}) {
     if (![addresses].flat().length) throw new TypeError("name at least one address, such as http://127.0.0.1:7480");
-    this.#door = new Door([addresses].flat(), options.patience ?? 60_000, options.token, options.keyFile);
+    this.#door = new Transport([addresses].flat(), options.patience ?? 60_000, options.token, options.keyFile);
   }
 
   /** Gives the name an inbox, unless it has one. */
@@ -129,7 +129,7 @@ export class Heliograph {
     return this.#list(this.#door, name, after, labelQuery(labels));
   }
 
-  async #list(door: Door, name: string, after: Image | undefined, wanted: string, signal?: AbortSignal): Promise<Image[]> {
+  async #list(door: Transport, name: string, after: Image | undefined, wanted: string, signal?: AbortSignal): Promise<Image[]> {
     for (let start = following(after); ; ) {
       const page = await door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto", signal });
       if (page.images.length || !page.next_after) {
@@ -327,7 +327,7 @@ export class Heliograph {
 }
 
 /** The request that acknowledges an image. */
-function acknowledgement(image: Image): Parameters<Door["once"]> {
+function acknowledgement(image: Image): Parameters<Transport["once"]> {
   const body = new TextEncoder().encode(JSON.stringify({ upto: image.place }));
   const path = `${inbox(image.to)}/ack?inbox=${image.inbox}${proofQuery(proofs.get(image))}`;
   return ["POST", path, { body, expects: "received_upto" }];

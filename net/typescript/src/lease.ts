@@ -1,6 +1,6 @@
 // Leases that have images. They are renewed beside the worker's function, and limit how long it may run.
 
-import { type Door, isFinal } from "./door.js";
+import { type Transport, isFinal } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import { warn } from "./log.js";
 import type { Query } from "./pools.js";
@@ -26,23 +26,23 @@ export type LeasePath = (rest: string, query: Query) => string;
 
 /** The lease of one image. */
 export class Lease {
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #pathOf: LeasePath;
 
-  constructor(readonly id: string, readonly renewer: Renewer, door: Door, pathOf: LeasePath) {
-    this.#door = door;
+  constructor(readonly id: string, readonly renewer: Renewer, transport: Transport, pathOf: LeasePath) {
+    this.#transport = transport;
     this.#pathOf = pathOf;
     renewer.add(id);
   }
 
   /** Starts the attempt's time anew. False if the lease is over. */
   async restart(): Promise<boolean> {
-    const renewal = await this.#door.json<Renewal>("POST", this.#pathOf("/renew", { waits: true }), { expects: "is_over" });
+    const renewal = await this.#transport.json<Renewal>("POST", this.#pathOf("/renew", { waits: true }), { expects: "is_over" });
     return !renewal.is_over;
   }
 
   async giveBack(how: "failed" | "rejected" | "untouched", reason = ""): Promise<void> {
-    await this.#door.json("POST", this.#pathOf("/back", { how, reason }), { expects: "images" });
+    await this.#transport.json("POST", this.#pathOf("/back", { how, reason }), { expects: "images" });
   }
 
   close(): void {
@@ -54,7 +54,7 @@ export class Lease {
 export class Renewer {
   /** Why a renewal last went unanswered, if one did. */
   outage: HeliographError | undefined;
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #pathOf: LeasePath;
   readonly #batch: number | undefined;
   readonly #open = new Set<string>();
@@ -65,8 +65,8 @@ export class Renewer {
   #deadline: ReturnType<typeof setTimeout> | undefined;
 
   /** `batch` is the number of consecutive leases, if they are shared. */
-  constructor(door: Door, pathOf: LeasePath, leaseMs: number, batch?: number) {
-    this.#door = door;
+  constructor(transport: Transport, pathOf: LeasePath, leaseMs: number, batch?: number) {
+    this.#transport = transport;
     this.#pathOf = pathOf;
     this.#batch = batch;
     void this.#keep(leaseMs);
@@ -128,7 +128,7 @@ export class Renewer {
     // The cluster cannot know when the attempt of a shared image begins.
     const query: Query = this.#batch ? { batch: this.#batch, waits: true } : this.#running ? {} : { waits: true };
     try {
-      const answer = await this.#door.once("POST", this.#pathOf("/renew", query), { silenceMs, signal: this.#closed.signal });
+      const answer = await this.#transport.once("POST", this.#pathOf("/renew", query), { silenceMs, signal: this.#closed.signal });
       const renewal = await answer.document<Renewal>("is_over");
       this.#attemptMs = renewal.attempt_ms;
       return renewal;

@@ -2,7 +2,7 @@
 //
 // An image is leased alone, or shared with others. If the leases of shared images run out, none is charged, and each is next leased alone.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
 import { Lease, type LeasePath, type Renewal, Renewer } from "./lease.js";
@@ -18,7 +18,7 @@ const WAIT_FOR_END_MS = 200;
 
 /** What all parts of one worker know. */
 export interface Setup {
-  door: Door;
+  transport: Transport;
   pool: string;
   name: string;
   /** Names it in the log. */
@@ -37,7 +37,7 @@ export interface Input {
   /** Names it in the log. */
   subject: string;
   /** For requests about its ending. */
-  door: Door;
+  transport: Transport;
   lease: Lease;
   leasedAt: number;
   shift: Shift;
@@ -87,7 +87,7 @@ export class Leasing {
   async giveBack(inputs: readonly Input[], how: "untouched" | "failed"): Promise<void> {
     for (const { lease } of inputs) lease.close();
     for (const { first, batch } of runsOf(inputs, idOf)) {
-      await first.door.json("POST", this.#pathOf(first.lease.id)("/back", { how, batch }), { expects: "images" });
+      await first.transport.json("POST", this.#pathOf(first.lease.id)("/back", { how, batch }), { expects: "images" });
     }
   }
 
@@ -97,21 +97,21 @@ export class Leasing {
     const paths = runsOf(inputs, idOf).map(({ first, batch }) =>
       this.#pathOf(first.lease.id)("/back", { how: "untouched", ...(batch > 1 && { batch }) }),
     );
-    await Promise.allSettled(paths.map(async (path) => (await this.#setup.door.once("POST", path)).text()));
+    await Promise.allSettled(paths.map(async (path) => (await this.#setup.transport.once("POST", path)).text()));
   }
 
   /** Whether only failed images are left. */
   async isDrained(): Promise<boolean> {
     const listing = `/v1/inboxes/${encodeURIComponent(this.#setup.pool)}?inbox=${this.#inbox}&limit=1`;
-    const page = await this.#setup.door.json<{ waiting: number; pool: { failed: number } }>("GET", listing, { expects: "pool" });
+    const page = await this.#setup.transport.json<{ waiting: number; pool: { failed: number } }>("GET", listing, { expects: "pool" });
     return page.waiting === page.pool.failed;
   }
 
   async #ask(id: string, query: Query): Promise<Offer> {
-    const { door, outages, isForever } = this.#setup;
+    const { transport, outages, isForever } = this.#setup;
     const path = this.#pathOf(id)("", { ...query, ...(hasSuspect() && { avoid_suspects: true }) });
     // Without patience, a stop ends the wait for the cluster at once.
-    const offer = await door.observed(outages, isForever ? 0 : door.patience).json<Offer>("PUT", path, { expects: "is_over" });
+    const offer = await transport.observed(outages, isForever ? 0 : transport.patience).json<Offer>("PUT", path, { expects: "is_over" });
     this.#inbox = offer.inbox;
     return offer;
   }
@@ -120,7 +120,7 @@ export class Leasing {
   #hold(id: string, { inbox, image, batch, lease_ms: leaseMs }: Offer, shift: Shift): Leased {
     if (!image) return { shared: [] };
     const { who, outages } = this.#setup;
-    const door = this.#setup.door.observed({
+    const transport = this.#setup.transport.observed({
       onProgress: (hadFailed) => outages.onProgress(hadFailed),
       onFailure: (failure) => {
         shift.end();
@@ -128,12 +128,12 @@ export class Leasing {
       },
     });
     const span = batch?.length ? Math.max(...batch.map(({ lease }) => distance(id, lease))) + 1 : undefined;
-    const renewer = new Renewer(door, this.#pathOf(id), leaseMs, span);
+    const renewer = new Renewer(transport, this.#pathOf(id), leaseMs, span);
     const inputOf = (facts: Facts, own: string): Input => {
       const attempt = facts.work?.attempts ?? 1;
       const subject = `${who}, image ${facts.place} ${JSON.stringify(facts.name)}, attempt ${attempt}`;
-      const lease = new Lease(own, renewer, door, this.#pathOf(own));
-      return { inbox, facts, attempt, subject, door, lease, leasedAt: performance.now(), shift };
+      const lease = new Lease(own, renewer, transport, this.#pathOf(own));
+      return { inbox, facts, attempt, subject, transport, lease, leasedAt: performance.now(), shift };
     };
     return batch?.length ? { shared: batch.map((facts) => inputOf(facts, facts.lease)) } : { alone: inputOf(image, id), shared: [] };
   }

@@ -7,7 +7,7 @@
 // works beside the handler, and a thin line does not delay a stop or a takeover for a whole batch.
 
 import { ITEM_BYTES_MAX } from "./bundles.js";
-import { type Door, isFinal } from "./door.js";
+import { type Transport, isFinal } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import { type Image, prefetched, prefetchedUntil, requested } from "./image.js";
 import { type Fetched, fetchAll } from "./prefetch.js";
@@ -29,7 +29,7 @@ interface Cost {
 
 /** Of one receiver. It calls `fetch` before each image of a list, `onHandled` after it, and `close` at the end. */
 export class Lookahead {
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #signal: AbortSignal | undefined;
   /** Since the last unread image; the newest first. */
   #costs: Cost[] = [];
@@ -42,8 +42,8 @@ export class Lookahead {
   #pauseMs = 0;
   #pausedUntil = -Infinity;
 
-  constructor(door: Door, signal?: AbortSignal) {
-    this.#door = door;
+  constructor(transport: Transport, signal?: AbortSignal) {
+    this.#transport = transport;
     this.#signal = signal;
   }
 
@@ -57,7 +57,7 @@ export class Lookahead {
       if (batch.length < 2) return false;
       const wanted = batch.map(({ place, length, checksum }) => ({ place, bytes: length, checksum }));
       this.#freshUntil = this.#beganAt + FRESH_MS;
-      this.#answer = fetchAll(this.#door, { name: image.to, inbox: image.inbox }, wanted, this.#signal);
+      this.#answer = fetchAll(this.#transport, { name: image.to, inbox: image.inbox }, wanted, this.#signal);
       this.#left = batch.length;
     }
     try {

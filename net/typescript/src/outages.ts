@@ -1,6 +1,6 @@
 // Which failures a worker or receiver waits out if it runs for ever.
 
-import { type Door, type Observer, isFinal, isKeyRefused } from "./door.js";
+import { type Transport, type Observer, isFinal, isKeyRefused } from "./transport.js";
 import { ForeignError, HeliographError, UntrustedError } from "./errors.js";
 import { Reminder, warn } from "./log.js";
 
@@ -15,9 +15,9 @@ export class Outages implements Observer {
   /** Until the cluster has answered once, a refusal is a mistake in the setup. */
   #isAdmitted = false;
 
-  constructor(door: Door, who: string, isForever: boolean, stop?: AbortSignal) {
+  constructor(transport: Transport, who: string, isForever: boolean, stop?: AbortSignal) {
     this.#who = who;
-    this.#canReplaceKey = door.canReplaceKey;
+    this.#canReplaceKey = transport.canReplaceKey;
     this.#isForever = isForever;
     this.#stop = stop;
   }

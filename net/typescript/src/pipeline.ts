@@ -146,10 +146,10 @@ export class Pipeline {
   }
 
   #onLeased(inputs: Input[]): void {
-    const { door, pool, session } = this.#setup;
+    const { transport, pool, session } = this.#setup;
     this.#waiting.push(...inputs);
     if (this.#isStalled) this.#stall();
-    else if (session.prefetch && this.#stages.calls.wantsBytes) prefetch(door, pool, inputs, inputs[0]!.lease.renewer.closed);
+    else if (session.prefetch && this.#stages.calls.wantsBytes) prefetch(transport, pool, inputs, inputs[0]!.lease.renewer.closed);
   }
 
   /** Gives back all images that wait. */

@@ -2,16 +2,16 @@
 
 import { ITEM_BYTES_MAX } from "./bundles.js";
 import { Checksum } from "./checksum.js";
-import type { Answer, Door } from "./door.js";
+import type { Answer, Transport } from "./transport.js";
 import type { Facts, Page } from "./image.js";
 import type { Input } from "./leasing.js";
 import { poolPath } from "./pools.js";
 
 /** Sets `prefetched` of these images. The signal ends the request. */
-export function prefetch(door: Door, pool: string, inputs: readonly Input[], signal: AbortSignal): void {
+export function prefetch(transport: Transport, pool: string, inputs: readonly Input[], signal: AbortSignal): void {
   const small = inputs.filter(({ facts }) => facts.bytes <= ITEM_BYTES_MAX && !facts.is_damaged);
   if (!small[0]) return;
-  const images = fetchAll(door, { name: pool, inbox: small[0].inbox }, small.map(({ facts }) => facts), signal);
+  const images = fetchAll(transport, { name: pool, inbox: small[0].inbox }, small.map(({ facts }) => facts), signal);
   // A generator answers calls of `next` in their order. The last one ends it.
   const next = (): Promise<Uint8Array | undefined> => images.next().then(({ value }) => value, () => undefined);
   for (const input of small) input.prefetched = next();
@@ -26,13 +26,13 @@ export type Fetched = AsyncGenerator<Uint8Array | undefined, undefined>;
  * length is 0 if it is left out.
  */
 export async function* fetchAll(
-  door: Door,
+  transport: Transport,
   { name, inbox }: Pick<Page, "name" | "inbox">,
   images: readonly Pick<Facts, "place" | "bytes" | "checksum">[],
   signal?: AbortSignal,
 ): Fetched {
   const path = poolPath(name, "/batch/bytes", { inbox, places: images.map(({ place }) => place).join() });
-  const answer = await door.once("GET", path, { signal });
+  const answer = await transport.once("GET", path, { signal });
   const close = (): void => answer.close();
   signal?.addEventListener("abort", close);
   try {

@@ -1,6 +1,6 @@
 // Which images of an inbox the program wanted and did not get. They must not be acknowledged, even if it caught the error.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { ForeignError, HeliographError } from "./errors.js";
 
 const UNFINISHED = new Error("its stream has not been read to the end: await whatever reads it");
@@ -9,14 +9,14 @@ const UNFINISHED = new Error("its stream has not been read to the end: await wha
 export class Reads {
   /** By place: why the last attempt failed. */
   readonly failures = new Map<number, unknown>();
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #listing: string;
   /** Each with its place. */
   readonly #running = new Map<Promise<unknown>, number>();
 
   /** `listing` is the path that lists the inbox, with its id. */
-  constructor(door: Door, listing: string) {
-    this.#door = door;
+  constructor(transport: Transport, listing: string) {
+    this.#transport = transport;
     this.#listing = listing;
   }
 
@@ -67,7 +67,7 @@ export class Reads {
   /** Asks the inbox itself. A 404 may also come from another cluster at the same address. */
   async isGone(place: number): Promise<boolean> {
     const path = `${this.#listing}&after=${place - 1}&limit=1`;
-    const page = await this.#door.json<{ images: { place: number; is_erased?: boolean }[] }>("GET", path, { expects: "received_upto" });
+    const page = await this.#transport.json<{ images: { place: number; is_erased?: boolean }[] }>("GET", path, { expects: "received_upto" });
     return page.images.every((image) => image.place !== place || image.is_erased);
   }
 

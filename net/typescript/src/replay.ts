@@ -1,6 +1,6 @@
 // Sends images of an inbox again. The gateway does the work, a step for each request.
 
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import { type Filter, type Placed, filterQuery, inboxPath, query } from "./history.js";
 
@@ -44,7 +44,7 @@ export class MissingError extends HeliographError {
   }
 }
 
-export async function replay(door: Door, source: string | readonly Placed[], replaying: Replaying): Promise<Replay> {
+export async function replay(transport: Transport, source: string | readonly Placed[], replaying: Replaying): Promise<Replay> {
   const { from, to, key, beforeRoute, dryRun, onProgress, resume, signal, ...filter } = replaying;
   if (!key && !dryRun) throw new TypeError("a replay needs a `key`: a new one, or an earlier one to continue that replay");
   let progress: Replay = resume ?? { stage: "finding", found: 0, bytes: null, replayed: 0, missing: [], next: null };
@@ -54,7 +54,7 @@ export async function replay(door: Door, source: string | readonly Placed[], rep
   const headers = key ? { "Idempotency-Key": key } : undefined;
   while (progress.stage !== "done") {
     const body = new TextEncoder().encode(JSON.stringify({ places, next: progress.next }));
-    const step = await door.json<Replay>("POST", path, { expects: "replayed", headers, body, signal });
+    const step = await transport.json<Replay>("POST", path, { expects: "replayed", headers, body, signal });
     const { stage, found, bytes, replayed, missing, next } = step;
     progress = { stage, found, bytes, replayed, missing: progress.missing.concat(missing), next };
     await onProgress?.(progress);

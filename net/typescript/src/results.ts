@@ -1,7 +1,7 @@
 // Sends the outcome of a job: its outputs, and then the result that finishes its image.
 
 import { Bundles, type Item } from "./bundles.js";
-import { type Door, isFinal } from "./door.js";
+import { type Transport, isFinal } from "./transport.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
 import type { Input } from "./leasing.js";
 import { Reminder } from "./log.js";
@@ -51,7 +51,7 @@ export class Results {
   async deliver(input: Input, parts: readonly Part[], stop?: AbortSignal): Promise<boolean> {
     if (!parts.length) {
       const path = poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox });
-      await input.door.json("POST", path + proofQuery(input.facts.proof), { expects: "images" });
+      await input.transport.json("POST", path + proofQuery(input.facts.proof), { expects: "images" });
     }
     for (const part of parts) {
       try {
@@ -79,38 +79,38 @@ export class Results {
   /** Returns those that are finished. */
   async #finishAll(inputs: Input[]): Promise<Input[]> {
     if (!inputs[0]) return [];
-    const { door, inbox } = inputs[0];
+    const { transport, inbox } = inputs[0];
     const path = poolPath(this.#pool, "/batch/done", { inbox, places: inputs.map(({ facts }) => facts.place).join() });
     const proof = proofQuery(...inputs.map(({ facts }) => facts.proof));
-    return door.once("POST", path + proof).then((answer) => answer.document("images")).then(() => inputs, () => []);
+    return transport.once("POST", path + proof).then((answer) => answer.document("images")).then(() => inputs, () => []);
   }
 
   /** Returns those that are finished. */
   async #sendAll(results: { input: Input; part: Part }[]): Promise<Input[]> {
     if (!results[0]) return [];
-    const { door, inbox } = results[0].input;
-    const path = poolPath(this.#pool, "/batch/results", { inbox, from: await this.#sender(door), to: this.#to });
+    const { transport, inbox } = results[0].input;
+    const path = poolPath(this.#pool, "/batch/results", { inbox, from: await this.#sender(transport), to: this.#to });
     const checksums = results.map(({ part }) => part.data && pictureOf(part.data).checksum);
     const items = results.map(({ input, part }, index): Item => ({ ...part, fields: { place: input.facts.place, checksum: checksums[index] } }));
     const proof = proofQuery(...results.map(({ input }) => input.facts.proof));
-    const answers = (await this.#bundles.send(door, path + proof, items)) ?? [];
+    const answers = (await this.#bundles.send(transport, path + proof, items)) ?? [];
     return answers.flatMap(({ status, checksum }, index) =>
       status === 201 && checksum === (checksums[index] ?? checksum) ? results[index]!.input : [],
     );
   }
 
-  async #sender(door: Door): Promise<string> {
-    return this.#from ?? (this.#defaultFrom ??= await allowedSender(door, this.#pool));
+  async #sender(transport: Transport): Promise<string> {
+    return this.#from ?? (this.#defaultFrom ??= await allowedSender(transport, this.#pool));
   }
 
-  async #send({ door, inbox, facts, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
+  async #send({ transport, inbox, facts, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
     const picture = part.data && pictureOf(part.data);
     const full = new Reminder();
     let refusals = 0;
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
-      const from = await this.#sender(door);
+      const from = await this.#sender(transport);
       const path = poolPath(this.#pool, `/images/${facts.place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
-      const failure = await uploadResult(door, picture, path + proofQuery(facts.proof)).then(() => undefined, ours);
+      const failure = await uploadResult(transport, picture, path + proofQuery(facts.proof)).then(() => undefined, ours);
       if (!failure) break;
       if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;
       shift.end();
@@ -131,9 +131,9 @@ export class Results {
 }
 
 /** The pool's name if the key may send under it, or else a name under which it may. */
-async function allowedSender(door: Door, pool: string): Promise<string> {
+async function allowedSender(transport: Transport, pool: string): Promise<string> {
   try {
-    const key = await door.json<{ name: string; send_as: string[] }>("GET", "/v1/rights", { expects: "send_as", final: [403, 404] });
+    const key = await transport.json<{ name: string; send_as: string[] }>("GET", "/v1/rights", { expects: "send_as", final: [403, 404] });
     const names = [pool, key.name, ...key.send_as.filter((pattern) => !pattern.includes("*"))];
     return names.find((name) => key.send_as.some((pattern) => matches(pattern, name))) ?? pool;
   } catch (error) {

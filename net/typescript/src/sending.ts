@@ -3,7 +3,7 @@
 // An image keeps its idempotency key until it has an answer. What a bundle leaves open, single requests decide.
 
 import { BATCH_MAX, type Bundles, ITEM_BYTES_MAX, type Item, type ItemAnswer } from "./bundles.js";
-import { type Door, isFinal } from "./door.js";
+import { type Transport, isFinal } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import { Failures, type Pending } from "./pending.js";
 import type { Source } from "./source.js";
@@ -35,7 +35,7 @@ interface Entry {
 
 /** The images of one call of `sending`. */
 export class SendQueue {
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #uploader: Uploader;
   readonly #bundles: Bundles;
   readonly #failures = new Failures();
@@ -49,8 +49,8 @@ export class SendQueue {
   #isClosed = false;
   #breakdown: HeliographError | undefined;
 
-  constructor(door: Door, uploader: Uploader, bundles: Bundles) {
-    this.#door = door;
+  constructor(transport: Transport, uploader: Uploader, bundles: Bundles) {
+    this.#transport = transport;
     this.#uploader = uploader;
     this.#bundles = bundles;
   }
@@ -118,7 +118,7 @@ export class SendQueue {
   /** The first images, as far as they have one sender and different keys. */
   #nextBundle(): Item[] {
     // A bundle succeeds as a whole, also at a cluster that knows none of its receivers.
-    if (this.#door.isUndecided) return [];
+    if (this.#transport.isUndecided) return [];
     const items: Item[] = [];
     const ownKeys = new Set<string | undefined>();
     for (const { upload, item } of this.#entries) {
@@ -133,7 +133,7 @@ export class SendQueue {
     const keys = this.#entries.slice(0, items.length).map((entry) => (entry.key ??= this.#uploader.takeKey(entry.upload)));
     const keyed = keys.map(({ key, after }, index) => ({ ...items[index]!, fields: { ...items[index]!.fields, key, after } }));
     const path = `/v1/batch/images?${new URLSearchParams({ from: this.#entries[0]!.upload.query.from })}`;
-    const answers = await this.#bundles.send(this.#door, path, keyed);
+    const answers = await this.#bundles.send(this.#transport, path, keyed);
     if (answers) for (const key of keys) key.mayHaveArrived = true;
     return answers ?? [];
   }
@@ -152,7 +152,7 @@ export class SendQueue {
   async #sendAlone(): Promise<void> {
     const { upload, key } = this.#entries[0]!;
     try {
-      const receipt = await this.#uploader.send(this.#door, upload, key);
+      const receipt = await this.#uploader.send(this.#transport, upload, key);
       this.#shift().resolve(receipt);
     } catch (error) {
       if (error instanceof HeliographError && !isFinal(error)) throw error;

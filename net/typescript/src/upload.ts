@@ -1,7 +1,7 @@
 // Sends one picture: in one request, or in pieces if a proxy refuses so large a body.
 
 import { type Details, described } from "./details.js";
-import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
+import { type Answer, type Transport, Retries, isFinal, parsed } from "./transport.js";
 import { ForeignError, HeliographError, UPGRADE, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, UNROUTED, codeOf } from "./refusals.js";
 import { type Picture, type Source, measure } from "./source.js";
@@ -72,11 +72,11 @@ export class Uploader {
   readonly #idle = new Map<string, { key: string; after: string; since: number }[]>();
 
   /** The receipt, once it is known to be for exactly these bytes. */
-  async send(door: Door, upload: Upload, taken: UploadKey = this.takeKey(upload)): Promise<Receipt> {
-    const followed = taken.after && (await uploadAfter(door, upload, taken));
+  async send(transport: Transport, upload: Upload, taken: UploadKey = this.takeKey(upload)): Promise<Receipt> {
+    const followed = taken.after && (await uploadAfter(transport, upload, taken));
     if (followed) return this.onAccepted(upload, taken.key, followed);
     const key = taken.after ? crypto.randomUUID() : taken.key;
-    return this.onAccepted(upload, key, await uploadFirst(door, upload, key));
+    return this.onAccepted(upload, key, await uploadFirst(transport, upload, key));
   }
 
   takeKey({ ownKey, query }: Upload): UploadKey {
@@ -119,14 +119,14 @@ export function parametersOf({ picture, query: { to, name }, details }: Upload):
 }
 
 /** Nothing if the picture has certainly not arrived, and needs a new key. */
-async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArrived }: UploadKey): Promise<Receipt | undefined> {
+async function uploadAfter(transport: Transport, upload: Upload, { key, after, mayHaveArrived }: UploadKey): Promise<Receipt | undefined> {
   const { picture, query } = upload;
   const address = `${after}?${new URLSearchParams({ from: query.from })}${parametersOf(upload)}`;
   const asking = { headers: { ...bodyHeaders(picture), "Idempotency-Key": key }, body: picture.body };
-  const retries = new Retries(door);
+  const retries = new Retries(transport);
   for (let isFirst = !mayHaveArrived; ; isFirst = false) {
     try {
-      return await (await door.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
+      return await (await transport.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
     } catch (error) {
       let failure = ours(error);
       if (codeOf(failure) === UNROUTED) throw failure;
@@ -135,7 +135,7 @@ async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArri
       const isUnheard = failure instanceof ForeignError || codeOf(failure) === NO_SUCH_ROUTE;
       if (isUnheard && [404, 413].includes(failure.status)) {
         // A proxy refuses it, but an earlier attempt may have been accepted. Only a gateway that gets it can tell.
-        door.leave();
+        transport.leave();
         failure = new HeliographError(0, `no gateway can tell whether the picture has arrived: ${failure.message}`);
       }
       await retries.after(failure);
@@ -143,29 +143,29 @@ async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArri
   }
 }
 
-async function uploadFirst(door: Door, { picture, query, details }: Upload, key: string): Promise<Receipt> {
+async function uploadFirst(transport: Transport, { picture, query, details }: Upload, key: string): Promise<Receipt> {
   const { body, length, checksum } = picture;
   const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
   const { query: more, isDemanded } = described(picture, details);
   // A gateway that would drop a path or labels refuses the longer route.
   const path = `/v1/images${isDemanded ? "/described" : ""}?${new URLSearchParams(query)}${more}`;
   try {
-    return await door.json<Receipt>("POST", path, { headers, body });
+    return await transport.json<Receipt>("POST", path, { headers, body });
   } catch (error) {
     if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
-    return new Resumable(door, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
+    return new Resumable(transport, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
 }
 
 /** Sends a worker's result or output. It needs no key: the path identifies it. The worker handles a refused key and a full receiver. */
-export async function uploadResult(door: Door, picture: Picture | undefined, path: string): Promise<void> {
+export async function uploadResult(transport: Transport, picture: Picture | undefined, path: string): Promise<void> {
   const asking = picture && { headers: bodyHeaders(picture), body: picture.body };
-  const retries = new Retries(door);
+  const retries = new Retries(transport);
   let receipt: Receipt | { was_sent: true } | undefined;
   while (!receipt) {
     try {
-      const answer = await door.once("POST", path, asking);
+      const answer = await transport.once("POST", path, asking);
       receipt = await answer.document(answer.status === 208 ? "was_sent" : "checksum");
     } catch (error) {
       if ([403, 507].includes(ours(error).status)) throw error;
@@ -194,7 +194,7 @@ function checked({ length, checksum }: Picture, receipt: Receipt): Receipt {
 
 /** An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again. */
 class Resumable {
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #picture: Picture;
   readonly #endpoint: string;
   readonly #metadata: string;
@@ -204,25 +204,25 @@ class Resumable {
   /** None: the gateway must be asked. */
   #offset: number | undefined;
 
-  constructor(door: Door, picture: Picture, endpoint: string, facts: Record<string, string>, refusal: HeliographError) {
-    [this.#door, this.#picture, this.#endpoint, this.#refusal] = [door, picture, endpoint, refusal];
+  constructor(transport: Transport, picture: Picture, endpoint: string, facts: Record<string, string>, refusal: HeliographError) {
+    [this.#transport, this.#picture, this.#endpoint, this.#refusal] = [transport, picture, endpoint, refusal];
     const given = Object.entries(facts).filter(([, text]) => text);
     this.#metadata = given.map(([name, text]) => `${name} ${base64(new TextEncoder().encode(text))}`).join();
   }
 
   async send(): Promise<Receipt> {
     try {
-      return await this.#door.pinned(() => this.#send());
+      return await this.#transport.pinned(() => this.#send());
     } catch (error) {
       if (this.#path && isFinal(ours(error))) {
-        await this.#door.once("DELETE", this.#path, { headers: TUS }).then((answer) => answer.text(), () => undefined);
+        await this.#transport.once("DELETE", this.#path, { headers: TUS }).then((answer) => answer.text(), () => undefined);
       }
       throw error;
     }
   }
 
   async #send(): Promise<Receipt> {
-    const retries = new Retries(this.#door);
+    const retries = new Retries(this.#transport);
     let refusals: HeliographError[] = [];
     for (let furthest = 0; ; ) {
       const before = this.#offset;
@@ -249,11 +249,11 @@ class Resumable {
     const [start, { body, length }] = [this.#offset, this.#picture];
     if (!this.#path) {
       const headers = { ...TUS, "Upload-Length": String(length), "Upload-Metadata": this.#metadata };
-      return this.#door.once("POST", this.#endpoint, { headers });
+      return this.#transport.once("POST", this.#endpoint, { headers });
     }
-    if (start === undefined) return this.#door.once("HEAD", this.#path, { headers: TUS });
+    if (start === undefined) return this.#transport.once("HEAD", this.#path, { headers: TUS });
     const headers = { ...TUS, "Upload-Offset": String(start), "Content-Type": "application/offset+octet-stream" };
-    return this.#door.once("PATCH", this.#path, { headers, body: body.slice(start, Math.min(start + PIECE_BYTES, length)) });
+    return this.#transport.once("PATCH", this.#path, { headers, body: body.slice(start, Math.min(start + PIECE_BYTES, length)) });
   }
 
   /** Notes how far the upload is. Returns the receipt, if there is one. */

@@ -2,7 +2,7 @@
 
 import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdict } from "./calls.js";
 import { Commits } from "./commits.js";
-import type { Door } from "./door.js";
+import type { Transport } from "./transport.js";
 import { HeliographError } from "./errors.js";
 import type { LateReads } from "./late_reads.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
@@ -48,7 +48,7 @@ export class Worker {
   readonly #lateReads: LateReads;
 
   constructor(
-    door: Door,
+    transport: Transport,
     pool: string,
     working: Partial<BatchWorking> & { worker: string },
     handle: ImageHandler | BatchHandler,
@@ -58,7 +58,7 @@ export class Worker {
     const who = `worker ${name} of ${pool}`;
     const isForever = working.forever ?? true;
     const session = new WorkerSession(working, (text) => warn(`${who} ${text}`));
-    const setup = { door, pool, name, who, isForever, stop, outages: new Outages(door, who, isForever, stop), session };
+    const setup = { transport, pool, name, who, isForever, stop, outages: new Outages(transport, who, isForever, stop), session };
     const leasing = new Leasing(setup);
     const results = new Results(pool, [working.resultTo ?? []].flat().join(), working.from);
     const calls = new Calls(setup, handle, results.hasReceivers, lateReads);

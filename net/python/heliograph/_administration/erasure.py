@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from .._shared.log import LOG
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .history import Filter, filter_pairs
 
 #: In 1973. A smaller number is more likely a year, a date without dashes, or an age.
@@ -62,7 +62,7 @@ class ErasureFilter(Filter, total=False):
 class Eraser:
     """One call of `erase_matching`."""
 
-    def __init__(self, door: Door, derived: bool, dry_run: bool, at_most: int | None, wanted: ErasureFilter) -> None:
+    def __init__(self, transport: Transport, derived: bool, dry_run: bool, at_most: int | None, wanted: ErasureFilter) -> None:
         _check_options(derived, dry_run, at_most)
         _check_filter(wanted)
         receiver = wanted.pop("receiver", None)
@@ -72,7 +72,7 @@ class Eraser:
         if receiver is not None:
             pairs.append(("name", receiver))
         pairs += [("derived", "true" if derived else "false"), ("dry_run", "true" if dry_run else "false")]
-        self._door = door
+        self._transport = transport
         self._path = f"/v1/erase?{urlencode(pairs)}"
         self._position = "" if at_most is None else f"&at_most={at_most}"  # The first request counts for all.
         self._erased: set[str] = set()
@@ -83,7 +83,7 @@ class Eraser:
         """The progress after one more request; none after the last."""
         if self.progress.is_done:
             return None
-        answer = await self._door.json("POST", self._path + self._position, expects="remaining")
+        answer = await self._transport.json("POST", self._path + self._position, expects="remaining")
         self._position = f"&past={answer['next_past']}&before={answer['before']}"
         self._add(answer)
         if self.progress.other_spelling:

@@ -14,7 +14,7 @@ from .._sending.parcel import Receipt, names_of
 from .._shared.details import moment_of, ns_of
 from .._shared.errors import HeliographError
 from .._shared.labels import Labels, label_pairs
-from .._transport.door import Door
+from .._transport.transport import Transport
 
 
 class Filter(TypedDict, total=False):
@@ -92,9 +92,9 @@ class Trace:
 class Search(Generic[AnyImage]):
     """The pages of one call of `find`. Images that arrive after the first page are left out, so it ends."""
 
-    def __init__(self, door: Door, image_of: ImageOf[AnyImage], name: str, wanted: Filter, newest_first: bool) -> None:
+    def __init__(self, transport: Transport, image_of: ImageOf[AnyImage], name: str, wanted: Filter, newest_first: bool) -> None:
         order = ("order", "newest" if newest_first else "oldest")
-        self._door = door
+        self._transport = transport
         self._image_of = image_of
         self._path = f"{inbox_path(name)}/history?{urlencode([order, *filter_pairs(wanted)])}"
         self._past: int | None = 0
@@ -102,7 +102,7 @@ class Search(Generic[AnyImage]):
     async def next_page(self) -> list[AnyImage]:
         """Empty only at the end."""
         while self._past is not None:
-            page = await self._door.json("GET", f"{self._path}&past={self._past}", expects="retained")
+            page = await self._transport.json("GET", f"{self._path}&past={self._past}", expects="retained")
             if not self._past:
                 self._path += f"&inbox={page['inbox']}&seen={page['seen']}&before={page['seen'] + 1}"
             self._past = page["next_past"]
@@ -114,9 +114,9 @@ class Search(Generic[AnyImage]):
 class SearchEverywhere(Generic[AnyImage]):
     """The same for `find_everywhere`. The gateway lists an image once, with its inboxes; this makes one hit of each."""
 
-    def __init__(self, door: Door, image_of: ImageOf[AnyImage], wanted: Filter, newest_first: bool) -> None:
+    def __init__(self, transport: Transport, image_of: ImageOf[AnyImage], wanted: Filter, newest_first: bool) -> None:
         order = ("order", "newest" if newest_first else "oldest")
-        self._door = door
+        self._transport = transport
         self._image_of = image_of
         self._path = f"/v1/history?{urlencode([order, *filter_pairs(wanted)])}"
         self._past: int | None = 0
@@ -124,7 +124,7 @@ class SearchEverywhere(Generic[AnyImage]):
     async def next_page(self) -> list[AnyImage]:
         """Empty only at the end."""
         while self._past is not None:
-            page = await self._door.json("GET", f"{self._path}&past={self._past}", expects="next_past")
+            page = await self._transport.json("GET", f"{self._path}&past={self._past}", expects="next_past")
             if not self._past:
                 self._path += f"&seen={page['seen']}&before={page['seen'] + 1}"
             self._past = page["next_past"]
@@ -138,33 +138,33 @@ class SearchEverywhere(Generic[AnyImage]):
         return self._image_of(at, {**facts, **own}, Reads(at))
 
 
-async def retention(door: Door, name: str) -> Retention:
-    return _retention_of(await door.json("GET", f"{inbox_path(name)}/retention", expects="retention"))
+async def retention(transport: Transport, name: str) -> Retention:
+    return _retention_of(await transport.json("GET", f"{inbox_path(name)}/retention", expects="retention"))
 
 
-async def retain(door: Door, name: str, time: timedelta | None, max_bytes: int | None) -> Retention:
+async def retain(transport: Transport, name: str, time: timedelta | None, max_bytes: int | None) -> Retention:
     limits = {"for_ms": None if time is None else _ms_of(time), "bytes": max_bytes}
     if not (query := _query_of(limits)):
         raise TypeError("give `time`, `max_bytes` or both; `reset_retention` returns to the cluster's default")
-    return _retention_of(await door.json("PUT", f"{inbox_path(name)}/retention?{query}", expects="retention"))
+    return _retention_of(await transport.json("PUT", f"{inbox_path(name)}/retention?{query}", expects="retention"))
 
 
-async def reset_retention(door: Door, name: str) -> Retention:
-    return _retention_of(await door.json("DELETE", f"{inbox_path(name)}/retention", expects="retention"))
+async def reset_retention(transport: Transport, name: str) -> Retention:
+    return _retention_of(await transport.json("DELETE", f"{inbox_path(name)}/retention", expects="retention"))
 
 
-async def retain_by_default(door: Door, time: timedelta) -> None:
-    await door.json("PUT", f"/v1/retention?for_ms={_ms_of(time)}", expects="default_for_ms")
+async def retain_by_default(transport: Transport, time: timedelta) -> None:
+    await transport.json("PUT", f"/v1/retention?for_ms={_ms_of(time)}", expects="default_for_ms")
 
 
-async def where(door: Door, image: str | Receipt | BaseImage | None, **others: str | int | None) -> list[Trace]:
+async def where(transport: Transport, image: str | Receipt | BaseImage | None, **others: str | int | None) -> list[Trace]:
     if isinstance(image, BaseImage):
         sought = urlencode({"name": image.receiver, "place": image.place, "inbox": image.inbox})
     else:
         sought = _query_of({"id": image.image if isinstance(image, Receipt) else image})
     traces: list[Trace] = []
     while True:
-        page = await door.json("GET", f"/v1/where?{sought}&{_query_of(others)}", expects="next_past")
+        page = await transport.json("GET", f"/v1/where?{sought}&{_query_of(others)}", expects="next_past")
         traces += map(_trace_of, page["images"])
         if page["next_past"] is None:
             # Another cluster may have another image under a receipt's id.
@@ -172,14 +172,14 @@ async def where(door: Door, image: str | Receipt | BaseImage | None, **others: s
         others.update(past=page["next_past"], seen=page["seen"])
 
 
-async def erase(door: Door, image: Receipt | Trace | BaseImage) -> int:
+async def erase(transport: Transport, image: Receipt | Trace | BaseImage) -> int:
     if isinstance(image, BaseImage):
-        if not (traces := await where(door, image)):
+        if not (traces := await where(transport, image)):
             raise HeliographError(404, f"{image.receiver} does not have the image any more: look for it with `where`, by its path")
         image = traces[0]
     if not isinstance(image, (Receipt, Trace)):
         raise TypeError("`erase` takes an image, a receipt, or what `where` has found")
-    return await _count(door, "DELETE", f"/v1/images/{quote(image.image, safe='')}?record={image.record}&checksum={image.checksum}")
+    return await _count(transport, "DELETE", f"/v1/images/{quote(image.image, safe='')}?record={image.record}&checksum={image.checksum}")
 
 
 def _inbox_of(image: BaseImage) -> str:
@@ -188,19 +188,19 @@ def _inbox_of(image: BaseImage) -> str:
     return inbox_path(image.receiver)
 
 
-async def delete(door: Door, image: BaseImage) -> None:
+async def delete(transport: Transport, image: BaseImage) -> None:
     path = f"{_inbox_of(image)}/history/{image.place}?inbox={image.inbox}"
-    await _count(door, "DELETE", path + proof_of(image))
+    await _count(transport, "DELETE", path + proof_of(image))
 
 
-async def delete_waiting(door: Door, upto: BaseImage) -> int:
+async def delete_waiting(transport: Transport, upto: BaseImage) -> int:
     path = f"{_inbox_of(upto)}/drop?inbox={upto.inbox}&upto={upto.place}"
-    return await _count(door, "POST", path + proof_of(upto))
+    return await _count(transport, "POST", path + proof_of(upto))
 
 
-async def delete_retained(door: Door, upto: BaseImage) -> int:
+async def delete_retained(transport: Transport, upto: BaseImage) -> int:
     path = f"{_inbox_of(upto)}/history?inbox={upto.inbox}&upto={upto.place}"
-    return await _count(door, "DELETE", path + proof_of(upto))
+    return await _count(transport, "DELETE", path + proof_of(upto))
 
 
 def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
@@ -226,8 +226,8 @@ def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
     return pairs
 
 
-async def _count(door: Door, method: str, path: str) -> int:
-    return int((await door.json(method, path, expects="images"))["images"])
+async def _count(transport: Transport, method: str, path: str) -> int:
+    return int((await transport.json(method, path, expects="images"))["images"])
 
 
 def _query_of(parameters: Mapping[str, object]) -> str:

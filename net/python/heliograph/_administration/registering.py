@@ -6,17 +6,17 @@ from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 
 from .._receiving.reads import inbox_path
-from .._transport.door import Door
+from .._transport.transport import Transport
 
 _RULES = ("max_images", "max_bytes", "drops_oldest", "keep_for_ms", "attempts", "retry_after_ms", "lease_ms", "attempt_time_ms")
 
 
-async def register(door: Door, name: str) -> None:
-    await door.json("PUT", inbox_path(name), expects="name")
+async def register(transport: Transport, name: str) -> None:
+    await transport.json("PUT", inbox_path(name), expects="name")
 
 
-async def register_pool(door: Door, name: str, rules: Mapping[str, int | bool]) -> None:
+async def register_pool(transport: Transport, name: str, rules: Mapping[str, int | bool]) -> None:
     if unknown := sorted(rules.keys() - set(_RULES)):
         raise TypeError(f"a pool has no rule {unknown[0]}: it has {', '.join(_RULES)}")
     query = urlencode({rule: str(value).lower() for rule, value in rules.items()})
-    await door.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")
+    await transport.json("PUT", f"/v1/pools/{quote(name, safe='')}?{query}", expects="rules")

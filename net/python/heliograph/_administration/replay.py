@@ -13,7 +13,7 @@ from .._receiving.reads import inbox_path
 from .._sending.parcel import names_of
 from .._shared.errors import HeliographError
 from .._shared.runtime import Body
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .history import Filter, filter_pairs
 
 
@@ -57,10 +57,10 @@ class Order(NamedTuple):
 class Replayer:
     """One call of `replay`."""
 
-    def __init__(self, door: Door, source: str | Iterable[BaseImage], order: Order, resume: Replay | None) -> None:
+    def __init__(self, transport: Transport, source: str | Iterable[BaseImage], order: Order, resume: Replay | None) -> None:
         if not order.key and not order.dry_run:
             raise TypeError("a replay needs a `key`: a new one, or an earlier one to continue that replay")
-        self._door = door
+        self._transport = transport
         self._is_dry = order.dry_run
         self._headers = {"Idempotency-Key": order.key} if order.key else {}
         self._places: list[int] | None = None
@@ -86,7 +86,7 @@ class Replayer:
             return None
         text = json.dumps({"places": self._places, "next": self._progress.next}).encode()
         body = Body(len(text), lambda: [text])
-        answer = await self._door.json("POST", self._path, expects="replayed", headers=self._headers, body=body)
+        answer = await self._transport.json("POST", self._path, expects="replayed", headers=self._headers, body=body)
         missing = (*self._progress.missing, *answer["missing"])
         self._progress = Replay(answer["stage"], answer["found"], answer["bytes"], answer["replayed"], missing, answer["next"])
         return self._progress

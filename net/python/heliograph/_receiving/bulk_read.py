@@ -10,18 +10,18 @@ from urllib.parse import quote, urlencode
 from .._shared.checksum import crc64, is_quick
 from .._shared.errors import HeliographError
 from .._shared.runtime import Runtime
-from .._transport.door import Answer, Door
+from .._transport.transport import Answer, Transport
 from .image import BaseImage
 
 _SILENCE_SECONDS = 10.0
 
 
-async def ask_for_bytes(door: Door, images: Sequence[BaseImage]) -> Answer:
+async def ask_for_bytes(transport: Transport, images: Sequence[BaseImage]) -> Answer:
     """One attempt, for images of one inbox. The route serves ordered inboxes, too."""
     places = ",".join(str(image.place) for image in images)
     query = urlencode({"inbox": images[0].inbox, "places": places})
     path = f"/v1/pools/{quote(images[0].receiver, safe='')}/batch/bytes?{query}"
-    return await door.hurried(_SILENCE_SECONDS).once("GET", path)
+    return await transport.hurried(_SILENCE_SECONDS).once("GET", path)
 
 
 async def take_bytes(runtime: Runtime, answer: Answer, image: BaseImage) -> bytes | None:

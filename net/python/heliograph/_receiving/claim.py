@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable
 from typing import final
 
 from .._shared.errors import HeliographError, StoppedError, SupersededError
-from .._transport.door import SILENCE_SECONDS, Answer, Door, Retries, document
+from .._transport.transport import SILENCE_SECONDS, Answer, Transport, Retries, document
 from .._transport.outage import POLL_SECONDS, Outages
 
 #: The gateway confirms a claim each second. A confirmation counts for this long.
@@ -37,13 +37,13 @@ class Claim:
     In the background it calls `on_event` with False for each confirmation, and with True when the claim has ended.
     """
 
-    def __init__(self, door: Door, outages: Outages, path: str, on_event: Callable[[bool], Awaitable[None]]) -> None:
-        self._door = door
+    def __init__(self, transport: Transport, outages: Outages, path: str, on_event: Callable[[bool], Awaitable[None]]) -> None:
+        self._transport = transport
         self._outages = outages
         self._path = path
         self._on_event = on_event
         self._query = ""  # names the inbox, once it is known
-        self._changed = door.runtime.wakeup()
+        self._changed = transport.runtime.wakeup()
         self._lock = threading.Lock()  # guards what follows; never held across a wait
         self._wake_reader: Callable[[], None] = lambda: None
         self._from = self._until = -math.inf  # images may begin between these times
@@ -52,7 +52,7 @@ class Claim:
         self._end: HeliographError | None = None
 
     def __enter__(self) -> Claim:
-        self._cancel = self._door.runtime.spawn(self._keep(), "heliograph-claim")
+        self._cancel = self._transport.runtime.spawn(self._keep(), "heliograph-claim")
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -63,7 +63,7 @@ class Claim:
 
     async def check(self) -> bool:
         """Returns once an image may begin: True if at once, False if the inbox may have changed meanwhile."""
-        until = math.inf if self._outages.forever else time.monotonic() + self._door.patience
+        until = math.inf if self._outages.forever else time.monotonic() + self._transport.patience
         is_at_once = True
         while not self._outages.is_stopped():
             with self._lock:
@@ -90,7 +90,7 @@ class Claim:
             self._has_news = False
 
     async def _keep(self) -> None:
-        retries = Retries(self._door, math.inf, self._outages.outlasts)
+        retries = Retries(self._transport, math.inf, self._outages.outlasts)
         try:
             while not self._end:
                 try:
@@ -112,7 +112,7 @@ class Claim:
     async def _listen(self, retries: Retries) -> None:
         """Claims the inbox, and returns when the claim is lost."""
         try:
-            answer = await self._door.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
+            answer = await self._transport.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
         except HeliographError as failure:
             if failure.status in (404, 405, 501):
                 # A proxy does not pass claims on. Or the name is unknown, which the receiver hears by itself.

@@ -12,7 +12,7 @@ from typing import IO
 from .._shared.checksum import crc64
 from .._shared.errors import HeliographError
 from .._shared.source import PIECE_BYTES
-from .._transport.door import Answer, Door
+from .._transport.transport import Answer, Transport
 
 #: An image that arrives with wrong bytes is fetched this often.
 _ATTEMPTS_MAX = 3
@@ -49,21 +49,21 @@ class Progress:
 class Download:
     """Writes an image to an empty file. If that fails, the file must not be used."""
 
-    def __init__(self, door: Door, path: str, file: IO[bytes], is_light: bool, progress: Progress) -> None:
-        self._door = door
+    def __init__(self, transport: Transport, path: str, file: IO[bytes], is_light: bool, progress: Progress) -> None:
+        self._transport = transport
         self._path = path
         self._file = file
         self._is_light = is_light
         self._progress = progress
-        self._retries = door.retries()
+        self._retries = transport.retries()
         self._done = self._checksum = 0
 
     async def run(self, length: int, checksum: str) -> None:
         for _ in range(_ATTEMPTS_MAX):
             if await self._fetch(length) and f"{self._checksum:016x}" == checksum:
                 return
-            self._door.leave()
-            await self._door.runtime.offload(self._clear, self._is_light)
+            self._transport.leave()
+            await self._transport.runtime.offload(self._clear, self._is_light)
         raise HeliographError(0, f"{self._path} arrives with a wrong length or checksum, and stays in its inbox: check any proxy")
 
     async def _fetch(self, length: int) -> bool:
@@ -71,7 +71,7 @@ class Download:
         while self._done < length:
             try:
                 with self._progress.waiting():
-                    answer = await self._door.once("GET", self._path, headers={"Range": f"bytes={self._done}-"} if self._done else {})
+                    answer = await self._transport.once("GET", self._path, headers={"Range": f"bytes={self._done}-"} if self._done else {})
                 with answer:
                     return await self._copy(answer, length)
             except HeliographError as failure:
@@ -94,7 +94,7 @@ class Download:
             if new:
                 self._progress.failure = None
                 self._retries.on_progress()
-                await self._door.runtime.offload(partial(self._write, new), self._is_light)
+                await self._transport.runtime.offload(partial(self._write, new), self._is_light)
         if self._done < length:
             raise answer.fails(f"sent only {self._done} of the {length} bytes of {self._path}")
         return True

@@ -16,7 +16,7 @@ from .._files.saving import saving
 from .._shared.details import ns_of_moment
 from .._shared.errors import UPGRADE, HeliographError
 from .._shared.runtime import LIGHT_BYTES_MAX, entered
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .download import Download, Progress
 from .late_reads import LateReads
 from .reads import Reads, inbox_path
@@ -27,7 +27,7 @@ ImageOf = Callable[[Mapping[str, Any], Mapping[str, Any], Reads], AnyImage]
 
 
 class Client(Protocol):
-    _door: Door
+    _transport: Transport
 
 
 class BaseImage:
@@ -46,7 +46,7 @@ class BaseImage:
         # Such a gateway may hide labels, ignore a filter, and delete without proof.
         if "id" not in facts:
             raise HeliographError(501, f"the gateway is too old for this module: {UPGRADE}")
-        self._door = helio._door
+        self._transport = helio._transport
         #: For whom it waits.
         self.receiver: str = page["name"]
         #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
@@ -141,7 +141,7 @@ class BaseImage:
 
     async def _spool(self, file: IO[builtins.bytes]) -> None:
         """Fills and rewinds a file that keeps a small image in memory."""
-        runtime = self._door.runtime
+        runtime = self._transport.runtime
         with self._attempt():
             async with runtime.transfer():
                 await self._download(file, self._is_light)
@@ -157,7 +157,7 @@ class BaseImage:
         return file.getvalue()
 
     async def _save(self, path: str | os.PathLike[str], keep_time: bool, overwrite: bool) -> None:
-        runtime = self._door.runtime
+        runtime = self._transport.runtime
         # Whether a second copy matters is for the program to say.
         with self._attempt(is_needed=not self._is_saved):
             target = saving(os.fsdecode(path), self.modified_ns if keep_time else None, overwrite)
@@ -171,9 +171,9 @@ class BaseImage:
         path = f"{inbox_path(self.receiver)}{route}/{self.place}?inbox={self.inbox}"
         self._progress = Progress()
         if (data := self._fresh_bytes()) is not None:
-            await self._door.runtime.offload(lambda: file.write(data), is_light)
+            await self._transport.runtime.offload(lambda: file.write(data), is_light)
         else:
-            await Download(self._door, path, file, is_light, self._progress).run(self.bytes, self.checksum)
+            await Download(self._transport, path, file, is_light, self._progress).run(self.bytes, self.checksum)
         self._is_read = True
 
     def _trouble(self) -> HeliographError | None:

@@ -7,19 +7,19 @@ from urllib.parse import urlencode
 
 from .._shared.labels import Labels, label_pairs
 from .._shared.runtime import Body
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .image import AnyImage, BaseImage, ImageOf, proof_of
 from .reads import Reads, inbox_path
 
 
 async def waiting(
-    door: Door, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Labels | None = None
+    transport: Transport, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Labels | None = None
 ) -> list[AnyImage]:
     wanted = urlencode(label_pairs(labels))
     start = f"?inbox={after.inbox}&after={after.place}{proof_of(after)}" if after else ""
     while True:
         query = f"{start}{'&' if start else '?'}{wanted}" if wanted else start
-        page = await door.json("GET", inbox_path(name) + query, expects="received_upto")
+        page = await transport.json("GET", inbox_path(name) + query, expects="received_upto")
         if page["images"] or page["next_after"] is None:
             reads = after._reads if after else Reads(page)
             images = [image_of(page, facts, reads) for facts in page["images"]]
@@ -29,10 +29,10 @@ async def waiting(
         start = f"?inbox={page['inbox']}&after={page['next_after']}"
 
 
-async def acknowledge(door: Door, image: BaseImage) -> None:
+async def acknowledge(transport: Transport, image: BaseImage) -> None:
     if image._is_filtered:
         raise ValueError("this would also delete the images that the filter left out: list without `labels`, by `waiting`")
-    await image._reads.check(door, image.place)
+    await image._reads.check(transport, image.place)
     text = json.dumps({"upto": image.place}).encode()
     path = f"{inbox_path(image.receiver)}/ack?inbox={image.inbox}{proof_of(image)}"
-    await door.json("POST", path, expects="received_upto", body=Body(len(text), lambda: [text]))
+    await transport.json("POST", path, expects="received_upto", body=Body(len(text), lambda: [text]))

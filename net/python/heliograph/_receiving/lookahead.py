@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from .._shared.errors import HeliographError
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX
-from .._transport.door import Answer, Door, is_final
+from .._transport.transport import Answer, Transport, is_final
 from .bulk_read import ask_for_bytes, read_end, take_bytes
 from .image import BaseImage
 
@@ -40,8 +40,8 @@ class _Cost(NamedTuple):
 class Lookahead:
     """Of one receiver. It calls `fetch` before each image of a list, `on_handled` after it, and `close` at the end."""
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
         self._costs: deque[_Cost] = deque(maxlen=_IMAGES_MAX)  # since the last unread image; the newest first
         self._began_at = 0.0  # of the present image
         self._answer: Answer | None = None
@@ -61,7 +61,7 @@ class Lookahead:
                 if len(batch) < 2:
                     return False
                 self._fresh_until = self._began_at + _FRESH_SECONDS
-                self._answer = await ask_for_bytes(self._door, batch)
+                self._answer = await ask_for_bytes(self._transport, batch)
                 self._left = len(batch)
             await self._take(self._answer, images[index])
         except HeliographError as failure:
@@ -109,7 +109,7 @@ class Lookahead:
         return batch
 
     async def _take(self, answer: Answer, image: BaseImage) -> None:
-        image._prefetched = await take_bytes(self._door.runtime, answer, image)
+        image._prefetched = await take_bytes(self._transport.runtime, answer, image)
         # An image that has only just crossed a thin line must not cross it again.
         image._prefetched_until = max(self._fresh_until, time.monotonic() + _AHEAD_SECONDS)
         if image._prefetched is None:

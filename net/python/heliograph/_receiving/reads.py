@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from .._shared.errors import ForeignError, HeliographError, UnreadError
 from .._shared.runtime import T
-from .._transport.door import Door
+from .._transport.transport import Transport
 
 _POLL_SECONDS = 0.01
 
@@ -59,10 +59,10 @@ class Reads:
         keep.__qualname__ = name
         return keep()
 
-    async def check(self, door: Door, upto: int) -> None:
+    async def check(self, transport: Transport, upto: int) -> None:
         """Waits for others that read images up to this place. Fails if one is unread, and the cluster may still have it."""
         while any(place <= upto for place in self._running.copy()):
-            await door.runtime.sleep(_POLL_SECONDS)
+            await transport.runtime.sleep(_POLL_SECONDS)
         for place, name in self._unawaited:
             if place <= upto:
                 raise UnreadError(0, f"the image at place {place} is not acknowledged, since `{name}` was never awaited: add `await`")
@@ -70,7 +70,7 @@ class Reads:
             if place > upto:
                 break
             status = failure.status if isinstance(failure, HeliographError) else 0
-            if not is_damaged(failure) and not (status == 404 and await self.is_gone(door, place)):
+            if not is_damaged(failure) and not (status == 404 and await self.is_gone(transport, place)):
                 why = str(failure) or type(failure).__name__
                 text = f"the image at place {place} is not acknowledged, since it could not be read or saved: {why}"
                 raise UnreadError(status, text) from failure
@@ -80,9 +80,9 @@ class Reads:
         """Whether `check` has nothing to wait for or to ask."""
         return all(place > upto for place in [*self._running, *self.failures])
 
-    async def is_gone(self, door: Door, place: int) -> bool:
+    async def is_gone(self, transport: Transport, place: int) -> bool:
         """Asks the inbox itself. A 404 may also come from another cluster at the same address."""
-        page = await door.json("GET", f"{self._listing}&after={place - 1}&limit=1", expects="received_upto")
+        page = await transport.json("GET", f"{self._listing}&after={place - 1}&limit=1", expects="received_upto")
         return all(image["place"] != place or image.get("is_erased") for image in page["images"])
 
 

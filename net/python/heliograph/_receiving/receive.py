@@ -10,7 +10,7 @@ from .._sending.outcome import OUTCOMES
 from .._shared.errors import HeliographError, StoppedError
 from .._shared.handler import INTERRUPTS, Handler, is_uncalled
 from .._shared.log import LOG
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .._transport.outage import Outages, Stop
 from .claim import Claim
 from .image import BaseImage, ImageOf
@@ -27,16 +27,16 @@ class Receiver:
     """One call of `receive`. Reading an image waits out an outage, so the function need not run twice."""
 
     def __init__(
-        self, door: Door, image_of: ImageOf[BaseImage], name: str, forever: bool, stop: Stop | None, late_reads: LateReads
+        self, transport: Transport, image_of: ImageOf[BaseImage], name: str, forever: bool, stop: Stop | None, late_reads: LateReads
     ) -> None:
-        self._door = door
+        self._transport = transport
         self._image_of = image_of
         self._name = name
         self._late_reads = late_reads
-        self._outages = Outages(door, f"the receiver of {name}", forever, stop)
-        self._asking = self._outages.door_for_asking()
-        self._finishing = self._outages.door_for_finishing()
-        self._lookahead = Lookahead(door)
+        self._outages = Outages(transport, f"the receiver of {name}", forever, stop)
+        self._asking = self._outages.transport_for_asking()
+        self._finishing = self._outages.transport_for_finishing()
+        self._lookahead = Lookahead(transport)
         self._count = 0
         self._done: BaseImage | None = None
         self._told: BaseImage | None = None
@@ -45,13 +45,13 @@ class Receiver:
     async def run(self, handler: Handler) -> int:
         """Returns how many images there were."""
         try:
-            with contextlib.suppress(StoppedError), Claim(self._door, self._outages, inbox_path(self._name), self._on_event) as claim:
+            with contextlib.suppress(StoppedError), Claim(self._transport, self._outages, inbox_path(self._name), self._on_event) as claim:
                 await self._receive(handler, claim)
         except INTERRUPTS:
-            await self._door.runtime.shielded(self._try_to_acknowledge())
+            await self._transport.runtime.shielded(self._try_to_acknowledge())
             raise
         except BaseException:
-            await self._acknowledge(self._door)
+            await self._acknowledge(self._transport)
             raise
         try:
             await self._acknowledge(self._finishing)
@@ -93,7 +93,7 @@ class Receiver:
     async def _offer(self, image: BaseImage, handler: Handler) -> bool:
         """False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased."""
         reads = image._reads
-        image._door = self._finishing
+        image._transport = self._finishing
         image._late_reads = self._late_reads
         try:
             value = await handler.run(image)
@@ -121,14 +121,14 @@ class Receiver:
     def _is_acknowledgement_due(self) -> bool:
         return time.monotonic() - self._told_at > _ACKNOWLEDGE_SECONDS
 
-    async def _acknowledge(self, door: Door) -> None:
+    async def _acknowledge(self, transport: Transport) -> None:
         image = self._done
         self._late_reads.check()
         if image and image is not self._told:
             # A late read that is under way may still fail.
-            await image._reads.check(door, image.place)
+            await image._reads.check(transport, image.place)
             self._late_reads.check()
-            await acknowledge(door, image)
+            await acknowledge(transport, image)
         self._told = image
         self._told_at = time.monotonic()
 
@@ -136,5 +136,5 @@ class Receiver:
         image = self._done
         if image and image is not self._told and image._reads.is_clear(image.place) and not self._late_reads.has_failed():
             with contextlib.suppress(HeliographError):
-                await acknowledge(self._door.hurried(), image)
+                await acknowledge(self._transport.hurried(), image)
                 self._told = image

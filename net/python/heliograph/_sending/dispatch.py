@@ -10,7 +10,7 @@ from .._shared.details import Details
 from .._shared.errors import HeliographError
 from .._shared.source import Picture, picture_of
 from .._transport.bundle import ITEMS_MAX, Item
-from .._transport.door import Door, is_final
+from .._transport.transport import Transport, is_final
 from .._transport.reasons import refusal_of
 from .upload import Ticket, Uploader, query_of
 
@@ -39,8 +39,8 @@ class Entry:
 class Dispatcher:
     """Of one stream, which has one request under way."""
 
-    def __init__(self, door: Door, uploader: Uploader) -> None:
-        self._door = door
+    def __init__(self, transport: Transport, uploader: Uploader) -> None:
+        self._transport = transport
         self._uploader = uploader
         #: It falls to 1 after any trouble, since only a single request waits and gives up properly. Then it doubles.
         self._count_max = ITEMS_MAX
@@ -48,7 +48,7 @@ class Dispatcher:
     async def send(self, entries: Sequence[Entry]) -> list[dict[str, Any] | Exception]:
         """The outcomes of the first entries, if any. The others must come again. Raises if the first has timed out."""
         # A bundle succeeds as a whole, also at a cluster that knows none of its receivers.
-        count = 1 if self._door.is_undecided else self._uploader.bundles.fitting(_alike(entries[: self._count_max]))
+        count = 1 if self._transport.is_undecided else self._uploader.bundles.fitting(_alike(entries[: self._count_max]))
         self._count_max = min(2 * self._count_max, ITEMS_MAX)
         outcomes = await self._send_bundle(entries, count) if count > 1 else [await self._send_one(entries[0])]
         for entry in entries[: len(outcomes)]:
@@ -57,7 +57,7 @@ class Dispatcher:
 
     async def _send_one(self, entry: Entry) -> dict[str, Any] | Exception:
         try:
-            async with picture_of(self._door.runtime, entry.source) as picture:
+            async with picture_of(self._transport.runtime, entry.source) as picture:
                 return await self._uploader.send(picture, entry.query, entry.details, self._ticket_of(entry), entry.is_in_doubt)
         except (HeliographError, ValueError) as failure:
             if isinstance(failure, HeliographError) and not is_final(failure):
@@ -68,7 +68,7 @@ class Dispatcher:
     async def _send_bundle(self, entries: Sequence[Entry], count: int) -> list[dict[str, Any] | Exception]:
         sender = entries[0].query["from"]
         items = [self._item_of(entry) for entry in entries[:count]]
-        answers, is_rest_in_doubt = await self._uploader.bundles.post(self._door, f"/v1/batch/images?{urlencode({'from': sender})}", items)
+        answers, is_rest_in_doubt = await self._uploader.bundles.post(self._transport, f"/v1/batch/images?{urlencode({'from': sender})}", items)
         for entry in entries[len(answers) : count]:
             entry.is_in_doubt |= is_rest_in_doubt
         # A full inbox or a forgotten key ends a bundle, and deserves another attempt under a new key.

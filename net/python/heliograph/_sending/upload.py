@@ -16,7 +16,7 @@ from .._shared.details import Details
 from .._shared.errors import UPGRADE, ForeignError, HeliographError
 from .._shared.source import Picture
 from .._transport.bundle import Bundles
-from .._transport.door import Answer, Door, document, is_final
+from .._transport.transport import Answer, Transport, document, is_final
 from .._transport.reasons import UNKNOWN_RECEIVER, UNROUTED, reason_of
 
 #: Half of what nginx allows by default.
@@ -48,8 +48,8 @@ class Uploader:
     follows an earlier one under that one's key.
     """
 
-    def __init__(self, door: Door) -> None:
-        self._door = door
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
         self.bundles = Bundles()
         #: For each process and sender: tickets that no thread uses now, each with the time of its last use.
         self._idle: dict[tuple[int, str], list[tuple[Ticket, float]]] = {}
@@ -87,11 +87,11 @@ class Uploader:
         """
         receipt = None
         if ticket.after:
-            receipt = await _send_after(self._door, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
+            receipt = await _send_after(self._transport, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
             if receipt is None:
                 ticket = new_ticket()
         if receipt is None:
-            receipt = await _send_first(self._door, picture, query, details, ticket.key)
+            receipt = await _send_first(self._transport, picture, query, details, ticket.key)
         self.on_accepted(query["from"], ticket, checked(picture, receipt))
         return receipt
 
@@ -100,18 +100,18 @@ def query_of(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
-async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[str, Any]:
+async def offer_result(transport: Transport, picture: Picture | None, path: str) -> dict[str, Any]:
     """One attempt to send a worker's result or output. It needs no key: the path identifies it."""
     headers = _body_headers(picture) if picture else None
     body = picture.body(0, picture.length) if picture else None
-    with await door.once("POST", path, headers=headers, body=body) as answer:
+    with await transport.once("POST", path, headers=headers, body=body) as answer:
         return await answer.document("was_sent" if answer.status == 208 else "checksum")
 
 
-async def offer_after(door: Door, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
+async def offer_after(transport: Transport, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
     """One attempt to send a picture that continues a key."""
     path = f"/v1/images/after/{ticket.after}?{query}"
-    with await door.once("POST", path, headers=_headers(picture, ticket.key), body=picture.body(0, picture.length)) as answer:
+    with await transport.once("POST", path, headers=_headers(picture, ticket.key), body=picture.body(0, picture.length)) as answer:
         return checked(picture, await answer.document("checksum"))
 
 
@@ -124,9 +124,9 @@ def _headers(picture: Picture, key: str) -> dict[str, str]:
     return {**_body_headers(picture), "Idempotency-Key": key}
 
 
-async def _send_after(door: Door, picture: Picture, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
+async def _send_after(transport: Transport, picture: Picture, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
     """None if the picture has certainly not arrived, and needs a new key."""
-    retries = door.retries()
+    retries = transport.retries()
     attempts = int(is_in_doubt)
 
     def pieces() -> Iterator[bytes]:
@@ -137,7 +137,7 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
     while True:
         try:
             body = picture.body(0, picture.length)._replace(pieces=pieces)
-            with await door.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
+            with await transport.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
                 return await answer.document()
         except HeliographError as failure:
             if reason_of(failure) == UNROUTED:
@@ -147,24 +147,24 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
                 return None
             if failure.status in (404, 413) and reason_of(failure) != UNKNOWN_RECEIVER:
                 # A proxy refuses it, but an earlier attempt may have been accepted. Only a gateway that gets it can tell.
-                door.leave()
+                transport.leave()
                 failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")
             await retries.after(failure)
 
 
-async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
+async def _send_first(transport: Transport, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
     body = picture.body(0, picture.length)
     # A gateway that would drop a path or labels refuses the longer route.
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
     try:
-        return await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
+        return await transport.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
     except ForeignError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
         checksum = f"{picture.checksum:016x}"
         facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
-        with door.pinned():
-            return await _Resumable(door, picture, facts, details, refusal).send()
+        with transport.pinned():
+            return await _Resumable(transport, picture, facts, details, refusal).send()
 
 
 def checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
@@ -183,9 +183,9 @@ class _Resumable:
     """An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again."""
 
     def __init__(
-        self, door: Door, picture: Picture, facts: Mapping[str, str], details: Details, refusal: HeliographError
+        self, transport: Transport, picture: Picture, facts: Mapping[str, str], details: Details, refusal: HeliographError
     ) -> None:
-        self._door, self._picture, self._refusal = door, picture, refusal
+        self._transport, self._picture, self._refusal = transport, picture, refusal
         self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
         self._endpoint = f"/v1/uploads?{details.query}".rstrip("?")
         self._path: str | None = None
@@ -197,12 +197,12 @@ class _Resumable:
             return await self._send()
         except HeliographError as failure:
             if self._path and is_final(failure):
-                with contextlib.suppress(HeliographError), await self._door.once("DELETE", self._path, headers=_TUS):
+                with contextlib.suppress(HeliographError), await self._transport.once("DELETE", self._path, headers=_TUS):
                     pass
             raise
 
     async def _send(self) -> dict[str, Any]:
-        retries, furthest = self._door.retries(), 0
+        retries, furthest = self._transport.retries(), 0
         refusals: list[HeliographError] = []
         while True:
             before = self._offset
@@ -230,13 +230,13 @@ class _Resumable:
         start, length = self._offset, self._picture.length
         if self._path is None:
             headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
-            return await self._door.once("POST", self._endpoint, headers=headers)
+            return await self._transport.once("POST", self._endpoint, headers=headers)
         if start is None:
-            return await self._door.once("HEAD", self._path, headers=_TUS)
+            return await self._transport.once("HEAD", self._path, headers=_TUS)
         end = min(start + _PIECE_BYTES, length)
         headers = {**_TUS, "Upload-Offset": str(start), "Content-Type": "application/offset+octet-stream"}
         body = self._picture.body(start, end)
-        return await self._door.once("PATCH", self._path, headers=headers, body=body)
+        return await self._transport.once("PATCH", self._path, headers=headers, body=body)
 
     def _note(self, answer: Answer) -> dict[str, Any] | None:
         """Notes how far the upload is. Returns the receipt, if there is one."""

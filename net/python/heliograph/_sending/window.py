@@ -11,7 +11,7 @@ from .._shared.errors import HeliographError
 from .._shared.log import LOG, summary_of
 from .._shared.source import BYTES, picture_of
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX, ITEMS_MAX
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .dispatch import Dispatcher, Entry
 from .parcel import Parcel, Receipt, described, receipt_of, with_array_as_bytes
 from .upload import Uploader
@@ -26,16 +26,16 @@ _UNSEEN_MAX = 1024
 class Window:
     """An ordered stream. A refusal concerns one image. Any other failure ends the stream, since that image may still arrive."""
 
-    def __init__(self, door: Door, uploader: Uploader) -> None:
-        self._runtime = door.runtime
-        self._dispatcher = Dispatcher(door, uploader)
-        self._changed = Condition(door.runtime)
+    def __init__(self, transport: Transport, uploader: Uploader) -> None:
+        self._runtime = transport.runtime
+        self._dispatcher = Dispatcher(transport, uploader)
+        self._changed = Condition(transport.runtime)
         self._lock = threading.RLock()  # guards what follows; never held across a wait
         self._queue: list[Entry] = []  # all without an outcome
         self._bytes = 0
         self._unseen: dict[Entry, Exception] = {}
         self._end: Exception | None = None
-        self._cancel = door.runtime.spawn(self._run(), "heliograph-sending")
+        self._cancel = transport.runtime.spawn(self._run(), "heliograph-sending")
 
     async def send(self, image: object, parcel: Parcel) -> Entry:
         """When this returns, the caller may change or delete its source."""

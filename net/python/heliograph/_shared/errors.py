@@ -34,7 +34,7 @@ class ForeignError(HeliographError):
 
 
 class StrangerError(HeliographError):
-    """The gateway belongs to another cluster than the client. Callers of a door never see it."""
+    """The gateway belongs to another cluster than the client. Callers of a transport never see it."""
 
 
 class UntrustedError(HeliographError):

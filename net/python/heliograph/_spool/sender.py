@@ -22,7 +22,7 @@ from .._shared.log import LOG, Reminder
 from .._shared.source import Picture
 from .._transport.blocking import Blocking
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEMS_MAX, Item
-from .._transport.door import Door, Retries, is_final, is_key_refused
+from .._transport.transport import Transport, Retries, is_final, is_key_refused
 from .._transport.reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of, refusal_of
 from .folder import Frame, SpoolFolder
 from .format import DamagedError, Head, Note
@@ -54,11 +54,11 @@ class _Loaded(NamedTuple):
 class SpoolSender:
     """It blocks, also for asyncio, where a camera that holds up the event loop would starve a task."""
 
-    def __init__(self, door: Door, folder: SpoolFolder, on_outcome: Callable[[Frame, dict[str, Any] | Exception], None]) -> None:
-        self._door = door.with_retries(lambda door: _Retries(door, self._on_retry))
-        self._door.runtime = Blocking()
+    def __init__(self, transport: Transport, folder: SpoolFolder, on_outcome: Callable[[Frame, dict[str, Any] | Exception], None]) -> None:
+        self._transport = transport.with_retries(lambda transport: _Retries(transport, self._on_retry))
+        self._transport.runtime = Blocking()
         # Its keys are its own: another request must not continue one while the disk still has its former frame.
-        self._uploader = Uploader(self._door)
+        self._uploader = Uploader(self._transport)
         self._folder = folder
         self._on_outcome = on_outcome
         self._turns = Turns()
@@ -157,7 +157,7 @@ class SpoolSender:
             key, after, _ = one.ticket()
             items.append(Item({"query": one.item_query(), "key": key, **({"after": after} if after else {})}, one.data))
         sender = batch[0].head.sender
-        answers, is_rest_in_doubt = await self._uploader.bundles.post(self._door, f"/v1/batch/images?{urlencode({'from': sender})}", items)
+        answers, is_rest_in_doubt = await self._uploader.bundles.post(self._transport, f"/v1/batch/images?{urlencode({'from': sender})}", items)
         is_halted = bool(answers) and answers[-1]["status"] in (409, 507)
         for one in batch[len(answers) :]:
             one.frame.is_in_doubt |= is_rest_in_doubt and not is_halted
@@ -182,10 +182,10 @@ class SpoolSender:
         picture = Picture(io.BytesIO(data))
         query = {"from": head.sender, "to": head.to, "name": head.name}
         details = Details.of_query(head.details)
-        token = self._door.keys.token
+        token = self._transport.keys.token
         try:
             if ticket.after:
-                receipt = await offer_after(self._door, picture, query_of(query, details), ticket)
+                receipt = await offer_after(self._transport, picture, query_of(query, details), ticket)
                 self._uploader.on_accepted(head.sender, ticket, receipt)
             else:
                 receipt = await self._uploader.send(picture, query, details, ticket)
@@ -194,14 +194,14 @@ class SpoolSender:
             if isinstance(failure, ForeignError) and failure.status == 413:
                 self._too_large_bytes = min(self._too_large_bytes, len(data))
             if reason_of(failure) == FORGOTTEN:
-                self._uploader = Uploader(self._door)  # Its idle keys are as old.
+                self._uploader = Uploader(self._transport)  # Its idle keys are as old.
             if ticket.after and _needs_new_key(frame, failure):
                 self._folder.set_ticket(frame, str(uuid.uuid4()), None)
-            elif await self._concerns_frame(failure) and self._door.keys.token == token:
+            elif await self._concerns_frame(failure) and self._transport.keys.token == token:
                 self._set_aside(frame, failure)
             else:
                 if is_final(failure):
-                    self._door.leave()
+                    self._transport.leave()
                 raise
             return False
         frame.is_in_doubt = True  # In case its file cannot be deleted.
@@ -217,7 +217,7 @@ class SpoolSender:
         if is_key_refused(failure):
             # Either the key is invalid, or it does not allow this frame's names.
             try:
-                with await self._door.once("GET", "/v1/rights") as answer:
+                with await self._transport.once("GET", "/v1/rights") as answer:
                     await answer.document("has_keys")
             except HeliographError:
                 return False
@@ -248,8 +248,8 @@ class SpoolSender:
 
 
 class _Retries(Retries):
-    def __init__(self, door: Door, on_retry: Callable[[HeliographError], None]) -> None:
-        super().__init__(door, _REQUEST_SECONDS)
+    def __init__(self, transport: Transport, on_retry: Callable[[HeliographError], None]) -> None:
+        super().__init__(transport, _REQUEST_SECONDS)
         self._on_retry = on_retry
         self._began = time.time()
 

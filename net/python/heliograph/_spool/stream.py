@@ -19,7 +19,7 @@ from .._shared.frames import unwrapped
 from .._shared.log import LOG, Reminder
 from .._shared.source import BYTES, IMAGE_BYTES_MAX, picture_of
 from .._transport.blocking import run
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .folder import Frame, SpoolFolder
 from .format import Head
 from .sender import SpoolSender
@@ -36,12 +36,12 @@ _HEAD_CHARACTERS_MAX = 28 << 10
 class Spooler:
     """As a `Window`, with frames on the disk. `turn` keeps concurrent calls of `send` in order."""
 
-    def __init__(self, door: Door, folder: SpoolFolder, turn: contextlib.AbstractAsyncContextManager[object]) -> None:
-        self._runtime = door.runtime
-        self._patience = door.patience
+    def __init__(self, transport: Transport, folder: SpoolFolder, turn: contextlib.AbstractAsyncContextManager[object]) -> None:
+        self._runtime = transport.runtime
+        self._patience = transport.patience
         self._folder = folder
         self._turn = turn
-        self._sender = SpoolSender(door, folder, self._on_outcome)
+        self._sender = SpoolSender(transport, folder, self._on_outcome)
         #: By nonce, while the caller can still ask for their results.
         self._entries: weakref.WeakValueDictionary[str, Entry] = weakref.WeakValueDictionary()
         self._settled_at = 0.0

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from .._shared.checksum import crc64, is_quick
 from .._shared.errors import HeliographError
 from .._shared.runtime import LIGHT_BYTES_MAX, Body
-from .door import Door, is_final
+from .transport import Transport, is_final
 
 ITEMS_MAX = 128
 ITEM_BYTES_MAX = 1 << 20
@@ -61,10 +61,10 @@ class Bundles:
             count += 1
         return count
 
-    async def post(self, door: Door, path: str, items: Sequence[Item]) -> Reply:
+    async def post(self, transport: Transport, path: str, items: Sequence[Item]) -> Reply:
         """One attempt. It reports no error, since the request for a single image does that."""
         pieces = [item.data for item in items if item.data]
-        listed = await door.runtime.offload(lambda: [_listed(item) for item in items], is_quick(sum(map(len, pieces))))
+        listed = await transport.runtime.offload(lambda: [_listed(item) for item in items], is_quick(sum(map(len, pieces))))
         pieces.insert(0, json.dumps(listed, separators=(",", ":")).encode() + b"\n")
         length = sum(map(len, pieces))
         transmissions = 0
@@ -76,7 +76,7 @@ class Bundles:
             return [b"".join(pieces)] if length < len(items) * LIGHT_BYTES_MAX else pieces
 
         try:
-            with await door.once("POST", path, headers={"Content-Type": "application/octet-stream"}, body=Body(length, transmit)) as answer:
+            with await transport.once("POST", path, headers={"Content-Type": "application/octet-stream"}, body=Body(length, transmit)) as answer:
                 answers = (await answer.document("answers"))["answers"]
         except HeliographError as failure:
             # A proxy does not pass this route on, or limits the size of bodies.

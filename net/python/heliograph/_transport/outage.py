@@ -9,7 +9,7 @@ from typing import Protocol
 
 from .._shared.errors import ForeignError, HeliographError, StoppedError, UntrustedError
 from .._shared.log import Reminder
-from .door import Door, Retries, is_final, is_key_refused
+from .transport import Transport, Retries, is_final, is_key_refused
 
 #: How often a wait looks for a stop. Waiting on the event itself could deadlock with a signal handler that sets it.
 POLL_SECONDS = 0.1
@@ -26,13 +26,13 @@ class Stop(Protocol):
 class Outages:
     """Of one call of `work` or `receive`. `who` begins its log lines."""
 
-    def __init__(self, door: Door, who: str, forever: bool, stop: Stop | None) -> None:
+    def __init__(self, transport: Transport, who: str, forever: bool, stop: Stop | None) -> None:
         if stop is not None and not hasattr(stop, "is_set"):
             raise TypeError(f"`stop` is an Event, not {type(stop).__name__}")
         self.who = who
         self.forever = forever
         self.has_ended = False
-        self._door = door
+        self._transport = transport
         self._stop = stop
         self._is_admitted = False
         self._began: float | None = None  # of the present outage
@@ -45,26 +45,26 @@ class Outages:
         """The call is returning, so its threads repeat no more requests."""
         self.has_ended = True
 
-    def door_for_asking(self) -> Door:
+    def transport_for_asking(self) -> Transport:
         """For requests that a stop makes needless."""
-        return self._door.with_retries(lambda door: _Retries(door, self, 0, lambda: None))
+        return self._transport.with_retries(lambda transport: _Retries(transport, self, 0, lambda: None))
 
-    def door_for_finishing(self, on_wait: Callable[[], None] = lambda: None) -> Door:
+    def transport_for_finishing(self, on_wait: Callable[[], None] = lambda: None) -> Transport:
         """For the requests of an image that has begun. After a stop they get the usual patience."""
-        return self._door.with_retries(lambda door: _Retries(door, self, door.patience, on_wait))
+        return self._transport.with_retries(lambda transport: _Retries(transport, self, transport.patience, on_wait))
 
     async def pause(self, seconds: float) -> None:
         """A stop ends it."""
         until = time.monotonic() + seconds
         while not self.is_stopped() and (left := until - time.monotonic()) > 0:
-            await self._door.runtime.sleep(min(left, POLL_SECONDS))
+            await self._transport.runtime.sleep(min(left, POLL_SECONDS))
 
     def outlasts(self, failure: HeliographError) -> bool:
         """Whether this failure is waited out, however long it lasts."""
         if not self.forever:
             return False
         if is_key_refused(failure):
-            return self._is_admitted and self._door.keys.is_replaceable
+            return self._is_admitted and self._transport.keys.is_replaceable
         # Some proxies answer 404 while they have no server.
         if isinstance(failure, UntrustedError) or (isinstance(failure, ForeignError) and failure.status == 404):
             return self._is_admitted
@@ -83,8 +83,8 @@ class Outages:
 
 
 class _Retries(Retries):
-    def __init__(self, door: Door, outages: Outages, grace_seconds: float, on_wait: Callable[[], None]) -> None:
-        super().__init__(door, math.inf if outages.forever else None, outages.outlasts)
+    def __init__(self, transport: Transport, outages: Outages, grace_seconds: float, on_wait: Callable[[], None]) -> None:
+        super().__init__(transport, math.inf if outages.forever else None, outages.outlasts)
         self._outages = outages
         self._grace_seconds = grace_seconds
         self._on_wait = on_wait

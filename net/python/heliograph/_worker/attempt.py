@@ -35,7 +35,7 @@ class Attempts:
         self._lock = threading.Lock()  # a function either ends in time or is hung
         self._began = 0.0
         self._shift = Shift(outages)
-        self._door = outages.door_for_finishing(lambda: self._shift.leave())
+        self._transport = outages.transport_for_finishing(lambda: self._shift.leave())
 
     async def make(self, jobs: Sequence[Job], shift: Shift) -> bool:
         """False if each image needs a call of its own. Raises what would fail every other image, too."""
@@ -144,7 +144,7 @@ class Attempts:
     async def _has_read(self, job: Job) -> bool:
         """Fails the attempt if the function wanted to read or save its image, and did not after all."""
         try:
-            await job.image._reads.check(self._door, job.image.place)
+            await job.image._reads.check(self._transport, job.image.place)
         except HeliographError as failure:
             is_own = isinstance(failure, UnreadError) and not isinstance(failure.__cause__, (HeliographError, ReplacedError))
             if not is_own and not job.outage():

@@ -50,11 +50,11 @@ class Commits:
 
     async def finish(self, job: Job, on_wait: Callable[[], None] = lambda: None) -> None:
         """Finishes one image, or gives it back. Raises what would fail every other image, too."""
-        door = self._outages.door_for_finishing(on_wait)
+        transport = self._outages.transport_for_finishing(on_wait)
         try:
             if job.parts is not None:
                 try:
-                    return self._on_finished(job, await self._results.deliver(door, job, job.parts, on_wait))
+                    return self._on_finished(job, await self._results.deliver(transport, job, job.parts, on_wait))
                 except HeliographError as failure:
                     if failure.status not in (413, 422) and not job.outage():
                         raise
@@ -62,7 +62,7 @@ class Commits:
             # A hang is counted when it is noticed.
             if job.has_failed and not job.is_hung:
                 self._session.on_failed(job.image.attempt, time.monotonic())
-            await job.lease.give_back(door)
+            await job.lease.give_back(transport)
         except StoppedError as failure:
             LOG.warning("%s stops, and leaves %r unfinished: %s", self._outages.who, job.image.name, failure)
             raise

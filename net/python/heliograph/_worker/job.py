@@ -10,7 +10,7 @@ from .._receiving.image import BaseImage
 from .._sending.outcome import Part
 from .._shared.errors import HeliographError, RejectedError
 from .._shared.log import LOG, reason_of, summary_of
-from .._transport.door import is_final, is_key_refused
+from .._transport.transport import is_final, is_key_refused
 from .._transport.outage import Outages
 from .lease import SINGLED_OUT, Ending, Lease
 

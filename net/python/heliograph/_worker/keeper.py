@@ -8,7 +8,7 @@ import time
 
 from .._shared.errors import HeliographError
 from .._shared.log import LOG
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .._transport.outage import Outages
 from .attempt import Attempts
 from .holdings import Grant, Holdings
@@ -24,8 +24,8 @@ _SILENCE_SECONDS_MIN = 3.0
 class Keeper:
     """It raises no error of the cluster: the worker meets a lasting one by itself."""
 
-    def __init__(self, door: Door, outages: Outages, holdings: Holdings, attempts: Attempts, session: WorkerSession) -> None:
-        self._door = door
+    def __init__(self, transport: Transport, outages: Outages, holdings: Holdings, attempts: Attempts, session: WorkerSession) -> None:
+        self._transport = transport
         self._outages = outages
         self._holdings = holdings
         self._attempts = attempts
@@ -45,20 +45,20 @@ class Keeper:
             self._returning += self._holdings.take_ahead()
         if self._returning:
             with contextlib.suppress(HeliographError):
-                await give_back(self._door.hurried(), self._returning)
+                await give_back(self._transport.hurried(), self._returning)
                 self._returning = []
-        await self._door.runtime.sleep(_RETRY_SECONDS if self._returning else _TICK_SECONDS)
+        await self._transport.runtime.sleep(_RETRY_SECONDS if self._returning else _TICK_SECONDS)
 
     async def _keep(self, grant: Grant) -> None:
         try:
-            await self._renew(self._door.hurried(max(grant.renew_seconds, _SILENCE_SECONDS_MIN)), grant)
+            await self._renew(self._transport.hurried(max(grant.renew_seconds, _SILENCE_SECONDS_MIN)), grant)
         except HeliographError as failure:
             grant.renew_at = time.monotonic() + min(grant.renew_seconds, _RETRY_SECONDS)
             if self._attempts.running:
                 self._outages.on_failure(failure)
 
-    async def _renew(self, door: Door, grant: Grant) -> None:
-        answer = await grant.lease.renew(door, is_waiting=grant.is_shared or not self._attempts.running)
+    async def _renew(self, transport: Transport, grant: Grant) -> None:
+        answer = await grant.lease.renew(transport, is_waiting=grant.is_shared or not self._attempts.running)
         for job in grant.jobs:
             job.attempt_seconds = answer.get("attempt_ms", math.inf) / 1000
         if answer["is_over"]:

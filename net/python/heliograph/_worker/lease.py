@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from .._receiving.reads import inbox_path
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .session import WorkerSession, runs_of
 
 
@@ -22,9 +22,9 @@ class Pool(NamedTuple):
     def path(self, route: str, **query: object) -> str:
         return f"/v1/pools/{quote(self.name, safe='')}/{route}?{urlencode({'inbox': self.inbox, **query})}"
 
-    async def page(self, door: Door) -> dict[str, Any]:
+    async def page(self, transport: Transport) -> dict[str, Any]:
         """Its counts and rules."""
-        return await door.json("GET", f"{inbox_path(self.name)}?inbox={self.inbox}&limit=1", expects="pool")
+        return await transport.json("GET", f"{inbox_path(self.name)}?inbox={self.inbox}&limit=1", expects="pool")
 
 
 class Ending(NamedTuple):
@@ -53,12 +53,12 @@ class Lease:
         self.is_open = False
         self._batch = 0  # how many ids its requests cover, if it stands for a batch
 
-    async def ask(self, door: Door, wait_ms: int, avoids_suspects: bool, batch: int, is_ahead: bool) -> dict[str, Any]:
+    async def ask(self, transport: Transport, wait_ms: int, avoids_suspects: bool, batch: int, is_ahead: bool) -> dict[str, Any]:
         self.is_open = True
         self._batch = max(self._batch, batch)
         ahead = {"ahead": "true"} if is_ahead else {}
         path = self._path("", batch, wait_ms=wait_ms, avoid_suspects=str(avoids_suspects).lower(), **ahead)
-        answer = await door.json("PUT", path, expects="is_over")
+        answer = await transport.json("PUT", path, expects="is_over")
         self.is_open = bool(answer["image"])
         if self.is_open and not answer.get("batch"):
             self._batch = 0
@@ -70,11 +70,11 @@ class Lease:
         lease.is_open = True
         return lease
 
-    async def renew(self, door: Door, is_waiting: bool) -> dict[str, Any]:
-        return await door.json("POST", self._path("/renew", self._batch, waits=str(is_waiting).lower()), expects="is_over")
+    async def renew(self, transport: Transport, is_waiting: bool) -> dict[str, Any]:
+        return await transport.json("POST", self._path("/renew", self._batch, waits=str(is_waiting).lower()), expects="is_over")
 
-    async def give_back(self, door: Door) -> None:
-        await give_back(door, [self])
+    async def give_back(self, transport: Transport) -> None:
+        await give_back(transport, [self])
 
     def _path(self, route: str, batch: int, **query: object) -> str:
         if batch:
@@ -82,7 +82,7 @@ class Lease:
         return self.pool.path(f"leases/{self.number:016x}{route}", worker=self.worker, failures=self.session.failures, **query)
 
 
-async def give_back(door: Door, leases: Iterable[Lease]) -> None:
+async def give_back(transport: Transport, leases: Iterable[Lease]) -> None:
     """Ends those that are open. Consecutive ones that cost no attempt share a request."""
     held = sorted((lease for lease in leases if lease.is_open), key=lambda lease: lease.number)
     # Only `UNTOUCHED` and `SINGLED_OUT` are one object for several leases.
@@ -91,6 +91,6 @@ async def give_back(door: Door, leases: Iterable[Lease]) -> None:
     for run in runs:
         first = run[0]
         batch = len(run) if len(run) > 1 or first.ending is SINGLED_OUT else first._batch
-        await door.json("POST", first._path("/back", batch, **first.ending._asdict()), expects="images")
+        await transport.json("POST", first._path("/back", batch, **first.ending._asdict()), expects="images")
         for lease in run:
             lease.is_open = False

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from .._receiving.bulk_read import ask_for_bytes, read_end, take_bytes
 from .._shared.errors import HeliographError
 from .._transport.bundle import ITEM_BYTES_MAX
-from .._transport.door import Answer, Door
+from .._transport.transport import Answer, Transport
 from .background import Background
 from .job import Job
 
@@ -20,8 +20,8 @@ _WAKE_BYTES = 64 << 10
 class Prefetcher:
     """Of one worker."""
 
-    def __init__(self, door: Door, background: Background) -> None:
-        self._door = door
+    def __init__(self, transport: Transport, background: Background) -> None:
+        self._transport = transport
         self._background = background
         self._queue: deque[list[Job]] = deque()
 
@@ -39,7 +39,7 @@ class Prefetcher:
         if not jobs:
             return
         images = [job.image for job in jobs]
-        with contextlib.suppress(HeliographError), await ask_for_bytes(self._door, images) as answer:
+        with contextlib.suppress(HeliographError), await ask_for_bytes(self._transport, images) as answer:
             await self._receive(answer, jobs)
         for job in jobs:
             job.is_fetching = False
@@ -49,7 +49,7 @@ class Prefetcher:
         for job in jobs:
             if not job.is_fetching:
                 return
-            data = await take_bytes(self._door.runtime, answer, job.image)
+            data = await take_bytes(self._transport.runtime, answer, job.image)
             if data and job.is_fetching:
                 job.image._prefetched = data
                 unannounced += len(data)

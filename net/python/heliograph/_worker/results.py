@@ -15,7 +15,7 @@ from .._shared.errors import ForeignError, HeliographError, StoppedError
 from .._shared.log import Reminder
 from .._shared.source import Picture, picture_of
 from .._transport.bundle import Bundles, Item
-from .._transport.door import Door, is_key_refused
+from .._transport.transport import Transport, is_key_refused
 from .._transport.outage import Outages
 from .job import Job
 
@@ -40,21 +40,21 @@ class Results:
         self._bundles = Bundles()
         self._full = Reminder()
 
-    async def prepare(self, door: Door) -> None:
+    async def prepare(self, transport: Transport) -> None:
         """Finds a sender that the key allows."""
-        if self.receivers and not self._chosen_sender and door.keys.token:
+        if self.receivers and not self._chosen_sender and transport.keys.token:
             # If this fails, a refused result makes up for it.
             with contextlib.suppress(HeliographError):
-                await self._adopt_rights(door, self.receivers)
+                await self._adopt_rights(transport, self.receivers)
 
-    async def deliver(self, door: Door, job: Job, parts: Sequence[Part], on_wait: Callable[[], None]) -> bool:
+    async def deliver(self, transport: Transport, job: Job, parts: Sequence[Part], on_wait: Callable[[], None]) -> bool:
         """Finishes the image. False if it was already gone. Statuses 413 and 422 are the fault of this image alone."""
         if not parts:
             path = job.lease.pool.path(f"images/{job.image.place}/done") + proof_of(job.image)
-            await door.json("POST", path, expects="images")
+            await transport.json("POST", path, expects="images")
         for part in parts:
             try:
-                if not await self._send(door, job, part, on_wait):
+                if not await self._send(transport, job, part, on_wait):
                     return False
             except StoppedError:
                 raise
@@ -71,21 +71,21 @@ class Results:
 
     async def deliver_together(self, jobs: Sequence[Job]) -> set[Job]:
         """One attempt. Returns the jobs that it has finished; `deliver` finds out what is wrong with the others."""
-        door = self._outages.door_for_finishing()
+        transport = self._outages.transport_for_finishing()
         pool = jobs[0].lease.pool
         finished: set[Job] = set()
         without_result = [job for job in jobs if job.parts == []]
         if len(without_result) > 1:
             path = pool.path("batch/done", places=",".join(str(job.image.place) for job in without_result))
             path += proof_of(*(job.image for job in without_result))
-            with contextlib.suppress(HeliographError), await door.once("POST", path) as answer:
+            with contextlib.suppress(HeliographError), await transport.once("POST", path) as answer:
                 await answer.document("images")
                 finished.update(without_result)
         items = {job: Item({"place": job.image.place, "query": job.parts[0].query}, job.parts[0].data) for job in jobs if job.parts}
         if len(items) > 1:
             path = pool.path("batch/results", **{"from": self._sender, "to": self.receivers})
             path += proof_of(*(job.image for job in items))
-            reply = await self._bundles.post(door, path, list(items.values()))
+            reply = await self._bundles.post(transport, path, list(items.values()))
             for job, receipt in zip(items, reply.answers):
                 if receipt["status"] == 0:
                     raise HeliographError(0, receipt["detail"])
@@ -93,24 +93,24 @@ class Results:
                     finished.add(job)
         return finished
 
-    async def _send(self, door: Door, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
+    async def _send(self, transport: Transport, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
         if part.data is None:
-            return await self._offer(door, job, part, None, on_wait) is not None
-        async with picture_of(door.runtime, part.data) as picture:
-            receipt = await self._offer(door, job, part, picture, on_wait)
+            return await self._offer(transport, job, part, None, on_wait) is not None
+        async with picture_of(transport.runtime, part.data) as picture:
+            receipt = await self._offer(transport, job, part, picture, on_wait)
         if receipt and not receipt.get("was_sent"):
             checked(picture, receipt)
         return receipt is not None
 
-    async def _offer(self, door: Door, job: Job, part: Part, picture: Picture | None, on_wait: Callable[[], None]) -> dict[str, Any] | None:
-        retries = door.retries()
+    async def _offer(self, transport: Transport, job: Job, part: Part, picture: Picture | None, on_wait: Callable[[], None]) -> dict[str, Any] | None:
+        retries = transport.retries()
         pause = _PAUSE_SECONDS_MIN
         to = self.receivers if part.to is None else part.to
         while True:
             route = {"from": self._sender, "to": to}
             path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route) + proof_of(job.image)
             try:
-                receipt = await offer_result(door, picture, f"{path}&{part.query}".rstrip("&"))
+                receipt = await offer_result(transport, picture, f"{path}&{part.query}".rstrip("&"))
                 retries.on_progress()
                 return receipt
             except ForeignError as failure:
@@ -120,26 +120,26 @@ class Results:
                     retries.on_progress()
                     self._full.warn(f"{self._outages.who} keeps its result while {to} is full: {failure}")
                     on_wait()
-                    await self._wait_for_space(door, job, failure, pause)
+                    await self._wait_for_space(transport, job, failure, pause)
                     pause = min(2 * pause, _PAUSE_SECONDS_MAX)
                 # While the image is still leased, it is a receiver that was not found.
-                elif failure.status == 404 and (await job.lease.renew(door, is_waiting=True))["is_over"]:
+                elif failure.status == 404 and (await job.lease.renew(transport, is_waiting=True))["is_over"]:
                     return None
                 # A valid key that lacks a right is a mistake, which no wait mends.
-                elif is_key_refused(failure) and not await self._adopt_rights(door, to):
+                elif is_key_refused(failure) and not await self._adopt_rights(transport, to):
                     raise
                 elif self._sender == route["from"]:
                     await retries.after(failure)
 
-    async def _wait_for_space(self, door: Door, job: Job, failure: HeliographError, seconds: float) -> None:
-        await job.lease.renew(door, is_waiting=True)
+    async def _wait_for_space(self, transport: Transport, job: Job, failure: HeliographError, seconds: float) -> None:
+        await job.lease.renew(transport, is_waiting=True)
         await self._outages.pause(seconds)
         if self._outages.is_stopped():
             raise StoppedError(failure.status, str(failure))
 
-    async def _adopt_rights(self, door: Door, to: str) -> bool:
+    async def _adopt_rights(self, transport: Transport, to: str) -> bool:
         """Chooses the sender for the present key. Returns whether that key may send to these receivers."""
-        rights = await door.json("GET", "/v1/rights", expects="send_as")
+        rights = await transport.json("GET", "/v1/rights", expects="send_as")
         if rights["administer"]:
             return True
         plain_names = [pattern for pattern in rights["send_as"] if "*" not in pattern]

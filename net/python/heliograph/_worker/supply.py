@@ -38,13 +38,13 @@ class Supply:
         self.lease = lease
         #: Whether bytes are fetched ahead.
         self.wants_bytes = False
-        self._door = outages.door_for_asking()
+        self._transport = outages.transport_for_asking()
         self._outages = outages
         self._background = background
         self._holdings = holdings
         self._session = lease.session
         self._image_of = image_of
-        self._prefetcher = Prefetcher(self._door, background)
+        self._prefetcher = Prefetcher(self._transport, background)
         self._ordered = 0  # images that the background is asking for
         self._is_dry = False  # the pool seems to have no more images to share
 
@@ -95,7 +95,7 @@ class Supply:
 
     async def _ask(self, wait_ms: int, amount: int, is_ahead: bool) -> Lone | None:
         lease = self.lease
-        answer = await lease.ask(self._door, wait_ms, has_suspect(), amount, is_ahead)
+        answer = await lease.ask(self._transport, wait_ms, has_suspect(), amount, is_ahead)
         shared = answer.get("batch") or []
         self._is_dry = len(shared) < min(amount, 2)
         if self.is_idle():

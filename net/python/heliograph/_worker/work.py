@@ -20,7 +20,7 @@ from .._sending.parcel import names_of
 from .._shared.errors import HeliographError, StoppedError
 from .._shared.handler import Handler
 from .._shared.log import LOG, Reminder
-from .._transport.door import Door
+from .._transport.transport import Transport
 from .._transport.outage import Outages, Stop
 from .attempt import Attempts
 from .background import Background
@@ -59,17 +59,17 @@ class Options(NamedTuple):
     batch_wait: float
 
 
-async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options, late_reads: LateReads) -> int:
+async def work(transport: Transport, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options, late_reads: LateReads) -> int:
     """Returns how many images it has finished."""
     with named(options.worker) as own_name:
-        outages = Outages(door, f"worker {own_name} of {name}", options.forever, options.stop)
+        outages = Outages(transport, f"worker {own_name} of {name}", options.forever, options.stop)
         session = WorkerSession(options.prefetch, options.batch, options.batch_wait, lambda text: LOG.warning(f"{outages.who} {text}"))
         results = Results(outages, name, names_of(options.result_to or ()), options.sender)
         try:
-            page = await outages.door_for_asking().json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
+            page = await outages.transport_for_asking().json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
         except StoppedError:
             return 0
-        await results.prepare(door.hurried())
+        await results.prepare(transport.hurried())
         lease = Lease(Pool(name, page["inbox"]), own_name, session)
         return await _Worker(outages, image_of, handler, results, lease, late_reads).run()
 
@@ -78,20 +78,20 @@ class _Worker:
     def __init__(
         self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, lease: Lease, late_reads: LateReads
     ) -> None:
-        self._door = outages.door_for_asking()
+        self._transport = outages.transport_for_asking()
         self._outages = outages
         self._handler = handler
         self._late_reads = late_reads
         self._session = lease.session
         self._pool = lease.pool
-        self._background = Background(self._door.runtime)
+        self._background = Background(self._transport.runtime)
         self._holdings = Holdings()
         self._supply = Supply(outages, self._background, self._holdings, image_of, lease)
         self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers, late_reads)
         self._commits = Commits(outages, self._background, results, self._session)
 
     async def run(self) -> int:
-        keeper = Keeper(self._door, self._outages, self._holdings, self._attempts, self._session)
+        keeper = Keeper(self._transport, self._outages, self._holdings, self._attempts, self._session)
         try:
             self._background.serve("leases", lambda: self._holdings.grants, keeper.step)
             with contextlib.suppress(StoppedError):
@@ -99,7 +99,7 @@ class _Worker:
             with contextlib.suppress(StoppedError):
                 await self._commits.drain()
         finally:
-            await self._door.runtime.shielded(self._leave())
+            await self._transport.runtime.shielded(self._leave())
         self._late_reads.check()
         return self._commits.count
 
@@ -110,7 +110,7 @@ class _Worker:
             await (self._commits.wait_for_space() if has_more else self._commits.drain())
             if pause := self._session.pause(time.monotonic()):
                 await self._background.until(self._supply.is_idle)
-                await give_back(self._door, self._holdings.take_ahead())
+                await give_back(self._transport, self._holdings.take_ahead())
             is_idle = pause > 0 or not await self._take_shift(has_more)
             if is_idle and not self._outages.forever and await self._is_drained():
                 return
@@ -137,7 +137,7 @@ class _Worker:
     async def _work_on_lone(self, lone: Lone, shift: Shift) -> None:
         may_run = not lone.is_suspect or await shift.be_alone()
         if may_run and lone.is_suspect:
-            await lone.job.lease.renew(self._door, is_waiting=True)
+            await lone.job.lease.renew(self._transport, is_waiting=True)
         if may_run:
             await self._attempt([lone.job], shift)
         await self._commits.finish(lone.job, shift.leave)
@@ -186,7 +186,7 @@ class _Worker:
         leases = [job.lease for grant in self._holdings.grants for job in grant.jobs]
         # Otherwise the leases run out.
         with contextlib.suppress(HeliographError):
-            await give_back(self._door.hurried(), [*leases, self._supply.lease])
+            await give_back(self._transport.hurried(), [*leases, self._supply.lease])
 
     async def _wait_for_abandoned(self) -> None:
         reminder = Reminder()
@@ -195,5 +195,5 @@ class _Worker:
             await self._outages.pause(_PAUSE_SECONDS)
 
     async def _is_drained(self) -> bool:
-        page = await self._pool.page(self._door)
+        page = await self._pool.page(self._transport)
         return bool(page["waiting"] == page["pool"]["failed"])

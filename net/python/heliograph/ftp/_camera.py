@@ -10,7 +10,7 @@ from typing import IO
 from .._shared.errors import HeliographError
 from .._shared.log import LOG
 from .._spool.folder import SpoolFolder
-from .._transport.door import Door
+from .._transport.transport import Transport
 from ._config import CameraConfig, Config
 from ._delivery import Waits
 from ._handover import HANG_UP_SECONDS, Handover
@@ -38,14 +38,14 @@ class _NotWholeError(Exception):
 
 
 class Camera:
-    def __init__(self, own: CameraConfig, config: Config, door: Door, spool: SpoolFolder) -> None:
+    def __init__(self, own: CameraConfig, config: Config, transport: Transport, spool: SpoolFolder) -> None:
         self.name = own.name
         self.own = own
         self.password = Password(own.password)
         self.uploads = Uploads(spool.path.parent, config.image_bytes_max, config.unfinished_bytes, own.resumes)
         self.listing = Listing()
         self.tally = Tally()
-        self.handover = Handover(own, config, door, spool)
+        self.handover = Handover(own, config, transport, spool)
         self.held = self.handover.held
         self._config = config
         self._order = UploadOrder()

@@ -24,7 +24,7 @@ from .._shared.details import Details
 from .._shared.errors import HeliographError
 from .._shared.source import Picture
 from .._transport.blocking import run
-from .._transport.door import Door, Retries
+from .._transport.transport import Transport, Retries
 
 _DOUBTS_MAX = 10_000
 
@@ -42,8 +42,8 @@ class Doubt(NamedTuple):
 class _Retries(Retries):
     """They end at a fixed time, since the camera has a timeout of its own, or when it hangs up. A request that makes progress goes on."""
 
-    def __init__(self, door: Door, deadline: float, waits: Waits) -> None:
-        super().__init__(door)
+    def __init__(self, transport: Transport, deadline: float, waits: Waits) -> None:
+        super().__init__(transport)
         self._waits = waits
         self._deadline = deadline
         self._limit_silence()
@@ -55,15 +55,15 @@ class _Retries(Retries):
         self._limit_silence()
 
     def _limit_silence(self) -> None:
-        self._door.silence_seconds = max(1.0, self._deadline - time.monotonic())
+        self._transport.silence_seconds = max(1.0, self._deadline - time.monotonic())
 
 
 class Delivery:
     """One thread at a time may call it."""
 
-    def __init__(self, door: Door, folder: Path, sender: str, to: str) -> None:
-        self._door = door.with_retries(lambda door: _Retries(door, self._deadline, self._waits))
-        self._uploader = Uploader(self._door)
+    def __init__(self, transport: Transport, folder: Path, sender: str, to: str) -> None:
+        self._transport = transport.with_retries(lambda transport: _Retries(transport, self._deadline, self._waits))
+        self._uploader = Uploader(self._transport)
         self._query = {"from": sender, "to": to, "name": ""}
         self._deadline = 0.0
         self._waits: Waits = lambda _: True

@@ -20,7 +20,7 @@ from .._shared.source import Picture
 from .._spool.folder import SpoolFolder
 from .._spool.format import Head
 from .._spool.stream import Spooler
-from .._transport.door import Door
+from .._transport.transport import Transport
 from ._config import CameraConfig, Config
 from ._delivery import Delivery, Doubt, Waits
 from ._held import Held, HeldFile
@@ -37,14 +37,14 @@ _SPOOLED = "226 Stored in the spool."
 class Handover:
     """One thread at a time may call `take`."""
 
-    def __init__(self, own: CameraConfig, config: Config, door: Door, spool: SpoolFolder) -> None:
+    def __init__(self, own: CameraConfig, config: Config, transport: Transport, spool: SpoolFolder) -> None:
         folder = spool.path.parent
         self._own = own
         self._config = config
         self.spool = spool
-        self._spooler = Spooler(door, spool, contextlib.AsyncExitStack())
+        self._spooler = Spooler(transport, spool, contextlib.AsyncExitStack())
         self.held = Held(folder, config, spool, self._spooler.wake)
-        self._delivery = Delivery(door, folder / "doubts", own.name, own.to)
+        self._delivery = Delivery(transport, folder / "doubts", own.name, own.to)
         #: Why the cluster has not taken the last upload, or has not passed the last check.
         self.failure: str | None = None
         #: It did not wait for its last reply, so it will hardly wait for the next.

@@ -7,32 +7,32 @@ from urllib.parse import urlencode
 
 from .._shared.errors import HeliographError
 from .._transport.blocking import run
-from .._transport.door import Door
+from .._transport.transport import Transport
 from ._config import CameraConfig
 
 _SILENCE_SECONDS = 3.0
 _TUS = {"Tus-Resumable": "1.0.0"}
 
 
-def check_camera(door: Door, camera: CameraConfig) -> HeliographError | None:
+def check_camera(transport: Transport, camera: CameraConfig) -> HeliographError | None:
     """Why the cluster has refused the key, the sender or a receiver, or has not answered."""
     try:
-        run(_begin_and_cancel(door.hurried(_SILENCE_SECONDS), camera))
+        run(_begin_and_cancel(transport.hurried(_SILENCE_SECONDS), camera))
     except HeliographError as failure:
         return failure
     return None
 
 
-async def _begin_and_cancel(door: Door, camera: CameraConfig) -> None:
+async def _begin_and_cancel(transport: Transport, camera: CameraConfig) -> None:
     """A gateway checks all of that when a resumable upload begins. It gets no byte, so no image comes of it."""
     path = f"/v1/uploads?{urlencode({'from': camera.name, 'to': camera.to, 'path': 'check'})}"
-    retries = door.retries()
+    retries = transport.retries()
     while True:
         try:
-            with await door.once("POST", path, headers={**_TUS, "Upload-Length": "1"}) as answer:
+            with await transport.once("POST", path, headers={**_TUS, "Upload-Length": "1"}) as answer:
                 name = answer.headers.get("Location", "").rsplit("/", 1)[-1]
             break
         except HeliographError as failure:
             await retries.after(failure)
     with contextlib.suppress(HeliographError):
-        (await door.once("DELETE", f"/v1/uploads/{name}", headers=_TUS)).close()
+        (await transport.once("DELETE", f"/v1/uploads/{name}", headers=_TUS)).close()

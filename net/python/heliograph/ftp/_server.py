@@ -16,7 +16,7 @@ from .._shared.log import LOG
 from .._spool.folder import SpoolFolder
 from .._spool.stream import opened_spool
 from .._transport.blocking import Blocking
-from .._transport.door import Door
+from .._transport.transport import Transport
 from ._admission import Admission
 from ._camera import Camera
 from ._config import Config, ConfigError
@@ -37,7 +37,7 @@ _FILES_EACH = 8
 def serve(config: Config) -> bool:
     """Returns whether it was told to stop. Otherwise one of its threads has failed."""
     try:
-        door = Door(Blocking(), config.nodes, None, config.key_file, config.timeout)
+        transport = Transport(Blocking(), config.nodes, None, config.key_file, config.timeout)
     except (HeliographError, OSError, ValueError) as error:
         raise ConfigError(f"[server] nodes or key_file: {error}") from None
     _allow_files(_FILES_EACH * (config.connections_max + len(config.cameras)) + 64)
@@ -46,11 +46,11 @@ def serve(config: Config) -> bool:
     handler = _handler_for(config)
     failed = _watch_threads()
     with contextlib.ExitStack() as stack:
-        cameras = {own.name: Camera(own, config, door, _spool(stack, config, own.name)) for own in config.cameras}
+        cameras = {own.name: Camera(own, config, transport, _spool(stack, config, own.name)) for own in config.cameras}
         _report_former_cameras(config)
         handler.authorizer = Authorizer(cameras)
         admission = Admission(config.connections_max)
-        upkeep = Upkeep(config, door, list(cameras.values()), admission)
+        upkeep = Upkeep(config, transport, list(cameras.values()), admission)
         stopped = threading.Event()
         stack.callback(stopped.set)
         upkeep.start(stopped)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from .._shared.errors import HeliographError, UntrustedError
 from .._shared.log import Reminder
-from .._transport.door import Door, is_final
+from .._transport.transport import Transport, is_final
 from ._admission import Admission
 from ._camera import Camera
 from ._config import Config, ConfigError
@@ -23,10 +23,10 @@ _CHECK_ALL_SECONDS = 60.0
 
 
 class Upkeep:
-    def __init__(self, config: Config, door: Door, cameras: Sequence[Camera], admission: Admission) -> None:
+    def __init__(self, config: Config, transport: Transport, cameras: Sequence[Camera], admission: Admission) -> None:
         """Raises `ConfigError` if the cluster answers, and refuses every camera."""
         self._config = config
-        self._door = door
+        self._transport = transport
         self._cameras = cameras
         self._admission = admission
         self._reminders = {camera.name: Reminder() for camera in cameras}
@@ -60,7 +60,7 @@ class Upkeep:
         refusals = []
         outage: HeliographError | None = None
         for camera in cameras:
-            failure = outage or check_camera(self._door, camera.own)
+            failure = outage or check_camera(self._transport, camera.own)
             camera.handover.failure = str(failure) if failure else None
             reminder = self._reminders[camera.name]
             if failure is None:

@@ -3,8 +3,8 @@
 import random
 
 from heliograph._receiving import claim
-from heliograph._transport import door
+from heliograph._transport import transport
 
 random.SystemRandom.choice = lambda _, choices: choices[0]
-assert door.SILENCE_SECONDS and claim._SILENT_SECONDS
-door.SILENCE_SECONDS = claim._SILENT_SECONDS = 86_400
+assert transport.SILENCE_SECONDS and claim._SILENT_SECONDS
+transport.SILENCE_SECONDS = claim._SILENT_SECONDS = 86_400

@@ -130,7 +130,7 @@ export class Answer {
 }
 
 /** Asks one gateway until it fails, then the next, until the first is back. */
-export class Door {
+export class Transport {
   observer: Observer | undefined;
   readonly patience: number;
   readonly #gateways: Gateways;
@@ -160,8 +160,8 @@ export class Door {
   }
 
   /** A view with an observer of its own. It shares the key, the connections and the order of the addresses. */
-  observed(observer: Observer, patience: number = this.patience): Door {
-    const view = new Door(this.#gateways, patience, this.#token);
+  observed(observer: Observer, patience: number = this.patience): Transport {
+    const view = new Transport(this.#gateways, patience, this.#token);
     view.observer = observer;
     view.#keyFile = this.#keyFile;
     return view;
@@ -402,16 +402,16 @@ export class Door {
 /** The pauses between the attempts of one request, and their end. */
 export class Retries {
   readonly #patience: number;
-  readonly #door: Door;
+  readonly #transport: Transport;
   readonly #observer: Observer | undefined;
   #until: number | undefined;
   #pause = PAUSE_MS_MIN;
   #untrusted = 0;
 
-  constructor(door: Door, patience: number = door.patience) {
+  constructor(transport: Transport, patience: number = transport.patience) {
     this.#patience = patience;
-    this.#door = door;
-    this.#observer = door.observer;
+    this.#transport = transport;
+    this.#observer = transport.observer;
   }
 
   /** Earlier failures no longer count. */
@@ -428,7 +428,7 @@ export class Retries {
     this.#until ??= performance.now() + this.#patience;
     if (this.#observer?.onFailure(failure)) return this.#wait(OUTAGE_PAUSE_MS_MAX);
     this.#untrusted = failure instanceof UntrustedError ? this.#untrusted + 1 : 0;
-    if (isFinal(failure) || this.#untrusted >= this.#door.size || performance.now() >= this.#until) throw failure;
+    if (isFinal(failure) || this.#untrusted >= this.#transport.size || performance.now() >= this.#until) throw failure;
     await this.#wait(PAUSE_MS_MAX);
   }
 

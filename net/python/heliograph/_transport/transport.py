@@ -60,13 +60,13 @@ class _Call(NamedTuple):
 class Answer:
     """An answer whose body is still to be read. Closing it frees its connection."""
 
-    def __init__(self, door: Door, gateway: Gateway, response: Response) -> None:
+    def __init__(self, transport: Transport, gateway: Gateway, response: Response) -> None:
         self.status = response.status
         self.headers = response.headers
         #: The gateway's cluster. `helio gateway` names none, and a proxy may drop the header.
         self.cluster = _cluster_id(response.headers.get(CLUSTER_HEADER))
-        self.silence_seconds = door.silence_seconds
-        self._door = door
+        self.silence_seconds = transport.silence_seconds
+        self._transport = transport
         self._gateway = gateway
         self._response = response
         self._text = b""  # has arrived, and is in no line yet
@@ -93,7 +93,7 @@ class Answer:
                     return b""
         except _BROKEN as error:
             if isinstance(error, socket.timeout):
-                self._door.leave(self._gateway)
+                self._transport.leave(self._gateway)
             return b""
         line, _, self._text = self._text.partition(b"\n")
         return line + b"\n"
@@ -115,7 +115,7 @@ class Answer:
 
     def fails(self, what: str) -> HeliographError:
         """The error for an answer that is of no use. Later requests go to the next address."""
-        self._door.leave(self._gateway)
+        self._transport.leave(self._gateway)
         return HeliographError(0, f"{self._gateway.address} {what}: check the address, and any proxy in between")
 
     async def refusal(self) -> HeliographError:
@@ -159,14 +159,14 @@ class Answer:
             raise self.fails(f"broke off its answer ({error!r})") from error
 
 
-class Door:
+class Transport:
     """Asks one gateway until it fails, then the next, until the first is back. Many threads or tasks may ask at once."""
 
     def __init__(
         self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, key_file: str | os.PathLike[str] | None, patience: float
     ) -> None:
         self._gateways = Gateways(addresses)
-        self._retries: Callable[[Door], Retries] = Retries
+        self._retries: Callable[[Transport], Retries] = Retries
         self.runtime = runtime
         self.keys = Keys(token, key_file)
         self.patience = patience
@@ -184,17 +184,17 @@ class Door:
         """Whether the next success chooses the client's cluster."""
         return self._gateways.has_choice and not self._gateways.affinity.has_succeeded
 
-    def with_retries(self, retries: Callable[[Door], Retries]) -> Door:
+    def with_retries(self, retries: Callable[[Transport], Retries]) -> Transport:
         """The same gateways, keys and connections, with another rule for repeating requests."""
-        door = copy.copy(self)
-        door._retries = retries
-        return door
+        transport = copy.copy(self)
+        transport._retries = retries
+        return transport
 
-    def hurried(self, silence_seconds: float = _HURRIED_SECONDS) -> Door:
+    def hurried(self, silence_seconds: float = _HURRIED_SECONDS) -> Transport:
         """The same, for requests that try each address once, and briefly."""
-        door = self.with_retries(_OneRound)
-        door.silence_seconds = min(silence_seconds, SILENCE_SECONDS)
-        return door
+        transport = self.with_retries(_OneRound)
+        transport.silence_seconds = min(silence_seconds, SILENCE_SECONDS)
+        return transport
 
     def retries(self) -> Retries:
         return self._retries(self)
@@ -464,9 +464,9 @@ class Door:
 class Retries:
     """The pauses between the attempts of one request, and their end. Failures that it `outlasts` never end them."""
 
-    def __init__(self, door: Door, patience: float | None = None, outlasts: Callable[[HeliographError], bool] = lambda _: False) -> None:
-        self._door = door
-        self._patience = door.patience if patience is None else patience
+    def __init__(self, transport: Transport, patience: float | None = None, outlasts: Callable[[HeliographError], bool] = lambda _: False) -> None:
+        self._transport = transport
+        self._patience = transport.patience if patience is None else patience
         self._outlasts = outlasts
         self._reset()
 
@@ -483,23 +483,23 @@ class Retries:
         """Waits until the next attempt is due, or raises the failure."""
         self._until = self._until or time.monotonic() + self._patience
         self._untrusted = self._untrusted + 1 if isinstance(failure, UntrustedError) else 0
-        is_over = is_final(failure) or self._untrusted >= len(self._door) or time.monotonic() >= self._until
+        is_over = is_final(failure) or self._untrusted >= len(self._transport) or time.monotonic() >= self._until
         if is_over and not self._outlasts(failure):
             raise failure
         if is_final(failure):
-            self._door.leave()
-        await self._door.runtime.sleep(self._pause)
+            self._transport.leave()
+        await self._transport.runtime.sleep(self._pause)
         self._pause = min(self._pause * 2, _PAUSE_SECONDS_MAX)
 
 
 class _OneRound(Retries):
-    def __init__(self, door: Door) -> None:
-        super().__init__(door, door.silence_seconds)
+    def __init__(self, transport: Transport) -> None:
+        super().__init__(transport, transport.silence_seconds)
         self._attempts = 0
 
     async def after(self, failure: HeliographError) -> None:
         self._attempts += 1
-        if self._attempts >= len(self._door):
+        if self._attempts >= len(self._transport):
             raise failure
         await super().after(failure)
 
