@@ -22,10 +22,10 @@ from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
 from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
-from ._sending import parcel as _parcel
+from ._sending import request as _request
 from ._sending.dispatch import Entry
 from ._sending.outcome import NO_RESULT, Output, PassOn, Result
-from ._sending.parcel import Receipt, Source
+from ._sending.request import Receipt, Source
 from ._sending.upload import Uploader
 from ._sending.window import Window
 from ._shared.blocking_handler import BlockingHandler
@@ -133,7 +133,7 @@ class SendStream:
 
         With a spool, it waits only for the local disk.
         """
-        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        parcel = _request.SendOptions(sender, to, name, key, path, modified, content_type, labels)
         return Pending(self._window, run(self._window.send(image, parcel)))
 
 
@@ -247,8 +247,8 @@ class Heliograph:
         A file that can seek is sent from its start. Repeated with the same `key`, also by another process, the image is sent once.
         `path` is relative, and ends with the name. A file gives its own time, and its extension the content type.
         """
-        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
-        return run(_parcel.send(self._transport.runtime, self._uploader, image, parcel))
+        parcel = _request.SendOptions(sender, to, name, key, path, modified, content_type, labels)
+        return run(_request.send(self._transport.runtime, self._uploader, image, parcel))
 
     @contextlib.contextmanager
     def sending(self, *, spool: str | os.PathLike[str] | None = None, spool_bytes: int = SPOOL_BYTES) -> Iterator[SendStream]:

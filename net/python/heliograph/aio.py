@@ -21,9 +21,9 @@ from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
 from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
-from ._sending import parcel as _parcel
+from ._sending import request as _request
 from ._sending.dispatch import Entry
-from ._sending.parcel import Receipt, Source
+from ._sending.request import Receipt, Source
 from ._sending.upload import Uploader
 from ._sending.window import Window
 from ._shared.aio_handler import TaskHandler
@@ -122,9 +122,9 @@ class AsyncSendStream:
 
         With a spool, it waits only for the local disk.
         """
-        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        options = _request.SendOptions(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
-            return AsyncPending(self._window, await self._window.send(source, parcel))
+            return AsyncPending(self._window, await self._window.send(source, options))
 
 
 class AsyncHeliograph:
@@ -236,9 +236,9 @@ class AsyncHeliograph:
 
         If this call is cancelled, the image may still arrive.
         """
-        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        options = _request.SendOptions(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
-            return await _parcel.send(self._runtime, self._uploader, source, parcel)
+            return await _request.send(self._runtime, self._uploader, source, options)
 
     @contextlib.asynccontextmanager
     async def sending(

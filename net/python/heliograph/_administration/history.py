@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 from .._receiving.image import AnyImage, BaseImage, ImageOf, proof_of
 from .._receiving.reads import Reads, inbox_path
-from .._sending.parcel import Receipt, names_of
+from .._sending.request import Receipt, names_of
 from .._shared.details import moment_of, ns_of
 from .._shared.errors import HeliographError
 from .._shared.labels import Labels, label_pairs

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 from .._receiving.image import BaseImage
 from .._receiving.reads import inbox_path
-from .._sending.parcel import names_of
+from .._sending.request import names_of
 from .._shared.errors import HeliographError
 from .._shared.runtime import Body
 from .._transport.transport import Transport

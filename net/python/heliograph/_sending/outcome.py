@@ -19,7 +19,7 @@ from .._shared.frames import unwrapped
 from .._shared.handler import Handler
 from .._shared.labels import Labels, label_pairs, removal_pairs
 from .._shared.source import BYTES, IMAGE_BYTES_MAX
-from .parcel import names_of
+from .request import names_of
 
 _OUTPUTS_MAX = 10_000
 #: No valid name, type and labels need more. A server may not even answer a much longer request.

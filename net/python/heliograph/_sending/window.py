@@ -13,7 +13,7 @@ from .._shared.source import BYTES, picture_of
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX, ITEMS_MAX
 from .._transport.transport import Transport
 from .dispatch import Dispatcher, Entry
-from .parcel import Parcel, Receipt, described, receipt_of, with_array_as_bytes
+from .request import SendOptions, Receipt, described, receipt_of, with_array_as_bytes
 from .upload import Uploader
 
 #: One bundle travels while the next one gathers.
@@ -37,18 +37,18 @@ class Window:
         self._end: Exception | None = None
         self._cancel = transport.runtime.spawn(self._run(), "heliograph-sending")
 
-    async def send(self, image: object, parcel: Parcel) -> Entry:
+    async def send(self, image: object, options: SendOptions) -> Entry:
         """When this returns, the caller may change or delete its source."""
-        image, parcel = with_array_as_bytes(image, parcel)
+        image, options = with_array_as_bytes(image, options)
         await self._changed.until(lambda: len(self._queue) < _WINDOW_IMAGES and self._bytes < _WINDOW_BYTES)
         if isinstance(image, BYTES) and memoryview(image).nbytes <= ITEM_BYTES_MAX:
-            return self._add(Entry(bytes(image), *described(image, parcel, None), parcel.key))
+            return self._add(Entry(bytes(image), *described(image, options, None), options.key))
         async with self._runtime.transfer(), picture_of(self._runtime, image) as picture:
-            query, details = described(image, parcel, picture.modified_ns)
+            query, details = described(image, options, picture.modified_ns)
             if picture.length <= ITEM_BYTES_MAX:
                 data = await self._runtime.offload(lambda: b"".join(picture.pieces(0, picture.length)))
-                return self._add(Entry(data, query, details, parcel.key))
-            entry = self._add(Entry(picture, query, details, parcel.key))
+                return self._add(Entry(data, query, details, options.key))
+            entry = self._add(Entry(picture, query, details, options.key))
             await self._changed.until(entry.is_done)
             return entry
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from .._sending.dispatch import Entry
-from .._sending.parcel import Parcel, Receipt, described, receipt_of, stamped
+from .._sending.request import SendOptions, Receipt, described, receipt_of, stamped
 from .._sending.upload import Ticket
 from .._shared.errors import HeliographError
 from .._shared.frames import unwrapped
@@ -49,15 +49,15 @@ class Spooler:
         threading.Thread(target=self._keep_sending, name="heliograph-spool", daemon=True).start()
         threading.Thread(target=self._keep_syncing, name="heliograph-spool-sync", daemon=True).start()
 
-    async def send(self, image: object, parcel: Parcel) -> Entry:
+    async def send(self, image: object, options: SendOptions) -> Entry:
         image = unwrapped(image)
         async with self._turn:
             data, modified_ns = await self._read(image)
-            query, details = described(image, stamped(image, data, parcel, modified_ns), modified_ns)
-            head = Head(query["from"], query["to"], query["name"], details.query, parcel.key or "")
+            query, details = described(image, stamped(image, data, options, modified_ns), modified_ns)
+            head = Head(query["from"], query["to"], query["name"], details.query, options.key or "")
             _check(head, data)
             nonce = os.urandom(8).hex()
-            entry = self._entries[nonce] = Entry(b"", query, details, parcel.key)
+            entry = self._entries[nonce] = Entry(b"", query, details, options.key)
             await self._runtime.offload(lambda: self._folder.add(nonce, head, data))
         self.wake()
         return entry

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from .._receiving.image import BaseImage, ImageOf
 from .._receiving.late_reads import LateReads
 from .._receiving.reads import inbox_path
-from .._sending.parcel import names_of
+from .._sending.request import names_of
 from .._shared.errors import HeliographError, StoppedError
 from .._shared.handler import Handler
 from .._shared.log import LOG, Reminder

@@ -31,7 +31,7 @@ class Receipt:
     notes: tuple[str, ...] = ()
 
 
-class Parcel(NamedTuple):
+class SendOptions(NamedTuple):
     """The options of `send`."""
 
     sender: str
@@ -44,41 +44,41 @@ class Parcel(NamedTuple):
     labels: Labels | None
 
 
-async def send(runtime: Runtime, uploader: Uploader, image: object, parcel: Parcel) -> Receipt:
-    image, parcel = with_array_as_bytes(image, parcel)
+async def send(runtime: Runtime, uploader: Uploader, image: object, options: SendOptions) -> Receipt:
+    image, options = with_array_as_bytes(image, options)
     async with runtime.transfer(), picture_of(runtime, image) as picture:
-        query, details = described(image, parcel, picture.modified_ns)
-        return receipt_of(await uploader.send(picture, query, details, uploader.take_ticket(parcel.sender, parcel.key)))
+        query, details = described(image, options, picture.modified_ns)
+        return receipt_of(await uploader.send(picture, query, details, uploader.take_ticket(options.sender, options.key)))
 
 
-def with_array_as_bytes(image: object, parcel: Parcel) -> tuple[object, Parcel]:
+def with_array_as_bytes(image: object, options: SendOptions) -> tuple[object, SendOptions]:
     """An encoded array becomes bytes, with a frame's defaults. Any other source keeps its own."""
     data = unwrapped(image)
-    return (image, parcel) if data is image else (data, stamped(image, data, parcel, None))
+    return (image, options) if data is image else (data, stamped(image, data, options, None))
 
 
-def stamped(image: object, data: bytes, parcel: Parcel, file_modified_ns: int | None) -> Parcel:
+def stamped(image: object, data: bytes, options: SendOptions, file_modified_ns: int | None) -> SendOptions:
     """Gives a frame what a file would have: a time, a content type, and a name with an extension."""
-    if parcel.modified is None and file_modified_ns is None:
-        parcel = parcel._replace(modified=time.time())
+    if options.modified is None and file_modified_ns is None:
+        options = options._replace(modified=time.time())
     own_name = os.fsdecode(image) if isinstance(image, (str, os.PathLike)) else ""
     kind = kind_of(data)
-    if kind and not own_name and parcel.name is None and parcel.path is None:
-        parcel = parcel._replace(name=f"image{kind.extension}")
-    shown = kind.content_type if kind else type_of(parcel.name or os.fsdecode(parcel.path or ""))
-    return parcel._replace(content_type=parcel.content_type or type_of(own_name) or shown)
+    if kind and not own_name and options.name is None and options.path is None:
+        options = options._replace(name=f"image{kind.extension}")
+    shown = kind.content_type if kind else type_of(options.name or os.fsdecode(options.path or ""))
+    return options._replace(content_type=options.content_type or type_of(own_name) or shown)
 
 
-def described(image: object, parcel: Parcel, file_modified_ns: int | None) -> tuple[dict[str, str], Details]:
+def described(image: object, options: SendOptions, file_modified_ns: int | None) -> tuple[dict[str, str], Details]:
     """An image's sender, receivers and name, and its details."""
     own_name = os.path.basename(os.fsdecode(image)) if isinstance(image, (str, os.PathLike)) else "image"
-    path = os.fsdecode(parcel.path).replace(os.sep, "/") if isinstance(parcel.path, os.PathLike) else parcel.path
-    name = parcel.name
+    path = os.fsdecode(options.path).replace(os.sep, "/") if isinstance(options.path, os.PathLike) else options.path
+    name = options.name
     if name is None:
         name = own_name if path is None else ""
-    query = {"from": parcel.sender, "to": names_of(parcel.to), "name": text_of(name)}
-    modified_ns = file_modified_ns if parcel.modified is None else ns_of(parcel.modified)
-    return query, Details(path, modified_ns, parcel.content_type or type_of(own_name), parcel.labels)
+    query = {"from": options.sender, "to": names_of(options.to), "name": text_of(name)}
+    modified_ns = file_modified_ns if options.modified is None else ns_of(options.modified)
+    return query, Details(path, modified_ns, options.content_type or type_of(own_name), options.labels)
 
 
 def receipt_of(answer: Mapping[str, Any]) -> Receipt:
