@@ -1,11 +1,11 @@
-// The cluster of a client: the one where it first succeeded. A gateway of any other cluster is a stranger.
+// The cluster of a client: the one where it first succeeded. A gateway of any other cluster is foreign.
 //
 // A machine that comes back empty may form a cluster of its own, with the same keys. Only the cluster's id tells them
 // apart.
 
 import { Reminder, warn } from "./log.js";
 
-/** In an answer it names the gateway's cluster. In a request it makes a stranger refuse. */
+/** In an answer it names the gateway's cluster. In a request it makes a foreign gateway refuse. */
 export const CLUSTER_HEADER = "Heliograph-Cluster";
 /** Between attempts to learn the id from a gateway whose answers lack it. */
 const LEARN_MS = 10_000;
@@ -14,7 +14,7 @@ export class Affinity {
   /** None before the first success, and until a gateway has told it. */
   cluster: string | undefined;
   hasSucceeded = false;
-  readonly #strangers = new Reminder();
+  readonly #foreign = new Reminder();
   #learnAt = -Infinity;
 
   /** `lost` is the client's cluster if all its addresses have just answered for another one. */
@@ -27,8 +27,8 @@ export class Affinity {
     this.cluster ??= cluster;
   }
 
-  onStranger(text: string): void {
-    this.#strangers.warn(text);
+  onForeignCluster(text: string): void {
+    this.#foreign.warn(text);
   }
 
   /** Whether a gateway should be asked for the id. */

@@ -1,7 +1,7 @@
 // Several small images in one request: a line of JSON that lists them, and then their bytes.
 
 import type { Transport } from "./transport.js";
-import { ForeignError, type HeliographError, ours } from "./errors.js";
+import { NotGatewayError, type HeliographError, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, codeOf } from "./refusals.js";
 import type { Receipt } from "./upload.js";
 
@@ -66,7 +66,7 @@ export class Bundles {
 function limitAfter(failure: HeliographError, bytes: number): number | undefined {
   const { status } = failure;
   const isUnknown = status === 405 || (status === 404 && codeOf(failure) === NO_SUCH_ROUTE);
-  if (!(failure instanceof ForeignError)) return isUnknown ? 0 : undefined;
+  if (!(failure instanceof NotGatewayError)) return isUnknown ? 0 : undefined;
   if (status === 413) return bytes > PROXY_BYTES_MAX ? PROXY_BYTES_MAX : bytes / 2;
   return [403, 404, 405].includes(status) ? 0 : undefined;
 }

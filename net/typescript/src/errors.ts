@@ -24,13 +24,13 @@ export class RejectedError extends Error {
 export class MisuseError extends TypeError {}
 
 /** The answer is not from a gateway: a proxy wrote it, or another server. */
-export class ForeignError extends HeliographError {}
+export class NotGatewayError extends HeliographError {}
 
 /** The server's certificate was not accepted. */
 export class UntrustedError extends HeliographError {}
 
 /** The gateway belongs to another cluster than the client. Callers of a transport never see it. */
-export class StrangerError extends HeliographError {}
+export class ForeignClusterError extends HeliographError {}
 
 /** No connection came about. */
 export class UnconnectedError extends HeliographError {}

@@ -27,7 +27,7 @@ export class Gateway {
   /** The id that it last told. That holds until `checkedUntil`. */
   cluster: string | undefined;
   checkedUntil = -Infinity;
-  /** When it last showed its cluster after a refusal that a stranger would give. */
+  /** When it last showed its cluster after a refusal that a foreign gateway would give. */
   clearedAt = -Infinity;
 
   constructor(gateways: Gateways, host: Host, ip: string | undefined) {

@@ -1,7 +1,7 @@
 // Which failures a worker or receiver waits out if it runs for ever.
 
 import { type Transport, type Observer, isFinal, isKeyRefused } from "./transport.js";
-import { ForeignError, HeliographError, UntrustedError } from "./errors.js";
+import { NotGatewayError, HeliographError, UntrustedError } from "./errors.js";
 import { Reminder, warn } from "./log.js";
 
 /** Of one call of `work` or `receive`. After its stop, requests have their usual patience. */
@@ -42,7 +42,7 @@ export class Outages implements Observer {
   isPassing(failure: HeliographError): boolean {
     if (isKeyRefused(failure)) return this.#isAdmitted && this.#canReplaceKey;
     // Some proxies answer 404 while they have no server.
-    const isMisrouted = failure instanceof UntrustedError || (failure instanceof ForeignError && failure.status === 404);
+    const isMisrouted = failure instanceof UntrustedError || (failure instanceof NotGatewayError && failure.status === 404);
     return isMisrouted ? this.#isAdmitted : !isFinal(failure);
   }
 

@@ -1,7 +1,7 @@
 // Which images of an inbox the program wanted and did not get. They must not be acknowledged, even if it caught the error.
 
 import type { Transport } from "./transport.js";
-import { ForeignError, HeliographError } from "./errors.js";
+import { NotGatewayError, HeliographError } from "./errors.js";
 
 const UNFINISHED = new Error("its stream has not been read to the end: await whatever reads it");
 
@@ -90,5 +90,5 @@ export class Reads {
 
 /** Whether the cluster itself says that it has no bytes of the image. */
 export function isDamaged(failure: unknown): boolean {
-  return failure instanceof HeliographError && failure.status === 410 && !(failure instanceof ForeignError);
+  return failure instanceof HeliographError && failure.status === 410 && !(failure instanceof NotGatewayError);
 }

@@ -1,6 +1,6 @@
 // Why a gateway has refused a request, as a code. Only this file knows the texts of 0.6.0, which lacks most codes.
 
-import { ForeignError, type HeliographError } from "./errors.js";
+import { NotGatewayError, type HeliographError } from "./errors.js";
 
 /** No rule of a route takes the image. */
 export const UNROUTED = "unrouted";
@@ -34,7 +34,7 @@ export function isUnknown(failure: HeliographError): boolean {
 function codeOfText(failure: HeliographError): string | undefined {
   const { status, message } = failure;
   if (message.startsWith("requests for the host")) return UNKNOWN_HOST;
-  if (failure instanceof ForeignError) return undefined;
+  if (failure instanceof NotGatewayError) return undefined;
   if (status === 401 || (status === 403 && message.includes("this cluster does not know the key"))) return UNKNOWN_KEY;
   return status === 404 && /unknown receiver|registered/.test(message) ? UNKNOWN_RECEIVER : undefined;
 }

@@ -2,7 +2,7 @@
 
 import { Bundles, type Item } from "./bundles.js";
 import { type Transport, isFinal } from "./transport.js";
-import { ForeignError, HeliographError, ours } from "./errors.js";
+import { NotGatewayError, HeliographError, ours } from "./errors.js";
 import type { Input } from "./leasing.js";
 import { Reminder } from "./log.js";
 import type { Part } from "./outcome.js";
@@ -112,7 +112,7 @@ export class Results {
       const path = poolPath(this.#pool, `/images/${facts.place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
       const failure = await uploadResult(transport, picture, path + proofQuery(facts.proof)).then(() => undefined, ours);
       if (!failure) break;
-      if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;
+      if (failure.status === 404 ? failure instanceof NotGatewayError : ![403, 507].includes(failure.status)) throw failure;
       shift.end();
       // If the key was revoked, this waits for a new one.
       const isLeased = await lease.restart();

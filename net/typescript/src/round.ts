@@ -2,12 +2,12 @@
 //
 // It goes on to the next, without a pause, only if the request has certainly had no effect in the client's cluster:
 //
-// - The gateway is a stranger. If all are, the cluster was rebuilt, and the round begins again without the former id.
+// - The gateway is of a foreign cluster. If all are, the cluster was rebuilt, and the round begins again without the former id.
 //   A gateway that does not answer may still be the client's, so that is an outage.
 // - The client has no cluster yet, and this one does not know its key or receiver.
 // - No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
 
-import { ForeignError, HeliographError, StrangerError, UnconnectedError } from "./errors.js";
+import { NotGatewayError, HeliographError, ForeignClusterError, UnconnectedError } from "./errors.js";
 import type { Gateway, Gateways } from "./gateways.js";
 import { RETRY_MS } from "./lookup.js";
 import { UNKNOWN_HOST, UNKNOWN_KEY, codeOf, isUnknown } from "./refusals.js";
@@ -19,7 +19,7 @@ const VISITS_MAX = 4096;
 export class Round {
   /** The id that a gateway must have. */
   cluster: string | undefined;
-  /** The client's cluster, once all gateways have turned out to be strangers. */
+  /** The client's cluster, once all gateways have turned out to be foreign. */
   lost: string | undefined;
   /** The clusters that do not know the key or the receiver. `undefined` stands for any that has told no id. */
   readonly refusers = new Set<string | undefined>();
@@ -27,7 +27,7 @@ export class Round {
   readonly #visited: Set<Gateway>;
   #start: Gateway;
   #last: Gateway;
-  #hasMetStranger = false;
+  #hasMetForeignCluster = false;
   #refusal: { gateway: Gateway; failure: HeliographError } | undefined;
   #outage: HeliographError | undefined;
   /** Of a gateway that may be unused. It does not make a rebuilt cluster an outage. */
@@ -46,9 +46,9 @@ export class Round {
     if (this.#refusal) {
       const { gateway, failure } = this.#refusal;
       const text = `the client's addresses lead to different clusters. It uses ${this.#last}`;
-      this.#gateways.affinity.onStranger(`${text}. Stop the node at ${gateway}, which says: ${failure.message}`);
+      this.#gateways.affinity.onForeignCluster(`${text}. Stop the node at ${gateway}, which says: ${failure.message}`);
     } else if (this.#misnamed) {
-      this.#gateways.affinity.onStranger(this.#misnamed);
+      this.#gateways.affinity.onForeignCluster(this.#misnamed);
     }
   }
 
@@ -56,8 +56,8 @@ export class Round {
   onFailure(failure: HeliographError): void {
     const gateway = this.#last;
     const isUnconnected = failure instanceof UnconnectedError;
-    if (failure instanceof StrangerError) {
-      this.#hasMetStranger = true;
+    if (failure instanceof ForeignClusterError) {
+      this.#hasMetForeignCluster = true;
     } else if (!this.cluster && isUnknown(failure)) {
       this.refusers.add(gateway.cluster);
       // A cluster that knows the key has more to say.
@@ -67,10 +67,10 @@ export class Round {
       this.#outage ??= failure;
     } else if (this.#refusal) {
       const isRefused = failure.status > 0 && failure.status < 500;
-      if (isRefused && failure instanceof ForeignError) return;
+      if (isRefused && failure instanceof NotGatewayError) return;
       if (isRefused) this.#stay();
       throw failure;
-    } else if (gateway.mayBeUnused && (isUnconnected || (this.#hasMetStranger && failure.status === 0))) {
+    } else if (gateway.mayBeUnused && (isUnconnected || (this.#hasMetForeignCluster && failure.status === 0))) {
       this.#absence = failure;
     } else if (isUnconnected) {
       this.#outage = failure;
@@ -81,7 +81,7 @@ export class Round {
 
   /** Throws if none is left. */
   async next(): Promise<Gateway> {
-    const isWide = this.#hasMetStranger || this.#refusal !== undefined;
+    const isWide = this.#hasMetForeignCluster || this.#refusal !== undefined;
     const lookups = (isWide ? this.#gateways.hosts : [this.#last.host]).flatMap(({ lookup }) => lookup ?? []);
     let gateway = this.#unvisited(isWide);
     if (!gateway || gateway.isUnresolved) {
@@ -90,7 +90,7 @@ export class Round {
       gateway = this.#unvisited(isWide);
     }
     if (!gateway) {
-      const failure = this.#refusal?.failure ?? this.#outage ?? (this.#hasMetStranger ? undefined : this.#absence);
+      const failure = this.#refusal?.failure ?? this.#outage ?? (this.#hasMetForeignCluster ? undefined : this.#absence);
       if (failure) throw failure;
       if (lookups.some(({ isStale }) => isStale)) {
         const text = "all known addresses belong to another cluster, and the resolver does not tell if there are more";
@@ -111,7 +111,7 @@ export class Round {
   #beginAgain(): Gateway {
     this.lost = this.cluster;
     this.cluster = undefined;
-    this.#hasMetStranger = false;
+    this.#hasMetForeignCluster = false;
     this.#visited.clear();
     return (this.#start = this.#gateways.present);
   }

@@ -1,7 +1,7 @@
 // The gateways of a cluster: which one is asked, and when a request is repeated.
 
 import { CLUSTER_HEADER, clusterId } from "./affinity.js";
-import { ForeignError, HeliographError, SilenceError, StrangerError, UPGRADE, UnconnectedError, UntrustedError, ours } from "./errors.js";
+import { NotGatewayError, HeliographError, SilenceError, ForeignClusterError, UPGRADE, UnconnectedError, UntrustedError, ours } from "./errors.js";
 import { type Gateway, Gateways } from "./gateways.js";
 import { type Key, KeyFile } from "./keys.js";
 import { RETRY_MS } from "./lookup.js";
@@ -122,10 +122,10 @@ export class Answer {
     const text = await this.text();
     const problem = parsed<{ detail?: unknown; status?: unknown; reason?: unknown }>(text);
     // Many web frameworks write a `detail`, too.
-    const Kind = problem?.status === this.status ? HeliographError : ForeignError;
+    const Kind = problem?.status === this.status ? HeliographError : NotGatewayError;
     if (problem?.detail !== undefined) return withCode(new Kind(this.status, String(problem.detail)), problem.reason);
     const remedy = this.status === 413 ? "raise the proxy's limit for bodies (client_max_body_size in nginx)" : CHECK;
-    return new ForeignError(this.status, `${this.#gateway.address} answered ${this.status} with ${gist(text)}: ${remedy}`);
+    return new NotGatewayError(this.status, `${this.#gateway.address} answered ${this.status} with ${gist(text)}: ${remedy}`);
   }
 }
 
@@ -231,7 +231,7 @@ export class Transport {
     return gateways.present;
   }
 
-  /** Throws `StrangerError` if the gateway is not of `cluster`. */
+  /** Throws `ForeignClusterError` if the gateway is not of `cluster`. */
   async #visit(gateway: Gateway, call: Call, cluster: string | undefined): Promise<Answer> {
     if (!cluster) return this.#askWithKey(gateway, call);
     const isChecked = (gateway.cluster ?? cluster) === cluster && performance.now() < gateway.checkedUntil;
@@ -249,7 +249,7 @@ export class Transport {
     }
   }
 
-  /** Throws `StrangerError` if the gateway is not of `cluster`. One that cannot tell passes. */
+  /** Throws `ForeignClusterError` if the gateway is not of `cluster`. One that cannot tell passes. */
   async #check(gateway: Gateway, asking: Asking, cluster: string): Promise<void> {
     let found: string;
     try {
@@ -258,14 +258,14 @@ export class Transport {
       const failure = ours(error);
       if (codeOf(failure) === UNKNOWN_KEY) {
         gateway.onBroken();
-        throw this.#onStranger(gateway, "does not know the client's key", cluster);
+        throw this.#onForeignCluster(gateway, "does not know the client's key", cluster);
       }
       if (!isFinal(failure)) throw failure;
       // Either a proxy hides the id, or the request itself will be refused as well.
-      if (!isKeyRefused(failure) || failure instanceof ForeignError) gateway.onIdentified(undefined);
+      if (!isKeyRefused(failure) || failure instanceof NotGatewayError) gateway.onIdentified(undefined);
       return;
     }
-    if (found !== cluster) throw this.#onStranger(gateway, `belongs to cluster ${found}`, cluster);
+    if (found !== cluster) throw this.#onForeignCluster(gateway, `belongs to cluster ${found}`, cluster);
   }
 
   /** The id of its cluster. A gateway whose answers lack it must ask all nodes for their status. */
@@ -303,12 +303,12 @@ export class Transport {
     return answer;
   }
 
-  #onStranger(gateway: Gateway, finding: string, cluster: string): StrangerError {
+  #onForeignCluster(gateway: Gateway, finding: string, cluster: string): ForeignClusterError {
     this.leave(gateway);
     const remedy = "stop that node, or restart this program if the cluster was rebuilt";
     const text = `${gateway} ${finding}, so the client stays with cluster ${cluster} and skips it: ${remedy}`;
-    this.#gateways.affinity.onStranger(text);
-    return new StrangerError(0, text);
+    this.#gateways.affinity.onForeignCluster(text);
+    return new ForeignClusterError(0, text);
   }
 
   async #askWithKey(gateway: Gateway, call: Call, cluster?: string): Promise<Answer> {
@@ -329,7 +329,7 @@ export class Transport {
     const answer = await this.#reach(gateway, { ...call, headers: { ...call.headers, ...meant } }, key);
     if (cluster && (answer.cluster ?? cluster) !== cluster) {
       answer.close();
-      throw this.#onStranger(gateway, `belongs to cluster ${answer.cluster}`, cluster);
+      throw this.#onForeignCluster(gateway, `belongs to cluster ${answer.cluster}`, cluster);
     }
     if (answer.status >= 200 && answer.status < 300) return answer;
     const failure = await answer.refusal();

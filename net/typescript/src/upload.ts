@@ -2,7 +2,7 @@
 
 import { type Details, described } from "./details.js";
 import { type Answer, type Transport, Retries, isFinal, parsed } from "./transport.js";
-import { ForeignError, HeliographError, UPGRADE, ours } from "./errors.js";
+import { NotGatewayError, HeliographError, UPGRADE, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, UNROUTED, codeOf } from "./refusals.js";
 import { type Picture, type Source, measure } from "./source.js";
 
@@ -130,9 +130,9 @@ async function uploadAfter(transport: Transport, upload: Upload, { key, after, m
     } catch (error) {
       let failure = ours(error);
       if (codeOf(failure) === UNROUTED) throw failure;
-      const isRefused = failure.status === 409 && !(failure instanceof ForeignError);
+      const isRefused = failure.status === 409 && !(failure instanceof NotGatewayError);
       if (isRefused || (isFirst && isFinal(failure))) return undefined;
-      const isUnheard = failure instanceof ForeignError || codeOf(failure) === NO_SUCH_ROUTE;
+      const isUnheard = failure instanceof NotGatewayError || codeOf(failure) === NO_SUCH_ROUTE;
       if (isUnheard && [404, 413].includes(failure.status)) {
         // A proxy refuses it, but an earlier attempt may have been accepted. Only a gateway that gets it can tell.
         transport.leave();
@@ -152,7 +152,7 @@ async function uploadFirst(transport: Transport, { picture, query, details }: Up
   try {
     return await transport.json<Receipt>("POST", path, { headers, body });
   } catch (error) {
-    if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
+    if (!(error instanceof NotGatewayError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
     return new Resumable(transport, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
@@ -264,7 +264,7 @@ class Resumable {
       [this.#path, offset] = [`/v1/uploads/${answer.headers.get("Location")?.split("/").pop()}`, 0];
       this.#notes = answer.headers.get("Heliograph-Note");
       const remedy = `An upload in pieces gets no receipt: check the proxy, or ${UPGRADE}`;
-      if (said === null) throw new ForeignError(413, `${this.#refusal.message}. ${remedy}`);
+      if (said === null) throw new NotGatewayError(413, `${this.#refusal.message}. ${remedy}`);
     }
     const receipt = parsed<Receipt>(said ?? "");
     const notes = [this.#notes, answer.headers.get("Heliograph-Note")].flatMap((note) => note ?? []);

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
-from .._shared.errors import ForeignError, HeliographError, UnreadError
+from .._shared.errors import NotGatewayError, HeliographError, UnreadError
 from .._shared.runtime import T
 from .._transport.transport import Transport
 
@@ -88,7 +88,7 @@ class Reads:
 
 def is_damaged(failure: BaseException) -> bool:
     """Whether the cluster itself says that it has no bytes of the image."""
-    return isinstance(failure, HeliographError) and failure.status == 410 and not isinstance(failure, ForeignError)
+    return isinstance(failure, HeliographError) and failure.status == 410 and not isinstance(failure, NotGatewayError)
 
 
 def inbox_path(name: str) -> str:

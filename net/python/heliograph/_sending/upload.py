@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from .._shared.details import Details
-from .._shared.errors import UPGRADE, ForeignError, HeliographError
+from .._shared.errors import UPGRADE, NotGatewayError, HeliographError
 from .._shared.source import Picture
 from .._transport.bundle import Bundles
 from .._transport.transport import Answer, Transport, document, is_final
@@ -142,7 +142,7 @@ async def _send_after(transport: Transport, picture: Picture, address: str, key:
         except HeliographError as failure:
             if reason_of(failure) == UNROUTED:
                 raise
-            is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
+            is_refused = failure.status == 409 and not isinstance(failure, NotGatewayError)
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
                 return None
             if failure.status in (404, 413) and reason_of(failure) != UNKNOWN_RECEIVER:
@@ -158,7 +158,7 @@ async def _send_first(transport: Transport, picture: Picture, query: Mapping[str
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
     try:
         return await transport.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
-    except ForeignError as refusal:
+    except NotGatewayError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
         checksum = f"{picture.checksum:016x}"
@@ -245,7 +245,7 @@ class _Resumable:
             self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
             self._notes = answer.headers.get_all("Heliograph-Note", [])
             if receipt is None:
-                raise ForeignError(413, f"{self._refusal}. An upload in pieces gets no receipt: check the proxy, or {UPGRADE}")
+                raise NotGatewayError(413, f"{self._refusal}. An upload in pieces gets no receipt: check the proxy, or {UPGRADE}")
         if receipt is not None and receipt != "pending":
             notes = dict.fromkeys([*self._notes, *answer.headers.get_all("Heliograph-Note", [])])
             return {"notes": list(notes), **document(receipt)}

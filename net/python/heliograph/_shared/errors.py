@@ -29,11 +29,11 @@ class SpoolFullError(HeliographError):
     """A spool or its disk is full, so `send` did not take the frame. The stream goes on."""
 
 
-class ForeignError(HeliographError):
+class NotGatewayError(HeliographError):
     """The answer is not from a gateway: a proxy wrote it, or another server."""
 
 
-class StrangerError(HeliographError):
+class ForeignClusterError(HeliographError):
     """The gateway belongs to another cluster than the client. Callers of a transport never see it."""
 
 

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 
 from .._sending.upload import Ticket, Uploader, offer_after, query_of
 from .._shared.details import Details
-from .._shared.errors import ForeignError, HeliographError
+from .._shared.errors import NotGatewayError, HeliographError
 from .._shared.log import LOG, Reminder
 from .._shared.source import Picture
 from .._transport.blocking import Blocking
@@ -191,7 +191,7 @@ class SpoolSender:
                 receipt = await self._uploader.send(picture, query, details, ticket)
         except HeliographError as failure:
             frame.is_in_doubt |= _leaves_doubt(failure)
-            if isinstance(failure, ForeignError) and failure.status == 413:
+            if isinstance(failure, NotGatewayError) and failure.status == 413:
                 self._too_large_bytes = min(self._too_large_bytes, len(data))
             if reason_of(failure) == FORGOTTEN:
                 self._uploader = Uploader(self._transport)  # Its idle keys are as old.
@@ -210,7 +210,7 @@ class SpoolSender:
 
     async def _concerns_frame(self, failure: HeliographError) -> bool:
         """Whether other frames may fare better. Otherwise all wait, and keep their order."""
-        if isinstance(failure, ForeignError):
+        if isinstance(failure, NotGatewayError):
             return failure.status in (413, 414, 431)
         if reason_of(failure) == UNKNOWN_KEY:
             return False
@@ -269,4 +269,4 @@ def _needs_new_key(frame: Frame, failure: HeliographError) -> bool:
     """Whether a frame that continues a key has certainly not arrived, and may do so under another."""
     if not frame.is_in_doubt:
         return is_final(failure)
-    return failure.status == 409 and not isinstance(failure, ForeignError) and reason_of(failure) != FORGOTTEN
+    return failure.status == 409 and not isinstance(failure, NotGatewayError) and reason_of(failure) != FORGOTTEN

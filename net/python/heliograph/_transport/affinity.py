@@ -1,4 +1,4 @@
-"""The cluster of a client: the one where it first succeeded. A gateway of any other cluster is a stranger.
+"""The cluster of a client: the one where it first succeeded. A gateway of any other cluster is foreign.
 
 A machine that comes back empty may form a cluster of its own, with the same keys. Only the cluster's id tells them apart.
 """
@@ -10,7 +10,7 @@ import time
 
 from .._shared.log import LOG, Reminder
 
-#: In an answer it names the gateway's cluster. In a request it makes a stranger refuse.
+#: In an answer it names the gateway's cluster. In a request it makes a foreign gateway refuse.
 CLUSTER_HEADER = "Heliograph-Cluster"
 #: Between attempts to learn the id from a gateway whose answers lack it.
 _LEARN_SECONDS = 10.0
@@ -24,7 +24,7 @@ class Affinity:
         self.cluster = cluster
         self.has_succeeded = has_succeeded
         self._learn_at = -math.inf
-        self._strangers = Reminder()
+        self._foreign = Reminder()
 
     def __reduce__(self) -> tuple[object, ...]:
         """A copy may run with another clock."""
@@ -38,8 +38,8 @@ class Affinity:
             self.cluster = None
         self.cluster = self.cluster or cluster
 
-    def on_stranger(self, text: str) -> None:
-        self._strangers.warn(text)
+    def on_foreign_cluster(self, text: str) -> None:
+        self._foreign.warn(text)
 
     def learns_now(self) -> bool:
         """Whether a gateway should be asked for the id."""

@@ -37,7 +37,7 @@ class Gateway:
         #: The id that it last told. That holds until `checked_until`.
         self.cluster: str | None = None
         self.checked_until = -math.inf
-        #: When it last showed its cluster after a refusal that a stranger would give.
+        #: When it last showed its cluster after a refusal that a foreign gateway would give.
         self.cleared_at = -math.inf
 
     def __str__(self) -> str:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from .._shared.errors import ForeignError, HeliographError, StoppedError, UntrustedError
+from .._shared.errors import NotGatewayError, HeliographError, StoppedError, UntrustedError
 from .._shared.log import Reminder
 from .transport import Transport, Retries, is_final, is_key_refused
 
@@ -66,7 +66,7 @@ class Outages:
         if is_key_refused(failure):
             return self._is_admitted and self._transport.keys.is_replaceable
         # Some proxies answer 404 while they have no server.
-        if isinstance(failure, UntrustedError) or (isinstance(failure, ForeignError) and failure.status == 404):
+        if isinstance(failure, UntrustedError) or (isinstance(failure, NotGatewayError) and failure.status == 404):
             return self._is_admitted
         return not is_final(failure)
 

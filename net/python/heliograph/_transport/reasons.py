@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .._shared.errors import ForeignError, HeliographError
+from .._shared.errors import NotGatewayError, HeliographError
 
 #: No rule of a route takes the image.
 UNROUTED = "unrouted"
@@ -37,7 +37,7 @@ def reason_of(failure: HeliographError) -> str | None:
         return UNKNOWN_HOST
     if failure.status == 409 and "the sending session has expired" in text:
         return FORGOTTEN
-    if not isinstance(failure, ForeignError):
+    if not isinstance(failure, NotGatewayError):
         if failure.status == 401 or (failure.status == 403 and "this cluster does not know the key" in text):
             return UNKNOWN_KEY
         if failure.status == 404 and ("unknown receiver" in text or "registered" in text):

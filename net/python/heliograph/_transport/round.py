@@ -2,7 +2,7 @@
 
 It goes on to the next, without a pause, only if the request has certainly had no effect in the client's cluster:
 
-- The gateway is a stranger. If all are, the cluster was rebuilt, and the round begins again without the former id.
+- The gateway is of a foreign cluster. If all are, the cluster was rebuilt, and the round begins again without the former id.
   A gateway that does not answer may still be the client's, so that is an outage.
 - The client has no cluster yet, and this one does not know its key or receiver.
 - No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
@@ -10,7 +10,7 @@ It goes on to the next, without a pause, only if the request has certainly had n
 
 from __future__ import annotations
 
-from .._shared.errors import ForeignError, HeliographError, StrangerError
+from .._shared.errors import NotGatewayError, HeliographError, ForeignClusterError
 from .._shared.runtime import Runtime
 from .gateways import Gateway, Gateways
 from .lookup import RETRY_SECONDS
@@ -28,14 +28,14 @@ class Round:
     def __init__(self, gateways: Gateways, start: Gateway) -> None:
         #: The id that a gateway must have.
         self.cluster = gateways.affinity.cluster if gateways.has_choice else None
-        #: The client's cluster, once all gateways have turned out to be strangers.
+        #: The client's cluster, once all gateways have turned out to be foreign.
         self.lost: str | None = None
         #: The clusters that do not know the key or the receiver. None stands for any that has told no id.
         self.refusers: set[str | None] = set()
         self._gateways = gateways
         self._start = self._last = start
         self._visited = {start}
-        self._has_met_stranger = False
+        self._has_met_foreign_cluster = False
         self._refusal: tuple[Gateway, HeliographError] | None = None
         self._outage: HeliographError | None = None
         #: Of a gateway that may be unused. It does not make a rebuilt cluster an outage.
@@ -47,15 +47,15 @@ class Round:
         if self._refusal:
             refuser, refusal = self._refusal
             text = f"the client's addresses lead to different clusters. It uses {self._last}"
-            self._gateways.affinity.on_stranger(f"{text}. Stop the node at {refuser}, which says: {refusal}")
+            self._gateways.affinity.on_foreign_cluster(f"{text}. Stop the node at {refuser}, which says: {refusal}")
         elif self._misnamed:
-            self._gateways.affinity.on_stranger(self._misnamed)
+            self._gateways.affinity.on_foreign_cluster(self._misnamed)
 
     def on_failure(self, failure: HeliographError, is_unconnected: bool) -> None:
         """Raises the failure if it ends the attempt."""
         gateway = self._last
-        if isinstance(failure, StrangerError):
-            self._has_met_stranger = True
+        if isinstance(failure, ForeignClusterError):
+            self._has_met_foreign_cluster = True
         elif self.cluster is None and is_unknown(failure):
             self.refusers.add(gateway.cluster)
             # A cluster that knows the key has more to say.
@@ -65,11 +65,11 @@ class Round:
             self._misnamed = f"the client skips {gateway}, which says: {failure}"
             self._outage = self._outage or failure
         elif self._refusal:
-            if not (isinstance(failure, ForeignError) and failure.status < 500):
+            if not (isinstance(failure, NotGatewayError) and failure.status < 500):
                 if 0 < failure.status < 500:
                     self._stay()
                 raise failure
-        elif gateway.may_be_unused and (is_unconnected or (self._has_met_stranger and failure.status == 0)):
+        elif gateway.may_be_unused and (is_unconnected or (self._has_met_foreign_cluster and failure.status == 0)):
             self._absence = failure
         elif is_unconnected:
             self._outage = failure
@@ -78,7 +78,7 @@ class Round:
 
     async def next(self, runtime: Runtime) -> Gateway:
         """Raises if none is left."""
-        is_wide = self._has_met_stranger or self._refusal is not None
+        is_wide = self._has_met_foreign_cluster or self._refusal is not None
         hosts = self._gateways.hosts if is_wide else [self._last.host]
         lookups = [host.lookup for host in hosts if host.lookup]
         gateway = self._unvisited(is_wide)
@@ -93,7 +93,7 @@ class Round:
                 raise self._refusal[1]
             if self._outage:
                 raise self._outage
-            if self._absence and not self._has_met_stranger:
+            if self._absence and not self._has_met_foreign_cluster:
                 raise self._absence
             if any(lookup.failure or lookup.is_running() for lookup in lookups):
                 text = "all known addresses belong to another cluster, and the resolver does not tell if there are more"
@@ -112,7 +112,7 @@ class Round:
     def _begin_again(self) -> Gateway:
         self.lost = self.cluster
         self.cluster = None
-        self._has_met_stranger = False
+        self._has_met_foreign_cluster = False
         self._visited.clear()
         self._start = self._gateways.present
         return self._start

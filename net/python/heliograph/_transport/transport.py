@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple, final
 
-from .._shared.errors import UPGRADE, ForeignError, HeliographError, SourceError, StrangerError, UntrustedError
+from .._shared.errors import UPGRADE, NotGatewayError, HeliographError, SourceError, ForeignClusterError, UntrustedError
 from .._shared.runtime import Body, OnStream, Request, Response, Runtime
 from .affinity import CLUSTER_HEADER
 from .gateways import Gateway, Gateways
@@ -126,14 +126,14 @@ class Answer:
         with contextlib.suppress(HeliographError, KeyError):
             problem = document(text)
             # Many web frameworks write a `detail`, too.
-            kind = HeliographError if problem.get("status") == self.status else ForeignError
+            kind = HeliographError if problem.get("status") == self.status else NotGatewayError
             return refusal_of(self.status, problem, kind)
         remedy = "check the address, and any proxy in between"
         if self.status == 413:
             remedy = "raise the proxy's limit for bodies (client_max_body_size in nginx)"
         elif 300 <= self.status < 400:
             remedy = f"use the address that it names, {self.headers.get('Location')}"
-        return ForeignError(self.status, f"{self._gateway.address} answered {self.status} with {_gist(text)}: {remedy}")
+        return NotGatewayError(self.status, f"{self._gateway.address} answered {self.status} with {_gist(text)}: {remedy}")
 
     async def _whole(self) -> bytes:
         while await self._read_more():
@@ -271,7 +271,7 @@ class Transport:
         return gateways.present
 
     async def _visit(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
-        """Raises `StrangerError` if the gateway is not of `cluster`."""
+        """Raises `ForeignClusterError` if the gateway is not of `cluster`."""
         if cluster and (gateway.cluster not in (None, cluster) or time.monotonic() >= gateway.checked_until):
             await self._check(gateway, cluster)
         try:
@@ -286,21 +286,21 @@ class Transport:
             raise
 
     async def _check(self, gateway: Gateway, cluster: str) -> None:
-        """Raises `StrangerError` if the gateway is not of `cluster`. One that cannot tell passes."""
+        """Raises `ForeignClusterError` if the gateway is not of `cluster`. One that cannot tell passes."""
         try:
             found = await self._identify(gateway)
         except HeliographError as failure:
             if reason_of(failure) == UNKNOWN_KEY:
                 gateway.on_broken()
-                raise self._on_stranger(gateway, "does not know the client's key", cluster) from failure
+                raise self._on_foreign_cluster(gateway, "does not know the client's key", cluster) from failure
             if not is_final(failure):
                 raise
             # Either a proxy hides the id, or the request itself will be refused as well.
-            if not is_key_refused(failure) or isinstance(failure, ForeignError):
+            if not is_key_refused(failure) or isinstance(failure, NotGatewayError):
                 gateway.on_identified(None)
             return
         if found != cluster:
-            raise self._on_stranger(gateway, f"belongs to cluster {found}", cluster)
+            raise self._on_foreign_cluster(gateway, f"belongs to cluster {found}", cluster)
 
     async def _identify(self, gateway: Gateway) -> str:
         """The id of its cluster. A gateway whose answers lack it must ask all nodes for their status."""
@@ -330,12 +330,12 @@ class Transport:
             return answer.status < 500
         return False
 
-    def _on_stranger(self, gateway: Gateway, finding: str, cluster: str) -> StrangerError:
+    def _on_foreign_cluster(self, gateway: Gateway, finding: str, cluster: str) -> ForeignClusterError:
         self.leave(gateway)
         remedy = "stop that node, or restart this program if the cluster was rebuilt"
         text = f"{gateway} {finding}, so the client stays with cluster {cluster} and skips it: {remedy}"
-        self._gateways.affinity.on_stranger(text)
-        return StrangerError(0, text)
+        self._gateways.affinity.on_foreign_cluster(text)
+        return ForeignClusterError(0, text)
 
     async def _ask_with_key(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
         """A key that is refused and was just replaced gets a second request."""
@@ -355,7 +355,7 @@ class Transport:
         answer = await self._reach(gateway, call, cluster)
         if cluster and answer.cluster not in (None, cluster):
             answer.close()
-            raise self._on_stranger(gateway, f"belongs to cluster {answer.cluster}", cluster)
+            raise self._on_foreign_cluster(gateway, f"belongs to cluster {answer.cluster}", cluster)
         if 200 <= answer.status < 300:
             return answer
         with answer:

@@ -11,7 +11,7 @@ from typing import Any
 from .._receiving.image import proof_of
 from .._sending.outcome import Part
 from .._sending.upload import checked, offer_result
-from .._shared.errors import ForeignError, HeliographError, StoppedError
+from .._shared.errors import NotGatewayError, HeliographError, StoppedError
 from .._shared.log import Reminder
 from .._shared.source import Picture, picture_of
 from .._transport.bundle import Bundles, Item
@@ -113,7 +113,7 @@ class Results:
                 receipt = await offer_result(transport, picture, f"{path}&{part.query}".rstrip("&"))
                 retries.on_progress()
                 return receipt
-            except ForeignError as failure:
+            except NotGatewayError as failure:
                 await retries.after(failure)
             except HeliographError as failure:
                 if failure.status == 507:

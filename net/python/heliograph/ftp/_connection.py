@@ -36,7 +36,7 @@ _UNREAD_BYTES_MAX = 8 << 10
 #: Telnet's interrupt may precede a command.
 _UNREAD_COMMAND = re.compile(rb"^[^A-Za-z\n]*([A-Za-z]+).*\n", re.MULTILINE)
 #: A client may say these during a transfer, and mean it to go on.
-_PATIENT_COMMANDS = {b"NOOP", b"STAT", b"QUIT"}
+_DURING_TRANSFER = {b"NOOP", b"STAT", b"QUIT"}
 #: Of the library's permissions, all but reading. It has none to set a time.
 _PERMISSIONS = "eladfmwM"
 
@@ -353,7 +353,7 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
             raise TransferError("the camera aborted it")
 
     def _has_gone_on(self) -> bool:
-        return not self._unread_commands() <= _PATIENT_COMMANDS
+        return not self._unread_commands() <= _DURING_TRANSFER
 
     def _unread_commands(self) -> set[bytes]:
         """Those that have come during this one. They stay in the library's buffer, which it works off afterwards."""

@@ -33,13 +33,13 @@ class DataConnection:
     def pieces(self, on_wait: OnWait) -> Iterator[memoryview]:
         """The bytes up to the end. Each piece is valid until the next."""
         buffer = memoryview(bytearray(_PIECE_BYTES))
-        while count := self._patiently(lambda: self._read(buffer), on_wait):
+        while count := self._retrying(lambda: self._read(buffer), on_wait):
             yield buffer[:count]
 
     def send(self, data: bytes, on_wait: OnWait) -> None:
         sent = 0
         while True:
-            sent += self._patiently(lambda: self._write(data[sent : sent + _PIECE_BYTES]), on_wait)  # noqa: B023
+            sent += self._retrying(lambda: self._write(data[sent : sent + _PIECE_BYTES]), on_wait)  # noqa: B023
             if sent == len(data):
                 return
 
@@ -67,7 +67,7 @@ class DataConnection:
     def _write(self, data: bytes) -> int:
         return self._socket.send(data)
 
-    def _patiently(self, step: Callable[[], T], on_wait: OnWait) -> T:
+    def _retrying(self, step: Callable[[], T], on_wait: OnWait) -> T:
         while True:
             try:
                 return step()
@@ -89,7 +89,7 @@ class _SecureConnection(DataConnection):
         self._tls.set_accept_state()
 
     def shake_hands(self, on_wait: OnWait) -> None:
-        self._patiently(lambda: self._call(self._tls.do_handshake), on_wait)
+        self._retrying(lambda: self._call(self._tls.do_handshake), on_wait)
 
     def secured(self, context: Any, on_wait: OnWait) -> DataConnection:
         return self
@@ -165,7 +165,7 @@ class PassivePort:
     def __init__(self, host: str, ports: range | None, camera: str, told_host: str) -> None:
         self._listener = _listen(host, ports)
         self._camera = camera
-        self._strangers: set[str] = set()
+        self._other_hosts: set[str] = set()
         self._told_host = told_host
         self.number: int = self._listener.getsockname()[1]
         self.opened = time.monotonic()
@@ -174,8 +174,8 @@ class PassivePort:
 
     @property
     def advice(self) -> str:
-        if self._strangers:
-            return f"it must come from {self._camera}, like the login, and not from {', '.join(self._strangers)}"
+        if self._other_hosts:
+            return f"it must come from {self._camera}, like the login, and not from {', '.join(self._other_hosts)}"
         return f"let the camera reach {self._told_host}:{self.number}; see `passive_ports`, and behind NAT `passive_address`"
 
     def open(self, on_wait: OnWait) -> DataConnection:
@@ -199,7 +199,7 @@ class PassivePort:
                 self._listener.close()
                 self.connection = DataConnection(plain)
             else:
-                self._strangers = {host}
+                self._other_hosts = {host}
                 plain.close()
         return self.connection
 
