@@ -158,8 +158,9 @@ def test_refused_frames_of_one_sender_wait_for_those_of_another(studio):
 
 
 def test_oversized_file_is_refused_unread(studio):
-    with open(studio.folder / "huge", "w+b") as file, studio.sending() as stream:
+    with open(studio.folder / "huge", "wb") as file:
         file.truncate(1 << 40)
+    with open(studio.folder / "huge", "rb") as file, studio.sending() as stream:
         for image in (file, file.name):
             with raises(ValueError, str(1 << 40)):
                 stream.send(image, **studio.names)
