@@ -77,6 +77,7 @@ def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
         "inbox gallery --out received",
     ):
         assert WARNING in network.run(f"helio {command}").stderr, command
+    network.run("helio archive --create archive")
     for command in ("work line --jobs 4 -- true", "archive line --to archive", "inbox line --out pooled"):
         for _ in range(ROUNDS // 2):
             network.run(f"helio send a.jpg --to line; helio {command}")
