@@ -9,6 +9,8 @@ import time
 from collections import Counter
 
 _POLL_SECONDS = 0.002
+#: A connection that is silent for longer is probably forgotten.
+_FORGOTTEN_SECONDS = 30.0
 _TCP_ESTABLISHED = 1
 _TCP_CLOSE = 7
 
@@ -98,6 +100,12 @@ class Admission:
                     slot.evict()
 
     def _least_needed(self, yielding: set[str], hosts: Counter[str]) -> Slot | None:
+        """Those that have not logged in yet count as one camera, so that they do not only evict each other."""
+        now = time.monotonic()
         cameras = Counter(slot.camera for slot in self._slots)
-        idle = (slot for slot in self._slots if slot.host in yielding and slot.busy_until <= time.monotonic())
-        return max(idle, key=lambda slot: (hosts[slot.host], not slot.camera, cameras[slot.camera], -slot.heard_at), default=None)
+
+        def rank(slot: Slot) -> tuple[int, bool, int, float]:
+            silent = now - slot.heard_at
+            return hosts[slot.host], silent > _FORGOTTEN_SECONDS, cameras[slot.camera], silent
+
+        return max((slot for slot in self._slots if slot.host in yielding and slot.busy_until <= now), key=rank, default=None)

@@ -55,7 +55,22 @@ def test_connections_that_were_left_open_make_room(server):
     forgotten = [server.login() for _ in range(50)] + [server.connect() for _ in range(30)]
     assert put(server.login(), "a", b"a") == put(dock, "b", b"b") == 226
     assert forgotten[0].getmultiline().startswith("421")
-    assert ask(forgotten[49], "NOOP").startswith("200"), "connections without a login go first"
+    assert ask(forgotten[49], "NOOP").startswith("200"), "a flood without logins leaves a camera its newest connection"
+
+
+def test_cameras_that_log_in_together_evict_forgotten_connections_and_not_each_other():
+    from heliograph.ftp._admission import Admission, Slot
+
+    admission = Admission(20)
+    with socket.socket() as plain:
+        slots = [Slot(plain, "10.0.0.9") for _ in range(20)]
+    for number, slot in enumerate(slots[:10]):
+        slot.camera = f"camera-{number}"
+        slot.heard_at -= 60
+    assert all(admission.admit(slot) for slot in slots)
+    assert [slot.is_evicted for slot in slots] == [True] * 10 + [False] * 10
+    for slot in slots:
+        admission.release(slot)
 
 
 def test_connections_at_work_have_a_bound(server):
