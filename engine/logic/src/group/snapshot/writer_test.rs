@@ -276,3 +276,15 @@ fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
         |feed: &PoolFeed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true };
     assert_eq!(answered_despite(search, unregister), Err(Refusal::UnknownReceiver));
 }
+
+#[test]
+fn image_that_may_have_been_deleted_before_a_snapshot_is_in_doubt_unless_it_is_retained() {
+    let (mut site, records) = Site::with_an_erased_image();
+    let doubts = |state: &State| records.map(|record| state.is_receipt_in_doubt(record));
+    assert_eq!(doubts(&site.state), [false; 4]);
+    assert_eq!(site.state.inboxes().deleted(&records[2..3]), 1);
+
+    let mut disk = Disk::default();
+    disk.snapshot(&mut site.state, false);
+    assert_eq!(doubts(&disk.load(&site.state)), [false, true, true, false]);
+}

@@ -25,7 +25,7 @@ use proto::ring::Member;
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use crate::group::state::{Outcome, Rebuild, Scan, State};
+use crate::group::state::{Outcome, Scan, State};
 use crate::seam::mutant::{Mutant, with_tiny_pages};
 
 const NAMES: [&str; 3] = ["a", "b", "pool"];
@@ -52,6 +52,18 @@ impl Site {
         let mut site = Site::new();
         site.apply(RecordBody::Enable { version: Version::OWN, is_new: false });
         site
+    }
+
+    /// With the records of four images: retained, received, erased while it waited, and received after that.
+    pub fn with_an_erased_image() -> (Site, [LogIndex; 4]) {
+        let mut site = Site::upgraded();
+        site.retain("b", Some(0), None);
+        let records @ [_, _, erased, _] = ["a", "b", "b", "b"].map(|name| site.send(&[name]));
+        site.receive("a", 1);
+        site.receive("b", 1);
+        site.change("b", HistoryAction::Erase { record: erased, original: site.state.images.at(erased).image });
+        site.receive("b", 3);
+        (site, records)
     }
 
     fn formed(is_new: bool) -> Site {
@@ -527,24 +539,6 @@ fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
     assert_eq!(count(&site, "day/"), all);
     site.apply(RecordBody::Enable { version: Version::WHOLE_PATHS, is_new: false });
     assert_eq!(["day/", "png", "day/*", "*png"].map(|path| count(&site, path)), [0, 0, all, all]);
-}
-
-#[test]
-fn image_that_may_have_been_deleted_before_a_snapshot_is_in_doubt_unless_it_is_retained() {
-    let mut site = Site::upgraded();
-    site.retain("b", Some(0), None);
-    let [retained, received, dropped, later] = ["a", "b", "b", "b"].map(|name| site.send(&[name]));
-    site.receive("a", 1);
-    site.receive("b", 1);
-    site.change("b", HistoryAction::Erase { record: dropped, original: site.state.images.at(dropped).image });
-    site.receive("b", 3);
-    let doubts = |state: &State| [retained, received, dropped, later].map(|record| state.is_receipt_in_doubt(record));
-    assert_eq!((doubts(&site.state), site.state.inboxes().deleted(&[dropped])), ([false; 4], 1));
-
-    let mut rebuild = Rebuild::new(site.state.applied());
-    site.state.freeze();
-    std::iter::from_fn(|| site.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
-    assert_eq!(doubts(&rebuild.finish().unwrap()), [false, true, true, false]);
 }
 
 #[test]
