@@ -4,7 +4,7 @@ import asyncio
 import threading
 
 import pytest
-from heliograph import SourceError
+from heliograph._shared.errors import SourceError
 from heliograph.aio import AsyncHeliograph
 
 
