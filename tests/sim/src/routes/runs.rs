@@ -18,7 +18,7 @@ impl Run {
     pub fn route_changes_while_images_are_sent(&mut self) -> u64 {
         let [archive, ..] = self.hire_historian();
         self.scan(&[ARCHIVE], &[100]);
-        self.reroute(LogIndex(0), TRIAGE);
+        self.reroute(self.world.checks.routes.revision, TRIAGE);
         let first = self.world.checks.routes.revision;
         self.reroute(first, ATTIC);
         self.reroute(first, TRIAGE);
