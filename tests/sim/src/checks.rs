@@ -174,6 +174,11 @@ impl Checks {
         }
     }
 
+    /// The digest of the state after all committed records.
+    pub fn state_digest(&self) -> u64 {
+        self.state.digest()
+    }
+
     /// Checks a node whose state should be that of all committed records.
     pub fn state_of(&mut self, node: NodeId, shard: &Shard) {
         if let Some((applied, digest)) = shard.digest().filter(|(applied, _)| *applied == self.state.applied()) {

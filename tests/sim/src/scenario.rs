@@ -160,7 +160,7 @@ pub struct Done {
     pub caught_up: u64,
     /// Simulated microseconds.
     pub simulated_us: u64,
-    /// Hash of everything users heard: the same for the same seed and program.
+    /// Covers the time and connection of every reply, and the final replicated state. No name in the code affects it.
     pub hash: u64,
 }
 
@@ -648,7 +648,7 @@ impl Run {
             snapshots: self.world.snapshots,
             caught_up: self.world.caught_up,
             simulated_us: self.world.now_us,
-            hash: self.hash,
+            hash: self.hash ^ self.world.checks.state_digest(),
         }
     }
 
@@ -747,8 +747,9 @@ impl Run {
     pub(crate) fn step(&mut self) -> Vec<Heard> {
         let heard = self.world.run();
         for heard in &heard {
-            let said = format!("{} {heard:?}", self.world.now_us);
-            self.hash = self.hash.rotate_left(5) ^ proto::checksum::crc64(said.as_bytes());
+            let (Heard::Reply(conn, ..) | Heard::Closed(conn)) = heard;
+            let event = [self.hash, self.world.now_us, conn.0].map(u64::to_le_bytes);
+            self.hash = proto::checksum::crc64(event.as_flattened());
             self.check_reply(heard);
             self.rude.hear(&mut self.world, heard);
         }
