@@ -12,7 +12,7 @@ pub const ACTIVITY_PAGE: usize = 1024;
 /// Named workers that the leader tells apart in one pool.
 pub const POOL_WORKERS_MAX: usize = 1000;
 /// After it has finished a batch, a worker counts for so long without asking for the next one.
-pub const REST_MS: u64 = 3000;
+pub const BATCH_GRACE_MS: u64 = 3000;
 /// An idle worker is heard each second. One that has no image and was silent for so long is absent.
 const ABSENT_MS: u64 = 5000;
 

@@ -7,7 +7,7 @@ use crate::ids::InboxId;
 /// Pairs of a pool and an archive that a cluster knows.
 pub const ARCHIVES_MAX: usize = 128;
 /// A longer address is cut.
-pub const ADDRESS_BYTES_MAX: usize = 512;
+pub const ARCHIVE_ADDRESS_BYTES_MAX: usize = 512;
 /// The page of `Histories` that begins here lists no inbox, and has the archives.
 pub const ARCHIVES_PAGE: InboxId = InboxId(u64::MAX);
 
@@ -25,12 +25,12 @@ pub struct KnownArchive {
 
 impl KnownArchive {
     /// Whether it is this archive. A copy has its id, and another machine may have another archive at its path.
-    pub fn is(&self, address: &str, id: u64) -> bool {
-        self.id == id && self.address == cut(address)
+    pub fn matches(&self, address: &str, id: u64) -> bool {
+        self.id == id && self.address == truncate_address(address)
     }
 }
 
 /// An address as the cluster keeps it.
-pub fn cut(address: &str) -> &str {
-    &address[..address.floor_char_boundary(ADDRESS_BYTES_MAX)]
+pub fn truncate_address(address: &str) -> &str {
+    &address[..address.floor_char_boundary(ARCHIVE_ADDRESS_BYTES_MAX)]
 }

@@ -58,7 +58,7 @@ pub struct AuditEvent {
     pub last_ms: u64,
     /// Who did it.
     pub by: Author,
-    /// What was done: one of `Action`'s words, or of a later version's.
+    /// What was done: one of `AuditAction`'s words, or of a later version's.
     pub action: String,
     /// The inbox, route, link, key or node; empty for the whole cluster.
     #[wire(with = sparse)]
@@ -95,7 +95,7 @@ pub struct AuditPage {
 /// The kinds of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Action {
+pub enum AuditAction {
     /// Images were erased.
     Erase,
     /// Waiting or retained images were deleted.
@@ -120,41 +120,44 @@ pub enum Action {
     Undo,
 }
 
-impl Action {
+impl AuditAction {
     /// All of them.
-    pub const ALL: &[Action] = &[
-        Action::Erase,
-        Action::Drop,
-        Action::Replay,
-        Action::Retry,
-        Action::Inbox,
-        Action::Route,
-        Action::Link,
-        Action::Key,
-        Action::Member,
-        Action::Setting,
-        Action::Undo,
+    pub const ALL: &[AuditAction] = &[
+        AuditAction::Erase,
+        AuditAction::Drop,
+        AuditAction::Replay,
+        AuditAction::Retry,
+        AuditAction::Inbox,
+        AuditAction::Route,
+        AuditAction::Link,
+        AuditAction::Key,
+        AuditAction::Member,
+        AuditAction::Setting,
+        AuditAction::Undo,
     ];
 
     /// As in `AuditEvent::action`.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Action::Erase => "erase",
-            Action::Drop => "drop",
-            Action::Replay => "replay",
-            Action::Retry => "retry",
-            Action::Inbox => "inbox",
-            Action::Route => "route",
-            Action::Link => "link",
-            Action::Key => "key",
-            Action::Member => "member",
-            Action::Setting => "setting",
-            Action::Undo => "undo",
+            AuditAction::Erase => "erase",
+            AuditAction::Drop => "drop",
+            AuditAction::Replay => "replay",
+            AuditAction::Retry => "retry",
+            AuditAction::Inbox => "inbox",
+            AuditAction::Route => "route",
+            AuditAction::Link => "link",
+            AuditAction::Key => "key",
+            AuditAction::Member => "member",
+            AuditAction::Setting => "setting",
+            AuditAction::Undo => "undo",
         }
     }
 
     /// Whether its events count images.
-    pub fn counts(self) -> bool {
-        matches!(self, Action::Erase | Action::Drop | Action::Replay | Action::Retry | Action::Undo)
+    pub fn counts_images(self) -> bool {
+        matches!(
+            self,
+            AuditAction::Erase | AuditAction::Drop | AuditAction::Replay | AuditAction::Retry | AuditAction::Undo
+        )
     }
 }

@@ -7,21 +7,21 @@ use wire_derive::Wire;
 use crate::inboxes::WaitingImage;
 
 /// Images of a batch.
-pub const BATCH_MAX: u32 = 128;
+pub const LEASE_BATCH_IMAGES_MAX: u32 = 128;
 /// Bytes of a batch, unless it has only one image.
-pub const BATCH_BYTES_MAX: u64 = 32 << 20;
+pub const LEASE_BATCH_BYTES_MAX: u64 = 32 << 20;
 /// The reason of the images whose batch failed. That costs them no attempt.
-pub const REASON_OF_BATCH: &str = "it was leased with other images, and they were not finished";
+pub const REASON_BATCH_FAILED: &str = "it was leased with other images, and they were not finished";
 
 /// The ids of a batch.
-pub fn leases_from(first: u64, count: u32) -> impl Iterator<Item = u64> {
+pub fn lease_ids(first: u64, count: u32) -> impl Iterator<Item = u64> {
     (first..=u64::MAX).take(count.max(1) as usize)
 }
 
 /// The answer to a request for a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Leases)]
-pub struct Leases {
+pub struct BatchLeases {
     /// Those that the batch has now.
     pub images: Vec<LeasedImage>,
     /// How long they last from now.

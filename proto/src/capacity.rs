@@ -6,12 +6,12 @@ use crate::ids::NodeId;
 
 /// What the budget counts for an item that is not packed: an inbox, an image that a worker has had, a slip, a list of
 /// holders or receivers.
-pub const ITEM_COST: u64 = 400;
+pub const ITEM_COST_BYTES: u64 = 400;
 
 /// What a node says about itself. It is recorded only when it has changed much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Capacity)]
-pub struct Capacity {
+pub struct NodeCapacity {
     /// Which node.
     pub node: NodeId,
     /// Its budget for the replicated state and the index of its chunks.
@@ -28,7 +28,7 @@ pub struct Capacity {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Memory)]
 #[non_exhaustive]
-pub struct Memory {
+pub struct MemoryUsage {
     /// The member with the least memory, which sets the budget.
     pub node: NodeId,
     /// What waiting images and their inboxes take.
@@ -41,7 +41,7 @@ pub struct Memory {
     pub key_bytes_max: u64,
 }
 
-impl Memory {
+impl MemoryUsage {
     /// How much of their share the images use, rounded down.
     pub fn image_percent(&self) -> u64 {
         self.image_bytes.saturating_mul(100) / self.image_bytes_max.max(1)

@@ -20,7 +20,7 @@ pub struct Checkpoint {
 /// What a node knows about its history up to an entry that it has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = peer::Compare)]
-pub struct Comparison {
+pub struct LogComparison {
     /// The entry.
     pub index: LogIndex,
     /// The chained checksum there, if the node still knows it.
@@ -29,7 +29,8 @@ pub struct Comparison {
     /// Otherwise its checkpoints, ascending.
     pub checkpoints: Vec<Checkpoint>,
     /// Whether the receiver is to answer with its own.
-    pub is_question: bool,
+    #[wire(name = question)]
+    pub is_query: bool,
     /// In an answer: whether the node's log reaches the entry of the question.
     pub has_entry: bool,
 }

@@ -17,17 +17,17 @@ use crate::description::Details;
 use crate::grants::Grant;
 use std::borrow::Borrow;
 
-use crate::guide::Guide;
-use crate::ids::{Address, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, NodeId};
+use crate::guide::HomeInfo;
+use crate::ids::{CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, NodeId};
 use crate::limits::{
-    ACCESS_BYTES_MAX, ACKS_MAX, ADDRESS_BYTES_MAX, CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX,
-    INNER_NAME_BYTES_MAX, LINK_ADDRESSES_MAX, NODES_MAX, PATTERNS_MAX, RECEIVERS_MAX, SEAL_BYTES_MAX, SECTOR_BYTES,
+    ACKS_MAX, ADDRESS_BYTES_MAX, CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX,
+    KEY_FILE_BYTES_MAX, LINK_ADDRESSES_MAX, NODES_MAX, PATTERNS_MAX, RECEIVERS_MAX, SEAL_BYTES_MAX, SECTOR_BYTES,
     SEQUENCE_MAX, VOTERS_MAX, WEIGHT_MAX, ZONE_BYTES_MAX,
 };
 use crate::links::{Link, LinkChange, Origin};
-use crate::members::{ClusterChange, Leaving, Seat, Settings};
+use crate::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use crate::name::{
-    NameError, check_file_name, check_inner_name, check_link_name, check_name, check_prefix, check_receiver,
+    NameError, check_file_name, check_internal_name, check_link_name, check_name, check_prefix, check_receiver,
 };
 use crate::ring::Member;
 use crate::seals::is_seal;
@@ -146,8 +146,8 @@ fn client_name(field: &'static str, name: &str) -> Result<(), CheckError> {
 }
 
 /// Also the names that only nodes use.
-fn inner_name(field: &'static str, name: &str) -> Result<(), CheckError> {
-    check_inner_name(name).map_err(|error| CheckError::Name { field, error })
+fn internal_name(field: &'static str, name: &str) -> Result<(), CheckError> {
+    check_internal_name(name).map_err(|error| CheckError::Name { field, error })
 }
 
 fn receiver_name(field: &'static str, name: &str) -> Result<(), CheckError> {
@@ -183,7 +183,7 @@ fn origin(origin: Option<&Origin>) -> Result<(), CheckError> {
 
 fn link(link: &Link) -> Result<(), CheckError> {
     check_link_name(&link.name).map_err(|error| CheckError::Name { field: "link.name", error })?;
-    length("link.access", link.access.len(), 0, ACCESS_BYTES_MAX)?;
+    length("link.access", link.access.len(), 0, KEY_FILE_BYTES_MAX)?;
     length("link.addresses", link.addresses.len(), 0, LINK_ADDRESSES_MAX)?;
     link.addresses.iter().try_for_each(|address| address_text("link.addresses", address))
 }
@@ -215,17 +215,17 @@ fn grant(grant: &Grant) -> Result<(), CheckError> {
 
 /// A pattern is a name in which some parts are *.
 fn pattern(field: &'static str, pattern: &str) -> Result<(), CheckError> {
-    length(field, pattern.len(), 1, INNER_NAME_BYTES_MAX)?;
+    length(field, pattern.len(), 1, INTERNAL_NAME_BYTES_MAX)?;
     pattern.split('*').try_for_each(check_prefix).map_err(|error| CheckError::Name { field, error })
 }
 
 /// A node that is to stay after all gets a seat.
-fn leaves(id: NodeId, leaving: Leaving) -> Result<(), CheckError> {
+fn leaves(id: NodeId, leaving: LeaveMode) -> Result<(), CheckError> {
     node("node", id)?;
     at_least_one("leaving", leaving as u64)
 }
 
-fn seat(seat: &Seat) -> Result<(), CheckError> {
+fn seat(seat: &SeatChange) -> Result<(), CheckError> {
     node("seat.node", seat.node)?;
     seat.weight.map_or(Ok(()), weight)?;
     seat.zone.as_ref().map_or(Ok(()), |name| zone(name))
@@ -246,8 +246,9 @@ fn voters(nodes: &[NodeId]) -> Result<(), CheckError> {
     distinct("voters", nodes.iter())
 }
 
-fn settings(settings: &Settings) -> Result<(), CheckError> {
-    let Settings { copies, image_bytes_max, gone_s, voters, inbox_images_max: _, inbox_bytes_max: _ } = *settings;
+fn settings(settings: &ClusterSettings) -> Result<(), CheckError> {
+    let ClusterSettings { copies, image_bytes_max, gone_s, voters, inbox_images_max: _, inbox_bytes_max: _ } =
+        *settings;
     copies.iter().try_for_each(|&copies| range("copies", copies.into(), 1, HOLDERS_MAX as u64))?;
     image_bytes_max.iter().try_for_each(|&bytes| range("image_bytes_max", bytes, 1, IMAGE_BYTES_MAX))?;
     voters.iter().try_for_each(|&voters| range("voters", voters.into(), 1, VOTERS_MAX as u64))?;
@@ -270,7 +271,7 @@ fn cores(count: u16) -> Result<(), CheckError> {
     range("cores", u64::from(count), 1, CORES_MAX as u64)
 }
 
-fn shard(field: &'static str, address: Address) -> Result<(), CheckError> {
+fn shard(field: &'static str, address: CoreAddress) -> Result<(), CheckError> {
     node(field, address.node)?;
     core(field, address.core)
 }
@@ -346,15 +347,15 @@ pub(crate) fn members<M: Borrow<Member>>(members: &[M], min: usize) -> Result<()
     distinct("members", members.iter().map(|member| member.borrow().node))
 }
 
-fn guide(guide: &Guide) -> Result<(), CheckError> {
-    if !guide.name.is_empty() {
-        inner_name("guide.name", &guide.name)?;
+fn home_info(home_info: &HomeInfo) -> Result<(), CheckError> {
+    if !home_info.name.is_empty() {
+        internal_name("guide.name", &home_info.name)?;
     }
-    length("contacts", guide.contacts.len(), 0, NODES_MAX)?;
-    for contact in &guide.contacts {
+    length("contacts", home_info.contacts.len(), 0, NODES_MAX)?;
+    for contact in &home_info.contacts {
         node("contacts.node", contact.node)?;
         cores(contact.cores)?;
         address_text("contacts.address", &contact.address)?;
     }
-    distinct("contacts", guide.contacts.iter().map(|contact| contact.node))
+    distinct("contacts", home_info.contacts.iter().map(|contact| contact.node))
 }

@@ -80,21 +80,21 @@ const fn multiply(one: u64, mut other: u64) -> u64 {
 pub const CRC64_EMPTY: u64 = 0;
 
 /// Computes both checksums of bytes that arrive in pieces. Much cheaper than combining the checksums of small pieces.
-pub struct Sums {
+pub struct ChunkChecksums {
     crc32: crc32fast::Hasher,
     crc64: u64,
 }
 
-impl Default for Sums {
+impl Default for ChunkChecksums {
     fn default() -> Self {
-        Sums::new()
+        ChunkChecksums::new()
     }
 }
 
-impl Sums {
+impl ChunkChecksums {
     /// The checksums of no bytes.
-    pub fn new() -> Sums {
-        Sums { crc32: crc32fast::Hasher::new(), crc64: CRC64_EMPTY }
+    pub fn new() -> ChunkChecksums {
+        ChunkChecksums { crc32: crc32fast::Hasher::new(), crc64: CRC64_EMPTY }
     }
 
     /// Adds the next piece.
@@ -116,17 +116,17 @@ pub fn session_key(sender: &str, key: &str) -> u128 {
 
 #[cfg(test)]
 mod tests {
-    use super::{CRC64_EMPTY, Sums, crc32, crc64, crc64_combine};
+    use super::{CRC64_EMPTY, ChunkChecksums, crc32, crc64, crc64_combine};
 
     #[test]
     fn checksums_do_not_depend_on_how_the_bytes_are_cut() {
         let bytes: Vec<u8> = (0..10_000u32).map(|i| (i * 31 % 251) as u8).collect();
         for piece in [1, 15, 512, 2_049, 4_096, 9_999, 10_000] {
-            let mut sums = Sums::new();
+            let mut sums = ChunkChecksums::new();
             bytes.chunks(piece).for_each(|piece| sums.update(piece));
             assert_eq!(sums.finish(), (crc32(&bytes), crc64(&bytes)), "pieces of {piece}");
         }
-        assert_eq!(Sums::new().finish(), (crc32(b""), crc64(b"")));
+        assert_eq!(ChunkChecksums::new().finish(), (crc32(b""), crc64(b"")));
     }
 
     #[test]

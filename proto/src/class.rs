@@ -1,7 +1,7 @@
 //! What a client's request is: its kind, the right that it needs, and how fresh its answer must be.
 
 use crate::client::{Begin, ClientRequest};
-use crate::history::{Forwarding, HistoryAction};
+use crate::history::{ForwardRequest, HistoryAction};
 use crate::ids::RequestId;
 use crate::inboxes::InboxRequest;
 use crate::postponing::ALL_INBOXES;
@@ -9,7 +9,7 @@ use crate::terms::SignInStep;
 
 /// All that a node must know of a request to admit it, count it and route it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Class<'a> {
+pub struct RequestClass<'a> {
     /// The number that comes back in the answer, if there is one.
     pub request: Option<RequestId>,
     /// Who answers, and so what it costs.
@@ -24,7 +24,7 @@ pub enum RequestKind {
     /// The connection's own core. It is bounded by credit, windows and the number of uploads.
     Transfer,
     /// The node, about itself, the ring, or the open inbox.
-    Question,
+    Local,
     /// Core 0, from the replicated state.
     Query(Freshness),
     /// The leader. It may cost a record in every node's log, perhaps for ever.
@@ -41,7 +41,7 @@ pub enum Freshness {
     /// It has everything that was committed before the query. That needs a leader.
     Committed,
     /// As `Committed` if the node has a leader, else as `Applied`.
-    CommittedIfLed,
+    CommittedIfLeader,
     /// As `Applied`, but only a committed state may say that something does not exist.
     CommittedIfAbsent,
 }
@@ -60,7 +60,7 @@ pub enum Right<'a> {
     /// To send to all of these, and to receive for that pool.
     SendResult(&'a [String], &'a str),
     /// To read the inbox, and to send under that name to those receivers. Back into that inbox, reading is enough.
-    Forward(&'a Forwarding),
+    Forward(&'a ForwardRequest),
     /// To send under the first name to the second.
     SendAsTo(&'a str, &'a String),
     /// To send to each of these, or to read it.
@@ -90,9 +90,9 @@ pub enum Right<'a> {
 
 impl ClientRequest {
     /// Classifies this request.
-    pub fn class(&self) -> Class<'_> {
-        use Freshness::{Applied, Committed, CommittedIfAbsent, CommittedIfLed};
-        use RequestKind::{Leader, Query, Question, Transfer, Work};
+    pub fn class(&self) -> RequestClass<'_> {
+        use Freshness::{Applied, Committed, CommittedIfAbsent, CommittedIfLeader};
+        use RequestKind::{Leader, Local, Query, Transfer, Work};
         let query = |is_fresh, otherwise| Query(if is_fresh { Committed } else { otherwise });
         let (request, kind, right) = match self {
             Self::Hello { .. } | Self::Ping | Self::CountRefusals { .. } => (None, Transfer, Right::Any),
@@ -102,15 +102,15 @@ impl ClientRequest {
             }
             Self::Begin(begin) => (None, Transfer, Right::Send(begin)),
             Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
-            Self::Find { .. } => (None, Question, Right::Any),
-            Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),
-            Self::GiveUp { request, .. } => (Some(request), Question, Right::Administer),
+            Self::Locate { .. } => (None, Local, Right::Any),
+            Self::Status { request } | Self::InboxEnd { request } => (Some(request), Local, Right::Any),
+            Self::GiveUp { request, .. } => (Some(request), Local, Right::Administer),
             Self::Missing { request, is_stranded, .. } => {
-                (Some(request), if *is_stranded { Question } else { Query(Committed) }, Right::Administer)
+                (Some(request), if *is_stranded { Local } else { Query(Committed) }, Right::Administer)
             }
             Self::TakeBack { request, .. } => (Some(request), Transfer, Right::Administer),
             // Core 0 answers these with what the key may see.
-            Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLed), Right::Any),
+            Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLeader), Right::Any),
             Self::Inboxes { request, .. } | Self::Received { request, .. } => {
                 (Some(request), Query(Applied), Right::Any)
             }
@@ -125,7 +125,7 @@ impl ClientRequest {
             }
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
             Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
-            Self::Audit { request, .. } => (Some(request), Query(CommittedIfLed), Right::Audit),
+            Self::Audit { request, .. } => (Some(request), Query(CommittedIfLeader), Right::Audit),
             // The node leaves out the pools that the key may not read.
             Self::Activity { request, name, .. } if name.is_empty() => (Some(request), Leader, Right::Any),
             Self::Activity { request, name, .. } => (Some(request), Leader, Right::Read(name)),
@@ -143,12 +143,12 @@ impl ClientRequest {
                 _ => (Some(request), Leader, Right::Manage(&change.name)),
             },
             Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),
-            Self::Slip { request, sender, name, .. } => {
+            Self::DedupRecord { request, sender, name, .. } => {
                 (Some(request), Query(Committed), Right::SendAsTo(sender, name))
             }
             Self::Links { request, is_fresh } => (Some(request), query(*is_fresh, Applied), Right::Administer),
             // Whoever revokes the keys of a name must find all of them.
-            Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLed), Right::Administer),
+            Self::Grants { request, after: None } => (Some(request), Query(CommittedIfLeader), Right::Administer),
             Self::Grants { request, .. } => (Some(request), Query(Applied), Right::Administer),
             Self::SignIn { request, step: SignInStep::Redeem, .. } => (Some(request), Leader, Right::Redeem),
             Self::SignIn { request, .. } => (Some(request), Leader, Right::Any),
@@ -180,7 +180,7 @@ impl ClientRequest {
             | Self::ChangeLink { request, .. }
             | Self::ChangeCluster { request, .. } => (Some(request), Leader, Right::Administer),
         };
-        Class { request: request.copied(), kind, right }
+        RequestClass { request: request.copied(), kind, right }
     }
 
     /// The number that comes back in the answer, if there is one.

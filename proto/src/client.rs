@@ -18,35 +18,35 @@
 
 use wire_derive::Wire;
 
-use crate::batches::Leases;
-use crate::condition::Condition;
-use crate::counts::Counts;
+use crate::batches::BatchLeases;
+use crate::condition::NodeCondition;
+use crate::counts::NodeCounters;
 use crate::description::{Description, Details};
 use crate::error::Refusal;
 use crate::finding::{Findings, Query};
 use crate::grants::{Grant, GrantPage, KeyId};
-use crate::guide::Guide;
-use crate::history::{Forwarded, Forwarding, Histories, HistoryChange};
+use crate::guide::HomeInfo;
+use crate::history::{ForwardRequest, Forwarded, Histories, HistoryChange};
 use crate::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId,
     RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPage};
 use crate::links::{Link, LinkChange};
-use crate::members::{ClusterChange, Settings};
+use crate::members::{ClusterChange, ClusterSettings};
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
-use crate::postponing::{PostponedPage, Postponement, Tally};
+use crate::postponing::{DeletionPreview, PostponedPage, Postponement};
 use crate::ring::Ring;
 use crate::routes::{RouteChange, RoutePage};
 use crate::rules::Rules;
-use crate::terms::{Secret, SignInStep, Terms};
+use crate::terms::{KeyRestrictions, Secret, SignInStep};
 use crate::timelines::Timeline;
 use crate::versions::Version;
-use crate::workers::WorkerFacts;
+use crate::workers::WorkerInfo;
 
 /// Where a connection wants to be served. The listener hands it to that core before anything else is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum CoreSelector {
     /// Any core will do.
     Any,
     /// This core.
@@ -70,7 +70,7 @@ pub enum ClientRequest {
         cluster: ClusterId,
         /// Where it wants to be served.
         #[wire(parts(target_core, target_client))]
-        target: Target,
+        target: CoreSelector,
         /// The client's token; empty if it has none.
         #[wire(with = bytes)]
         credentials: Vec<u8>,
@@ -183,7 +183,8 @@ pub enum ClientRequest {
         #[wire(flat(name, inbox, upto, unregister))]
         drop: InboxDrop,
         /// Unless 0, nothing is dropped if `upto` has an image with another `Witness::digest`, or none yet.
-        witness: u64,
+        #[wire(name = witness)]
+        proof: u64,
     },
     /// Asks whether all receivers of an image have acknowledged it. Any node answers, once they all have or the time is up.
     #[wire(kind = 0x010f)]
@@ -195,7 +196,7 @@ pub enum ClientRequest {
         /// The node answers after this many milliseconds at the latest; more than `RECEIVED_WAIT_MS_MAX` has no effect.
         wait_ms: u32,
     },
-    /// Changes a link to another cluster. Answered by `ProbeDone`.
+    /// Changes a link to another cluster. Answered by `Done`.
     #[wire(kind = 0x0111)]
     ChangeLink {
         /// Comes back in the answer.
@@ -211,7 +212,7 @@ pub enum ClientRequest {
         /// The node first applies everything that was committed before the question. It needs a leader for that.
         is_fresh: bool,
     },
-    /// Changes the cluster. Answered by `ProbeDone`.
+    /// Changes the cluster. Answered by `Done`.
     #[wire(kind = 0x0113)]
     ChangeCluster {
         /// Comes back in the answer.
@@ -266,9 +267,9 @@ pub enum ClientRequest {
         /// Their names, 1 to `RECEIVERS_MAX`.
         names: Vec<String>,
     },
-    /// Asks which nodes are responsible for a name. Answered by `Guide`.
-    #[wire(kind = 0x0114)]
-    Find {
+    /// Asks which nodes are responsible for a name. Answered by `HomeInfo`.
+    #[wire(kind = 0x0114, table = Find)]
+    Locate {
         /// The name.
         name: String,
     },
@@ -280,11 +281,11 @@ pub enum ClientRequest {
         /// What.
         change: InboxChange,
         /// Who. With it, a `Lease` that has waited is answered without an image when one comes: ask again.
-        worker: Option<Box<WorkerFacts>>,
+        worker: Option<Box<WorkerInfo>>,
     },
     /// Asks for the slip of an image, when everything is applied that was committed before.
-    #[wire(kind = 0x011a)]
-    Slip {
+    #[wire(kind = 0x011a, table = Slip)]
+    DedupRecord {
         /// Comes back in the answer.
         request: RequestId,
         /// Who sent it.
@@ -300,7 +301,7 @@ pub enum ClientRequest {
         /// Comes back in the answer.
         request: RequestId,
         /// For what.
-        search: crate::search::Search,
+        search: crate::search::InboxSearch,
     },
     /// Counts the images that a change of limits would delete. Answered by `Previewed`.
     #[wire(kind = 0x011c)]
@@ -312,7 +313,7 @@ pub enum ClientRequest {
         /// The change.
         change: Rules,
         /// The last answer; empty at first.
-        counted: Tally,
+        counted: DeletionPreview,
     },
     /// Changes limits later. Answered by `InboxChanged`.
     #[wire(kind = 0x011d)]
@@ -331,7 +332,7 @@ pub enum ClientRequest {
         first: InboxId,
     },
     /// Makes a node give up the copies that it cannot read now, even the last ones. Only that node takes it, and answers with
-    /// `ProbeDone`.
+    /// `Done`.
     #[wire(kind = 0x011f)]
     GiveUp {
         /// Comes back in the answer.
@@ -339,7 +340,7 @@ pub enum ClientRequest {
         /// The node.
         node: NodeId,
     },
-    /// Gives a key a grant without `Right::Manage`. Answered by `ProbeDone`.
+    /// Gives a key a grant without `Right::Manage`. Answered by `Done`.
     #[wire(kind = 0x0120)]
     Restrict {
         /// Comes back in the answer.
@@ -347,7 +348,7 @@ pub enum ClientRequest {
         /// What the key allows otherwise.
         grant: Grant,
     },
-    /// Makes, exchanges or revokes a key for the console. Answered by `ProbeDone`.
+    /// Makes, exchanges or revokes a key for the console. Answered by `Done`.
     #[wire(kind = 0x0121)]
     SignIn {
         /// Comes back in the answer.
@@ -389,7 +390,7 @@ pub enum ClientRequest {
         /// Comes back in the answer.
         request: RequestId,
         /// Which, and to whom.
-        forwarding: Forwarding,
+        forwarding: ForwardRequest,
     },
     /// Lists routes.
     #[wire(kind = 0x0126)]
@@ -427,7 +428,7 @@ pub enum ClientRequest {
         /// The change.
         change: crate::history::HistoryLimit,
         /// The last answer; empty at first.
-        counted: Tally,
+        counted: DeletionPreview,
     },
     /// Reads the audit trail. Answered by `Audit`.
     #[wire(kind = 0x012a)]
@@ -448,7 +449,7 @@ pub enum ClientRequest {
         /// Those that are stranded on this core, instead of the cluster's damaged ones.
         is_stranded: bool,
     },
-    /// Gives this core a chunk of such an image; the body of the frame. `ProbeDone` says that it is being written.
+    /// Gives this core a chunk of such an image; the body of the frame. `Done` says that it is being written.
     /// The image is back once `Missing` leaves it out.
     #[wire(kind = 0x012c, body)]
     TakeBack {
@@ -463,7 +464,7 @@ pub enum ClientRequest {
         /// CRC-32 of the body.
         crc32: u32,
     },
-    /// Sets the least rate at which each node fetches new copies and repairs. Answered by `ProbeDone`.
+    /// Sets the least rate at which each node fetches new copies and repairs. Answered by `Done`.
     #[wire(kind = 0x012d)]
     RepairRate {
         /// Comes back in the answer.
@@ -529,13 +530,15 @@ pub struct Begin {
     /// is refused with `NotWaiting`.
     pub input: Option<Box<PoolPlace>>,
     /// The result shares the bytes of its `input`, so none follow.
-    pub passes: bool,
+    #[wire(name = passes)]
+    pub reuses_input: bool,
     /// Unless it is 0, this is no result, but that further output of `input`, which stays. It is `Repeated` if the last output of
     /// that number, from any sender, had the same bytes, description and receivers; before version 14, whatever it had. A number that
     /// skips another is `Withdrawn`.
     pub output: u32,
     /// Unless 0, the `Witness::digest` of `input`. With another image at that place, this one is refused.
-    pub witness: u64,
+    #[wire(name = witness)]
+    pub proof: u64,
 }
 
 /// What accompanies a chunk's bytes.
@@ -566,8 +569,9 @@ pub enum ClientReply {
         /// Which core serves the connection.
         #[wire(name = address)]
         core: CoreId,
-        /// The nodes for the name in `Target::Client`.
-        guide: Guide,
+        /// The nodes for the name in `CoreSelector::Client`.
+        #[wire(name = guide)]
+        home_info: HomeInfo,
         /// Largest image that the cluster accepts.
         image_bytes_max: u64,
         /// Body bytes permitted since the connection began.
@@ -598,8 +602,8 @@ pub enum ClientReply {
         accepted: Sequence,
     },
     /// Answers `Begin`: send from here.
-    #[wire(kind = 0x0204)]
-    BeginAnswer {
+    #[wire(kind = 0x0204, table = BeginAnswer)]
+    BeginReply {
         /// Which image.
         image: ImageId,
         /// First byte to send; equals the length if nothing is missing.
@@ -689,8 +693,8 @@ pub enum ClientReply {
         last: InboxSeq,
     },
     /// Answers `Probe`, `ChangeLink` and `ChangeCluster`: committed and applied.
-    #[wire(kind = 0x020d)]
-    ProbeDone {
+    #[wire(kind = 0x020d, table = ProbeDone)]
+    Done {
         /// From the request.
         request: RequestId,
         /// The index of the record.
@@ -704,7 +708,7 @@ pub enum ClientReply {
         /// The node's state.
         status: Box<NodeStatus>,
         /// Its faults.
-        condition: Option<Box<Condition>>,
+        condition: Option<Box<NodeCondition>>,
     },
     /// Answers `Ping`.
     #[wire(kind = 0x020f)]
@@ -755,8 +759,8 @@ pub enum ClientReply {
         #[wire(flat(grants, more))]
         page: GrantPage,
         /// Of those that have any.
-        #[wire(with = sparse)]
-        terms: Vec<Terms>,
+        #[wire(with = sparse, name = terms)]
+        restrictions: Vec<KeyRestrictions>,
     },
     /// Answers `Waiting`.
     #[wire(kind = 0x0218)]
@@ -785,9 +789,9 @@ pub enum ClientReply {
         /// The image that the bytes are of.
         placed: Option<Box<PlacedImage>>,
     },
-    /// Answers `Find`. Comes again after a change of the ring, before the next answer.
-    #[wire(kind = 0x0210)]
-    Guide(#[wire(name = guide)] Guide),
+    /// Answers `Locate`. Comes again after a change of the ring, before the next answer.
+    #[wire(kind = 0x0210, table = Guide)]
+    HomeInfo(#[wire(name = guide)] HomeInfo),
     /// A request failed, or (with no request) the connection ends now.
     #[wire(kind = 0x0211)]
     Failure {
@@ -799,13 +803,14 @@ pub enum ClientReply {
         #[wire(with = text)]
         text: String,
     },
-    /// Answers `Slip`, if the receiver is registered.
-    #[wire(kind = 0x021c)]
-    Slip {
+    /// Answers `DedupRecord`, if the receiver is registered.
+    #[wire(kind = 0x021c, table = Slip)]
+    DedupRecord {
         /// From the request.
         request: RequestId,
         /// If there is one.
-        slip: Option<crate::slips::Slip>,
+        #[wire(name = slip)]
+        dedup_record: Option<crate::slips::DedupRecord>,
     },
     /// Answers `Search`.
     #[wire(kind = 0x021d)]
@@ -813,7 +818,7 @@ pub enum ClientReply {
         /// From the request.
         request: RequestId,
         /// The images.
-        found: crate::search::Found,
+        found: crate::search::SearchPage,
     },
     /// Answers `ChangeInbox`.
     #[wire(kind = 0x021b)]
@@ -829,7 +834,7 @@ pub enum ClientReply {
         /// From the request.
         request: RequestId,
         /// It includes what was counted before.
-        tally: Tally,
+        tally: DeletionPreview,
     },
     /// Answers `Postponed`.
     #[wire(kind = 0x021f)]
@@ -879,7 +884,7 @@ pub enum ClientReply {
         /// From the request.
         request: RequestId,
         /// The images.
-        leases: Leases,
+        leases: BatchLeases,
     },
     /// To `Timelines`.
     #[wire(kind = 0x0225)]
@@ -953,7 +958,7 @@ pub struct ImageHead {
 
 /// The role of a node in the consensus group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum RoleKind {
+pub enum RaftRole {
     /// Replicates the leader's log.
     #[default]
     Follower,
@@ -963,15 +968,15 @@ pub enum RoleKind {
     Leader,
 }
 
-impl std::fmt::Display for RoleKind {
+impl std::fmt::Display for RaftRole {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(["follower", "candidate", "leader"][*self as usize])
     }
 }
 
-impl RoleKind {
+impl RaftRole {
     /// All, in the order of their number on the wire.
-    pub const ALL: [RoleKind; 3] = [RoleKind::Follower, RoleKind::Candidate, RoleKind::Leader];
+    pub const ALL: [RaftRole; 3] = [RaftRole::Follower, RaftRole::Candidate, RaftRole::Leader];
 }
 
 /// What a node knows about itself and the cluster.
@@ -985,7 +990,7 @@ pub struct NodeStatus {
     /// Its cluster.
     pub cluster: ClusterId,
     /// Role now.
-    pub role: RoleKind,
+    pub role: RaftRole,
     /// Current term.
     pub term: Term,
     /// The leader it knows; node 0 if none.
@@ -1011,7 +1016,8 @@ pub struct NodeStatus {
     /// Per core of this node.
     pub cores: Vec<CoreStatus>,
     /// Whether it is still recovering lost log entries from other nodes; until then it does not vote.
-    pub healing: bool,
+    #[wire(name = healing)]
+    pub is_repairing_log: bool,
     /// The last record that its newest snapshot covers; 0 if there is none.
     pub snapshot_index: LogIndex,
     /// Bytes of all its snapshots.
@@ -1019,21 +1025,23 @@ pub struct NodeStatus {
     /// Whether it is writing a snapshot, or receiving one from another node.
     pub snapshot_under_way: bool,
     /// Whether it found log corruption while running that no snapshot covers yet. Such a node does not lead.
-    pub log_rotten: bool,
+    #[wire(name = log_rotten)]
+    pub is_log_corrupt: bool,
     /// The outboxes whose images this node sends to other clusters.
     #[wire(with = sparse)]
     pub relays: Vec<RelayStatus>,
     /// The settings of the cluster, all of them.
     #[wire(with = optional)]
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     /// Nodes that are not expected back.
     #[wire(with = sparse)]
     pub gone: Vec<NodeId>,
     /// What this node has done since it started.
     #[wire(with = optional)]
-    pub counts: Counts,
+    pub counts: NodeCounters,
     /// Waiting or retained images that fewer nodes store than the settings ask for.
-    pub few_copies: u64,
+    #[wire(name = few_copies)]
+    pub under_replicated: u64,
     /// How many waiting or retained images each node stores, for those that store any.
     #[wire(with = sparse)]
     pub stored: Vec<(NodeId, u64)>,
@@ -1075,7 +1083,8 @@ pub struct DriveStatus {
     /// Image bytes in it.
     pub image_bytes: u64,
     /// Bytes that images can still take there.
-    pub room_bytes: u64,
+    #[wire(name = room_bytes)]
+    pub free_bytes: u64,
 }
 
 /// How the images of an outbox get to the other cluster.
@@ -1111,7 +1120,7 @@ pub struct CoreStatus {
     /// Chunk files.
     pub chunk_files: u64,
     /// Bytes that its node can still take. The cores share their room.
-    pub room_bytes: u64,
+    pub free_bytes: u64,
     /// Images with missing or corrupt bytes, which it fetches from other holders.
     pub repairs: u64,
 }

@@ -14,18 +14,18 @@
 use crate::check::CheckError;
 use crate::checksum::crc32;
 use crate::client::{ClientReply, ClientRequest};
-use crate::frame::{BodyHead, FrameHeader, Kept};
+use crate::frame::{BodyHead, BodyPrefix, FrameHeader};
 use crate::generated;
-use crate::ids::{Address, NodeId};
-use crate::peer::{LinkCredit, PeerHello, PeerMessage, PeerWelcome};
+use crate::ids::{CoreAddress, NodeId};
+use crate::peer::{CreditUpdate, PeerHello, PeerMessage, PeerWelcome};
 use crate::record::{Record, RecordBody};
-use crate::snapshot::Piece;
+use crate::snapshot::SnapshotPiece;
 pub use crate::wire::{DecodeError, Encoder};
 use crate::wire::{Message, Offset, Put, Take, root};
 
 /// The file identifier of records that say who votes. All other records have none: at its place is the length of a table, or
 /// the distance to one, and neither is ever that large.
-const VOTERS_MARK: &str = "VOTE";
+const VOTERS_IDENTIFIER: &str = "VOTE";
 
 /// Appends header and meta of the frame for `request` to `out`. `body_bytes` is the length of the body that the caller
 /// sends after them: 1 to `FRAME_BODY_BYTES_MAX` if the kind has one, else 0.
@@ -43,8 +43,8 @@ pub fn encode_client_reply(encoder: &mut Encoder, reply: &ClientReply, body_byte
 /// As `encode_client_request`, for a message from `source` to `target`.
 pub fn encode_peer_message(
     encoder: &mut Encoder,
-    source: Address,
-    target: Address,
+    source: CoreAddress,
+    target: CoreAddress,
     message: &PeerMessage,
     body_bytes: usize,
     out: &mut Vec<u8>,
@@ -66,14 +66,14 @@ pub fn encode_peer_welcome(encoder: &mut Encoder, welcome: &PeerWelcome, out: &m
 }
 
 /// Appends the frame for `credit` to `out`.
-pub fn encode_link_credit(encoder: &mut Encoder, credit: &LinkCredit, out: &mut Vec<u8>) {
+pub fn encode_credit_update(encoder: &mut Encoder, credit: &CreditUpdate, out: &mut Vec<u8>) {
     encode(encoder, credit, Default::default(), 0, out);
 }
 
-/// Appends the frame for `kept` to `out`.
-pub fn encode_kept(encoder: &mut Encoder, kept: Kept, out: &mut Vec<u8>) {
-    debug_assert_eq!(kept.check(), Ok(()), "{kept:?}");
-    encode(encoder, &kept, Default::default(), 0, out);
+/// Appends the frame for `prefix` to `out`.
+pub fn encode_body_prefix(encoder: &mut Encoder, prefix: BodyPrefix, out: &mut Vec<u8>) {
+    debug_assert_eq!(prefix.check(), Ok(()), "{prefix:?}");
+    encode(encoder, &prefix, Default::default(), 0, out);
 }
 
 /// The request in a frame with `header` and `meta`.
@@ -102,13 +102,13 @@ pub fn decode_peer_welcome(header: &FrameHeader, meta: &[u8]) -> Result<PeerWelc
 }
 
 /// The credit in a frame.
-pub fn decode_link_credit(header: &FrameHeader, meta: &[u8]) -> Result<LinkCredit, DecodeError> {
+pub fn decode_credit_update(header: &FrameHeader, meta: &[u8]) -> Result<CreditUpdate, DecodeError> {
     decode(header, meta, |_| Ok(()))
 }
 
 /// What the other end has kept of a body.
-pub fn decode_kept(header: &FrameHeader, meta: &[u8]) -> Result<Kept, DecodeError> {
-    decode(header, meta, Kept::check)
+pub fn decode_body_prefix(header: &FrameHeader, meta: &[u8]) -> Result<BodyPrefix, DecodeError> {
+    decode(header, meta, BodyPrefix::check)
 }
 
 /// The bytes of `record`. A `Ready` with one receiver, two holders and a file name of 20 bytes has 192.
@@ -125,7 +125,7 @@ pub fn encode_record_with<'e>(encoder: &'e mut Encoder, record: &Record) -> &'e 
     if let Err(error) = record.check() {
         panic!("{error} in {record:?}");
     }
-    write(encoder, record, matches!(record.body, RecordBody::Voters { .. }).then_some(VOTERS_MARK))
+    write(encoder, record, matches!(record.body, RecordBody::Voters { .. }).then_some(VOTERS_IDENTIFIER))
 }
 
 /// The record in `bytes`.
@@ -135,7 +135,7 @@ pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
 
 /// Who votes from now on, if the record in `bytes` says it. For other records this takes next to no time.
 pub fn voters_in(bytes: &[u8]) -> Option<Vec<NodeId>> {
-    if bytes.get(4..8) != Some(VOTERS_MARK.as_bytes()) {
+    if bytes.get(4..8) != Some(VOTERS_IDENTIFIER.as_bytes()) {
         return None;
     }
     let RecordBody::Voters { nodes } = decode_record(bytes).ok()?.body else { return None };
@@ -147,7 +147,7 @@ pub fn voters_in(bytes: &[u8]) -> Option<Vec<NodeId>> {
 /// # Panics
 ///
 /// If the piece breaks a rule: then no node could read it again.
-pub fn encode_piece<'e>(encoder: &'e mut Encoder, piece: &Piece) -> &'e [u8] {
+pub fn encode_piece<'e>(encoder: &'e mut Encoder, piece: &SnapshotPiece) -> &'e [u8] {
     if let Err(error) = piece.check() {
         panic!("{error} in a piece of {} items", piece.items());
     }
@@ -155,11 +155,17 @@ pub fn encode_piece<'e>(encoder: &'e mut Encoder, piece: &Piece) -> &'e [u8] {
 }
 
 /// The piece in `bytes`.
-pub fn decode_piece(bytes: &[u8]) -> Result<Piece, DecodeError> {
-    checked(Piece::take(root::<generated::snapshot::Piece<'_>>(bytes)?)?, Piece::check)
+pub fn decode_piece(bytes: &[u8]) -> Result<SnapshotPiece, DecodeError> {
+    checked(SnapshotPiece::take(root::<generated::snapshot::Piece<'_>>(bytes)?)?, SnapshotPiece::check)
 }
 
-fn encode(encoder: &mut Encoder, message: &impl Message, route: (Address, Address), bytes: usize, out: &mut Vec<u8>) {
+fn encode(
+    encoder: &mut Encoder,
+    message: &impl Message,
+    route: (CoreAddress, CoreAddress),
+    bytes: usize,
+    out: &mut Vec<u8>,
+) {
     encoder.builder.reset();
     let (kind, root, crc32) = message.put_frame(encoder);
     encoder.builder.finish_minimal(root);
@@ -168,16 +174,16 @@ fn encode(encoder: &mut Encoder, message: &impl Message, route: (Address, Addres
     out.extend_from_slice(meta);
 }
 
-fn write<'e, T>(encoder: &'e mut Encoder, value: &impl Put<Out = Offset<T>>, mark: Option<&str>) -> &'e [u8] {
+fn write<'e, T>(encoder: &'e mut Encoder, value: &impl Put<Out = Offset<T>>, identifier: Option<&str>) -> &'e [u8] {
     encoder.builder.reset();
     let root = value.put(encoder);
-    encoder.builder.finish(root, mark);
+    encoder.builder.finish(root, identifier);
     encoder.builder.finished_data()
 }
 
-type Check<T> = fn(&T) -> Result<(), CheckError>;
+type CheckFn<T> = fn(&T) -> Result<(), CheckError>;
 
-fn decode<M: Message>(header: &FrameHeader, meta: &[u8], check: Check<M>) -> Result<M, DecodeError> {
+fn decode<M: Message>(header: &FrameHeader, meta: &[u8], check: CheckFn<M>) -> Result<M, DecodeError> {
     if header.meta_bytes() != meta.len() {
         return Err(DecodeError::MetaLength { expected: header.meta_bytes(), found: meta.len() });
     }
@@ -188,7 +194,7 @@ fn decode<M: Message>(header: &FrameHeader, meta: &[u8], check: Check<M>) -> Res
     checked(M::take_frame(header, meta)?, check)
 }
 
-fn checked<T>(value: T, check: Check<T>) -> Result<T, DecodeError> {
+fn checked<T>(value: T, check: CheckFn<T>) -> Result<T, DecodeError> {
     check(&value)?;
     Ok(value)
 }

@@ -6,13 +6,13 @@ use flatbuffers::FlatBufferBuilder;
 
 use super::tests::{header_for, split};
 use super::{DecodeError, Encoder, decode_record, encode, encode_record, write};
-use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, NodeStatus, Target};
+use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use crate::description::Description;
 use crate::error::Refusal;
-use crate::frame::Kind;
+use crate::frame::FrameKind;
 use crate::generated;
 use crate::ids::{
-    Address, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId, RequestId, Sequence, SessionId,
+    CoreAddress, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId, RequestId, Sequence, SessionId,
 };
 use crate::limits::{
     ACKS_MAX, IMAGE_BYTES_MAX, PROBE_BYTES_MAX, RAFT_ENTRIES_MAX, RAFT_MESSAGE_BYTES_MAX, RECEIVERS_MAX,
@@ -81,11 +81,11 @@ fn broken_rules_of_client_requests_are_named() {
         target,
         credentials: vec![0; credentials],
     };
-    request_refused(hello(0, 1, Target::Any, 0), "version_min is 0, expected 1 to 1");
-    request_refused(hello(3, 2, Target::Any, 0), "version_min is 3, expected 1 to 2");
-    request_refused(hello(1, 1, Target::Any, 4097), "credentials has length 4097, expected 0 to 4096");
-    request_refused(hello(1, 1, Target::Core(CoreId(256)), 0), "target is 256, expected 0 to 255");
-    request_refused(hello(1, 1, Target::Client(String::new()), 0), "target: the name is empty");
+    request_refused(hello(0, 1, CoreSelector::Any, 0), "version_min is 0, expected 1 to 1");
+    request_refused(hello(3, 2, CoreSelector::Any, 0), "version_min is 3, expected 1 to 2");
+    request_refused(hello(1, 1, CoreSelector::Any, 4097), "credentials has length 4097, expected 0 to 4096");
+    request_refused(hello(1, 1, CoreSelector::Core(CoreId(256)), 0), "target is 256, expected 0 to 255");
+    request_refused(hello(1, 1, CoreSelector::Client(String::new()), 0), "target: the name is empty");
 
     let image = |session, sequence| ImageId { session: SessionId(session), sequence: Sequence(sequence) };
     request_refused(begin(|b| b.image = image(0, 1)), "image.session is 0, expected 1 to 18446744073709551615");
@@ -147,7 +147,7 @@ fn broken_rules_of_client_replies_are_named() {
     refuse(Message::Reply(accepted), "holders: item 1 repeats item 0");
     let ring = Ring::new(Default::default(), vec![Member { cores: 0, ..Member::new(NodeId(1)) }]);
     refuse(status(ring.clone()), "cores is 0, expected 1 to 256");
-    refuse(Message::Reply(ClientReply::Guide(ring.guide("gallery"))), "cores is 0, expected 1 to 256");
+    refuse(Message::Reply(ClientReply::HomeInfo(ring.home_info("gallery"))), "cores is 0, expected 1 to 256");
 }
 
 pub(super) fn status(ring: Ring) -> Message {
@@ -173,7 +173,7 @@ fn ring_of(members: usize, seats: Option<&[u64]>) -> Result<Message, DecodeError
     let root = reply::Status::create(&mut builder, &reply::StatusArgs { request: 1, status, condition: None });
     builder.finish_minimal(root);
     let meta = builder.finished_data();
-    Message::decode_meta(&header_for(Kind::ReplyStatus, meta), meta)
+    Message::decode_meta(&header_for(FrameKind::ReplyStatus, meta), meta)
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn raft_entries_with_a_wrong_length_are_refused() {
         let root = generated::peer::Raft::create(&mut builder, &args);
         builder.finish_minimal(root);
         let meta = builder.finished_data();
-        let error = Message::decode_meta(&header_for(Kind::PeerRaft, meta), meta).expect_err("other lengths");
+        let error = Message::decode_meta(&header_for(FrameKind::PeerRaft, meta), meta).expect_err("other lengths");
         assert_eq!(error.to_string(), "entries.data contradicts another field");
     }
 }
@@ -243,7 +243,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             by: None,
         })
     };
-    let origin = Address { node: NodeId(0), core: CoreId(0) };
+    let origin = CoreAddress { node: NodeId(0), core: CoreId(0) };
     let body = LeaderRequest::Probe { payload: Vec::new() };
     let message = PeerMessage::Request { origin, request: RequestId(1), hops: 0, is_repeat: false, body, by: None };
     refuse(Message::Peer(message), "origin is 0, expected 1 to 18446744073709551615");
@@ -268,9 +268,9 @@ fn broken_rules_of_other_peer_messages_are_named() {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

@@ -10,9 +10,9 @@ use crate::checksum::crc32;
 use crate::client::{ClientReply, ClientRequest};
 use crate::description::Description;
 use crate::error::Refusal;
-use crate::frame::{BodyHead, FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kind, KindGroup};
+use crate::frame::{BodyHead, FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use crate::generated;
-use crate::ids::{Address, LogIndex, NodeId};
+use crate::ids::{CoreAddress, LogIndex, NodeId};
 use crate::limits::{
     FRAME_META_BYTES_MAX, NODES_MAX, RAFT_ENTRIES_MAX, RAFT_MESSAGE_BYTES_MAX, RECEIVERS_MAX, TEXT_BYTES_MAX,
     WEIGHT_MAX, ZONE_BYTES_MAX,
@@ -28,16 +28,16 @@ pub(super) fn split(frame: &[u8]) -> (FrameHeader, &[u8]) {
 }
 
 /// A header for that kind with the correct checksum of `meta`, as an attacker would send it.
-pub(super) fn header_for(kind: Kind, meta: &[u8]) -> FrameHeader {
+pub(super) fn header_for(kind: FrameKind, meta: &[u8]) -> FrameHeader {
     let body = if kind.has_body() { BodyHead { bytes: BODY_BYTES, crc32: 7 } } else { BodyHead::default() };
     match kind.group() {
-        KindGroup::Peer => FrameHeader::new(kind, meta, body, SOURCE, TARGET),
-        _ => FrameHeader::new(kind, meta, body, Address::default(), Address::default()),
+        FrameGroup::Peer => FrameHeader::new(kind, meta, body, SOURCE, TARGET),
+        _ => FrameHeader::new(kind, meta, body, CoreAddress::default(), CoreAddress::default()),
     }
 }
 
 /// If `meta` can be decoded, the message keeps the rules and survives another round trip.
-fn check_meta(encoder: &mut Encoder, kind: Kind, meta: &[u8]) {
+fn check_meta(encoder: &mut Encoder, kind: FrameKind, meta: &[u8]) {
     let Ok(message) = Message::decode_meta(&header_for(kind, meta), meta) else { return };
     let again = Message::decode(&message.encode(encoder)).expect("what was decoded can be encoded");
     assert_eq!(again, message);
@@ -65,7 +65,7 @@ impl Noise {
     }
 }
 
-fn sample_metas() -> Vec<(Kind, Vec<u8>)> {
+fn sample_metas() -> Vec<(FrameKind, Vec<u8>)> {
     let mut encoder = Encoder::new();
     let split_owned = |message: Message| {
         let frame = message.encode(&mut encoder);
@@ -106,7 +106,7 @@ fn every_message_survives_a_round_trip() {
         let (header, meta) = split(&frame);
         assert_eq!(header.meta_bytes(), meta.len());
         assert_eq!(header.body_bytes(), if header.kind().has_body() { BODY_BYTES } else { 0 });
-        if header.kind().group() == KindGroup::Peer {
+        if header.kind().group() == FrameGroup::Peer {
             assert_eq!((header.source(), header.target()), (SOURCE, TARGET));
         }
         assert_eq!(Message::decode(&frame).expect("a frame"), message);
@@ -152,8 +152,8 @@ fn only_records_that_say_who_votes_are_marked() {
 
 #[test]
 fn there_are_samples_of_every_kind_and_variant() {
-    let kinds: HashSet<Kind> = sample_metas().into_iter().map(|(kind, _)| kind).collect();
-    assert_eq!(kinds.len(), Kind::all().len());
+    let kinds: HashSet<FrameKind> = sample_metas().into_iter().map(|(kind, _)| kind).collect();
+    assert_eq!(kinds.len(), FrameKind::all().len());
     fn variants<T>(all: &[T]) -> usize {
         all.iter().map(std::mem::discriminant).collect::<HashSet<_>>().len()
     }
@@ -196,9 +196,9 @@ fn typical_ready_record_is_small() {
 fn metas_of_frequent_messages_are_small() {
     for (kind, meta) in sample_metas() {
         let bound = match kind {
-            Kind::RequestChunk | Kind::ReplyChunk | Kind::PeerStore => 64,
-            Kind::PeerFetched | Kind::RequestAck | Kind::ReplyProgress => 64,
-            Kind::PeerStoreTold | Kind::PeerStored => 72,
+            FrameKind::RequestChunk | FrameKind::ReplyChunk | FrameKind::PeerStore => 64,
+            FrameKind::PeerFetched | FrameKind::RequestAck | FrameKind::ReplyProgress => 64,
+            FrameKind::PeerStoreTold | FrameKind::PeerStored => 72,
             _ => continue,
         };
         assert!(meta.len() <= bound, "{kind:?} {}", meta.len());
@@ -262,7 +262,7 @@ fn random_bytes_never_decode_to_an_invalid_message() {
             // With a valid root offset the decoder reads further into the random bytes.
             bytes[..4].copy_from_slice(&(noise.below(length) as u32 & !3).to_le_bytes());
         }
-        for kind in Kind::all() {
+        for kind in FrameKind::all() {
             check_meta(&mut encoder, kind, &bytes);
         }
         check_record(&mut encoder, &bytes);
@@ -302,7 +302,7 @@ fn spliced_messages_never_decode_to_an_invalid_one() {
 fn meta_under_the_wrong_kind_never_decodes_to_an_invalid_message() {
     let mut encoder = Encoder::new();
     for (_, meta) in sample_metas() {
-        for kind in Kind::all() {
+        for kind in FrameKind::all() {
             check_meta(&mut encoder, kind, &meta);
         }
         check_record(&mut encoder, &meta);
@@ -316,38 +316,40 @@ fn table_without_its_required_fields_is_refused() {
     let empty = builder.end_table(empty);
     builder.finish_minimal(empty);
     let meta = builder.finished_data();
-    let accepted: Vec<Kind> =
-        Kind::all().into_iter().filter(|&kind| Message::decode_meta(&header_for(kind, meta), meta).is_ok()).collect();
+    let accepted: Vec<FrameKind> = FrameKind::all()
+        .into_iter()
+        .filter(|&kind| Message::decode_meta(&header_for(kind, meta), meta).is_ok())
+        .collect();
     // These kinds have no fields, or only numbers that may be 0.
     let all_zero = [
-        Kind::RequestInboxCredit,
-        Kind::RequestStatus,
-        Kind::RequestPing,
-        Kind::RequestInboxEnd,
-        Kind::RequestLinks,
-        Kind::RequestPostponed,
-        Kind::RequestHistories,
-        Kind::RequestTimelines,
-        Kind::RequestAudit,
-        Kind::RequestRepairRate,
-        Kind::ReplyCredit,
-        Kind::ReplyProbeDone,
-        Kind::ReplyPong,
-        Kind::ReplyInboxEnd,
-        Kind::ReplyReceived,
-        Kind::ReplyPeeked,
-        Kind::ReplySlip,
-        Kind::LinkCredit,
-        Kind::PeerHealAsk,
-        Kind::PeerHealAnswer,
-        Kind::PeerSnapshotOffer,
-        Kind::PeerSnapshotAsk,
-        Kind::PeerSnapshotGone,
-        Kind::PeerFollow,
-        Kind::PeerLag,
-        Kind::PeerListening,
-        Kind::PeerCopiesAsk,
-        Kind::PeerCopiesTold,
+        FrameKind::RequestInboxCredit,
+        FrameKind::RequestStatus,
+        FrameKind::RequestPing,
+        FrameKind::RequestInboxEnd,
+        FrameKind::RequestLinks,
+        FrameKind::RequestPostponed,
+        FrameKind::RequestHistories,
+        FrameKind::RequestTimelines,
+        FrameKind::RequestAudit,
+        FrameKind::RequestRepairRate,
+        FrameKind::ReplyCredit,
+        FrameKind::ReplyProbeDone,
+        FrameKind::ReplyPong,
+        FrameKind::ReplyInboxEnd,
+        FrameKind::ReplyReceived,
+        FrameKind::ReplyPeeked,
+        FrameKind::ReplySlip,
+        FrameKind::LinkCredit,
+        FrameKind::PeerHealAsk,
+        FrameKind::PeerHealAnswer,
+        FrameKind::PeerSnapshotOffer,
+        FrameKind::PeerSnapshotAsk,
+        FrameKind::PeerSnapshotGone,
+        FrameKind::PeerFollow,
+        FrameKind::PeerLag,
+        FrameKind::PeerListening,
+        FrameKind::PeerCopiesAsk,
+        FrameKind::PeerCopiesTold,
     ];
     assert_eq!(accepted, all_zero);
     assert!(decode_record(meta).is_err());
@@ -365,19 +367,24 @@ fn every_decoder_refuses_the_kinds_of_the_others() {
         let reply = super::decode_client_reply(&header, &meta).map(drop);
         let hello = super::decode_peer_hello(&header, &meta).map(drop);
         let welcome = super::decode_peer_welcome(&header, &meta).map(drop);
-        let credit = super::decode_link_credit(&header, &meta).map(drop);
-        assert_eq!(refused(peer), group != KindGroup::Peer, "{kind:?}");
-        assert_eq!(refused(request), group != KindGroup::ClientRequest, "{kind:?}");
-        assert_eq!(refused(reply), group != KindGroup::ClientReply, "{kind:?}");
-        assert_eq!(refused(hello), kind != Kind::LinkHello, "{kind:?}");
-        assert_eq!(refused(welcome), !matches!(kind, Kind::LinkWelcome | Kind::LinkRefused), "{kind:?}");
-        assert_eq!(refused(credit), kind != Kind::LinkCredit, "{kind:?}");
+        let credit = super::decode_credit_update(&header, &meta).map(drop);
+        assert_eq!(refused(peer), group != FrameGroup::Peer, "{kind:?}");
+        assert_eq!(refused(request), group != FrameGroup::ClientRequest, "{kind:?}");
+        assert_eq!(refused(reply), group != FrameGroup::ClientReply, "{kind:?}");
+        assert_eq!(refused(hello), kind != FrameKind::LinkHello, "{kind:?}");
+        assert_eq!(refused(welcome), !matches!(kind, FrameKind::LinkWelcome | FrameKind::LinkRefused), "{kind:?}");
+        assert_eq!(refused(credit), kind != FrameKind::LinkCredit, "{kind:?}");
     }
 }
 
 #[test]
 fn unknown_codes_are_refused() {
-    fn check<T>(builder: &mut FlatBufferBuilder<'static>, root: flatbuffers::WIPOffset<T>, kind: Kind, expected: &str) {
+    fn check<T>(
+        builder: &mut FlatBufferBuilder<'static>,
+        root: flatbuffers::WIPOffset<T>,
+        kind: FrameKind,
+        expected: &str,
+    ) {
         builder.finish_minimal(root);
         let meta = builder.finished_data();
         let error = Message::decode_meta(&header_for(kind, meta), meta).expect_err("an unknown code");
@@ -389,7 +396,7 @@ fn unknown_codes_are_refused() {
 
     let text = Some(b.create_string("text"));
     let root = link::Refused::create(b, &link::RefusedArgs { refusal: 200, text });
-    check(b, root, Kind::LinkRefused, "refusal has the unknown code 200");
+    check(b, root, FrameKind::LinkRefused, "refusal has the unknown code 200");
 
     b.reset();
     let name = Some(b.create_string("gallery"));
@@ -399,7 +406,7 @@ fn unknown_codes_are_refused() {
     let args =
         peer::RequestArgs { origin: Some(&origin), request: 1, hops: 1, repeat: false, body_type, body, by: None };
     let root = peer::Request::create(b, &args);
-    check(b, root, Kind::PeerRequest, "body has the unknown code 99");
+    check(b, root, FrameKind::PeerRequest, "body has the unknown code 99");
 
     b.reset();
     let target_client = Some(b.create_string("gallery"));
@@ -414,7 +421,7 @@ fn unknown_codes_are_refused() {
         credentials,
     };
     let root = request::Hello::create(b, &args);
-    check(b, root, Kind::RequestHello, "target contradicts another field");
+    check(b, root, FrameKind::RequestHello, "target contradicts another field");
 
     b.reset();
     let members =
@@ -424,7 +431,7 @@ fn unknown_codes_are_refused() {
     let args = reply::NodeStatusArgs { cluster: Some(&cluster), role: 3, ring, cores, ..Default::default() };
     let status = Some(reply::NodeStatus::create(b, &args));
     let root = reply::Status::create(b, &reply::StatusArgs { request: 1, status, condition: None });
-    check(b, root, Kind::ReplyStatus, "role has the unknown code 3");
+    check(b, root, FrameKind::ReplyStatus, "role has the unknown code 3");
 }
 
 #[test]
@@ -456,7 +463,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
     let root = request::Begin::create(&mut builder, &args);
     builder.finish_minimal(root);
     let meta = builder.finished_data();
-    let error = Message::decode_meta(&header_for(Kind::RequestBegin, meta), meta).expect_err("too large");
+    let error = Message::decode_meta(&header_for(FrameKind::RequestBegin, meta), meta).expect_err("too large");
     assert_eq!(error.to_string(), "malformed meta: Apparent size too large.\n");
 }
 

@@ -2,22 +2,22 @@
 
 use wire_derive::Wire;
 
-use crate::capacity::Memory;
+use crate::capacity::MemoryUsage;
 use crate::copies::HolderSet;
 use crate::discards::Discards;
 use crate::error::Refusal;
 use crate::ids::NodeId;
 
-/// Items of `Condition::shortages`, and of `Condition::missing_files`.
+/// Items of `NodeCondition::shortages`, and of `NodeCondition::missing_files`.
 pub const FAULTS_MAX: usize = 8;
-/// See `Condition::refused_lately`.
-pub const LATELY_SECONDS: u64 = 300;
+/// See `NodeCondition::recent_refusals`.
+pub const RECENT_REFUSALS_SECONDS: u64 = 300;
 
 /// A node's report of faults and missing copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = reply::Condition)]
 #[non_exhaustive]
-pub struct Condition {
+pub struct NodeCondition {
     /// The drives of this node on which reads or writes fail.
     pub failed_drives: Vec<FailedDrive>,
     /// Images that this node cannot read, and has not fetched from another node yet.
@@ -29,7 +29,8 @@ pub struct Condition {
     /// Members that do not answer this node.
     pub unreached: Vec<NodeId>,
     /// Members that have applied other log entries than this node.
-    pub contradicting: Vec<NodeId>,
+    #[wire(name = contradicting)]
+    pub diverged: Vec<NodeId>,
     /// Of all waiting or retained images that are not damaged, the fewest copies on nodes that are up; 255 if there is no image.
     pub copies_min: u8,
     /// Such images that only one node that is up stores, by that node.
@@ -37,7 +38,7 @@ pub struct Condition {
     /// Such images whose copies are all in one zone, if several zones are named.
     pub in_one_zone: u64,
     /// The cluster's budget for memory, once it has one.
-    pub memory: Option<Memory>,
+    pub memory: Option<MemoryUsage>,
     /// Retained images whose bytes no node has any more.
     pub damaged_retained: u64,
     /// Uploads through this node that make no progress, although all nodes that they need are up.
@@ -68,10 +69,10 @@ pub struct Condition {
     /// Where all images are. `None` if there are more than `HOLDER_SETS_MAX`.
     pub holder_sets: Option<Vec<HolderSet>>,
     /// How far repairs are.
-    pub repair: Option<Repair>,
-    /// How often this node has refused senders within about `LATELY_SECONDS`, by reason.
-    #[wire(with = sparse)]
-    pub refused_lately: Vec<(Refusal, u64)>,
+    pub repair: Option<RepairProgress>,
+    /// How often this node has refused senders within about `RECENT_REFUSALS_SECONDS`, by reason.
+    #[wire(with = sparse, name = refused_lately)]
+    pub recent_refusals: Vec<(Refusal, u64)>,
     /// The holders for which `stalled_uploads` wait.
     #[wire(with = sparse)]
     pub stalled_by: Vec<NodeId>,
@@ -92,7 +93,7 @@ pub struct Condition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = reply::Repair)]
 #[non_exhaustive]
-pub struct Repair {
+pub struct RepairProgress {
     /// Bytes of the copies that the whole cluster lacks.
     pub missing_bytes: u64,
     /// About how many bytes of its own copies this node must replace. It counts each with the average size.

@@ -44,16 +44,16 @@ pub struct LastCopies {
     /// How many.
     pub images: u64,
     /// The other nodes that should have some of them.
-    pub doubted: BTreeSet<NodeId>,
+    pub unconfirmed_holders: BTreeSet<NodeId>,
 }
 
 impl LastCopies {
     /// Counts them.
-    pub fn on(node: NodeId, sets: &[HolderSet], mut reads_all: impl FnMut(NodeId) -> bool) -> LastCopies {
+    pub fn count(node: NodeId, sets: &[HolderSet], mut reads_all: impl FnMut(NodeId) -> bool) -> LastCopies {
         let mut last = LastCopies::default();
         for set in sets.iter().filter(|set| is_last_copy(node, &set.nodes, &mut reads_all)) {
             last.images = last.images.saturating_add(set.images);
-            last.doubted.extend(set.nodes.iter().filter(|other| **other != node));
+            last.unconfirmed_holders.extend(set.nodes.iter().filter(|other| **other != node));
         }
         last
     }

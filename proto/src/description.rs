@@ -1,6 +1,6 @@
 //! What a sender says about an image. It travels unchanged through the record and the snapshot to the receiver.
 //!
-//! A new field is added to `Fields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
+//! A new field is added to `DetailFields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
 mod labels;
 mod matching;
@@ -15,16 +15,16 @@ use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, ETAG_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     PATH_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
 };
-use crate::name::{check_file_name, check_inner_name};
+use crate::name::{check_file_name, check_internal_name};
 
 /// The file name of an image and its details. Cloning it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Description(Said);
+pub struct Description(DescriptionRepr);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Said {
+enum DescriptionRepr {
     Name(Arc<str>),
-    More(Arc<(Box<str>, Details)>), // the details are not empty
+    WithDetails(Arc<(Box<str>, Details)>), // the details are not empty
 }
 
 static NO_DETAILS: Details = Details(None);
@@ -32,7 +32,7 @@ static NO_DETAILS: Details = Details(None);
 impl Description {
     /// An image with this file name, and no details.
     pub fn named(name: &str) -> Description {
-        Description(Said::Name(name.into()))
+        Description(DescriptionRepr::Name(name.into()))
     }
 
     /// An image with details. If they have a path, `name` is its last part, or empty to take it from there.
@@ -42,14 +42,14 @@ impl Description {
         }
         let name: Box<str> = if name.is_empty() { details.file_name().unwrap_or_default() } else { name }.into();
         details.check_name(&name)?;
-        Ok(Description(Said::More(Arc::new((name, details)))))
+        Ok(Description(DescriptionRepr::WithDetails(Arc::new((name, details)))))
     }
 
     /// The file name: at most `FILE_NAME_BYTES_MAX` bytes, never a path, and empty if the sender gave none.
     pub fn name(&self) -> &str {
         match &self.0 {
-            Said::Name(name) => name,
-            Said::More(more) => &more.0,
+            DescriptionRepr::Name(name) => name,
+            DescriptionRepr::WithDetails(more) => &more.0,
         }
     }
 
@@ -61,8 +61,8 @@ impl Description {
     /// Everything but the name.
     pub fn details(&self) -> &Details {
         match &self.0 {
-            Said::Name(_) => &NO_DETAILS,
-            Said::More(more) => &more.1,
+            DescriptionRepr::Name(_) => &NO_DETAILS,
+            DescriptionRepr::WithDetails(more) => &more.1,
         }
     }
 
@@ -77,7 +77,7 @@ impl Description {
         };
         let Some(fields) = &self.details().0 else { return put(b'n', Some(self.shown())) };
         // Without `..`, so that a new field does not compile until it is stored.
-        let Fields { path, modified_ns, content_type, labels, etag, origin, is_withdrawn: _ } = &**fields;
+        let DetailFields { path, modified_ns, content_type, labels, etag, origin, is_withdrawn: _ } = &**fields;
         put(if path.is_some() { b'p' } else { b'n' }, Some(self.shown()));
         put(b'm', modified_ns.map(|ns| ns.to_string()).as_deref());
         put(b't', content_type.as_deref());
@@ -108,9 +108,9 @@ impl Description {
 
 /// A description as `Description::pack` wrote it. Looking at it allocates nothing.
 #[derive(Clone, Copy, Debug)]
-pub struct Packed<'a>(pub &'a [u8]);
+pub struct PackedDescription<'a>(pub &'a [u8]);
 
-impl<'a> Packed<'a> {
+impl<'a> PackedDescription<'a> {
     /// See `Description::shown`.
     pub fn shown(self) -> &'a str {
         self.text(b'p').or_else(|| self.text(b'n')).unwrap_or_default()
@@ -142,7 +142,7 @@ impl<'a> Packed<'a> {
 
 impl Default for Description {
     fn default() -> Description {
-        Description(Said::Name(Arc::default()))
+        Description(DescriptionRepr::Name(Arc::default()))
     }
 }
 
@@ -156,11 +156,11 @@ impl Default for Description {
 /// # Ok::<(), DetailsError>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Details(pub(crate) Option<Arc<Fields>>); // never with empty fields
+pub struct Details(pub(crate) Option<Arc<DetailFields>>); // never with empty fields
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Details)]
-pub(crate) struct Fields {
+pub(crate) struct DetailFields {
     path: Option<String>,
     modified_ns: Option<i64>,
     content_type: Option<String>,
@@ -305,7 +305,7 @@ impl Details {
 
     /// With this origin.
     pub fn with_origin(self, sender: &str) -> Result<Details, DetailsError> {
-        check_inner_name(sender).map_err(|_| DetailsError::Origin)?;
+        check_internal_name(sender).map_err(|_| DetailsError::Origin)?;
         Ok(self.change(|fields| fields.origin = Some(sender.to_owned())))
     }
 
@@ -372,7 +372,7 @@ impl Details {
     }
 
     /// Checks what was decoded.
-    pub(crate) fn checked(fields: Fields) -> Result<Details, DetailsError> {
+    pub(crate) fn checked(fields: DetailFields) -> Result<Details, DetailsError> {
         let mut details = Details::default();
         if let Some(path) = fields.path {
             details = details.with_path(&path)?;
@@ -404,10 +404,10 @@ impl Details {
         self.path()?.rsplit('/').next()
     }
 
-    fn change(self, change: impl FnOnce(&mut Fields)) -> Details {
+    fn change(self, change: impl FnOnce(&mut DetailFields)) -> Details {
         let mut fields = self.0.unwrap_or_default();
         change(Arc::make_mut(&mut fields));
-        Details(Some(fields).filter(|fields| **fields != Fields::default()))
+        Details(Some(fields).filter(|fields| **fields != DetailFields::default()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The rules of each field, and that they hold for what is decoded.
 
-use super::{Description, Details, DetailsError, Fields};
+use super::{Description, DetailFields, Details, DetailsError};
 use crate::samples;
 
 fn none() -> Details {
@@ -82,8 +82,8 @@ fn fields_of_a_sealed_image_give_the_same_details() {
 
 #[test]
 fn decoded_fields_are_checked() {
-    let with = |change: fn(&mut Fields)| {
-        let mut fields = Fields::default();
+    let with = |change: fn(&mut DetailFields)| {
+        let mut fields = DetailFields::default();
         change(&mut fields);
         Details::checked(fields)
     };

@@ -3,7 +3,7 @@
 /// Why a message was discarded. Whoever needs an answer asks again, so a discard alone loses no image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Discard {
+pub enum DiscardReason {
     /// The connection to its node broke, or could not be made.
     Unreachable,
     /// A bounded queue or table was full.
@@ -26,60 +26,60 @@ pub enum Discard {
     Malformed,
 }
 
-impl Discard {
+impl DiscardReason {
     /// All of them, each at the position of its code. New ones are appended.
-    pub const ALL: [Discard; 10] = [
-        Discard::Unreachable,
-        Discard::QueueFull,
-        Discard::NotMember,
-        Discard::Outdated,
-        Discard::ClientGone,
-        Discard::OutOfOrder,
-        Discard::Invalid,
-        Discard::MemberIgnored,
-        Discard::Misrouted,
-        Discard::Malformed,
+    pub const ALL: [DiscardReason; 10] = [
+        DiscardReason::Unreachable,
+        DiscardReason::QueueFull,
+        DiscardReason::NotMember,
+        DiscardReason::Outdated,
+        DiscardReason::ClientGone,
+        DiscardReason::OutOfOrder,
+        DiscardReason::Invalid,
+        DiscardReason::MemberIgnored,
+        DiscardReason::Misrouted,
+        DiscardReason::Malformed,
     ];
 
     /// Its name in JSON and in metrics, which never changes.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Discard::Unreachable => "unreachable",
-            Discard::QueueFull => "queue_full",
-            Discard::NotMember => "not_member",
-            Discard::Outdated => "outdated",
-            Discard::ClientGone => "client_gone",
-            Discard::OutOfOrder => "out_of_order",
-            Discard::Invalid => "invalid",
-            Discard::MemberIgnored => "member_ignored",
-            Discard::Misrouted => "misrouted",
-            Discard::Malformed => "malformed",
+            DiscardReason::Unreachable => "unreachable",
+            DiscardReason::QueueFull => "queue_full",
+            DiscardReason::NotMember => "not_member",
+            DiscardReason::Outdated => "outdated",
+            DiscardReason::ClientGone => "client_gone",
+            DiscardReason::OutOfOrder => "out_of_order",
+            DiscardReason::Invalid => "invalid",
+            DiscardReason::MemberIgnored => "member_ignored",
+            DiscardReason::Misrouted => "misrouted",
+            DiscardReason::Malformed => "malformed",
         }
     }
 
     /// Whether only a bug causes it, and no fault of a machine, a network or a client.
     pub fn is_unexpected(self) -> bool {
-        matches!(self, Discard::MemberIgnored | Discard::Misrouted | Discard::Malformed)
+        matches!(self, DiscardReason::MemberIgnored | DiscardReason::Misrouted | DiscardReason::Malformed)
     }
 }
 
 /// A count for each reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Discards([u64; Discard::ALL.len()]);
+pub struct Discards([u64; DiscardReason::ALL.len()]);
 
 impl Discards {
     /// The messages that were discarded for this reason.
-    pub fn of(&self, reason: Discard) -> u64 {
+    pub fn get(&self, reason: DiscardReason) -> u64 {
         self.0[reason as usize]
     }
 
     /// Every reason with its count.
-    pub fn iter(&self) -> impl Iterator<Item = (Discard, u64)> {
-        Discard::ALL.into_iter().zip(self.0)
+    pub fn iter(&self) -> impl Iterator<Item = (DiscardReason, u64)> {
+        DiscardReason::ALL.into_iter().zip(self.0)
     }
 
     /// Counts so many more.
-    pub fn add(&mut self, reason: Discard, messages: u64) {
+    pub fn add(&mut self, reason: DiscardReason, messages: u64) {
         self.0[reason as usize] += messages;
     }
 
@@ -91,7 +91,7 @@ impl Discards {
     /// From the counts in the order of the codes. Reasons of a later program are left out.
     pub fn from_counts(counts: impl IntoIterator<Item = u64>) -> Discards {
         let mut discards = Discards::default();
-        Discard::ALL.into_iter().zip(counts).for_each(|(reason, messages)| discards.add(reason, messages));
+        DiscardReason::ALL.into_iter().zip(counts).for_each(|(reason, messages)| discards.add(reason, messages));
         discards
     }
 }
@@ -102,9 +102,9 @@ mod tests {
 
     #[test]
     fn codes_are_positions_and_unknown_ones_are_left_out() {
-        assert!(Discard::ALL.iter().enumerate().all(|(code, reason)| *reason as usize == code));
+        assert!(DiscardReason::ALL.iter().enumerate().all(|(code, reason)| *reason as usize == code));
         let discards = Discards::from_counts(1..100);
-        assert_eq!((discards.of(Discard::Unreachable), discards.of(Discard::Malformed)), (1, 10));
+        assert_eq!((discards.get(DiscardReason::Unreachable), discards.get(DiscardReason::Malformed)), (1, 10));
         assert_eq!(Discards::from_counts([]), Discards::default());
     }
 }

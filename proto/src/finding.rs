@@ -61,7 +61,7 @@ pub struct Query {
     /// A pattern for its content type: see `routes::has_type`.
     #[wire(with = sparse)]
     pub content_type: String,
-    pub(crate) missed: Option<Missed>,
+    pub(crate) missed: Option<MissedByTarget>,
     /// Only the images of these records, their forwards, results and outputs. Of an image that is no result, also all
     /// that was made of those. At most `WAITING_PAGE`, and only in a search of the cluster, from the oldest image on.
     #[wire(with = sparse)]
@@ -71,7 +71,7 @@ pub struct Query {
 /// See `Query::missed_by`.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Missed)]
-pub(crate) struct Missed {
+pub(crate) struct MissedByTarget {
     route: String,
     target: String,
 }
@@ -97,7 +97,7 @@ impl Query {
     /// there, and that the target has not got. The key must be able to read the route.
     #[must_use]
     pub fn missed_by(self, route: &RouteStatus, target: &str) -> Query {
-        let missed = Missed { route: route.route.name.clone(), target: target.to_owned() };
+        let missed = MissedByTarget { route: route.route.name.clone(), target: target.to_owned() };
         Query { before: self.before.into_iter().chain([route.revision]).min(), missed: Some(missed), ..self }
     }
 
@@ -115,7 +115,7 @@ impl Query {
     }
 
     /// For a path that matches nothing: the search for it as a part, and the one for it alone, without other filters.
-    /// If only the first finds an image, `text_of_partial_path` applies.
+    /// If only the first finds an image, `partial_path_message` applies.
     pub fn path_probes(&self) -> Option<[Query; 2]> {
         let part = Query { path: format!("*{}*", self.path), ..self.clone() };
         let whole = Query { path: self.path.clone(), seen: self.seen, ..Query::of(&self.name) };
@@ -123,7 +123,7 @@ impl Query {
     }
 
     /// Why a search is refused whose path is only a part of some paths, with the remedy.
-    pub fn text_of_partial_path(&self) -> String {
+    pub fn partial_path_message(&self) -> String {
         let path = &self.path;
         let remedy = if path.ends_with('/') {
             format!("write '{path}*' for that folder, or '*{path}*' for every path that contains it")

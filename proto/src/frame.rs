@@ -16,7 +16,7 @@
 //! kinds both are zero. The CRC-32 of a body is sent only here; the codecs copy it into the decoded message.
 //!
 //! A body that was cut off with its connection need not be sent whole again. Its reader says on the next connection what it has
-//! (`Kept`), and the writer omits those bytes. Length, checksum and credit are still those of the whole body.
+//! (`BodyPrefix`), and the writer omits those bytes. Length, checksum and credit are still those of the whole body.
 
 use std::fmt;
 
@@ -26,9 +26,9 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::checksum::crc32;
 use crate::client::{ClientReply, ClientRequest};
-use crate::ids::{Address, CoreId, NodeId};
+use crate::ids::{CoreAddress, CoreId, NodeId};
 use crate::limits::{CLIENT_META_BYTES_MAX, CORES_MAX, FRAME_BODY_BYTES_MAX, FRAME_META_BYTES_MAX};
-use crate::peer::{Bootstrap, LinkCredit, PeerHello, PeerMessage, PeerWelcome};
+use crate::peer::{BootstrapMessage, CreditUpdate, PeerHello, PeerMessage, PeerWelcome};
 
 /// Bytes of the header.
 pub const FRAME_HEADER_BYTES: usize = 64;
@@ -41,7 +41,7 @@ const CHECKED_BYTES: usize = FRAME_HEADER_BYTES - 4;
 /// The header as it is on the wire.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
-struct Layout {
+struct HeaderLayout {
     magic: [u8; 4],
     version: U16,
     kind: U16,
@@ -58,19 +58,19 @@ struct Layout {
     header_crc32: U32,
 }
 
-const _: () = assert!(size_of::<Layout>() == FRAME_HEADER_BYTES);
-const _: () = assert!(std::mem::offset_of!(Layout, header_crc32) == CHECKED_BYTES);
+const _: () = assert!(size_of::<HeaderLayout>() == FRAME_HEADER_BYTES);
+const _: () = assert!(std::mem::offset_of!(HeaderLayout, header_crc32) == CHECKED_BYTES);
 const _: () = assert!(FRAME_META_BYTES_MAX <= u32::MAX as usize);
 const _: () = assert!(FRAME_BODY_BYTES_MAX <= u32::MAX as usize);
 
 /// The kind of a frame: which message its meta holds. Each message declares its kind. The numbers are part of the format: the
 /// upper byte is the group, and the number of a removed kind (0x040b) is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Kind(pub(crate) u16);
+pub struct FrameKind(pub(crate) u16);
 
 /// What a message declares about its frame.
 pub(crate) struct KindFacts {
-    pub kind: Kind,
+    pub kind: FrameKind,
     pub name: &'static str,
     pub has_body: bool,
 }
@@ -83,10 +83,10 @@ static KINDS: [Option<&KindFacts>; 0x0500] = {
         ClientReply::KINDS,
         PeerHello::KINDS,
         PeerWelcome::KINDS,
-        LinkCredit::KINDS,
-        Kept::KINDS,
+        CreditUpdate::KINDS,
+        BodyPrefix::KINDS,
         PeerMessage::KINDS,
-        Bootstrap::KINDS,
+        BootstrapMessage::KINDS,
     ];
     while let &[mut kinds, ref later @ ..] = types {
         while let [facts, rest @ ..] = kinds {
@@ -100,25 +100,25 @@ static KINDS: [Option<&KindFacts>; 0x0500] = {
 
 /// Who sends messages of a kind to whom.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum KindGroup {
+pub enum FrameGroup {
     /// A client to a node.
     ClientRequest,
     /// A node to a client.
     ClientReply,
     /// One end of a link to the other, about the link itself.
-    Link,
+    Connection,
     /// One core to another: a `PeerMessage`.
     Peer,
 }
 
-impl Kind {
+impl FrameKind {
     /// All kinds, by number.
-    pub fn all() -> Vec<Kind> {
+    pub fn all() -> Vec<FrameKind> {
         KINDS.iter().flatten().map(|facts| facts.kind).collect()
     }
 
     /// The kind with the number `code`, if this build knows it.
-    pub fn from_code(code: u16) -> Option<Kind> {
+    pub fn from_code(code: u16) -> Option<FrameKind> {
         KINDS.get(usize::from(code))?.map(|facts| facts.kind)
     }
 
@@ -128,12 +128,12 @@ impl Kind {
     }
 
     /// Who sends it to whom.
-    pub fn group(self) -> KindGroup {
+    pub fn group(self) -> FrameGroup {
         match self.code() >> 8 {
-            1 => KindGroup::ClientRequest,
-            2 => KindGroup::ClientReply,
-            3 => KindGroup::Link,
-            _ => KindGroup::Peer,
+            1 => FrameGroup::ClientRequest,
+            2 => FrameGroup::ClientReply,
+            3 => FrameGroup::Connection,
+            _ => FrameGroup::Peer,
         }
     }
 
@@ -147,7 +147,7 @@ impl Kind {
     }
 }
 
-impl fmt::Debug for Kind {
+impl fmt::Debug for FrameKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.facts().name)
     }
@@ -212,7 +212,7 @@ pub enum FrameError {
     #[error("{kind:?} frame with {found} bytes of meta, at most {max}")]
     MetaLength {
         /// The kind.
-        kind: Kind,
+        kind: FrameKind,
         /// From the header.
         found: usize,
         /// What the reader takes.
@@ -222,7 +222,7 @@ pub enum FrameError {
     #[error("{kind:?} frame with {found} bytes of body, expected {min} to {max}")]
     BodyLength {
         /// The kind.
-        kind: Kind,
+        kind: FrameKind,
         /// From the header.
         found: usize,
         /// 1 if the kind has a body.
@@ -234,7 +234,7 @@ pub enum FrameError {
     #[error("{kind:?} frame that omits {found} bytes of its body")]
     Omitted {
         /// The kind.
-        kind: Kind,
+        kind: FrameKind,
         /// From the header.
         found: usize,
     },
@@ -242,17 +242,17 @@ pub enum FrameError {
     #[error("{kind:?} frame without body has a body checksum")]
     BodyChecksumWithoutBody {
         /// The kind.
-        kind: Kind,
+        kind: FrameKind,
     },
     /// A peer message has no source or target, or another frame has one.
     #[error("{kind:?} frame from {source_address} to {target_address}")]
     Route {
         /// The kind.
-        kind: Kind,
+        kind: FrameKind,
         /// From the header.
-        source_address: Address,
+        source_address: CoreAddress,
         /// From the header.
-        target_address: Address,
+        target_address: CoreAddress,
     },
 }
 
@@ -269,7 +269,7 @@ pub struct BodyMismatch {
 /// The beginning of a body that was cut off. The other end may omit it from the next body of this length and checksum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Wire)]
 #[wire(table = link::Kept, kind = 0x0305)]
-pub struct Kept {
+pub struct BodyPrefix {
     /// Bytes of the whole body.
     pub length: u32,
     /// CRC-32 of the whole body.
@@ -278,7 +278,7 @@ pub struct Kept {
     pub bytes: u32,
 }
 
-impl Kept {
+impl BodyPrefix {
     /// Rewrites the header that `frame` begins with, if its body is this one. The caller then sends the body without its first
     /// `self.bytes`.
     pub fn omit_from(self, frame: &mut [u8]) -> bool {
@@ -296,20 +296,20 @@ impl Kept {
 /// A checked header: its kind is known, it is within the reader's limits, and it did not change on its way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FrameHeader {
-    kind: Kind,
+    kind: FrameKind,
     meta_bytes: u32,
     body_bytes: u32,
     meta_crc32: u32,
     body_crc32: u32,
     omitted_bytes: u32,
-    source: Address,
-    target: Address,
+    source: CoreAddress,
+    target: CoreAddress,
 }
 
 impl FrameHeader {
     /// Parses and checks the header in `bytes`.
     pub fn parse(bytes: &[u8; FRAME_HEADER_BYTES], limits: FrameLimits) -> Result<FrameHeader, FrameError> {
-        let layout: &Layout = zerocopy::transmute_ref!(bytes);
+        let layout: &HeaderLayout = zerocopy::transmute_ref!(bytes);
         if layout.magic != MAGIC {
             return Err(FrameError::Magic { found: layout.magic });
         }
@@ -324,7 +324,7 @@ impl FrameHeader {
             return Err(FrameError::Reserved);
         }
         let code = layout.kind.get();
-        let Some(kind) = Kind::from_code(code) else { return Err(FrameError::Kind { code }) };
+        let Some(kind) = FrameKind::from_code(code) else { return Err(FrameError::Kind { code }) };
         let header = FrameHeader {
             kind,
             meta_bytes: layout.meta_bytes.get(),
@@ -332,8 +332,8 @@ impl FrameHeader {
             meta_crc32: layout.meta_crc32.get(),
             body_crc32: layout.body_crc32.get(),
             omitted_bytes: layout.omitted_bytes.get(),
-            source: Address { node: NodeId(layout.source_node.get()), core: CoreId(layout.source_core.get()) },
-            target: Address { node: NodeId(layout.target_node.get()), core: CoreId(layout.target_core.get()) },
+            source: CoreAddress { node: NodeId(layout.source_node.get()), core: CoreId(layout.source_core.get()) },
+            target: CoreAddress { node: NodeId(layout.target_node.get()), core: CoreId(layout.target_core.get()) },
         };
         header.check(limits)?;
         Ok(header)
@@ -352,11 +352,11 @@ impl FrameHeader {
             return Err(FrameError::BodyChecksumWithoutBody { kind });
         }
         if self.omitted_bytes >= self.body_bytes.max(1) {
-            return Err(self.omits_too_much());
+            return Err(self.omission_error());
         }
         let routed = match kind.group() {
-            KindGroup::Peer => is_shard(self.source) && is_shard(self.target),
-            _ => self.source == Address::default() && self.target == Address::default(),
+            FrameGroup::Peer => is_shard(self.source) && is_shard(self.target),
+            _ => self.source == CoreAddress::default() && self.target == CoreAddress::default(),
         };
         if !routed {
             return Err(FrameError::Route { kind, source_address: self.source, target_address: self.target });
@@ -365,7 +365,7 @@ impl FrameHeader {
     }
 
     /// The kind of message that the meta holds.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> FrameKind {
         self.kind
     }
 
@@ -380,18 +380,18 @@ impl FrameHeader {
     }
 
     /// What the reader has if the first `bytes` of the body arrived; `None` if that is nothing or everything.
-    pub fn kept(&self, bytes: usize) -> Option<Kept> {
-        let kept = Kept { length: self.body_bytes, crc32: self.body_crc32, bytes: bytes as u32 };
-        (1..self.body_bytes()).contains(&bytes).then_some(kept)
+    pub fn body_prefix(&self, bytes: usize) -> Option<BodyPrefix> {
+        let prefix = BodyPrefix { length: self.body_bytes, crc32: self.body_crc32, bytes: bytes as u32 };
+        (1..self.body_bytes()).contains(&bytes).then_some(prefix)
     }
 
     /// The beginning of the body, if it does not follow because the reader has it.
-    pub fn omitted(&self) -> Option<Kept> {
-        self.kept(self.omitted_bytes as usize)
+    pub fn omitted(&self) -> Option<BodyPrefix> {
+        self.body_prefix(self.omitted_bytes as usize)
     }
 
     /// The error of a reader that does not have what is omitted.
-    pub fn omits_too_much(&self) -> FrameError {
+    pub fn omission_error(&self) -> FrameError {
         FrameError::Omitted { kind: self.kind, found: self.omitted_bytes as usize }
     }
 
@@ -406,12 +406,12 @@ impl FrameHeader {
     }
 
     /// The sender of a peer message; the default address for other kinds.
-    pub fn source(&self) -> Address {
+    pub fn source(&self) -> CoreAddress {
         self.source
     }
 
     /// The receiver of a peer message; the default address for other kinds.
-    pub fn target(&self) -> Address {
+    pub fn target(&self) -> CoreAddress {
         self.target
     }
 
@@ -425,7 +425,13 @@ impl FrameHeader {
     }
 
     /// The header of a frame with the given meta and body.
-    pub(crate) fn new(kind: Kind, meta: &[u8], body: BodyHead, source: Address, target: Address) -> FrameHeader {
+    pub(crate) fn new(
+        kind: FrameKind,
+        meta: &[u8],
+        body: BodyHead,
+        source: CoreAddress,
+        target: CoreAddress,
+    ) -> FrameHeader {
         assert!(meta.len() <= FRAME_META_BYTES_MAX, "{kind:?} with {} bytes of meta", meta.len());
         assert!(body.bytes <= FRAME_BODY_BYTES_MAX, "{kind:?} with {} bytes of body", body.bytes);
         let header = FrameHeader {
@@ -445,7 +451,7 @@ impl FrameHeader {
 
     /// The header as it is sent.
     pub(crate) fn to_bytes(self) -> [u8; FRAME_HEADER_BYTES] {
-        let mut layout = Layout {
+        let mut layout = HeaderLayout {
             magic: MAGIC,
             version: U16::new(FRAME_VERSION),
             kind: U16::new(self.kind.code()),
@@ -473,7 +479,7 @@ pub(crate) struct BodyHead {
     pub crc32: u32,
 }
 
-fn is_shard(address: Address) -> bool {
+fn is_shard(address: CoreAddress) -> bool {
     address.node.0 > 0 && usize::from(address.core.0) < CORES_MAX
 }
 

@@ -1,20 +1,20 @@
-use super::{BodyHead, CHECKED_BYTES, FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kind, KindGroup};
+use super::{BodyHead, CHECKED_BYTES, FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use crate::checksum::crc32;
-use crate::ids::{Address, CoreId, NodeId};
+use crate::ids::{CoreAddress, CoreId, NodeId};
 use crate::limits::FRAME_BODY_BYTES_MAX;
 
-const SOURCE: Address = Address { node: NodeId(1), core: CoreId(2) };
-const TARGET: Address = Address { node: NodeId(3), core: CoreId(4) };
-const NOBODY: Address = Address { node: NodeId(0), core: CoreId(0) };
+const SOURCE: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(2) };
+const TARGET: CoreAddress = CoreAddress { node: NodeId(3), core: CoreId(4) };
+const NOBODY: CoreAddress = CoreAddress { node: NodeId(0), core: CoreId(0) };
 const LIMITS: FrameLimits = FrameLimits { meta_bytes_max: 100, body_bytes_max: 1000 };
 
 fn chunk_header() -> [u8; FRAME_HEADER_BYTES] {
     let body = BodyHead { bytes: 5, crc32: crc32(b"bytes") };
-    FrameHeader::new(Kind::PeerStore, b"meta", body, SOURCE, TARGET).to_bytes()
+    FrameHeader::new(FrameKind::PeerStore, b"meta", body, SOURCE, TARGET).to_bytes()
 }
 
 fn ping_header() -> [u8; FRAME_HEADER_BYTES] {
-    FrameHeader::new(Kind::RequestPing, b"", BodyHead::default(), NOBODY, NOBODY).to_bytes()
+    FrameHeader::new(FrameKind::RequestPing, b"", BodyHead::default(), NOBODY, NOBODY).to_bytes()
 }
 
 /// Applies `change` to `header`, corrects its checksum, and expects this result of the parser.
@@ -29,7 +29,7 @@ fn check(mut header: [u8; FRAME_HEADER_BYTES], change: impl FnOnce(&mut [u8]), e
 #[test]
 fn parsed_header_is_the_one_that_was_written() {
     let header = FrameHeader::parse(&chunk_header(), LIMITS).expect("a header");
-    assert_eq!(header.kind(), Kind::PeerStore);
+    assert_eq!(header.kind(), FrameKind::PeerStore);
     assert_eq!((header.meta_bytes(), header.meta_crc32()), (4, crc32(b"meta")));
     assert_eq!((header.body_bytes(), header.body_crc32()), (5, crc32(b"bytes")));
     assert_eq!((header.source(), header.target()), (SOURCE, TARGET));
@@ -124,25 +124,25 @@ fn changed_body_is_detected() {
 
 #[test]
 fn every_kind_has_its_own_number_and_is_found_by_it() {
-    for (position, &kind) in Kind::all().iter().enumerate() {
-        assert_eq!(Kind::from_code(kind.code()), Some(kind));
-        assert!(!Kind::all()[..position].contains(&kind));
+    for (position, &kind) in FrameKind::all().iter().enumerate() {
+        assert_eq!(FrameKind::from_code(kind.code()), Some(kind));
+        assert!(!FrameKind::all()[..position].contains(&kind));
         let group = match kind.code() >> 8 {
-            1 => KindGroup::ClientRequest,
-            2 => KindGroup::ClientReply,
-            3 => KindGroup::Link,
-            4 => KindGroup::Peer,
+            1 => FrameGroup::ClientRequest,
+            2 => FrameGroup::ClientReply,
+            3 => FrameGroup::Connection,
+            4 => FrameGroup::Peer,
             other => panic!("{kind:?} is in group {other}"),
         };
         assert_eq!(kind.group(), group);
     }
-    let known = (0..=u16::MAX).filter(|&code| Kind::from_code(code).is_some()).count();
-    assert_eq!(known, Kind::all().len());
+    let known = (0..=u16::MAX).filter(|&code| FrameKind::from_code(code).is_some()).count();
+    assert_eq!(known, FrameKind::all().len());
 }
 
 #[test]
 #[should_panic(expected = "PeerStore with 1048577 bytes of body")]
 fn sending_too_large_a_body_panics() {
     let body = BodyHead { bytes: FRAME_BODY_BYTES_MAX + 1, crc32: 0 };
-    FrameHeader::new(Kind::PeerStore, b"", body, SOURCE, TARGET);
+    FrameHeader::new(FrameKind::PeerStore, b"", body, SOURCE, TARGET);
 }

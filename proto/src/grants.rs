@@ -7,7 +7,7 @@ use wire_derive::Wire;
 use crate::links::{is_link, is_outbox, is_remote};
 
 /// What others than administrators are told about a link that does not work.
-pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio status` tells an administrator why";
+pub const HIDDEN_LINK_ERROR_TEXT: &str = "images do not get through; `helio status` tells an administrator why";
 
 /// Begins an item of `Grant::receive` that only allows reading. No name begins with a slash, so for a node that does
 /// not know such items they allow nothing, and a program that does not know them passes them on.

@@ -7,9 +7,9 @@ use crate::ids::{NodeId, RingEpoch};
 /// Which nodes are responsible for a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Guide)]
-pub struct Guide {
+pub struct HomeInfo {
     /// The next nodes on the ring that are up, the home first; then all other voters.
-    pub contacts: Vec<Contact>,
+    pub contacts: Vec<NodeContact>,
     /// The name; empty for a client that named none.
     pub name: String,
     /// The version of the ring that it was made from.
@@ -19,7 +19,7 @@ pub struct Guide {
 /// A node as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Contact)]
-pub struct Contact {
+pub struct NodeContact {
     /// The node.
     pub node: NodeId,
     /// How many cores it has.
@@ -32,9 +32,9 @@ pub struct Contact {
     pub address: String,
 }
 
-impl Guide {
+impl HomeInfo {
     /// The node that serves the name.
-    pub fn home(&self) -> Option<&Contact> {
+    pub fn home(&self) -> Option<&NodeContact> {
         self.contacts.first().filter(|contact| contact.up)
     }
 }

@@ -45,7 +45,7 @@ impl Retention {
 
     /// Refuses a limit of 0 beside one that asks to retain something: 0 removes an inbox's other limits, but here it
     /// deletes all history. A limit that the inbox has `kept` from before asks for nothing.
-    pub fn check_meaning(&self, kept: Option<Retention>) -> Result<(), &'static str> {
+    pub fn check_consistent(&self, kept: Option<Retention>) -> Result<(), &'static str> {
         let asks = |limit: fn(&Retention) -> Option<u64>| {
             limit(self) > Some(0) && limit(self) != kept.as_ref().and_then(limit)
         };
@@ -126,12 +126,12 @@ pub struct HistoryChange {
 
 impl HistoryChange {
     /// A change of the whole cluster.
-    pub fn of_cluster(body: HistoryAction) -> HistoryChange {
+    pub fn for_cluster(body: HistoryAction) -> HistoryChange {
         HistoryChange { name: String::new(), inbox: InboxId(0), body }
     }
 
     /// The oldest version that can read it.
-    pub fn needs(&self) -> Version {
+    pub fn min_version(&self) -> Version {
         match self.body {
             HistoryAction::NoteArchive { .. } | HistoryAction::ForgetArchive { .. } => Version::KNOWN_ARCHIVES,
             _ => Version::BASE,
@@ -139,9 +139,9 @@ impl HistoryChange {
     }
 
     /// The images that it names for erasing, in its inbox or in the cluster.
-    pub fn erased(&self) -> Vec<Original> {
+    pub fn erased(&self) -> Vec<OriginalImage> {
         match self.body {
-            HistoryAction::Erase { record, original } => vec![Original { record, image: original }],
+            HistoryAction::Erase { record, original } => vec![OriginalImage { record, image: original }],
             HistoryAction::EraseAll { ref originals, .. } => originals.clone(),
             _ => Vec::new(),
         }
@@ -188,7 +188,7 @@ pub enum HistoryAction {
     /// an inbox it takes one, by its own record.
     EraseAll {
         /// At most `ORIGINALS_MAX`.
-        originals: Vec<Original>,
+        originals: Vec<OriginalImage>,
         /// Their results and outputs go first, and whatever was made of those.
         #[wire(name = derived)]
         takes_derived: bool,
@@ -205,7 +205,8 @@ pub enum HistoryAction {
         /// What the decision has sent on, if anything.
         result: Option<ImageId>,
         /// See `Witness::digest`; 0 for none.
-        witness: u64,
+        #[wire(name = witness)]
+        proof: u64,
     },
     /// Of the cluster: enters an erasure in an archive into the audit trail, and changes nothing else.
     NoteErasure {
@@ -231,7 +232,7 @@ pub enum HistoryAction {
 /// An image that has bytes of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Original)]
-pub struct Original {
+pub struct OriginalImage {
     /// Its record.
     pub record: LogIndex,
     /// Its id.
@@ -243,7 +244,7 @@ pub struct Original {
 /// The session forwards each place at most once, and only ascending ones. So the request may be repeated, also by another process.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Forwarding)]
-pub struct Forwarding {
+pub struct ForwardRequest {
     /// Who sends.
     pub sender: String,
     /// The secret of its session. An unknown one opens the session, and forwards nothing yet.
@@ -256,8 +257,9 @@ pub struct Forwarding {
     pub places: Vec<InboxSeq>,
     /// Who gets them.
     pub receivers: Vec<String>,
-    /// See `Forward::is_guest`. The client's node sets it.
-    pub is_guest: bool,
+    /// See `ForwardRecord::is_send_only`. The client's node sets it.
+    #[wire(name = guest)]
+    pub is_send_only: bool,
 }
 
 /// How far a session has forwarded.
@@ -280,7 +282,7 @@ pub struct Forwarded {
 /// The record of one forward. It is judged when it is applied, and changes nothing unless it counts.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Forward)]
-pub struct Forward {
+pub struct ForwardRecord {
     /// See `Forwarded::session`.
     pub session: SessionId,
     /// Where the image waits, or is retained.
@@ -291,5 +293,6 @@ pub struct Forward {
     pub receivers: Vec<String>,
     /// The sender has only the right to send to those names. If a route has taken one, it must lead all the sender's
     /// images into that inbox.
-    pub is_guest: bool,
+    #[wire(name = guest)]
+    pub is_send_only: bool,
 }

@@ -96,25 +96,25 @@ impl fmt::Display for ImageId {
 
 /// The text is not an image id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct NoImageId;
+pub struct ParseImageIdError;
 
-impl fmt::Display for NoImageId {
+impl fmt::Display for ParseImageIdError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an image id is SESSION.SEQUENCE as `helio send` prints it, for example s4.1")
     }
 }
 
-impl std::error::Error for NoImageId {}
+impl std::error::Error for ParseImageIdError {}
 
 impl FromStr for ImageId {
-    type Err = NoImageId;
+    type Err = ParseImageIdError;
 
     /// Parses what `Display` writes. The `s` may be left out.
-    fn from_str(text: &str) -> Result<ImageId, NoImageId> {
-        let (session, sequence) = text.strip_prefix('s').unwrap_or(text).split_once('.').ok_or(NoImageId)?;
+    fn from_str(text: &str) -> Result<ImageId, ParseImageIdError> {
+        let (session, sequence) = text.strip_prefix('s').unwrap_or(text).split_once('.').ok_or(ParseImageIdError)?;
         let number = |digits: &str| match digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            true => digits.parse::<u64>().ok().filter(|&number| number > 0).ok_or(NoImageId),
-            false => Err(NoImageId),
+            true => digits.parse::<u64>().ok().filter(|&number| number > 0).ok_or(ParseImageIdError),
+            false => Err(ParseImageIdError),
         };
         Ok(ImageId { session: SessionId(number(session)?), sequence: Sequence(number(sequence)?) })
     }
@@ -128,20 +128,20 @@ impl fmt::Debug for ImageId {
 
 /// The address of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Address {
+pub struct CoreAddress {
     /// The node.
     pub node: NodeId,
     /// The core in it.
     pub core: CoreId,
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for CoreAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.node, self.core)
     }
 }
 
-impl fmt::Debug for Address {
+impl fmt::Debug for CoreAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -151,7 +151,7 @@ impl fmt::Debug for Address {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Holder {
     /// The shard whose store has the bytes.
-    pub address: Address,
+    pub address: CoreAddress,
     /// The life of the node. After a rejoin with an empty data directory it no longer has these bytes.
     pub incarnation: Incarnation,
 }
@@ -177,7 +177,7 @@ pub struct ObjectId {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{ImageId, NoImageId, Sequence, SessionId};
+    use super::{ImageId, ParseImageIdError, Sequence, SessionId};
 
     #[test]
     fn printed_image_id_can_be_parsed() {
@@ -188,7 +188,7 @@ mod tests {
         for text in
             ["", "s4", "s4.", ".1", "s0.1", "s4.0", "s4.1.2", "b4.1", "s+4.1", "s4.-1", "s99999999999999999999.1"]
         {
-            assert_eq!(text.parse::<ImageId>(), Err(NoImageId), "{text:?}");
+            assert_eq!(text.parse::<ImageId>(), Err(ParseImageIdError), "{text:?}");
         }
     }
 }

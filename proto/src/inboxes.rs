@@ -5,7 +5,7 @@ use wire_derive::Wire;
 use crate::description::Details;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
 use crate::rules::Rules;
-use crate::stages::{PoolStatus, Work};
+use crate::stages::{PoolStatus, WorkStatus};
 
 /// An inbox and what waits in it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]
@@ -142,7 +142,7 @@ pub struct WaitingImage {
     /// No node has its bytes any more.
     pub is_damaged: bool,
     /// In a pool, unless it is fresh.
-    pub work: Option<Work>,
+    pub work: Option<WorkStatus>,
 }
 
 /// An image, and the inbox in which it waits. Its place counts only there.

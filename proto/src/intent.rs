@@ -6,7 +6,7 @@ use crate::description::Description;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, Sequence};
 use crate::links::Origin;
 use crate::pools::PoolPlace;
-use crate::record::Output;
+use crate::record::OutputRef;
 
 /// An ingest's request that the leader accept an image.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
@@ -34,12 +34,14 @@ pub struct Intent {
     pub after: Option<ImageId>,
     /// See `Begin::input`.
     pub input: Option<Box<PoolPlace>>,
-    /// See `Begin::passes`.
-    pub passes: bool,
+    /// See `Begin::reuses_input`.
+    #[wire(name = passes)]
+    pub reuses_input: bool,
     /// See `Begin::output`.
     pub output: u32,
-    /// See `Begin::witness`.
-    pub witness: u64,
+    /// See `Begin::proof`.
+    #[wire(name = witness)]
+    pub proof: u64,
 }
 
 impl Intent {
@@ -54,8 +56,8 @@ impl Intent {
     }
 
     /// For `Ready::output`.
-    pub fn as_output(&self) -> Option<Box<Output>> {
+    pub fn as_output(&self) -> Option<Box<OutputRef>> {
         let input = self.input.as_ref().filter(|_| self.output > 0)?;
-        Some(Box::new(Output { input: (input.inbox, input.place), number: self.output }))
+        Some(Box::new(OutputRef { input: (input.inbox, input.place), number: self.output }))
     }
 }

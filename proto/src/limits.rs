@@ -26,13 +26,13 @@ pub const NAME_BYTES_MAX: usize = 128;
 /// Bytes of the name of a link: as many as a cluster's id has as text.
 pub const LINK_NAME_BYTES_MAX: usize = 32;
 /// Bytes of `client@link`, and of any name that nodes use among themselves.
-pub const INNER_NAME_BYTES_MAX: usize = NAME_BYTES_MAX + 1 + LINK_NAME_BYTES_MAX;
+pub const INTERNAL_NAME_BYTES_MAX: usize = NAME_BYTES_MAX + 1 + LINK_NAME_BYTES_MAX;
 /// Addresses of a linked cluster.
 pub const LINK_ADDRESSES_MAX: usize = 16;
 /// Links of one cluster.
 pub const LINKS_MAX: usize = 64;
 /// Bytes of the key file with which a cluster uses another one.
-pub const ACCESS_BYTES_MAX: usize = 16 << 10;
+pub const KEY_FILE_BYTES_MAX: usize = 16 << 10;
 /// Keys that a cluster knows.
 pub const GRANTS_MAX: usize = 65_536;
 /// Patterns in each list of a grant.
@@ -67,7 +67,7 @@ pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX
     + ETAG_BYTES_MAX
     + ALL_LABEL_BYTES_MAX
     + (WORKED_LABELS_MAX + OWN_LABELS_MAX) * 13
-    + INNER_NAME_BYTES_MAX
+    + INTERNAL_NAME_BYTES_MAX
     + 128;
 /// Bytes of the public key with which images for a receiver are sealed.
 pub const SEAL_BYTES_MAX: usize = 128;
@@ -102,7 +102,7 @@ pub const WEIGHT_MAX: u8 = 16;
 /// Bytes of the name of a zone.
 pub const ZONE_BYTES_MAX: usize = 32;
 /// Nodes on the ring that a client is told besides the voters, in case that the first ones fail.
-pub const GUIDE_NEXT: usize = 4;
+pub const HOME_INFO_SUCCESSORS: usize = 4;
 /// Cores of one node.
 pub const CORES_MAX: usize = 256;
 /// Directories in which one node stores images.
@@ -127,7 +127,7 @@ pub const DROP_IMAGES_MAX: u64 = 256;
 /// Milliseconds that a node waits for receivers at most before it answers `ClientRequest::Received`.
 pub const RECEIVED_WAIT_MS_MAX: u32 = 5_000;
 /// Records named in one record or message of lost copies.
-pub const LOST_MAX: usize = 256;
+pub const LOST_RECORDS_MAX: usize = 256;
 /// Chunk bytes that a sender may have in flight on one connection before the node gives back credit for them.
 pub const UPLOAD_CREDIT_BYTES: u64 = 8 << 20;
 /// Chunk bytes that one lane between two cores may have in flight.
@@ -153,6 +153,7 @@ const _: () = assert!(LANE_CREDIT_BYTES >= CHUNK_BYTES_MAX as u64);
 const MEMBER_BYTES_MAX: usize = 2 * ADDRESS_BYTES_MAX + ZONE_BYTES_MAX + 64;
 const _: () = assert!(NODES_MAX * MEMBER_BYTES_MAX <= RAFT_MESSAGE_BYTES_MAX);
 const _: () = assert!(NODES_MAX * (MEMBER_BYTES_MAX + 8 * WEIGHT_MAX as usize) <= FRAME_META_BYTES_MAX);
-const _: () = assert!(RECEIVERS_MAX * (INNER_NAME_BYTES_MAX + 12) + DETAILS_BYTES_MAX + 1024 < CLIENT_META_BYTES_MAX);
+const _: () =
+    assert!(RECEIVERS_MAX * (INTERNAL_NAME_BYTES_MAX + 12) + DETAILS_BYTES_MAX + 1024 < CLIENT_META_BYTES_MAX);
 const _: () = assert!(WAITING_PAGE * (DETAILS_BYTES_MAX + 1024) < FRAME_META_BYTES_MAX);
-const _: () = assert!(RECEIVERS_MAX * (INNER_NAME_BYTES_MAX + HOLDERS_MAX * 16 + 40) < FRAME_META_BYTES_MAX);
+const _: () = assert!(RECEIVERS_MAX * (INTERNAL_NAME_BYTES_MAX + HOLDERS_MAX * 16 + 40) < FRAME_META_BYTES_MAX);

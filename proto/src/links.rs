@@ -84,7 +84,7 @@ pub struct Origin {
 
 /// The task of sending the images of an outbox to the other cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Relay {
+pub struct RelayTask {
     /// The outbox.
     pub outbox: String,
     /// Its link.
@@ -93,7 +93,7 @@ pub struct Relay {
     pub source: ClusterId,
 }
 
-impl Relay {
+impl RelayTask {
     /// By which the other cluster finds the session, whichever node sends. Each outbox has its own.
     pub fn session_key(&self) -> u128 {
         let number = self.outbox.rsplit_once('/').and_then(|(_, number)| number.parse().ok()).unwrap_or(0);
@@ -138,7 +138,7 @@ pub fn set_aside_inbox(link: &str, receiver: &str) -> String {
 }
 
 /// The name of the inbox in which images of `sender` for `receiver` wait: its own, or the outbox of its link.
-pub fn queue_of<'a>(receiver: &'a str, sender: &str) -> Cow<'a, str> {
+pub fn inbox_for<'a>(receiver: &'a str, sender: &str) -> Cow<'a, str> {
     match link_of(receiver) {
         Some(link) if is_remote(receiver) => outbox(link, crc64(sender.as_bytes()) % OUTBOXES).into(),
         _ => receiver.into(),
@@ -164,13 +164,13 @@ mod tests {
         assert_eq!(link_of("gallery"), None);
         assert_eq!(link_of("gallery@east"), Some("east"));
         assert_eq!(link_of("@east/3"), Some("east"));
-        assert_eq!(queue_of("gallery", "camera"), "gallery");
-        let queue = queue_of("gallery@east", "camera");
+        assert_eq!(inbox_for("gallery", "camera"), "gallery");
+        let queue = inbox_for("gallery@east", "camera");
         assert!(is_outbox(&queue) && link_of(&queue) == Some("east"), "{queue}");
-        assert_eq!(queue, queue_of("archive@east", "camera"), "one sender has one outbox in each link");
-        assert_eq!(queue_of("@east/3", "camera"), "@east/3");
+        assert_eq!(queue, inbox_for("archive@east", "camera"), "one sender has one outbox in each link");
+        assert_eq!(inbox_for("@east/3", "camera"), "@east/3");
         let queues: std::collections::BTreeSet<_> =
-            (0..1000).map(|number| queue_of("gallery@east", &format!("cam{number}")).into_owned()).collect();
+            (0..1000).map(|number| inbox_for("gallery@east", &format!("cam{number}")).into_owned()).collect();
         assert_eq!(queues.len() as u64, OUTBOXES);
     }
 }

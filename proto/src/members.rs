@@ -12,11 +12,11 @@ pub enum ClusterChange {
     /// A node that is down never comes back: its images get new copies at once.
     Gone(NodeId),
     /// Other settings apply from now on.
-    Set(Settings),
+    Set(ClusterSettings),
     /// A member gets another place on the ring.
-    Seat(Seat),
+    Seat(SeatChange),
     /// A member leaves the cluster.
-    Leave(NodeId, Leaving),
+    Leave(NodeId, LeaveMode),
     /// A key allows this from now on.
     Grant(Grant),
     /// A key allows nothing any more.
@@ -27,7 +27,7 @@ pub enum ClusterChange {
 
 /// Whether a member leaves the cluster. It is removed once nothing is needed from it any more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Leaving {
+pub enum LeaveMode {
     /// It stays.
     #[default]
     No,
@@ -37,15 +37,15 @@ pub enum Leaving {
     Anyway,
 }
 
-impl Leaving {
+impl LeaveMode {
     /// All, in the order of their number on the wire.
-    pub const ALL: [Leaving; 3] = [Leaving::No, Leaving::Safely, Leaving::Anyway];
+    pub const ALL: [LeaveMode; 3] = [LeaveMode::No, LeaveMode::Safely, LeaveMode::Anyway];
 }
 
 /// What decides which clients a member serves, and which copies it stores; `None` leaves it as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Seat)]
-pub struct Seat {
+pub struct SeatChange {
     /// The member.
     pub node: NodeId,
     /// See `Member::weight`.
@@ -58,7 +58,7 @@ pub struct Seat {
 /// Settings of a cluster; `None` leaves one as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Settings)]
-pub struct Settings {
+pub struct ClusterSettings {
     /// How many nodes must store an image before it is accepted.
     #[wire(with = zero)]
     pub copies: Option<u8>,

@@ -1,7 +1,7 @@
 //! The rules for names. The codecs check every message, so no other code has to check names again.
 
 use crate::limits::{
-    ADDRESS_BYTES_MAX, FILE_NAME_BYTES_MAX, INNER_NAME_BYTES_MAX, LINK_NAME_BYTES_MAX, NAME_BYTES_MAX,
+    ADDRESS_BYTES_MAX, FILE_NAME_BYTES_MAX, INTERNAL_NAME_BYTES_MAX, LINK_NAME_BYTES_MAX, NAME_BYTES_MAX,
 };
 
 /// Why a client name or a file name is refused.
@@ -57,7 +57,7 @@ pub fn check_receiver(name: &str) -> Result<(), NameError> {
 }
 
 /// Whether nodes may use `name` among themselves: also for outboxes, and for senders in other clusters (see `links`).
-pub fn check_inner_name(name: &str) -> Result<(), NameError> {
+pub fn check_internal_name(name: &str) -> Result<(), NameError> {
     let Some((client, rest)) = name.split_once('@') else { return check_name(name) };
     if !client.is_empty() {
         check_name(client)?;
@@ -69,10 +69,10 @@ pub fn check_inner_name(name: &str) -> Result<(), NameError> {
 
 /// Whether names that nodes use among themselves may begin with `prefix`.
 pub fn check_prefix(prefix: &str) -> Result<(), NameError> {
-    if prefix.len() > INNER_NAME_BYTES_MAX {
-        return Err(NameError::TooLong { found: prefix.len(), max: INNER_NAME_BYTES_MAX });
+    if prefix.len() > INTERNAL_NAME_BYTES_MAX {
+        return Err(NameError::TooLong { found: prefix.len(), max: INTERNAL_NAME_BYTES_MAX });
     }
-    first_character(prefix, |character| !(character.is_ascii_alphanumeric() || "._-@/".contains(character)))
+    reject_characters(prefix, |character| !(character.is_ascii_alphanumeric() || "._-@/".contains(character)))
 }
 
 fn check_word(name: &str, bytes_max: usize) -> Result<(), NameError> {
@@ -86,7 +86,7 @@ fn check_word(name: &str, bytes_max: usize) -> Result<(), NameError> {
     if name.bytes().all(allowed) {
         return Ok(());
     }
-    first_character(name, |character| !character.is_ascii() || !allowed(character as u8))
+    reject_characters(name, |character| !character.is_ascii() || !allowed(character as u8))
 }
 
 /// Whether `text` has the form "host:port". The host need not exist.
@@ -106,10 +106,10 @@ pub fn check_file_name(name: &str) -> Result<(), NameError> {
     if matches!(name, "." | "..") {
         return Err(NameError::Directory);
     }
-    first_character(name, |character| matches!(character, '/' | '\0'))
+    reject_characters(name, |character| matches!(character, '/' | '\0'))
 }
 
-fn first_character(name: &str, bad: impl Fn(char) -> bool) -> Result<(), NameError> {
+fn reject_characters(name: &str, bad: impl Fn(char) -> bool) -> Result<(), NameError> {
     match name.char_indices().find(|&(_, character)| bad(character)) {
         Some((position, found)) => Err(NameError::BadCharacter { found, position }),
         None => Ok(()),
@@ -118,7 +118,7 @@ fn first_character(name: &str, bad: impl Fn(char) -> bool) -> Result<(), NameErr
 
 #[cfg(test)]
 mod tests {
-    use super::{NameError, check_file_name, check_inner_name, check_name, check_receiver, is_address};
+    use super::{NameError, check_file_name, check_internal_name, check_name, check_receiver, is_address};
 
     fn check(verdict: Result<(), NameError>, expected: &str) {
         let text = verdict.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
@@ -148,9 +148,9 @@ mod tests {
         check(check_receiver(&format!("a@{}", "e".repeat(33))), "the name has 33 bytes, at most 32 are allowed");
         let id = format!("a@{:032x}", 77);
         check(check_receiver(&id), "the name of a link must not consist of 32 hexadecimal digits");
-        check(check_inner_name(&id), "ok");
-        check(check_inner_name("@east/15"), "ok");
-        check(check_inner_name("@east/3/4"), "the name has 3 bytes, at most 2 are allowed");
+        check(check_internal_name(&id), "ok");
+        check(check_internal_name("@east/15"), "ok");
+        check(check_internal_name("@east/3/4"), "the name has 3 bytes, at most 2 are allowed");
     }
 
     #[test]

@@ -11,10 +11,10 @@ use crate::versions::Version;
 
 impl RecordBody {
     /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
-    pub fn needs(&self) -> Version {
+    pub fn min_version(&self) -> Version {
         match self {
             RecordBody::Genesis { .. } | RecordBody::Enable { .. } => Version::FIRST,
-            RecordBody::ChangeHistory(change) => change.needs(),
+            RecordBody::ChangeHistory(change) => change.min_version(),
             _ => Version::BASE,
         }
     }
@@ -47,20 +47,20 @@ impl LeaderRequest {
             | LeaderRequest::EndSession { .. }
             | LeaderRequest::Ack { .. }
             | LeaderRequest::Probe { .. }
-            | LeaderRequest::Return { .. }
+            | LeaderRequest::MarkUp { .. }
             | LeaderRequest::Lost(_)
             | LeaderRequest::Copied(..)
-            | LeaderRequest::Yielding(_)
+            | LeaderRequest::ReplaceHolder(_)
             | LeaderRequest::Activity { .. }
             | LeaderRequest::SignIn(_) => false,
         }
     }
 
     /// The version that the cluster must have enabled. Until then the request is refused at the node where it arises.
-    pub fn needs(&self) -> Version {
+    pub fn min_version(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(ClusterChange::Require(version)) => *version,
-            LeaderRequest::ChangeHistory(change) => change.needs(),
+            LeaderRequest::ChangeHistory(change) => change.min_version(),
             LeaderRequest::Forward(forwarding) if crate::links::is_outbox(&forwarding.name) => Version::SETTING_ASIDE,
             _ => Version::BASE,
         }

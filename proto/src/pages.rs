@@ -28,7 +28,7 @@ pub struct PageRef {
 /// A page of descriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Described)]
-pub struct DescribedItem {
+pub struct DescriptionPageItem {
     /// The page has the description of every waiting image from this record on,
     pub first: LogIndex,
     /// and up to this one.
@@ -58,7 +58,9 @@ pub struct HoldersItem {
     /// The number.
     pub number: u64,
     /// The shards that have the bytes.
-    pub whole: Vec<Holder>,
+    #[wire(name = whole)]
+    pub complete: Vec<Holder>,
     /// The shards that are getting them.
-    pub coming: Vec<Holder>,
+    #[wire(name = coming)]
+    pub incoming: Vec<Holder>,
 }

@@ -11,14 +11,14 @@
 use wire_derive::Wire;
 
 use crate::activity::ActivityPage;
-use crate::batches::Leases;
-use crate::capacity::Capacity;
-use crate::chain::Comparison;
+use crate::batches::BatchLeases;
+use crate::capacity::NodeCapacity;
+use crate::chain::LogComparison;
 use crate::error::Refusal;
 use crate::grants::Grant;
-use crate::history::{Forwarded, Forwarding, HistoryChange};
+use crate::history::{ForwardRequest, Forwarded, HistoryChange};
 use crate::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped};
@@ -28,12 +28,12 @@ use crate::members::ClusterChange;
 use crate::pages::PageRef;
 use crate::pools::{InboxChange, InboxChanged};
 use crate::postponing::Postponement;
-use crate::record::Copies;
+use crate::record::HolderCopies;
 use crate::routes::RouteChange;
-use crate::runs::{Accepted, Run};
+use crate::runs::{AcceptedBatch, IntentRun};
 use crate::terms::SignIn;
-use crate::versions::{Span, Version};
-use crate::workers::WorkerFacts;
+use crate::versions::{Version, VersionRange};
+use crate::workers::WorkerInfo;
 
 /// What a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -62,13 +62,14 @@ pub struct PeerHello {
     /// Its cluster; unknown before bootstrap, when only `Bootstrap` messages are accepted.
     pub cluster: ClusterId,
     /// Which core of which node dials.
-    pub source: Address,
+    pub source: CoreAddress,
     /// Its life.
     pub incarnation: Incarnation,
     /// Drawn at each start of the process. It tells a restarted peer from one that only reconnects.
-    pub start: u64,
+    #[wire(name = start)]
+    pub boot_id: u64,
     /// The node that it expects to reach, and the core that it wants.
-    pub target: Address,
+    pub target: CoreAddress,
     /// What the link will carry.
     pub lane: Lane,
     /// Where peers reach it, for nodes that do not know yet that it is a member; may be empty.
@@ -107,13 +108,13 @@ pub enum PeerWelcome {
 pub enum PeerMessage {
     /// Forms a cluster, or readmits a member (`logic::group::membership::bootstrap`, `logic::group::membership::rejoin`).
     #[wire(nested)]
-    Bootstrap(Bootstrap),
+    Bootstrap(BootstrapMessage),
     /// The consensus group, core 0 to core 0.
     #[wire(kind = 0x0403)]
     Raft(RaftMessage),
     /// Leader to a node that does not vote: I lead.
-    #[wire(kind = 0x0416)]
-    Beat {
+    #[wire(kind = 0x0416, table = Beat)]
+    Heartbeat {
         /// The term that it leads.
         term: Term,
         /// The last entry that it knows to be committed.
@@ -122,16 +123,17 @@ pub enum PeerMessage {
         parent: NodeId,
     },
     /// A node that does not vote, to its parent: pass the log on to me.
-    #[wire(kind = 0x0417)]
-    Follow {
+    #[wire(kind = 0x0417, table = Follow)]
+    FollowLog {
         /// The last committed entry that it has.
         after: LogIndex,
         /// Whether what was sent after that entry may be lost. Otherwise this only permits more bytes.
-        anew: bool,
+        #[wire(name = anew)]
+        restarts: bool,
     },
-    /// Answers `Follow`: committed entries, without gap.
-    #[wire(kind = 0x0418)]
-    Passed {
+    /// Answers `FollowLog`: committed entries, without gap.
+    #[wire(kind = 0x0418, table = Passed)]
+    LogEntries {
         /// At most `RAFT_ENTRIES_MAX`.
         #[wire(parts(entries, data))]
         entries: Vec<RaftEntry>,
@@ -140,7 +142,7 @@ pub enum PeerMessage {
     #[wire(kind = 0x0404)]
     Request {
         /// Who waits for the answer.
-        origin: Address,
+        origin: CoreAddress,
         /// Unique at the origin.
         request: RequestId,
         /// How many more times it may be forwarded on its way to the leader.
@@ -154,13 +156,13 @@ pub enum PeerMessage {
         by: Option<Box<crate::audit::Author>>,
     },
     /// The leader's answer, to the origin.
-    #[wire(kind = 0x0405)]
-    Answer {
+    #[wire(kind = 0x0405, table = Answer)]
+    Reply {
         /// From the request.
         request: RequestId,
         /// What happened.
         #[wire(union)]
-        body: LeaderAnswer,
+        body: LeaderReply,
     },
     /// Ingest to holder: bytes of an image; the body of the frame.
     #[wire(kind = 0x0406, body)]
@@ -174,21 +176,22 @@ pub enum PeerMessage {
         /// CRC-32 of the body.
         crc32: u32,
         /// Whether it is also for another cluster.
-        leaves: bool,
-        /// Whether the ingest wants to hear `Whole`, and tells the leader itself.
+        #[wire(name = leaves)]
+        is_outbound: bool,
+        /// Whether the ingest wants to hear `StoredBatch`, and tells the leader itself.
         is_batched: bool,
     },
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
-    #[wire(kind = 0x0407)]
-    StoreAsk {
+    #[wire(kind = 0x0407, table = StoreAsk)]
+    StoreQuery {
         /// The image.
         image: ImageId,
         /// Its length and checksum.
         fingerprint: Fingerprint,
     },
-    /// Answers `StoreAsk`, and reports progress of images with several chunks.
-    #[wire(kind = 0x0408)]
-    StoreTold {
+    /// Answers `StoreQuery`, and reports progress of images with several chunks.
+    #[wire(kind = 0x0408, table = StoreTold)]
+    StoreProgress {
         /// The image.
         image: ImageId,
         /// Its length and checksum.
@@ -196,7 +199,8 @@ pub enum PeerMessage {
         /// Exclusive end of the durable prefix.
         stored_end: u64,
         /// Whether all bytes are on disk. A holder that was asked says so again when they are.
-        is_whole: bool,
+        #[wire(name = whole)]
+        is_complete: bool,
         /// Of an image with several chunks: the node at which its upload began, which may hold it, too. An ingest may ignore it.
         first_ingest: Option<NodeId>,
     },
@@ -251,16 +255,16 @@ pub enum PeerMessage {
     },
     /// A member whose log lost entries asks the voters how far their logs go. It votes again only when it has every
     /// entry that it may have acknowledged.
-    #[wire(kind = 0x040f)]
-    HealAsk {
+    #[wire(kind = 0x040f, table = HealAsk)]
+    LogRepairQuery {
         /// Comes back in the answer. Drawn at each start.
         nonce: u64,
         /// Last entry of the asker's log. A leader that expects the asker to have more sends again from here.
         last: LogIndex,
     },
-    /// Answers `HealAsk`.
-    #[wire(kind = 0x0410)]
-    HealAnswer {
+    /// Answers `LogRepairQuery`.
+    #[wire(kind = 0x0410, table = HealAnswer)]
+    LogRepairReply {
         /// From the question.
         nonce: u64,
         /// The answering node's term.
@@ -270,7 +274,8 @@ pub enum PeerMessage {
         /// Its last entry.
         last: LogIndex,
         /// Whether it leads that term.
-        leads: bool,
+        #[wire(name = leads)]
+        is_leader: bool,
         /// Who votes, by its log.
         #[wire(with = optional)]
         voters: Vec<NodeId>,
@@ -284,8 +289,8 @@ pub enum PeerMessage {
         term: Term,
     },
     /// Asks for a part of a snapshot.
-    #[wire(kind = 0x0412)]
-    SnapshotAsk {
+    #[wire(kind = 0x0412, table = SnapshotAsk)]
+    SnapshotFetch {
         /// As offered.
         index: LogIndex,
         /// As offered.
@@ -293,7 +298,7 @@ pub enum PeerMessage {
         /// Of the first byte in the file; a multiple of `SECTOR_BYTES`.
         offset: u64,
     },
-    /// Answers `SnapshotAsk`.
+    /// Answers `SnapshotFetch`.
     #[wire(kind = 0x0413)]
     SnapshotPart {
         /// From the question.
@@ -306,7 +311,7 @@ pub enum PeerMessage {
         #[wire(with = bytes)]
         data: Vec<u8>,
     },
-    /// Answers `SnapshotAsk`: this node does not have the snapshot.
+    /// Answers `SnapshotFetch`: this node does not have the snapshot.
     #[wire(kind = 0x0414)]
     SnapshotGone {
         /// From the question.
@@ -321,8 +326,8 @@ pub enum PeerMessage {
         outbox: String,
     },
     /// Relay to the leader: another cluster says that too much waits for these clients.
-    #[wire(kind = 0x0419)]
-    FullThere {
+    #[wire(kind = 0x0419, table = FullThere)]
+    RemoteInboxesFull {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
     },
@@ -351,7 +356,7 @@ pub enum PeerMessage {
     },
     /// Core 0 to core 0: have we applied the same entries?
     #[wire(kind = 0x041c)]
-    Compare(Comparison),
+    Compare(LogComparison),
     /// Core 0 to core 0: do messages get there and back?
     #[wire(kind = 0x041d)]
     Ping {
@@ -369,12 +374,12 @@ pub enum PeerMessage {
         nodes_peak: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
-    #[wire(kind = 0x0423)]
-    PageAsk {
+    #[wire(kind = 0x0423, table = PageAsk)]
+    PageFetch {
         /// Which.
         page: PageRef,
     },
-    /// Answers `PageAsk`.
+    /// Answers `PageFetch`.
     #[wire(kind = 0x0424)]
     Page {
         /// From the question.
@@ -384,12 +389,12 @@ pub enum PeerMessage {
         data: Vec<u8>,
     },
     /// A node has lost the descriptions of some images.
-    #[wire(kind = 0x0425)]
-    DescriptionsAsk {
+    #[wire(kind = 0x0425, table = DescriptionsAsk)]
+    DescriptionsFetch {
         /// Their records, at most `WAITING_PAGE`.
         records: Vec<LogIndex>,
     },
-    /// Answers `DescriptionsAsk`.
+    /// Answers `DescriptionsFetch`.
     #[wire(kind = 0x0426)]
     Descriptions {
         /// Those that this node has, as in a page.
@@ -400,19 +405,19 @@ pub enum PeerMessage {
     #[wire(kind = 0x0427)]
     Capacity {
         /// The right ones.
-        capacity: Capacity,
+        capacity: NodeCapacity,
     },
     /// Holder to an ingest that wants it: as `Stored`, for all that a write has finished.
-    #[wire(kind = 0x0428)]
-    Whole {
+    #[wire(kind = 0x0428, table = Whole)]
+    StoredBatch {
         /// At most `BATCH_IMAGES_MAX`.
         objects: Vec<ObjectId>,
         /// The holder's life.
         incarnation: Incarnation,
     },
     /// Leader to an ingest.
-    #[wire(kind = 0x0429)]
-    Accepted(Accepted),
+    #[wire(kind = 0x0429, table = Accepted)]
+    AcceptedBatch(AcceptedBatch),
     /// To the leader: a client waits here for new images, so their commits should
     /// be told at once.
     #[wire(kind = 0x042a)]
@@ -421,16 +426,16 @@ pub enum PeerMessage {
         inbox: InboxId,
     },
     /// Leader to core 0: can you read all your copies?
-    #[wire(kind = 0x042b)]
-    CopiesAsk {
+    #[wire(kind = 0x042b, table = CopiesAsk)]
+    CopiesQuery {
         /// Those that the records up to this one name.
         applied: LogIndex,
         /// By the leader's clock.
         asked_us: u64,
     },
-    /// Answers `CopiesAsk`, after reading a sample from each drive.
-    #[wire(kind = 0x042c)]
-    CopiesTold {
+    /// Answers `CopiesQuery`, after reading a sample from each drive.
+    #[wire(kind = 0x042c, table = CopiesTold)]
+    CopiesReply {
         /// From the question.
         applied: LogIndex,
         /// From the question.
@@ -445,7 +450,7 @@ pub enum PeerMessage {
 /// incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(frames = peer)]
-pub enum Bootstrap {
+pub enum BootstrapMessage {
     /// "I am empty; this is my durable nonce."
     #[wire(kind = 0x0401, table = BootstrapEmpty)]
     Empty {
@@ -460,7 +465,7 @@ pub enum Bootstrap {
     },
     /// "The cluster exists; it was minted from these nonces." A node whose nonce is among them belongs to it.
     #[wire(kind = 0x0402, table = BootstrapMinted)]
-    Minted {
+    Formed {
         /// The identity.
         cluster: ClusterId,
         /// All initial members with the nonces it was minted from, and their cores then.
@@ -485,8 +490,8 @@ pub enum Bootstrap {
         /// Whether it is new. Then no member may have its id.
         joins: bool,
         /// Its versions.
-        #[wire(flat(runs, floor))]
-        span: Span,
+        #[wire(parts(runs, floor))]
+        versions: VersionRange,
         /// Whether it wants to be refused if its former directory has last copies.
         keeps_last_copies: bool,
     },
@@ -495,7 +500,7 @@ pub enum Bootstrap {
     Admitted {
         /// The identity.
         cluster: ClusterId,
-        /// As in `Minted`.
+        /// As in `Formed`.
         members: Vec<(NodeId, u128, u16)>,
         /// The life that begins.
         incarnation: Incarnation,
@@ -578,7 +583,8 @@ pub enum LeaderRequest {
         payload: Vec<u8>,
     },
     /// A node that the ring marks as down asks to be marked as up, once it has caught up with the leader.
-    Return {
+    #[wire(table = Return)]
+    MarkUp {
         /// Which node.
         node: NodeId,
         /// Its life.
@@ -592,20 +598,21 @@ pub enum LeaderRequest {
         /// The last entry that it has applied.
         applied: LogIndex,
         /// Whether it must not count as up: it has no contact with a leader, or it has no vote and its log lacks entries.
-        heals: bool,
+        #[wire(name = heals)]
+        is_catching_up: bool,
     },
     /// The asking core lost the bytes of these records, and no other holder could replace them.
-    Lost(#[wire(flat(holder, records))] Copies),
+    Lost(#[wire(flat(holder, records))] HolderCopies),
     /// Deletes images that nobody will receive, or a whole inbox.
     Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop, #[wire(name = witness)] u64),
     /// Changes a link to another cluster.
     ChangeLink(#[wire(name = change)] LinkChange),
     /// The asking core has all bytes of these records, and has freed what the log up to that index frees.
-    Copied(#[wire(flat(holder, records))] Copies, #[wire(name = as_of)] LogIndex),
+    Copied(#[wire(flat(holder, records))] HolderCopies, #[wire(name = as_of)] LogIndex),
     /// Changes the cluster.
     ChangeCluster(#[wire(name = change)] ClusterChange),
     /// Changes the rules of an inbox, or works on a pool.
-    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
+    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerInfo>>),
     /// Changes limits later.
     Postpone(#[wire(name = postponement)] Postponement),
     /// A key gets this grant, and is restricted for good.
@@ -615,15 +622,16 @@ pub enum LeaderRequest {
     /// See `ClientRequest::ChangeHistory`.
     ChangeHistory(#[wire(name = change)] HistoryChange),
     /// See `ClientRequest::Forward`.
-    Forward(#[wire(name = forwarding)] Forwarding),
+    Forward(#[wire(name = forwarding)] ForwardRequest),
     /// See `ClientRequest::ChangeRoute`.
     ChangeRoute(#[wire(name = change)] RouteChange),
     /// The asking core has no room to repair its copies of these records, and wants to be replaced.
-    Yielding(#[wire(flat(holder, records))] Copies),
+    #[wire(table = Yielding)]
+    ReplaceHolder(#[wire(flat(holder, records))] HolderCopies),
     /// An `Intent` for each of these images, and `Stored` of its holders. Each is answered by its own request.
     Batch {
         /// Together at most `BATCH_IMAGES_MAX` images.
-        runs: Vec<Run>,
+        runs: Vec<IntentRun>,
     },
     /// See `ClientRequest::RepairRate`.
     RepairRate {
@@ -643,7 +651,7 @@ impl LeaderRequest {
     /// The requests that wait for an answer, if it was sent as `request`.
     pub fn requests(&self, request: RequestId) -> Vec<RequestId> {
         match self {
-            LeaderRequest::Batch { runs } => runs.iter().flat_map(Run::requests).collect(),
+            LeaderRequest::Batch { runs } => runs.iter().flat_map(IntentRun::requests).collect(),
             _ => vec![request],
         }
     }
@@ -652,7 +660,7 @@ impl LeaderRequest {
 /// An answer of the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(union = answer::LeaderAnswer, of = peer::Answer)]
-pub enum LeaderAnswer {
+pub enum LeaderReply {
     /// To `Register`.
     Registered {
         /// The inbox.
@@ -690,7 +698,7 @@ pub enum LeaderAnswer {
         /// The index of the record.
         index: LogIndex,
     },
-    /// To `Return` and `Lost`: received.
+    /// To `MarkUp` and `Lost`: received.
     Noted,
     /// To `Drop`: committed.
     Dropped(#[wire(flat(images, bytes, left))] InboxDropped),
@@ -707,7 +715,7 @@ pub enum LeaderAnswer {
     /// To `Forward`.
     Forwarded(#[wire(name = forwarded)] Forwarded),
     /// See `ClientReply::Leased`.
-    Leased(#[wire(name = leases)] Leases),
+    Leased(#[wire(name = leases)] BatchLeases),
     /// To `Activity`.
     Activity(#[wire(name = page)] ActivityPage),
 }
@@ -762,7 +770,7 @@ pub struct RaftEntry {
 /// Body bytes the listener of a link has permitted since the link began. The only frame from listener to dialler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = link::Credit, kind = 0x0304)]
-pub struct LinkCredit {
+pub struct CreditUpdate {
     /// Never falls.
     pub credit: u64,
 }

@@ -6,7 +6,7 @@ use wire_derive::Wire;
 use crate::ids::{InboxId, InboxSeq};
 use crate::inboxes::WaitingImage;
 use crate::rules::Rules;
-pub use crate::stages::{PoolStatus, REASON_OF_TIME, Stage, Work};
+pub use crate::stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkStatus};
 
 /// Places in one change, and images that one record moves or deletes.
 pub const PLACES_MAX: usize = 256;
@@ -31,7 +31,7 @@ pub struct PoolPlace {
 
 /// Why a worker gives an image back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Back {
+pub enum GiveBackKind {
     /// The attempt failed. Another may succeed.
     Retry,
     /// No attempt can succeed.
@@ -40,9 +40,9 @@ pub enum Back {
     Untouched,
 }
 
-impl Back {
+impl GiveBackKind {
     /// All of them, in the order of their numbers.
-    pub const ALL: [Back; 3] = [Back::Retry, Back::Reject, Back::Untouched];
+    pub const ALL: [GiveBackKind; 3] = [GiveBackKind::Retry, GiveBackKind::Reject, GiveBackKind::Untouched];
 }
 
 /// A change of an inbox. It is a request, and then its record. Each may be repeated without harm.
@@ -102,13 +102,14 @@ pub enum InboxAction {
         /// Which.
         lease: u64,
         /// Why.
-        how: Back,
+        how: GiveBackKind,
         /// For people; at most `REASON_BYTES_MAX`.
         #[wire(with = sparse)]
         reason: String,
     },
     /// Failed images wait again, without attempts.
-    Revive {
+    #[wire(table = Revive)]
+    Retry {
         /// At most `PLACES_MAX`.
         places: Vec<InboxSeq>,
     },
@@ -118,11 +119,12 @@ pub enum InboxAction {
         places: Vec<InboxSeq>,
         /// They count as received, not as dropped.
         is_received: bool,
-        /// The lease that must have an image for it to go; 0 for none. See also `slips::WITHDRAWAL`.
+        /// The lease that must have an image for it to go; 0 for none. See also `slips::WITHDRAWAL_LEASE`.
         lease: u64,
     },
     /// Only by the leader: ends leases whose time is over, and deletes what the inbox's limits do not allow.
-    Tidy {
+    #[wire(table = Tidy)]
+    EnforceLimits {
         /// Whether the oldest images of a full inbox may go.
         may_drop: bool,
     },
@@ -162,7 +164,7 @@ pub struct InboxChanged {
 }
 
 /// The end of a text, as far as it fits into a reason.
-pub fn reason_of(text: &str) -> String {
+pub fn truncate_reason(text: &str) -> String {
     let text = text.trim();
     text[text.ceil_char_boundary(text.len().saturating_sub(REASON_BYTES_MAX))..].to_owned()
 }

@@ -30,7 +30,7 @@ pub struct Postponement {
 /// A change of limits that has not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Postponed)]
-pub struct Postponed {
+pub struct PostponedChange {
     /// An inbox, or `ALL_INBOXES`.
     pub inbox: InboxId,
     /// See `Postponement::change`.
@@ -42,7 +42,7 @@ pub struct Postponed {
 /// The oldest images of an inbox, as far as a change of its limits would delete them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Tally)]
-pub struct Tally {
+pub struct DeletionPreview {
     /// The last place that is counted.
     pub upto: InboxSeq,
     /// How many.
@@ -60,7 +60,7 @@ pub struct PostponedPage {
     /// The log time of the node that answers.
     pub now_ms: u64,
     /// By inbox; at most `POSTPONED_PAGE`.
-    pub changes: Vec<Postponed>,
+    pub changes: Vec<PostponedChange>,
     /// The inbox with which the next page begins; 0 after the last page.
     pub next: InboxId,
 }

@@ -1,7 +1,7 @@
 //! Codes for the reasons on which programs act, and that `Refusal` does not tell apart.
 //!
 //! Programs of 0.6.0 send and recognise each as a phrase in the text of a message. So the phrase is its encoding, and
-//! does not change. Only this file knows it: `Display` encodes, and `Reason::of`
+//! does not change. Only this file knows it: `Display` encodes, and `Reason::from_refusal`
 //! decodes. The rest of a text may be reworded.
 
 use std::fmt;
@@ -10,7 +10,7 @@ use crate::error::Refusal;
 use crate::ids::NodeId;
 
 /// The phrase of `Reason::Unrouted`.
-pub const TEXT_OF_UNROUTED: &str = "the image cannot be routed";
+pub const UNROUTED_TEXT: &str = "the image cannot be routed";
 
 /// A machine-readable cause of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub enum Reason {
 
 impl Reason {
     /// The reason of a refusal to a client, if it has a code.
-    pub fn of(refusal: Refusal, text: &str) -> Option<Reason> {
+    pub fn from_refusal(refusal: Refusal, text: &str) -> Option<Reason> {
         let possible: &[Reason] = match refusal {
             Refusal::NotReady => &[Reason::NotFormed],
             Refusal::BadRequest => &[Reason::Unrouted, Reason::KeyRevoked, Reason::PlainReceivers],
@@ -59,7 +59,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Reason::NotFormed => "the cluster is not formed yet",
-            Reason::Unrouted => TEXT_OF_UNROUTED,
+            Reason::Unrouted => UNROUTED_TEXT,
             Reason::KeyRevoked => "this key was revoked",
             Reason::PlainReceivers => "a sealed image is passed on only to sealed inboxes",
             Reason::SameNode(node) => return write!(f, "this is {node} already; give each node an id of its own"),
@@ -86,7 +86,7 @@ mod tests {
             (Refusal::BadRequest, "the label 'the image cannot be routed' is not valid", None),
             (Refusal::BadRequest, revoked, Some(Reason::KeyRevoked)),
         ] {
-            assert_eq!(Reason::of(refusal, text), reason, "{text}");
+            assert_eq!(Reason::from_refusal(refusal, text), reason, "{text}");
         }
         assert!(Reason::SameNode(NodeId(2)).is_in("this is n2 already; give each node an id of its own"));
         assert!(Reason::LinkNeedsReset.is_in("restored from an old copy: see `helio link reset --help`"));

@@ -3,23 +3,23 @@
 use wire_derive::Wire;
 
 use crate::audit::Author;
-use crate::capacity::Capacity;
+use crate::capacity::NodeCapacity;
 use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
-use crate::history::{Forward, HistoryChange};
+use crate::history::{ForwardRecord, HistoryChange};
 use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
 use crate::links::{LinkChange, Origin};
-use crate::members::{Leaving, Seat, Settings};
+use crate::members::{ClusterSettings, LeaveMode, SeatChange};
 use crate::pools::{InboxAction, InboxChange};
 use crate::postponing::Postponement;
 use crate::ring::Member;
 use crate::routes::{RouteChange, Routed};
 use crate::terms::SignIn;
 use crate::versions::Version;
-use crate::workers::WorkerFacts;
+use crate::workers::WorkerInfo;
 
 /// A log record, with the time at which it was proposed.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
@@ -39,7 +39,7 @@ pub struct Record {
 
 impl Record {
     /// A record that is proposed at this log time, while the leader's wall clock shows `wall_ms`.
-    pub fn at(time_ms: u64, wall_ms: u64, body: RecordBody) -> Record {
+    pub fn new(time_ms: u64, wall_ms: u64, body: RecordBody) -> Record {
         let behind_s = i32::try_from((i128::from(wall_ms) - i128::from(time_ms)) / 1000).unwrap_or(0);
         Record { time_ms, behind_s, body, by: None }
     }
@@ -112,7 +112,7 @@ pub enum RecordBody {
         /// Sessions last used before this moment end.
         idle_since_ms: u64,
     },
-    /// It measures a commit, or it is a mark (`is_mark`). It changes nothing, unless its payload is a `versions::Report`.
+    /// It measures a commit, or it is a mark (`is_read_barrier`). It changes nothing, unless its payload is a `versions::Report`.
     Probe {
         /// Any bytes; none in a mark.
         #[wire(with = bytes)]
@@ -121,7 +121,7 @@ pub enum RecordBody {
     /// A holder lost the bytes of these images, and no other holder could replace them. An image without any holder is
     /// damaged from then on: receivers get its place without bytes. One record damages at most one image: further
     /// images that would lose their last holder keep it.
-    Lost(#[wire(flat(holder, records))] Copies),
+    Lost(#[wire(flat(holder, records))] HolderCopies),
     /// The oldest images of an inbox are deleted as if their receiver had acknowledged them: those up to `upto`, at
     /// most `DROP_IMAGES_MAX`. Other receivers of these images still get them.
     Dropped {
@@ -157,9 +157,9 @@ pub enum RecordBody {
     ChangeLink(#[wire(name = change)] LinkChange),
     /// This core gets the bytes of these images from those that have them: too few have. It keeps them from now on, and counts as a
     /// holder once it has `Copied` them.
-    Copying(#[wire(flat(holder, records))] Copies),
+    Copying(#[wire(flat(holder, records))] HolderCopies),
     /// This core has all bytes of these images.
-    Copied(#[wire(flat(holder, records))] Copies),
+    Copied(#[wire(flat(holder, records))] HolderCopies),
     /// A node that is down is not expected back. It stops counting as a holder until it is up again.
     Gone {
         /// Which node.
@@ -168,9 +168,9 @@ pub enum RecordBody {
         incarnation: Incarnation,
     },
     /// Other settings apply from now on.
-    Set(#[wire(name = settings)] Settings),
+    Set(#[wire(name = settings)] ClusterSettings),
     /// A member gets another place on the ring.
-    Seat(#[wire(name = seat)] Seat),
+    Seat(#[wire(name = seat)] SeatChange),
     /// From now on these nodes vote, and no others. It counts for each node as soon as it is in its log (`logic::group::consensus`).
     Voters {
         /// All of them, ascending.
@@ -181,10 +181,10 @@ pub enum RecordBody {
         /// Which node.
         node: NodeId,
         /// How.
-        leaving: Leaving,
+        leaving: LeaveMode,
     },
     /// This core need not store these images any more: it is on a node that leaves, and others have enough copies.
-    Released(#[wire(flat(holder, records))] Copies),
+    Released(#[wire(flat(holder, records))] HolderCopies),
     /// A key allows this from now on.
     Grant(#[wire(name = grant)] Grant),
     /// A key allows nothing any more.
@@ -217,7 +217,7 @@ pub enum RecordBody {
         slow: bool,
     },
     /// The rules of an inbox change, or images of a pool do.
-    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerFacts>>),
+    ChangeInbox(#[wire(name = change)] InboxChange, #[wire(name = worker)] Option<Box<WorkerInfo>>),
     /// Limits change after a delay.
     Postpone(#[wire(name = postponement)] Postponement),
     /// A key gets this grant, and is restricted for good.
@@ -225,17 +225,17 @@ pub enum RecordBody {
     /// A key for the console is made, exchanged or revoked.
     SignIn(#[wire(name = sign_in)] SignIn),
     /// A node's memory, or how full it is, has changed.
-    Capacity(#[wire(name = capacity)] Capacity),
+    Capacity(#[wire(name = capacity)] NodeCapacity),
     /// A retention changes, or images are deleted without being retained.
     ChangeHistory(#[wire(name = change)] HistoryChange),
     /// An image is accepted that has the bytes and the description of another one.
-    Forward(Forward),
+    Forward(ForwardRecord),
     /// A route is made, replaced or removed.
     ChangeRoute(#[wire(name = change)] RouteChange),
     /// As `Copying`, because the second core has no room to repair its copies. That one stays a holder.
-    Replacing(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
+    Replacing(#[wire(flat(holder, records))] HolderCopies, #[wire(name = yielding)] Holder),
     /// As `Copied`. Where an image lacks no copy, the new holder takes the place of the second core.
-    Replaced(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
+    Replaced(#[wire(flat(holder, records))] HolderCopies, #[wire(name = yielding)] Holder),
     /// A leader begins its timeline.
     Timeline {
         /// Random, and never 0.
@@ -244,7 +244,7 @@ pub enum RecordBody {
         directory: u64,
     },
     /// A core has all bytes of these damaged images after all, and is their holder.
-    Found(#[wire(flat(holder, records))] Copies),
+    Found(#[wire(flat(holder, records))] HolderCopies),
     /// Each node fetches new copies and repairs at least so fast, also beside senders.
     RepairRate {
         /// 0 for no minimum.
@@ -261,14 +261,14 @@ impl RecordBody {
     }
 
     /// Whether it is a mark: a node that has applied it has applied everything committed before the mark was requested.
-    pub fn is_mark(&self) -> bool {
+    pub fn is_read_barrier(&self) -> bool {
         matches!(self, RecordBody::Probe { payload } if payload.is_empty())
     }
 }
 
 /// Copies of images on one core.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Copies {
+pub struct HolderCopies {
     /// The core.
     pub holder: Holder,
     /// The `Ready` records of the images.
@@ -288,7 +288,7 @@ pub struct Ready {
     /// Its receivers, as the sender or its routes named them. Those in other clusters are followed by the outboxes in which the image
     /// waits for them.
     pub receivers: Vec<InboxId>,
-    /// Who has the bytes; nobody if it `passes`.
+    /// Who has the bytes; nobody if it `reuses_input`.
     pub holders: Vec<Holder>,
     /// What its sender says about it.
     #[wire(parts(name, details))]
@@ -303,12 +303,12 @@ pub struct Ready {
     /// If the sender named a route.
     pub routed: Option<Box<Routed>>,
     /// See `Begin::output`.
-    pub output: Option<Box<Output>>,
+    pub output: Option<Box<OutputRef>>,
 }
 
 impl Ready {
     /// Whether it is a result that shares the bytes of its input.
-    pub fn passes(&self) -> bool {
+    pub fn reuses_input(&self) -> bool {
         self.input.is_some() && self.holders.is_empty()
     }
 }
@@ -316,7 +316,7 @@ impl Ready {
 /// Which further output of a pool's image a `Ready` record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = record::Output)]
-pub struct Output {
+pub struct OutputRef {
     /// That image.
     pub input: (InboxId, InboxSeq),
     /// From 1.

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use wire_derive::Wire;
 
-use crate::guide::{Contact, Guide};
-use crate::ids::{Address, CoreId, Incarnation, NodeId, RingEpoch};
-use crate::limits::{GUIDE_NEXT, WEIGHT_MAX};
-use crate::members::Leaving;
+use crate::guide::{HomeInfo, NodeContact};
+use crate::ids::{CoreAddress, CoreId, Incarnation, NodeId, RingEpoch};
+use crate::limits::{HOME_INFO_SUCCESSORS, WEIGHT_MAX};
+use crate::members::LeaveMode;
 
 const NAME_SEED: u64 = 0x4845_4c49_4f4e_414d; // "HELIONAM"
 const CORE_SEED: u64 = 0x4845_4c49_4f43_4f52; // "HELIOCOR"
@@ -46,7 +46,7 @@ pub struct Member {
     #[wire(with = sparse)]
     pub zone: String,
     /// Whether it leaves the cluster. Then its weight is 0.
-    pub leaving: Leaving,
+    pub leaving: LeaveMode,
     /// Where clients reach it, "host:port".
     pub client_address: String,
     /// Where peers reach it, "host:port".
@@ -65,20 +65,20 @@ impl Member {
             voter: true,
             weight: 1,
             zone: String::new(),
-            leaving: Leaving::No,
+            leaving: LeaveMode::No,
             client_address: String::new(),
             peer_address: String::new(),
         }
     }
 
     /// The core of this node that is responsible for `client`.
-    pub fn core_for(&self, client: &str) -> Address {
-        Address { node: self.node, core: serving_core(client, self.cores) }
+    pub fn core_for(&self, client: &str) -> CoreAddress {
+        CoreAddress { node: self.node, core: serving_core(client, self.cores) }
     }
 
-    fn contact(&self) -> Contact {
+    fn contact(&self) -> NodeContact {
         let Member { node, cores, up, voter, ref client_address, .. } = *self;
-        Contact { node, cores, up, voter, address: client_address.clone() }
+        NodeContact { node, cores, up, voter, address: client_address.clone() }
     }
 }
 
@@ -111,7 +111,7 @@ impl Ring {
 
     /// The ring that has these members on these seats; node 0 stands for a free one. `None` if somebody's seats are not as many as
     /// its weight.
-    pub fn seated(epoch: RingEpoch, members: Vec<Member>, seats: &[NodeId]) -> Option<Ring> {
+    pub fn with_seats(epoch: RingEpoch, members: Vec<Member>, seats: &[NodeId]) -> Option<Ring> {
         let mut ring = Ring::new(epoch, members);
         let place = |node: &NodeId| match node {
             NodeId(0) => Some(FREE),
@@ -137,7 +137,7 @@ impl Ring {
         let mut ring = Ring { epoch, ..self.clone() };
         if let Ok(place) = ring.place(node) {
             let seats = ring.members[place].weight;
-            (0..seats).for_each(|_| ring.rise(place as u32));
+            (0..seats).for_each(|_| ring.remove_seat(place as u32));
             Arc::make_mut(&mut ring.members).remove(place);
             let seats = Arc::make_mut(&mut ring.seats).iter_mut();
             seats.filter(|seat| **seat != FREE && **seat > place as u32).for_each(|seat| *seat -= 1);
@@ -169,11 +169,11 @@ impl Ring {
     /// The members that are new or different since `older`, from which this ring came.
     pub fn changed_since(&self, older: &Ring) -> impl Iterator<Item = &Member> {
         let mut old = older.members.iter().peekable();
-        let is_news = move |member: &&Arc<Member>| {
+        let is_changed = move |member: &&Arc<Member>| {
             while old.next_if(|other| other.node < member.node).is_some() {}
             old.next_if(|other| other.node == member.node).is_none_or(|other| !Arc::ptr_eq(other, member))
         };
-        self.members.iter().filter(is_news).map(|member| &**member)
+        self.members.iter().filter(is_changed).map(|member| &**member)
     }
 
     /// Who has the seats, in their order; node 0 stands for a free one.
@@ -185,7 +185,7 @@ impl Ring {
     /// is in another zone than those just before it. Slow nodes come after the others, and those without a seat last.
     pub fn successors(&self, client: &str) -> impl Iterator<Item = &Member> {
         let seated = |slow: bool| {
-            let all = Successors { draws: Draws::new(self, client), choice: Vec::new(), zones: Vec::new() };
+            let all = Successors { walk: SeatWalk::new(self, client), choice: Vec::new(), zones: Vec::new() };
             all.filter(move |member| member.slow == slow)
         };
         let (fast, slow) = (seated(false), seated(true));
@@ -201,15 +201,15 @@ impl Ring {
     pub fn next_holder(&self, client: &str, holders: &[NodeId], is_free: impl Fn(&Member) -> bool) -> Option<&Member> {
         let mut free = self.successors(client).filter(|member| !holders.contains(&member.node) && is_free(member));
         let first = free.next()?;
-        if self.is_apart(first, holders) {
+        if self.is_in_other_zone(first, holders) {
             return Some(first);
         }
-        let is_apart = |member: &&Member| member.weight > 0 && self.is_apart(member, holders);
+        let is_apart = |member: &&Member| member.weight > 0 && self.is_in_other_zone(member, holders);
         free.take(ZONE_CHOICE).find(is_apart).or(Some(first))
     }
 
     /// Whether `member` is in another zone than these nodes. Without zones all nodes are apart.
-    pub fn is_apart(&self, member: &Member, nodes: &[NodeId]) -> bool {
+    pub fn is_in_other_zone(&self, member: &Member, nodes: &[NodeId]) -> bool {
         let is_beside = |node: &NodeId| self.member(*node).is_some_and(|other| other.zone == member.zone);
         !self.is_zoned || !nodes.iter().any(is_beside)
     }
@@ -224,14 +224,18 @@ impl Ring {
     }
 
     /// What a client needs to know to send to `client`, or to receive its images.
-    pub fn guide(&self, client: &str) -> Guide {
-        let mut found: Vec<&Member> = self.successors(client).take(GUIDE_NEXT).collect();
+    pub fn home_info(&self, client: &str) -> HomeInfo {
+        let mut found: Vec<&Member> = self.successors(client).take(HOME_INFO_SUCCESSORS).collect();
         for member in self.members.iter().filter(|member| member.voter) {
             if found.iter().all(|other| other.node != member.node) {
                 found.push(member);
             }
         }
-        Guide { name: client.to_owned(), epoch: self.epoch, contacts: found.into_iter().map(Member::contact).collect() }
+        HomeInfo {
+            name: client.to_owned(),
+            epoch: self.epoch,
+            contacts: found.into_iter().map(Member::contact).collect(),
+        }
     }
 
     /// The share of the clients that each node is home of, in the order of `members`. A node that is down has 0, and so has a
@@ -271,12 +275,12 @@ impl Ring {
         if !keeps_zone {
             self.is_zoned = self.members.iter().any(|member| member.zone != self.members[0].zone);
         }
-        (had..weight).for_each(|_| self.sit(place as u32));
-        (weight..had).for_each(|_| self.rise(place as u32));
+        (had..weight).for_each(|_| self.add_seat(place as u32));
+        (weight..had).for_each(|_| self.remove_seat(place as u32));
     }
 
     /// Takes a free seat, or a new one at the end.
-    fn sit(&mut self, place: u32) {
+    fn add_seat(&mut self, place: u32) {
         let seats = Arc::make_mut(&mut self.seats);
         match seats.iter_mut().find(|seat| **seat == FREE) {
             Some(seat) => *seat = place,
@@ -285,7 +289,7 @@ impl Ring {
     }
 
     /// Leaves the last seat of a member.
-    fn rise(&mut self, place: u32) {
+    fn remove_seat(&mut self, place: u32) {
         let seats = Arc::make_mut(&mut self.seats);
         let seat = seats.iter().rposition(|&other| other == place).expect("a member has as many seats as its weight");
         if seat + 1 == seats.len() {
@@ -297,20 +301,20 @@ impl Ring {
 }
 
 /// All members with seats in the order in which a client's name leads to them, each once.
-struct Draws<'a> {
+struct SeatWalk<'a> {
     ring: &'a Ring,
     hash: u64,
     count: u64,      // seats looked at
     found: Vec<u32>, // places in `members`
 }
 
-impl<'a> Draws<'a> {
-    fn new(ring: &'a Ring, client: &str) -> Draws<'a> {
-        Draws { ring, hash: hash(client, NAME_SEED), count: 0, found: Vec::new() }
+impl<'a> SeatWalk<'a> {
+    fn new(ring: &'a Ring, client: &str) -> SeatWalk<'a> {
+        SeatWalk { ring, hash: hash(client, NAME_SEED), count: 0, found: Vec::new() }
     }
 }
 
-impl<'a> Iterator for Draws<'a> {
+impl<'a> Iterator for SeatWalk<'a> {
     type Item = &'a Member;
 
     fn next(&mut self) -> Option<&'a Member> {
@@ -334,7 +338,7 @@ impl<'a> Iterator for Draws<'a> {
 
 /// The members with seats, in rounds: in each, the first one of every zone.
 struct Successors<'a> {
-    draws: Draws<'a>,
+    walk: SeatWalk<'a>,
     choice: Vec<&'a Member>, // drawn, but not their turn yet
     zones: Vec<&'a str>,     // whose turn was in this round
 }
@@ -343,8 +347,8 @@ impl<'a> Iterator for Successors<'a> {
     type Item = &'a Member;
 
     fn next(&mut self) -> Option<&'a Member> {
-        if !self.draws.ring.is_zoned {
-            return self.draws.next();
+        if !self.walk.ring.is_zoned {
+            return self.walk.next();
         }
         loop {
             if let Some(first) = self.choice.iter().position(|member| !self.zones.contains(&&*member.zone)) {
@@ -352,7 +356,7 @@ impl<'a> Iterator for Successors<'a> {
                 self.zones.push(&member.zone);
                 return Some(member);
             }
-            match self.draws.next().filter(|_| self.choice.len() < ZONE_CHOICE) {
+            match self.walk.next().filter(|_| self.choice.len() < ZONE_CHOICE) {
                 Some(member) => self.choice.push(member),
                 None if self.choice.is_empty() => return None,
                 None => self.zones.clear(),

@@ -112,7 +112,7 @@ fn weights_move_clients_only_to_and_from_the_changed_node() {
         }
         let seats: Vec<NodeId> = after.seats().collect();
         let members = after.members().iter().map(|member| Member::clone(member)).collect();
-        assert_eq!(Ring::seated(RingEpoch(2), members, &seats).as_ref(), Some(&after));
+        assert_eq!(Ring::with_seats(RingEpoch(2), members, &seats).as_ref(), Some(&after));
         before = after;
     }
 }
@@ -124,7 +124,7 @@ fn removing_a_node_without_seats_moves_nobody() {
     let removed = drained.without(RingEpoch(3), NodeId(4));
     assert!(all.iter().all(|client| home(&drained, client) == home(&removed, client)));
     assert!(removed.member(NodeId(4)).is_none() && removed.members().len() == 8);
-    let again = Ring::seated(
+    let again = Ring::with_seats(
         RingEpoch(3),
         removed.members().iter().map(|member| (**member).clone()).collect(),
         &removed.seats().collect::<Vec<_>>(),
@@ -191,13 +191,13 @@ fn nodes_of_weight_0_are_the_last_resort() {
 fn guide_names_the_next_nodes_and_all_voters() {
     let ring = ring_with_down(20, &[2]);
     for client in clients(100) {
-        let guide = ring.guide(&client);
-        let found: Vec<u64> = guide.contacts.iter().map(|contact| contact.node.0).collect();
+        let home_info = ring.home_info(&client);
+        let found: Vec<u64> = home_info.contacts.iter().map(|contact| contact.node.0).collect();
         assert_eq!(found[..4], successors(&ring, &client)[..4]);
         assert!((1..=3).all(|voter| found.contains(&voter)) && found.len() <= 7, "{found:?}");
-        assert_eq!(guide.home().map(|home| home.node.0), Some(home(&ring, &client)));
+        assert_eq!(home_info.home().map(|home| home.node.0), Some(home(&ring, &client)));
     }
-    assert_eq!(ring_with_down(3, &[1, 2, 3]).guide("gallery").home(), None);
+    assert_eq!(ring_with_down(3, &[1, 2, 3]).home_info("gallery").home(), None);
 }
 
 #[test]

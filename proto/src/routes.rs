@@ -13,8 +13,8 @@ use crate::grants::matches;
 use crate::ids::{InboxId, LogIndex};
 use crate::links::is_remote;
 use crate::reasons::Reason;
-pub use crate::reasons::TEXT_OF_UNROUTED;
-use crate::spelling::{fits, fits_path, folded, is_same_but_for_case, is_same_value, other_spelling};
+pub use crate::reasons::UNROUTED_TEXT;
+use crate::spelling::{case_folded, glob_matches, is_same_but_for_case, is_same_value, other_spelling, path_matches};
 use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.
@@ -28,7 +28,7 @@ pub const ROUTE_SENDERS_MAX: usize = 1024;
 
 /// Whether a route has refused an image. That says nothing about the sender's other images.
 pub fn is_unrouted(refusal: Refusal, text: &str) -> bool {
-    Reason::of(refusal, text) == Some(Reason::Unrouted)
+    Reason::from_refusal(refusal, text) == Some(Reason::Unrouted)
 }
 
 /// A name to which senders send. An image goes to the targets of all rules that it matches, once to each.
@@ -76,7 +76,7 @@ pub struct RouteRule {
 /// Where a route sends one image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Choice<'a> {
+pub struct RouteChoice<'a> {
     /// The positions of the rules that it matches; none if it goes to the default.
     pub rules: Vec<usize>,
     /// Each inbox once; none if it is refused.
@@ -122,28 +122,29 @@ impl Route {
     }
 
     /// Where an image goes. One from another cluster, whose sender is `NAME@LINK`, reaches only inboxes of this one.
-    pub fn choose(&self, sender: &str, description: &Description) -> Choice<'_> {
-        self.choose_in(Version::OWN, sender, description)
+    pub fn choose(&self, sender: &str, description: &Description) -> RouteChoice<'_> {
+        self.choose_in(Version::CURRENT, sender, description)
     }
 
     /// The same in a cluster that has `enabled` this version.
-    pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> Choice<'_> {
+    pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> RouteChoice<'_> {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
-        let candidate = Candidate { sender, description, enabled, path: OnceCell::new() };
+        let candidate = RouteInput { sender, description, enabled, path: OnceCell::new() };
         let fit_of = |(position, rule): (usize, &RouteRule)| {
             let fit = rule.fit(&candidate)?;
             rule.to.iter().any(|target| is_reached(&target)).then_some((position, fit))
         };
-        let fits: Vec<(usize, Fit)> = self.rules.iter().enumerate().filter_map(fit_of).collect();
-        let exact = || fits.iter().filter(|(_, fit)| *fit == Fit::Exact).map(|(position, _)| &self.rules[*position]);
-        let mut choice = Choice::default();
+        let fits: Vec<(usize, MatchQuality)> = self.rules.iter().enumerate().filter_map(fit_of).collect();
+        let exact =
+            || fits.iter().filter(|(_, fit)| *fit == MatchQuality::Exact).map(|(position, _)| &self.rules[*position]);
+        let mut choice = RouteChoice::default();
         for &(position, fit) in &fits {
             let rule = &self.rules[position];
-            if fit != Fit::Exact && exact().any(|other| other.outspells(rule)) {
+            if fit != MatchQuality::Exact && exact().any(|other| other.overrides_spelling(rule)) {
                 continue;
             }
-            if fit == Fit::OtherCase {
+            if fit == MatchQuality::OtherCase {
                 choice.case_misses.push(position);
                 continue;
             }
@@ -163,7 +164,7 @@ impl Route {
     }
 
     /// Whether every image of this sender reaches that inbox, whatever its details are.
-    pub fn always_leads(&self, sender: &str, inbox: &str) -> bool {
+    pub fn always_routes_to(&self, sender: &str, inbox: &str) -> bool {
         let has_inbox = |targets: &[String]| targets.iter().any(|target| target == inbox);
         let mut rules = self.rules.iter().filter(|rule| rule.admits_sender(sender));
         rules.clone().any(|rule| has_inbox(&rule.to) && !rule.looks_at_details())
@@ -173,7 +174,7 @@ impl Route {
 
 /// How well an image fits a condition, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum MatchQuality {
     Exact,
     /// A label has the other spelling of a truth value, or another letter case. That is a match.
     OtherSpelling,
@@ -182,23 +183,27 @@ enum Fit {
 }
 
 /// An image, as rules see it.
-struct Candidate<'a> {
+struct RouteInput<'a> {
     sender: &'a str,
     description: &'a Description,
     enabled: Version,
     path: OnceCell<Cow<'a, str>>, // folded
 }
 
-impl Candidate<'_> {
-    fn fit_of_label(&self, key: &str, value: &str) -> Option<Fit> {
+impl RouteInput<'_> {
+    fn match_label(&self, key: &str, value: &str) -> Option<MatchQuality> {
         let details = self.description.details();
         let own = details.label(key);
         let is_near =
             |(own_key, own): (&str, &str)| own_key.eq_ignore_ascii_case(key) && is_same_but_for_case(own, value);
-        let other_case = if self.enabled >= Version::CASELESS_ROUTES { Fit::OtherSpelling } else { Fit::OtherCase };
+        let other_case = if self.enabled >= Version::CASELESS_ROUTES {
+            MatchQuality::OtherSpelling
+        } else {
+            MatchQuality::OtherCase
+        };
         match own {
-            Some(own) if is_same_value(own, value) => Some(Fit::Exact),
-            Some(own) if other_spelling(own) == Some(value) => Some(Fit::OtherSpelling),
+            Some(own) if is_same_value(own, value) => Some(MatchQuality::Exact),
+            Some(own) if other_spelling(own) == Some(value) => Some(MatchQuality::OtherSpelling),
             Some(own) => is_same_but_for_case(own, value).then_some(other_case),
             None => details.labels().any(is_near).then_some(other_case),
         }
@@ -206,7 +211,7 @@ impl Candidate<'_> {
 
     fn has_path(&self, pattern: &str) -> bool {
         let path = self.path.get_or_init(|| fold(self.description.shown()));
-        fits_path(&fold(pattern), path)
+        path_matches(&fold(pattern), path)
     }
 }
 
@@ -225,25 +230,25 @@ impl RouteRule {
         RouteRule { to: targets.into_iter().map(Into::into).collect(), ..RouteRule::default() }
     }
 
-    fn fit(&self, image: &Candidate<'_>) -> Option<Fit> {
+    fn fit(&self, image: &RouteInput<'_>) -> Option<MatchQuality> {
         let origin = image.description.details().origin().unwrap_or(image.sender);
-        let mut fit = fit_of_name(&self.sender, image.sender)?.max(fit_of_name(&self.origin, origin)?);
+        let mut fit = match_name(&self.sender, image.sender)?.max(match_name(&self.origin, origin)?);
         for (key, value) in self.labels.labels() {
-            fit = fit.max(image.fit_of_label(key, value)?);
+            fit = fit.max(image.match_label(key, value)?);
         }
         self.admits_file(image).then_some(fit)
     }
 
     /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
     /// route tells the two spellings apart.
-    fn outspells(&self, other: &RouteRule) -> bool {
+    fn overrides_spelling(&self, other: &RouteRule) -> bool {
         other.labels.labels().any(|(key, value)| match self.labels.label(key) {
             Some(own) => !is_same_value(own, value),
             None => self.labels.labels().any(|(own_key, _)| own_key.eq_ignore_ascii_case(key)),
         })
     }
 
-    fn admits_file(&self, image: &Candidate<'_>) -> bool {
+    fn admits_file(&self, image: &RouteInput<'_>) -> bool {
         let details = image.description.details();
         let modified_ms = || details.modified_ns().map(|ns| ns.div_euclid(1_000_000));
         has_type(&self.content_type, details.content_type())
@@ -262,22 +267,24 @@ impl RouteRule {
     }
 }
 
-fn fit_of_name(pattern: &str, name: &str) -> Option<Fit> {
+fn match_name(pattern: &str, name: &str) -> Option<MatchQuality> {
     if pattern.is_empty() || matches(pattern, name) {
-        return Some(Fit::Exact);
+        return Some(MatchQuality::Exact);
     }
-    fits(pattern, name).then_some(Fit::OtherCase)
+    glob_matches(pattern, name).then_some(MatchQuality::OtherCase)
 }
 
 /// Whether a pattern is empty, or fits a content type without its parameters, in upper or lower case.
 pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
     pattern.is_empty()
-        || content_type.and_then(|text| text.split(';').next()).is_some_and(|text| fits(pattern, text.trim_end()))
+        || content_type
+            .and_then(|text| text.split(';').next())
+            .is_some_and(|text| glob_matches(pattern, text.trim_end()))
 }
 
 /// For the letters whose case `fits` does not know.
 fn fold(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() { text.into() } else { folded(text).into() }
+    if text.is_ascii() { text.into() } else { case_folded(text).into() }
 }
 
 /// A route, and what it has done.
@@ -301,7 +308,7 @@ pub struct RouteStatus {
     pub has_inbox: bool,
     /// The key may only send to it, and so sees neither rules nor figures.
     pub is_hidden: bool,
-    /// For each rule, the accepted images among `Choice::case_misses`, since a rule for one of its inboxes was added
+    /// For each rule, the accepted images among `RouteChoice::case_misses`, since a rule for one of its inboxes was added
     /// or changed. It may be empty if there are none.
     #[wire(with = sparse)]
     pub case_misses: Vec<u64>,
@@ -361,7 +368,7 @@ pub struct Routed {
     pub names: Vec<String>,
     /// For each rule that matched: its route's position in `names` times `RULES_MAX`, plus its own position.
     pub matched: Vec<u64>,
-    /// The same for `Choice::case_misses`.
+    /// The same for `RouteChoice::case_misses`.
     #[wire(with = sparse)]
     pub case_misses: Vec<u64>,
 }

@@ -12,21 +12,22 @@ pub const BATCH_IMAGES_MAX: usize = 256;
 /// Images that follow each other in one session, for the same receivers, and have their copies.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ask::Run)]
-pub struct Run {
-    /// Of the first image. The others share all of it that `Further` does not have.
+pub struct IntentRun {
+    /// Of the first image. The others share all of it that `IntentRunImage` does not have.
     pub intent: Intent,
     /// By which the first image is answered.
     pub request: RequestId,
     /// The cores that have all its bytes.
     pub holders: Vec<Holder>,
     /// The images with the next sequences.
-    pub further: Vec<Further>,
+    #[wire(name = further)]
+    pub rest: Vec<IntentRunImage>,
 }
 
 /// What an image of a run has for itself.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ask::Further)]
-pub struct Further {
+pub struct IntentRunImage {
     /// By which it is answered.
     pub request: RequestId,
     /// Length and checksum.
@@ -38,16 +39,16 @@ pub struct Further {
     pub holders: Vec<Holder>,
 }
 
-impl Run {
+impl IntentRun {
     /// The id of its last image.
     pub fn last(&self) -> ImageId {
         let first = self.intent.image;
-        ImageId { sequence: Sequence(first.sequence.0 + self.further.len() as u64), ..first }
+        ImageId { sequence: Sequence(first.sequence.0 + self.rest.len() as u64), ..first }
     }
 
     /// The requests of all its images.
     pub fn requests(&self) -> impl Iterator<Item = RequestId> {
-        [self.request].into_iter().chain(self.further.iter().map(|image| image.request))
+        [self.request].into_iter().chain(self.rest.iter().map(|image| image.request))
     }
 
     /// Whether an image can be its next one.
@@ -64,25 +65,25 @@ impl Run {
     pub fn push(&mut self, request: RequestId, next: &Intent, holders: Vec<Holder>) {
         self.intent.low_water = self.intent.low_water.max(next.low_water);
         let (fingerprint, description) = (next.fingerprint, next.description.clone());
-        self.further.push(Further { request, fingerprint, description, holders });
+        self.rest.push(IntentRunImage { request, fingerprint, description, holders });
     }
 
     /// No core of this node counts as a holder any more.
     pub fn forget_holders_on(&mut self, node: NodeId) {
-        let all = [&mut self.holders].into_iter().chain(self.further.iter_mut().map(|image| &mut image.holders));
+        let all = [&mut self.holders].into_iter().chain(self.rest.iter_mut().map(|image| &mut image.holders));
         all.for_each(|holders| holders.retain(|holder| holder.address.node != node));
     }
 
     /// The shared intent, and all images with their ids.
-    pub fn into_images(self) -> (Intent, impl Iterator<Item = (ImageId, Further)>) {
-        let Run { intent, request, holders, further } = self;
+    pub fn into_images(self) -> (Intent, impl Iterator<Item = (ImageId, IntentRunImage)>) {
+        let IntentRun { intent, request, holders, rest } = self;
         let (fingerprint, description, image) = (intent.fingerprint, intent.description.clone(), intent.image);
         let ids = (0..).map(move |step| ImageId { sequence: Sequence(image.sequence.0 + step), ..image });
-        (intent, ids.zip([Further { request, fingerprint, description, holders }].into_iter().chain(further)))
+        (intent, ids.zip([IntentRunImage { request, fingerprint, description, holders }].into_iter().chain(rest)))
     }
 }
 
-impl Further {
+impl IntentRunImage {
     /// What the image would ask for alone.
     pub fn intent(&self, image: ImageId, shared: &Intent) -> Intent {
         Intent { image, fingerprint: self.fingerprint, description: self.description.clone(), ..shared.clone() }
@@ -90,7 +91,7 @@ impl Further {
 }
 
 /// How much of `BATCH_IMAGES_MAX` an image takes, so that a batch of any images fits into a frame.
-pub fn weight_of(intent: &Intent) -> usize {
+pub fn batch_weight(intent: &Intent) -> usize {
     let details = intent.description.details();
     1 + usize::from(!details.is_empty()) + details.labels().count() / 4 + intent.receivers.len() / 4
 }
@@ -98,18 +99,18 @@ pub fn weight_of(intent: &Intent) -> usize {
 /// Answers `LeaderAnswer::Ready` to several requests of one core.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = peer::Accepted)]
-pub struct Accepted {
+pub struct AcceptedBatch {
     /// The timeline of their records; 0 if they have none.
     pub timeline: u64,
     /// At most `BATCH_IMAGES_MAX`.
-    pub images: Vec<Acceptance>,
+    pub images: Vec<AcceptedEntry>,
     /// Those of one image after the other.
     pub holders: Vec<Holder>,
 }
 
-/// One image of `Accepted`.
+/// One image of `AcceptedBatch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Acceptance {
+pub struct AcceptedEntry {
     /// What it answers.
     pub request: RequestId,
     /// The record.
@@ -118,10 +119,10 @@ pub struct Acceptance {
     pub holders: u8,
 }
 
-impl Accepted {
+impl AcceptedBatch {
     /// Adds an image.
     pub fn push(&mut self, request: RequestId, index: LogIndex, holders: &[Holder]) {
-        self.images.push(Acceptance { request, index, holders: holders.len() as u8 });
+        self.images.push(AcceptedEntry { request, index, holders: holders.len() as u8 });
         self.holders.extend_from_slice(holders);
     }
 

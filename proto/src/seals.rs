@@ -10,7 +10,7 @@ use crate::limits::SEAL_BYTES_MAX;
 pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
 /// Stands for the seals of an image's receivers, in their order. 0 if nobody has one: then the image is sent as it is.
-pub fn number_of<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {
+pub fn digest<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {
     let (mut text, mut is_sealed) = (Vec::new(), false);
     for seal in seals {
         is_sealed |= !seal.is_empty();
@@ -27,14 +27,14 @@ pub fn is_seal(seal: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{is_seal, number_of};
+    use super::{digest, is_seal};
 
     #[test]
     fn number_tells_which_receiver_has_which_seal() {
-        assert_eq!(number_of([]), 0);
-        assert_eq!(number_of(["", ""]), 0);
+        assert_eq!(digest([]), 0);
+        assert_eq!(digest(["", ""]), 0);
         let all = [vec!["age1a"], vec!["age1b"], vec!["age1a", ""], vec!["", "age1a"], vec!["age1a", "age1b"]];
-        let mut numbers: Vec<u64> = all.into_iter().map(number_of).collect();
+        let mut numbers: Vec<u64> = all.into_iter().map(digest).collect();
         numbers.sort_unstable();
         numbers.dedup();
         assert!(numbers.len() == 5 && numbers[0] > 0, "{numbers:?}");

@@ -5,12 +5,12 @@ use wire_derive::Wire;
 use crate::description::Details;
 use crate::ids::InboxSeq;
 use crate::inboxes::{InboxStatus, WaitingImage};
-use crate::stages::Stage;
+use crate::stages::PoolStage;
 
-/// Which images are wanted. An empty field admits all. A node looks at a bounded number, so see `Found::next`.
+/// Which images are wanted. An empty field admits all. A node looks at a bounded number, so see `SearchPage::next`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Search)]
-pub struct Search {
+pub struct InboxSearch {
     /// The receiver.
     pub name: String,
     /// The search begins past this place; 0 for the inbox's end.
@@ -25,26 +25,26 @@ pub struct Search {
     pub text: String,
     /// The labels that they have.
     pub details: Details,
-    /// Their stages: a sum of `bit_of`.
+    /// Their stages: a sum of `stage_bit`.
     pub stages: u8,
 }
 
-impl Search {
+impl InboxSearch {
     /// The bit of a stage in `stages`. Fresh images have no stage, and neither have those of an ordered inbox.
-    pub fn bit_of(stage: Option<Stage>) -> u8 {
+    pub fn stage_bit(stage: Option<PoolStage>) -> u8 {
         stage.map_or(1, |stage| 2 << stage as u8)
     }
 
     /// Whether images of this stage are wanted.
-    pub fn admits(&self, stage: Option<Stage>) -> bool {
-        self.stages == 0 || self.stages & Search::bit_of(stage) != 0
+    pub fn admits(&self, stage: Option<PoolStage>) -> bool {
+        self.stages == 0 || self.stages & InboxSearch::stage_bit(stage) != 0
     }
 }
 
-/// Answers `Search`, as one node knows the inbox.
+/// Answers `InboxSearch`, as one node knows the inbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Found)]
-pub struct Found {
+pub struct SearchPage {
     /// The inbox as a whole.
     pub inbox: InboxStatus,
     /// In the order of the search.

@@ -8,15 +8,15 @@ use crate::description::Details;
 use crate::ids::{Fingerprint, InboxSeq};
 
 /// Within this time, an image that equals the last one under its path is refused as `Refusal::Repeated`.
-pub const REPEAT_MS: u64 = 10 * 60_000;
+pub const DEDUP_WINDOW_MS: u64 = 10 * 60_000;
 /// How long a slip is kept. Whoever repeats an image at the last moment still finds it afterwards.
-pub const SLIP_MS: u64 = 15 * 60_000;
+pub const DEDUP_RETENTION_MS: u64 = 15 * 60_000;
 /// Beyond this number the oldest are forgotten early.
-pub const SLIPS_MAX: usize = 1_000_000;
+pub const DEDUP_RECORDS_MAX: usize = 1_000_000;
 
 /// As the lease of `InboxAction::Discard`: the sender takes back images that nobody has read, so sending them again is no
 /// repetition.
-pub const WITHDRAWAL: u64 = u64::MAX;
+pub const WITHDRAWAL_LEASE: u64 = u64::MAX;
 
 /// File attributes that tools send, and that change while the file's bytes and modification time stay.
 const VOLATILE: [&str; 2] = ["atime", "ctime"];
@@ -26,7 +26,7 @@ const PACKED: [&str; 2] = ["mc-attrs", "s3cmd-attrs"];
 /// What a sender may learn about its last image under a path.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Slip)]
-pub struct Slip {
+pub struct DedupRecord {
     /// Its place in the inbox; 0 for a receiver in another cluster.
     pub place: InboxSeq,
     /// Length and checksum.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wire_derive::Wire;
 
 use crate::audit::AuditEvent;
-use crate::capacity::Capacity;
+use crate::capacity::NodeCapacity;
 use crate::chain::Checkpoint;
 use crate::description::Description;
 use crate::error::Refusal;
@@ -25,15 +25,15 @@ use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
 use crate::links::Link;
-use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
-use crate::pools::Work;
-use crate::postponing::Postponed;
+use crate::pages::{DescriptionPageItem, HoldersItem, PageRef, PartiesItem};
+use crate::pools::WorkStatus;
+use crate::postponing::PostponedChange;
 use crate::ring::Ring;
 use crate::routes::RouteStatus;
 use crate::rules::Rules;
-use crate::terms::Terms;
+use crate::terms::KeyRestrictions;
 use crate::timelines::Timeline;
-use crate::versions::{Span, Version};
+use crate::versions::{Version, VersionRange};
 
 /// The most items that one piece has, in all its lists together.
 pub const PIECE_ITEMS_MAX: usize = 256;
@@ -41,9 +41,9 @@ pub const PIECE_ITEMS_MAX: usize = 256;
 /// A part of a snapshot. Only the first piece has the head.
 #[derive(Clone, Debug, Default, PartialEq, Wire)]
 #[wire(table = snapshot::Piece)]
-pub struct Piece {
+pub struct SnapshotPiece {
     /// What a snapshot has only once.
-    pub head: Option<Head>,
+    pub head: Option<SnapshotHead>,
     /// What keys allow, ascending by key.
     #[wire(with = sparse)]
     pub grants: Vec<Arc<Grant>>,
@@ -60,17 +60,17 @@ pub struct Piece {
     #[wire(with = sparse)]
     pub undelivered: Vec<UndeliveredItem>,
     /// Images of pools that are not fresh.
-    #[wire(with = sparse)]
-    pub outs: Vec<OutItem>,
+    #[wire(with = sparse, name = outs)]
+    pub attempted: Vec<AttemptedItem>,
     /// Leases that have ended before their time.
     #[wire(with = sparse)]
-    pub spent: Vec<SpentItem>,
+    pub spent: Vec<SpentLeaseItem>,
     /// Slips, ascending by key.
-    #[wire(with = sparse)]
-    pub slips: Vec<SlipItem>,
+    #[wire(with = sparse, name = slips)]
+    pub dedup_records: Vec<DedupItem>,
     /// Of the keys in `grants` that have any. They do not count as items.
-    #[wire(with = sparse)]
-    pub terms: Vec<Terms>,
+    #[wire(with = sparse, name = terms)]
+    pub restrictions: Vec<KeyRestrictions>,
     /// The senders of sessions.
     #[wire(with = sparse)]
     pub senders: Vec<PartiesItem>,
@@ -81,8 +81,8 @@ pub struct Piece {
     #[wire(with = sparse)]
     pub holders: Vec<HoldersItem>,
     /// Pages of descriptions, ascending.
-    #[wire(with = sparse)]
-    pub described: Vec<DescribedItem>,
+    #[wire(with = sparse, name = described)]
+    pub description_pages: Vec<DescriptionPageItem>,
     /// Pages of rows; those of each table ascend.
     #[wire(with = sparse)]
     pub pages: Vec<PageRef>,
@@ -94,15 +94,15 @@ pub struct Piece {
     /// The reviewers who have finished retained images.
     #[wire(with = sparse)]
     pub finishers: Vec<FinisherItem>,
-    /// The accepted outputs of the images in `outs`. Empty before version 14.
+    /// The accepted outputs of the images in `attempted`. Empty before version 14.
     #[wire(with = sparse)]
     pub outputs: Vec<OutputItem>,
 }
 
-/// See `Piece::head`.
+/// See `SnapshotPiece::head`.
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(table = snapshot::Head)]
-pub struct Head {
+pub struct SnapshotHead {
     /// The cluster whose state this is.
     pub cluster: ClusterId,
     /// How many nodes must store an image before it is accepted.
@@ -121,7 +121,7 @@ pub struct Head {
     pub links: Vec<Link>,
     /// Nodes that are down, ascending.
     #[wire(with = sparse)]
-    pub down: Vec<(NodeId, Down)>,
+    pub down: Vec<(NodeId, DownNode)>,
     /// After how many seconds such a node counts as gone; 0 in snapshots of older programs.
     pub gone_s: u32,
     /// How many nodes should vote; 0 in snapshots of older programs.
@@ -137,9 +137,9 @@ pub struct Head {
     pub enabled: Version,
     /// What members said about their versions, ascending. Snapshots of the first release have none.
     #[wire(with = sparse)]
-    pub reports: Vec<(NodeId, Reported)>,
+    pub reports: Vec<(NodeId, ReportedVersion)>,
     /// A change of the limits for all inboxes that has not begun.
-    pub postponed: Option<Postponed>,
+    pub postponed: Option<PostponedChange>,
     /// The chained checksum of all entries since version 9 was enabled.
     #[wire(with = zero)]
     pub chain: Option<u64>,
@@ -157,7 +157,7 @@ pub struct Head {
     pub has_own_bytes_max: bool,
     /// What members said about their room, ascending.
     #[wire(with = sparse)]
-    pub capacities: Vec<Capacity>,
+    pub capacities: Vec<NodeCapacity>,
     /// See `Histories::default_ms`.
     pub retain_ms: u64,
     /// In a root: the leader's wall clock at the last record.
@@ -186,16 +186,16 @@ pub struct Head {
 
 /// What a member said last about its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reported {
+pub struct ReportedVersion {
     /// Log time at which it did.
     pub time_ms: u64,
     /// What it said.
-    pub span: Span,
+    pub versions: VersionRange,
 }
 
 /// A node that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Down {
+pub struct DownNode {
     /// Log time at which it was marked as down.
     pub since_ms: u64,
     /// Whether it is not expected back.
@@ -218,7 +218,7 @@ pub struct InboxItem {
     #[wire(with = sparse)]
     pub seal: String,
     /// If it is a pool, or ever had rules.
-    pub extra: Option<ExtraItem>,
+    pub extra: Option<InboxExtras>,
     /// In a root: the last place that was given to an image.
     pub last: InboxSeq,
     /// In a root: the bytes of the images that wait.
@@ -275,8 +275,8 @@ pub struct UndeliveredItem {
     /// The shards that have the bytes; none if the image is damaged.
     pub holders: Vec<Holder>,
     /// The shards that are getting the bytes.
-    #[wire(with = sparse)]
-    pub coming: Vec<Holder>,
+    #[wire(with = sparse, name = coming)]
+    pub incoming: Vec<Holder>,
     /// The name of the sender.
     pub sender: Arc<str>,
     /// What its sender says about it.
@@ -291,7 +291,7 @@ pub struct UndeliveredItem {
 /// What only some inboxes have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Extra)]
-pub struct ExtraItem {
+pub struct InboxExtras {
     /// Whether it is a pool.
     pub is_pool: bool,
     /// Its rules.
@@ -303,7 +303,7 @@ pub struct ExtraItem {
     /// See `InboxStatus`.
     pub dropped: u64,
     /// A change of its limits that has not begun.
-    pub postponed: Option<Postponed>,
+    pub postponed: Option<PostponedChange>,
     /// `None` if it has the cluster's default.
     pub retention: Option<Retention>,
     /// Its places whose images were erased, since version 10. They count for no limit.
@@ -315,7 +315,7 @@ pub struct ExtraItem {
 /// An image of a pool that is not fresh.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Out)]
-pub struct OutItem {
+pub struct AttemptedItem {
     /// The pool.
     pub inbox: InboxId,
     /// Its place.
@@ -323,7 +323,7 @@ pub struct OutItem {
     /// The record that accepted it.
     pub record: LogIndex,
     /// Its stage and attempts.
-    pub work: Work,
+    pub work: WorkStatus,
     /// When its lease or its wait is over, by log time.
     pub until_ms: u64,
     /// Its lease; 0 unless it is leased.
@@ -377,7 +377,7 @@ pub struct FinisherItem {
 /// The last image with an ETag from one sender to one receiver under one path.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Slip)]
-pub struct SlipItem {
+pub struct DedupItem {
     /// A hash of those three.
     pub key: u128,
     /// As in `ImageItem`.
@@ -385,7 +385,8 @@ pub struct SlipItem {
     /// When it was accepted, by log time.
     pub log_ms: u64,
     /// What its sender may learn.
-    pub slip: crate::slips::Slip,
+    #[wire(name = slip)]
+    pub dedup_record: crate::slips::DedupRecord,
     /// The receiver; 0 before version 9.
     pub inbox: InboxId,
 }
@@ -393,7 +394,7 @@ pub struct SlipItem {
 /// A lease that has no image any more. Until its time is over, a late request must not give it another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
 #[wire(table = snapshot::Spent)]
-pub struct SpentItem {
+pub struct SpentLeaseItem {
     /// The pool.
     pub inbox: InboxId,
     /// The lease.

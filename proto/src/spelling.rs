@@ -11,18 +11,18 @@ use std::borrow::Cow;
 use unicode_normalization::{UnicodeNormalization, is_nfc};
 
 /// One spelling for texts that differ only in how their accents are stored: Unicode's NFC.
-pub fn composed(text: &str) -> Cow<'_, str> {
+pub fn normalized(text: &str) -> Cow<'_, str> {
     if text.is_ascii() || is_nfc(text) { text.into() } else { text.nfc().collect::<String>().into() }
 }
 
-/// One spelling for texts that also differ in case. It has as many characters as `composed`.
-pub fn folded(text: &str) -> String {
+/// One spelling for texts that also differ in case. It has as many characters as `normalized`.
+pub fn case_folded(text: &str) -> String {
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.nfc().map(fold).collect() }
 }
 
 /// Whether two values of a label are equal. `7.0` is `7`, since some languages cannot tell them apart.
 pub fn is_same_value(one: &str, other: &str) -> bool {
-    one == other || composed(without_zero_fraction(one)) == composed(without_zero_fraction(other))
+    one == other || normalized(without_zero_fraction(one)) == normalized(without_zero_fraction(other))
 }
 
 /// The other way to write a truth value. The Python module of version 0.2.0 wrote `True`; later ones write `true`.
@@ -43,18 +43,23 @@ pub fn is_equivalent(one: &str, other: &str) -> bool {
 
 /// Whether two texts are equal if letter case is ignored.
 pub(crate) fn is_same_but_for_case(one: &str, other: &str) -> bool {
-    if one.is_ascii() && other.is_ascii() { one.eq_ignore_ascii_case(other) } else { folded(one) == folded(other) }
+    if one.is_ascii() && other.is_ascii() {
+        one.eq_ignore_ascii_case(other)
+    } else {
+        case_folded(one) == case_folded(other)
+    }
 }
 
-/// Whether a pattern fits a whole path or its file name. Both are `folded`; ASCII letters need not be.
-pub fn fits_path(pattern: &str, path: &str) -> bool {
-    fits(pattern, path) || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| fits(pattern, name))
+/// Whether a pattern fits a whole path or its file name. Both are `case_folded`; ASCII letters need not be.
+pub fn path_matches(pattern: &str, path: &str) -> bool {
+    glob_matches(pattern, path)
+        || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| glob_matches(pattern, name))
 }
 
 /// Whether a pattern fits a text. `*` stands for any text, and ASCII letters match in either case.
 ///
 /// Texts are short, and most rules fail at once. So a plain walk beats preparing a search for each part.
-pub(crate) fn fits(pattern: &str, text: &str) -> bool {
+pub(crate) fn glob_matches(pattern: &str, text: &str) -> bool {
     let mut pattern = pattern.as_bytes();
     let mut text = text.as_bytes();
     let mut retry = None; // what follows the last star, and from where that was tried
@@ -111,7 +116,7 @@ mod tests {
             let apart: String = letter.to_string().nfd().collect();
             all.extend([fold(letter), canonical_combining_class(letter).into()]);
             all += &apart;
-            all += &composed(&apart);
+            all += &normalized(&apart);
         }
         assert_eq!(crc64(all.as_bytes()), 17_090_968_028_122_088_664);
     }
@@ -120,10 +125,10 @@ mod tests {
     fn case_and_accents_fold_in_every_alphabet() {
         let same = [("PRU\u{308}FUNG", "prüfung"), ("ΟΔΌΣ", "οδός"), ("ЛИЧНОЕ", "личное"), ("\u{1112}\u{1161}", "하")];
         for (one, other) in same {
-            assert_eq!(folded(one), folded(other));
+            assert_eq!(case_folded(one), case_folded(other));
         }
         for (one, other) in [("prufung", "prüfung"), ("maße", "masse"), ("２", "2")] {
-            assert_ne!(folded(one), folded(other));
+            assert_ne!(case_folded(one), case_folded(other));
         }
     }
 
@@ -149,7 +154,7 @@ mod tests {
         };
         for pattern in words(['a', 'é', '*']) {
             for text in words(['a', 'é', 'A']) {
-                assert_eq!(fits(&pattern, &text), matches(&pattern, &text.to_lowercase()), "{pattern} {text}");
+                assert_eq!(glob_matches(&pattern, &text), matches(&pattern, &text.to_lowercase()), "{pattern} {text}");
             }
         }
     }

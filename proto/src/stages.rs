@@ -5,11 +5,11 @@ use std::fmt;
 use wire_derive::Wire;
 
 /// The reason of an attempt that nobody ended. The name of its worker may follow.
-pub const REASON_OF_TIME: &str = "its lease ran out: the worker ended, hung, or lost its connection";
+pub const REASON_LEASE_EXPIRED: &str = "its lease ran out: the worker ended, hung, or lost its connection";
 
 /// Where an image of a pool stands once it is not fresh any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum PoolStage {
     /// A worker has it.
     Leased,
     /// It is leased again when its wait is over.
@@ -18,12 +18,12 @@ pub enum Stage {
     Failed,
 }
 
-impl Stage {
+impl PoolStage {
     /// All stages, in the order of their numbers.
-    pub const ALL: [Stage; 3] = [Stage::Leased, Stage::Waiting, Stage::Failed];
+    pub const ALL: [PoolStage; 3] = [PoolStage::Leased, PoolStage::Waiting, PoolStage::Failed];
 }
 
-impl fmt::Display for Stage {
+impl fmt::Display for PoolStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(["leased", "waiting", "failed"][*self as usize])
     }
@@ -32,9 +32,9 @@ impl fmt::Display for Stage {
 /// What workers have done with an image.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = ids::Work)]
-pub struct Work {
+pub struct WorkStatus {
     /// Where it stands.
-    pub stage: Stage,
+    pub stage: PoolStage,
     /// Attempts that were begun.
     pub attempts: u32,
     /// Why the last one failed; empty if none did.
@@ -42,10 +42,10 @@ pub struct Work {
     pub reason: String,
 }
 
-impl Work {
+impl WorkStatus {
     /// Whether the image may have crashed its last worker.
     pub fn is_suspect(&self) -> bool {
-        self.reason.starts_with(REASON_OF_TIME)
+        self.reason.starts_with(REASON_LEASE_EXPIRED)
     }
 }
 
@@ -63,14 +63,14 @@ pub struct PoolStatus {
 
 impl PoolStatus {
     /// All that are not fresh.
-    pub fn out(&self) -> u64 {
+    pub fn attempted(&self) -> u64 {
         self.leased + self.waiting + self.failed
     }
 }
 
-impl Work {
+impl WorkStatus {
     /// Whether the image waits, and has no trace of an attempt.
     pub fn is_untried(&self) -> bool {
-        self.stage == Stage::Waiting && self.attempts == 0 && self.reason.is_empty()
+        self.stage == PoolStage::Waiting && self.attempts == 0 && self.reason.is_empty()
     }
 }

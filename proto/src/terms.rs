@@ -18,7 +18,7 @@ pub const DERIVED_MAX: usize = 64;
 /// A key's restrictions, and the key from which it was derived. They last as long as the key has any grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Terms)]
-pub struct Terms {
+pub struct KeyRestrictions {
     /// The key.
     pub key: KeyId,
     /// It lacks `Right::Manage`.
@@ -31,7 +31,7 @@ pub struct Terms {
     pub link: Option<KeyId>,
 }
 
-impl Terms {
+impl KeyRestrictions {
     /// The key of a sign-in link allows only `SignInStep::Redeem`, whatever its grant says.
     pub fn is_link(&self) -> bool {
         self.link == Some(self.key)

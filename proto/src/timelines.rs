@@ -21,7 +21,7 @@ pub struct Timeline {
 
 /// A log entry among all pasts of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Past {
+pub struct TimelinePosition {
     /// The id of its timeline.
     pub timeline: u64,
     /// The entry.
@@ -42,25 +42,25 @@ impl Timelines {
     }
 
     /// The newest entry, unless the cluster has no timeline yet.
-    pub fn present(&self) -> Option<Past> {
+    pub fn latest(&self) -> Option<TimelinePosition> {
         let last = self.list.last()?;
         let index = if last.end.0 == 0 { self.applied } else { LogIndex(last.end.0 - 1) };
-        Some(Past { timeline: last.id, index })
+        Some(TimelinePosition { timeline: last.id, index })
     }
 
     /// The entry that has this index now. `None` if it has no timeline, that is forgotten, or the entry is newer.
-    pub fn past_of(&self, index: LogIndex) -> Option<Past> {
+    pub fn position_of(&self, index: LogIndex) -> Option<TimelinePosition> {
         let timeline = self.list.iter().rfind(|timeline| timeline.start <= index)?;
-        let past = Past { timeline: timeline.id, index };
-        (!self.has_lost(past)).then_some(past)
+        let position = TimelinePosition { timeline: timeline.id, index };
+        (!self.has_lost(position)).then_some(position)
     }
 
     /// Whether the cluster has gone back to before this entry. It must have been known before the cluster was asked.
-    pub fn has_lost(&self, past: Past) -> bool {
-        let is_forgotten = self.list.len() >= TIMELINES_MAX && past.index < self.list[0].start;
-        match self.list.iter().rfind(|timeline| timeline.id == past.timeline) {
-            Some(Timeline { end: LogIndex(0), .. }) => past.index > self.applied,
-            Some(timeline) => past.index >= timeline.end,
+    pub fn has_lost(&self, position: TimelinePosition) -> bool {
+        let is_forgotten = self.list.len() >= TIMELINES_MAX && position.index < self.list[0].start;
+        match self.list.iter().rfind(|timeline| timeline.id == position.timeline) {
+            Some(Timeline { end: LogIndex(0), .. }) => position.index > self.applied,
+            Some(timeline) => position.index >= timeline.end,
             None => !is_forgotten,
         }
     }
@@ -68,23 +68,23 @@ impl Timelines {
 
 /// Which image a client saw at a place. A request that names one does nothing to another image there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Witness {
+pub struct ImageProof {
     /// The place.
     pub place: InboxSeq,
-    /// See `digest_of`.
+    /// See `image_digest`.
     pub digest: u64,
 }
 
-impl Witness {
+impl ImageProof {
     /// Of an image that was listed or leased.
-    pub fn of(image: &WaitingImage) -> Witness {
-        Witness { place: image.seq, digest: digest_of(image.fingerprint.checksum, image.accepted_ms) }
+    pub fn from_image(image: &WaitingImage) -> ImageProof {
+        ImageProof { place: image.seq, digest: image_digest(image.fingerprint.checksum, image.accepted_ms) }
     }
 }
 
 /// Stands for an image's bytes and its time of acceptance: after a restore, the same file may well get the same place.
 /// Never 0, which requests use for "no witness".
-pub fn digest_of(checksum: u64, accepted_ms: u64) -> u64 {
+pub fn image_digest(checksum: u64, accepted_ms: u64) -> u64 {
     crc64([checksum, accepted_ms].map(u64::to_le_bytes).as_flattened()).max(1)
 }
 
@@ -97,7 +97,7 @@ mod tests {
     }
 
     fn has_lost(timelines: &Timelines, timeline: u64, index: u64) -> bool {
-        timelines.has_lost(Past { timeline, index: LogIndex(index) })
+        timelines.has_lost(TimelinePosition { timeline, index: LogIndex(index) })
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn index_belongs_only_to_a_timeline_that_covers_it() {
         let timelines = Timelines::new(vec![timeline(7, 5, 20), timeline(8, 21, 0)], LogIndex(30));
-        let timeline_of = |index| timelines.past_of(LogIndex(index)).map_or(0, |past| past.timeline);
+        let timeline_of = |index| timelines.position_of(LogIndex(index)).map_or(0, |position| position.timeline);
         assert_eq!([4, 5, 19, 20, 21, 30, 31].map(timeline_of), [0, 7, 7, 0, 8, 8, 0]);
     }
 

@@ -46,7 +46,7 @@ pub const ANY_NODE: &str = "node.heliograph";
 pub const ADMINISTRATOR: &str = "admin.heliograph";
 
 /// The name that only the certificate of this node has.
-pub fn name_of_node(node: NodeId) -> String {
+pub fn node_name(node: NodeId) -> String {
     format!("node-{}.heliograph", node.0)
 }
 
@@ -59,11 +59,11 @@ pub fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
 }
 
 /// One end of an encrypted connection.
-pub struct Tunnel {
+pub struct TlsConnection {
     side: Side,
-    incoming: Buffer,
-    outgoing: Buffer,
-    plain: Buffer,          // decrypted, and not read yet
+    incoming: TlsBuffer,
+    outgoing: TlsBuffer,
+    plain: TlsBuffer,       // decrypted, and not read yet
     failure: Option<Error>, // of which the other end was told
 }
 
@@ -74,18 +74,18 @@ enum Side {
 
 /// What a handshake waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Awaits {
-    /// `to_send` must leave.
+pub enum HandshakeState {
+    /// `pending_output` must leave.
     Sending,
     /// The other end must say something.
     Receiving,
     /// Nothing: it is done.
-    Nothing,
+    Done,
 }
 
 /// How a call to `rustls` ended.
 #[derive(PartialEq, Eq)]
-enum Turn {
+enum TlsProgress {
     /// There may be more to do.
     Again,
     /// More bytes must be received.
@@ -94,17 +94,17 @@ enum Turn {
     Open,
 }
 
-impl Tunnel {
+impl TlsConnection {
     /// The end that connects, to a node whose certificate has the name `server`.
-    pub fn to(config: Arc<ClientConfig>, server: ServerName<'static>) -> io::Result<Tunnel> {
-        let client = UnbufferedClientConnection::new(config, server).map_err(|error| explained(&error))?;
-        Ok(Tunnel::new(Side::Client(client)))
+    pub fn client(config: Arc<ClientConfig>, server: ServerName<'static>) -> io::Result<TlsConnection> {
+        let client = UnbufferedClientConnection::new(config, server).map_err(|error| explain(&error))?;
+        Ok(TlsConnection::new(Side::Client(client)))
     }
 
     /// The end that was connected to.
-    pub fn from(config: Arc<ServerConfig>) -> io::Result<Tunnel> {
-        let server = UnbufferedServerConnection::new(config).map_err(|error| explained(&error))?;
-        Ok(Tunnel::new(Side::Server(server)))
+    pub fn server(config: Arc<ServerConfig>) -> io::Result<TlsConnection> {
+        let server = UnbufferedServerConnection::new(config).map_err(|error| explain(&error))?;
+        Ok(TlsConnection::new(Side::Server(server)))
     }
 
     /// Whether an encrypted connection begins with this byte.
@@ -112,19 +112,19 @@ impl Tunnel {
         byte == HANDSHAKE_BYTE
     }
 
-    fn new(side: Side) -> Tunnel {
-        let incoming = Buffer { bytes: vec![0; INCOMING_BYTES], ..Buffer::default() };
-        Tunnel { side, incoming, outgoing: Buffer::default(), plain: Buffer::default(), failure: None }
+    fn new(side: Side) -> TlsConnection {
+        let incoming = TlsBuffer { bytes: vec![0; INCOMING_BYTES], ..TlsBuffer::default() };
+        TlsConnection { side, incoming, outgoing: TlsBuffer::default(), plain: TlsBuffer::default(), failure: None }
     }
 
     /// Goes on with the handshake as far as possible. If bytes are to be sent, they must be, even after an error: they tell the other
     /// end why.
-    pub fn shake_hands(&mut self) -> io::Result<Awaits> {
-        let turn = self.turn(&mut [], &[])?.0;
+    pub fn handshake(&mut self) -> io::Result<HandshakeState> {
+        let turn = self.process(&mut [], &[])?.0;
         Ok(match turn {
-            _ if !self.to_send().is_empty() => Awaits::Sending,
-            Turn::Open => Awaits::Nothing,
-            Turn::Again | Turn::Blocked => Awaits::Receiving,
+            _ if !self.pending_output().is_empty() => HandshakeState::Sending,
+            TlsProgress::Open => HandshakeState::Done,
+            TlsProgress::Again | TlsProgress::Blocked => HandshakeState::Receiving,
         })
     }
 
@@ -138,12 +138,12 @@ impl Tunnel {
     }
 
     /// Where bytes from the socket go. Empty if the other end does not keep the rules: what it sent makes no whole record.
-    pub fn room(&mut self) -> &mut [u8] {
+    pub fn receive_buffer(&mut self) -> &mut [u8] {
         self.incoming.rest()
     }
 
     /// So many bytes from the socket are in `room`.
-    pub fn fill(&mut self, count: usize) {
+    pub fn on_received(&mut self, count: usize) {
         self.incoming.end += count;
     }
 
@@ -165,60 +165,60 @@ impl Tunnel {
             self.plain.discard(ready);
             return Ok(ready);
         }
-        Ok(self.turn(into, &[])?.1)
+        Ok(self.process(into, &[])?.1)
     }
 
-    /// Encrypts `bytes`. They are then part of `to_send`. Only after the handshake.
+    /// Encrypts `bytes`. They are then part of `pending_output`. Only after the handshake.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         if bytes.is_empty() {
             return Ok(());
         }
-        if self.to_send().is_empty() {
-            self.outgoing = Buffer::spare();
+        if self.pending_output().is_empty() {
+            self.outgoing = TlsBuffer::spare();
         }
-        self.turn(&mut [], bytes).map(|_| ())
+        self.process(&mut [], bytes).map(|_| ())
     }
 
     /// Encrypted bytes for the socket.
-    pub fn to_send(&self) -> &[u8] {
+    pub fn pending_output(&self) -> &[u8] {
         &self.outgoing.bytes[self.outgoing.start..self.outgoing.end]
     }
 
-    /// The first bytes of `to_send` are in the socket.
-    pub fn sent(&mut self, count: usize) {
+    /// The first bytes of `pending_output` are in the socket.
+    pub fn on_sent(&mut self, count: usize) {
         self.outgoing.discard(count);
-        if self.to_send().is_empty() {
+        if self.pending_output().is_empty() {
             std::mem::take(&mut self.outgoing).recycle();
         }
     }
 
     /// Handles all that was received, or as much as fits into `into`, and encrypts `bytes`. Returns the bytes in `into`.
-    fn turn(&mut self, into: &mut [u8], bytes: &[u8]) -> io::Result<(Turn, usize)> {
+    fn process(&mut self, into: &mut [u8], bytes: &[u8]) -> io::Result<(TlsProgress, usize)> {
         if let Some(error) = &self.failure {
-            return Err(explained(error));
+            return Err(explain(error));
         }
         let mut read = 0;
         loop {
             let (turn, count) = self.step(&mut into[read..], bytes);
             read += count;
             match turn {
-                Ok(Turn::Again) if read == 0 || read < into.len() => {}
+                Ok(TlsProgress::Again) if read == 0 || read < into.len() => {}
                 Ok(turn) => return Ok((turn, read)),
                 Err(error) => {
                     // The other end is told why, if it can be.
                     let _ = self.step(&mut [], &[]);
-                    return Err(explained(self.failure.insert(error)));
+                    return Err(explain(self.failure.insert(error)));
                 }
             }
         }
     }
 
-    fn step(&mut self, into: &mut [u8], bytes: &[u8]) -> (Result<Turn, Error>, usize) {
-        let Tunnel { side, incoming, outgoing, plain, .. } = self;
-        let mut job = Job { into, read: 0, plain, outgoing, bytes };
+    fn step(&mut self, into: &mut [u8], bytes: &[u8]) -> (Result<TlsProgress, Error>, usize) {
+        let TlsConnection { side, incoming, outgoing, plain, .. } = self;
+        let mut job = RecordProcessor { into, read: 0, plain, outgoing, bytes };
         let (discard, turn) = match side {
-            Side::Client(client) => job.carry_out(client.process_tls_records(incoming.filled())),
-            Side::Server(server) => job.carry_out(server.process_tls_records(incoming.filled())),
+            Side::Client(client) => job.process(client.process_tls_records(incoming.filled())),
+            Side::Server(server) => job.process(server.process_tls_records(incoming.filled())),
         };
         let read = job.read;
         incoming.discard(discard);
@@ -227,30 +227,30 @@ impl Tunnel {
 }
 
 /// What one turn of `rustls` works with.
-struct Job<'a> {
+struct RecordProcessor<'a> {
     into: &'a mut [u8],
     read: usize, // bytes in `into`
-    plain: &'a mut Buffer,
-    outgoing: &'a mut Buffer,
+    plain: &'a mut TlsBuffer,
+    outgoing: &'a mut TlsBuffer,
     bytes: &'a [u8],
 }
 
-impl Job<'_> {
-    fn carry_out<D>(&mut self, status: UnbufferedStatus<'_, '_, D>) -> (usize, Result<Turn, Error>) {
+impl RecordProcessor<'_> {
+    fn process<D>(&mut self, status: UnbufferedStatus<'_, '_, D>) -> (usize, Result<TlsProgress, Error>) {
         let turn = status.state.and_then(|state| match state {
             ConnectionState::ReadTraffic(mut traffic) => {
                 while let Some(record) = traffic.next_record() {
                     self.take(record?.payload);
                 }
-                Ok(Turn::Again)
+                Ok(TlsProgress::Again)
             }
             ConnectionState::EncodeTlsData(mut data) => {
                 let mut least = RECORD_OVERHEAD_BYTES;
                 loop {
-                    match data.encode(self.outgoing.room(least)) {
+                    match data.encode(self.outgoing.reserve(least)) {
                         Ok(written) => {
                             self.outgoing.end += written;
-                            return Ok(Turn::Again);
+                            return Ok(TlsProgress::Again);
                         }
                         Err(EncodeError::InsufficientSize(needed)) => least = needed.required_size,
                         Err(EncodeError::AlreadyEncoded) => unreachable!("each is encoded once"),
@@ -260,21 +260,21 @@ impl Job<'_> {
             // The caller sends what is in `outgoing` in order, so nothing can overtake it.
             ConnectionState::TransmitTlsData(data) => {
                 data.done();
-                Ok(Turn::Again)
+                Ok(TlsProgress::Again)
             }
             ConnectionState::WriteTraffic(mut traffic) => {
                 if !self.bytes.is_empty() {
                     let records = self.bytes.len() / RECORD_BYTES + 2;
-                    let room = self.outgoing.room(self.bytes.len() + records * RECORD_OVERHEAD_BYTES);
-                    self.outgoing.end += traffic.encrypt(self.bytes, room).map_err(|error| match error {
+                    let space = self.outgoing.reserve(self.bytes.len() + records * RECORD_OVERHEAD_BYTES);
+                    self.outgoing.end += traffic.encrypt(self.bytes, space).map_err(|error| match error {
                         EncryptError::EncryptExhausted => Error::EncryptError,
                         EncryptError::InsufficientSize(_) => Error::General(error.to_string()),
                     })?;
                 }
-                Ok(Turn::Open)
+                Ok(TlsProgress::Open)
             }
-            ConnectionState::PeerClosed => Ok(Turn::Again),
-            _ => Ok(Turn::Blocked),
+            ConnectionState::PeerClosed => Ok(TlsProgress::Again),
+            _ => Ok(TlsProgress::Blocked),
         });
         (status.discard, turn)
     }
@@ -285,24 +285,24 @@ impl Job<'_> {
         self.into[self.read..self.read + now].copy_from_slice(&payload[..now]);
         self.read += now;
         let later = &payload[now..];
-        self.plain.room(later.len())[..later.len()].copy_from_slice(later);
+        self.plain.reserve(later.len())[..later.len()].copy_from_slice(later);
         self.plain.end += later.len();
     }
 }
 
 /// Bytes between two places of a buffer that keeps its memory.
 #[derive(Default)]
-struct Buffer {
+struct TlsBuffer {
     bytes: Vec<u8>,
     start: usize, // start <= end <= bytes.len()
     end: usize,
 }
 
-impl Buffer {
+impl TlsBuffer {
     /// An empty one for sending.
-    fn spare() -> Buffer {
+    fn spare() -> TlsBuffer {
         let spare = SPARE_BUFFERS.try_with(|spares| spares.borrow_mut().pop()).ok().flatten();
-        Buffer {
+        TlsBuffer {
             bytes: spare.unwrap_or_else(|| vec![0; OUTGOING_OFFSET]),
             start: OUTGOING_OFFSET,
             end: OUTGOING_OFFSET,
@@ -333,7 +333,7 @@ impl Buffer {
     }
 
     /// Space for at least that many bytes.
-    fn room(&mut self, least: usize) -> &mut [u8] {
+    fn reserve(&mut self, least: usize) -> &mut [u8] {
         if self.bytes.len() - self.end < least {
             self.bytes.resize(self.end + least, 0);
         }
@@ -350,7 +350,7 @@ impl Buffer {
 }
 
 /// What went wrong, for people, with the remedy.
-fn explained(error: &Error) -> io::Error {
+fn explain(error: &Error) -> io::Error {
     let text = match error {
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError)
         | Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {

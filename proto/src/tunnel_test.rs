@@ -7,7 +7,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::{ANY_NODE, Awaits, Tunnel, has_name, name_of_node};
+use super::{ANY_NODE, HandshakeState, TlsConnection, has_name, node_name};
 use crate::ids::NodeId;
 
 /// An authority, and what it signs.
@@ -28,11 +28,11 @@ impl Authority {
     }
 
     /// The two ends of a connection to node 7. Each trusts the authority of the other.
-    fn ends(&self, other: &Authority) -> (Tunnel, Tunnel) {
+    fn ends(&self, other: &Authority) -> (TlsConnection, TlsConnection) {
         #[expect(deprecated, reason = "as in `client`")]
         let provider = Arc::new(ring::default_provider());
         let pair = KeyPair::generate().unwrap();
-        let names = vec![name_of_node(NodeId(7)), ANY_NODE.to_owned()];
+        let names = vec![node_name(NodeId(7)), ANY_NODE.to_owned()];
         let signed = CertificateParams::new(names).unwrap().signed_by(&pair, &self.issuer).unwrap();
         let private = PrivateKeyDer::try_from(pair.serialize_der()).unwrap();
         let verifier = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider.clone());
@@ -47,23 +47,23 @@ impl Authority {
             .unwrap()
             .with_root_certificates(other.roots.clone())
             .with_no_client_auth();
-        let name = ServerName::try_from(name_of_node(NodeId(7))).unwrap();
-        (Tunnel::to(Arc::new(client), name).unwrap(), Tunnel::from(Arc::new(server)).unwrap())
+        let name = ServerName::try_from(node_name(NodeId(7))).unwrap();
+        (TlsConnection::client(Arc::new(client), name).unwrap(), TlsConnection::server(Arc::new(server)).unwrap())
     }
 }
 
 /// Moves at most `most` bytes, as a socket might.
-fn carry(from: &mut Tunnel, to: &mut Tunnel, most: usize) {
-    let count = from.to_send().len().min(most).min(to.room().len());
-    to.room()[..count].copy_from_slice(&from.to_send()[..count]);
-    to.fill(count);
-    from.sent(count);
+fn carry(from: &mut TlsConnection, to: &mut TlsConnection, most: usize) {
+    let count = from.pending_output().len().min(most).min(to.receive_buffer().len());
+    to.receive_buffer()[..count].copy_from_slice(&from.pending_output()[..count]);
+    to.on_received(count);
+    from.on_sent(count);
 }
 
-fn shake_hands(one: &mut Tunnel, other: &mut Tunnel, most: usize) -> std::io::Result<()> {
+fn shake_hands(one: &mut TlsConnection, other: &mut TlsConnection, most: usize) -> std::io::Result<()> {
     for _ in 0..10_000 {
-        let awaits = (one.shake_hands()?, other.shake_hands()?);
-        if awaits == (Awaits::Nothing, Awaits::Nothing) {
+        let awaits = (one.handshake()?, other.handshake()?);
+        if awaits == (HandshakeState::Done, HandshakeState::Done) {
             return Ok(());
         }
         carry(one, other, most);
@@ -110,13 +110,13 @@ fn who_cannot_be_trusted_is_refused_with_the_remedy() {
     assert!(error.contains("different clusters"), "{error}");
     // The other end is told, too.
     carry(&mut client, &mut server, 1 << 20);
-    let error = server.shake_hands().unwrap_err().to_string();
+    let error = server.handshake().unwrap_err().to_string();
     assert!(error.contains("different clusters"), "{error}");
     // Somebody who does not encrypt.
     let (mut client, _) = ours.ends(&ours);
-    client.shake_hands().unwrap();
-    client.room()[..64].fill(b'H');
-    client.fill(64);
-    let error = client.shake_hands().unwrap_err().to_string();
+    client.handshake().unwrap();
+    client.receive_buffer()[..64].fill(b'H');
+    client.on_received(64);
+    let error = client.handshake().unwrap_err().to_string();
     assert!(error.contains("does not encrypt"), "{error}");
 }

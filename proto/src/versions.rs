@@ -24,7 +24,7 @@ impl Version {
     /// A path without `*` in a search is a whole path or file name, as in routes.
     pub const WHOLE_PATHS: Version = Version(14);
     /// This program.
-    pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
+    pub const CURRENT: Version = Version(PROTOCOL_VERSION_MAX);
 
     /// The version in a field. `FIRST` leaves the field out.
     pub fn from_field(number: u16) -> Version {
@@ -68,11 +68,11 @@ pub fn mismatch(theirs: RangeInclusive<u16>, who: &str) -> Option<String> {
 
 /// Which versions a node is between: floor <= runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Span {
+pub struct VersionRange {
     /// The oldest version that starts with its data directory. It never falls.
-    pub floor: Version,
+    pub min_version: Version,
     /// The version of its process.
-    pub runs: Version,
+    pub running: Version,
 }
 
 /// What a member says about its version, as the payload of a probe. All numbers are little-endian; later versions may append to it.
@@ -81,33 +81,38 @@ pub struct Span {
 /// 0  magic "HELIOVER"     8  node     16  incarnation     20  floor     22  runs
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Report {
+pub struct VersionReport {
     /// The member.
     pub node: NodeId,
     /// Its life.
     pub incarnation: Incarnation,
     /// What it says.
-    pub span: Span,
+    pub versions: VersionRange,
 }
 
 const REPORT_MAGIC: &[u8] = b"HELIOVER";
 
-impl Report {
+impl VersionReport {
     /// The payload of its probe.
     pub fn encode(&self) -> Vec<u8> {
         let (node, incarnation) = (self.node.0.to_le_bytes(), self.incarnation.0.to_le_bytes());
-        let (floor, runs) = (self.span.floor.0.to_le_bytes(), self.span.runs.0.to_le_bytes());
-        [REPORT_MAGIC, &node, &incarnation, &floor, &runs].concat()
+        let (min_version, running) = (self.versions.min_version.0.to_le_bytes(), self.versions.running.0.to_le_bytes());
+        [REPORT_MAGIC, &node, &incarnation, &min_version, &running].concat()
     }
 
     /// The report in the payload of a probe, if it is one.
-    pub fn decode(payload: &[u8]) -> Option<Report> {
+    pub fn decode(payload: &[u8]) -> Option<VersionReport> {
         let (node, rest) = payload.strip_prefix(REPORT_MAGIC)?.split_first_chunk()?;
         let (incarnation, rest) = rest.split_first_chunk()?;
-        let (floor, rest) = rest.split_first_chunk()?;
-        let [floor, runs] = [floor, rest.first_chunk()?].map(|bytes| Version(u16::from_le_bytes(*bytes)));
+        let (min_version, rest) = rest.split_first_chunk()?;
+        let [min_version, running] =
+            [min_version, rest.first_chunk()?].map(|bytes| Version(u16::from_le_bytes(*bytes)));
         let (node, incarnation) = (NodeId(u64::from_le_bytes(*node)), Incarnation(u32::from_le_bytes(*incarnation)));
-        (Version::FIRST..=runs).contains(&floor).then_some(Report { node, incarnation, span: Span { floor, runs } })
+        (Version::FIRST..=running).contains(&min_version).then_some(VersionReport {
+            node,
+            incarnation,
+            versions: VersionRange { min_version, running },
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 use std::ops::RangeInclusive;
 
-use super::{Report, Span, Version, mismatch};
+use super::{Version, VersionRange, VersionReport, mismatch};
 use crate::error::Refusal;
-use crate::frame::Kind;
+use crate::frame::FrameKind;
 use crate::generated::record::{Record, RecordBody};
 use crate::ids::{Incarnation, NodeId};
 use crate::samples;
@@ -14,13 +14,13 @@ const KINDS_OF_BASE: [RangeInclusive<u16>; 6] =
 const RECORDS_OF_BASE: RangeInclusive<u8> = 1..=39;
 
 /// Every later kind of frame, and why a program of 0.6.0 never gets it.
-const LATER_KINDS: [(Kind, &str); 0] = [];
+const LATER_KINDS: [(FrameKind, &str); 0] = [];
 
 #[test]
 fn programs_before_0_6_0_are_told_to_upgrade() {
     assert_eq!(Version::BASE, Version(13));
     assert_eq!(mismatch(7..=13, "n2"), None);
-    assert_eq!(mismatch(Version::OWN.0..=99, "n2"), None);
+    assert_eq!(mismatch(Version::CURRENT.0..=99, "n2"), None);
     assert!(mismatch(7..=12, "n2").unwrap().ends_with("upgrade n2 to release 0.6.0 or newer"));
     assert!(mismatch(98..=99, "n2").unwrap().ends_with("upgrade this node"));
 }
@@ -28,9 +28,10 @@ fn programs_before_0_6_0_are_told_to_upgrade() {
 #[test]
 fn every_new_kind_of_frame_says_why_0_6_0_never_gets_it() {
     let is_known = |code: u16| KINDS_OF_BASE.iter().any(|known| known.contains(&code));
-    let later: Vec<Kind> = Kind::all().into_iter().filter(|kind| !is_known(kind.code())).collect();
+    let later: Vec<FrameKind> = FrameKind::all().into_iter().filter(|kind| !is_known(kind.code())).collect();
     assert_eq!(later, LATER_KINDS.map(|(kind, _)| kind));
-    let gone: Vec<u16> = (0..=u16::MAX).filter(|&code| is_known(code) && Kind::from_code(code).is_none()).collect();
+    let gone: Vec<u16> =
+        (0..=u16::MAX).filter(|&code| is_known(code) && FrameKind::from_code(code).is_none()).collect();
     assert!(gone.is_empty(), "0.6.0 needs the kinds {gone:x?}");
 }
 
@@ -45,20 +46,25 @@ fn every_new_kind_of_record_needs_a_later_version() {
     for record in samples::records() {
         let bytes = crate::codec::encode_record(&record);
         let RecordBody(code) = flatbuffers::root::<Record<'_>>(&bytes).expect("a record").body_type();
-        let needs = record.body.needs();
-        assert!(RECORDS_OF_BASE.contains(&code) || needs > Version::BASE, "{record:?}");
-        assert!(needs <= Version::OWN, "{record:?}");
+        let min_version = record.body.min_version();
+        assert!(RECORDS_OF_BASE.contains(&code) || min_version > Version::BASE, "{record:?}");
+        assert!(min_version <= Version::CURRENT, "{record:?}");
     }
 }
 
 #[test]
 fn report_keeps_its_layout_and_other_payloads_are_none() {
-    let span = Span { floor: Version(7), runs: Version(8) };
-    let report = Report { node: NodeId(3), incarnation: Incarnation(2), span };
+    let versions = VersionRange { min_version: Version(7), running: Version(8) };
+    let report = VersionReport { node: NodeId(3), incarnation: Incarnation(2), versions };
     let bytes = b"HELIOVER\x03\0\0\0\0\0\0\0\x02\0\0\0\x07\0\x08\0";
     assert_eq!(report.encode(), bytes);
-    assert_eq!(Report::decode(&[&bytes[..], b"of a later version"].concat()), Some(report));
-    assert!((0..bytes.len()).all(|end| Report::decode(&bytes[..end]).is_none()));
-    assert_eq!(Report::decode(&Report { span: Span { floor: Version(9), ..span }, ..report }.encode()), None);
-    assert_eq!(Report::decode(&[0; 64]), None);
+    assert_eq!(VersionReport::decode(&[&bytes[..], b"of a later version"].concat()), Some(report));
+    assert!((0..bytes.len()).all(|end| VersionReport::decode(&bytes[..end]).is_none()));
+    assert_eq!(
+        VersionReport::decode(
+            &VersionReport { versions: VersionRange { min_version: Version(9), ..versions }, ..report }.encode()
+        ),
+        None
+    );
+    assert_eq!(VersionReport::decode(&[0; 64]), None);
 }

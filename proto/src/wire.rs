@@ -12,7 +12,7 @@ use flatbuffers::{
 use crate::check::CheckError;
 use crate::description::DetailsError;
 use crate::error::Refusal;
-use crate::frame::{FrameHeader, Kind};
+use crate::frame::{FrameHeader, FrameKind};
 use crate::limits::NODES_MAX;
 
 /// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is allowed.
@@ -26,7 +26,7 @@ pub(crate) type Root = Offset<UnionWIPOffset>;
 /// A type that frames carry.
 pub(crate) trait Message: Sized {
     /// Writes the meta. Returns the kind, the root table, and the CRC-32 of the body or 0.
-    fn put_frame(&self, encoder: &mut Encoder) -> (Kind, Root, u32);
+    fn put_frame(&self, encoder: &mut Encoder) -> (FrameKind, Root, u32);
     /// Reads the meta.
     fn take_frame(header: &FrameHeader, meta: &[u8]) -> Result<Self, DecodeError>;
 }
@@ -100,7 +100,7 @@ pub enum DecodeError {
     #[error("a frame of kind {kind:?} is not allowed here")]
     KindUnexpected {
         /// Its kind.
-        kind: Kind,
+        kind: FrameKind,
     },
     /// The caller gave more or fewer bytes than the header announces.
     #[error("{found} bytes of meta, the header says {expected}")]

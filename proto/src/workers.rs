@@ -3,7 +3,7 @@
 use wire_derive::Wire;
 
 use crate::ids::NodeId;
-use crate::timelines::Witness;
+use crate::timelines::ImageProof;
 
 /// Bytes of a worker's name.
 pub const WORKER_NAME_BYTES_MAX: usize = 64;
@@ -12,7 +12,7 @@ pub const WORKER_NAME_BYTES_MAX: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::WorkerFacts)]
 #[non_exhaustive]
-pub struct WorkerFacts {
+pub struct WorkerInfo {
     /// For reasons, and to give retries to other workers. Empty if it is not known.
     #[wire(with = sparse)]
     pub name: String,
@@ -22,31 +22,31 @@ pub struct WorkerFacts {
     /// nothing if the next image must be leased alone.
     pub is_waiting: bool,
     /// With `Lease`. The leader sets it, since only the leader knows the other workers.
-    pub retries: Retries,
+    pub retries: RetryPolicy,
     /// With `Lease`: it wants no image that may have crashed a worker, since its process has one already.
     pub avoids_suspects: bool,
     /// Unless it is 0, `Lease`, `Renew` and `GiveBack` are about up to so many leases: see `batches`.
     pub batch: u32,
     /// The images that it saw at the places which it finishes. The leader leaves out a place that has another one, and
     /// keeps the witnesses out of the log.
-    #[wire(with = sparse)]
-    pub witnesses: Vec<Witness>,
+    #[wire(with = sparse, name = witnesses)]
+    pub proofs: Vec<ImageProof>,
     /// With `Lease`, unless it is 0: among the oldest images, it gets those first that this node holds. The leader sets
     /// it.
     pub near: NodeId,
 }
 
-impl WorkerFacts {
+impl WorkerInfo {
     /// A worker of that name, after so many failed attempts in a row.
-    pub fn new(name: &str, failures: u32) -> WorkerFacts {
-        WorkerFacts { name: name.to_owned(), failures, ..WorkerFacts::default() }
+    pub fn new(name: &str, failures: u32) -> WorkerInfo {
+        WorkerInfo { name: name.to_owned(), failures, ..WorkerInfo::default() }
     }
 }
 
 /// Which images a lease may take for a further attempt, unless they are overdue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Retries {
+pub enum RetryPolicy {
     /// No other worker does as well as this one.
     #[default]
     All,
@@ -56,13 +56,13 @@ pub enum Retries {
     None,
 }
 
-impl Retries {
+impl RetryPolicy {
     /// All of them, in the order of their numbers.
-    pub(crate) const ALL: [Retries; 3] = [Retries::All, Retries::OfOthers, Retries::None];
+    pub(crate) const ALL: [RetryPolicy; 3] = [RetryPolicy::All, RetryPolicy::OfOthers, RetryPolicy::None];
 }
 
 /// Why a user's text cannot name a worker; `None` if it can.
-pub fn fault_of_name(name: &str) -> Option<String> {
+pub fn name_error(name: &str) -> Option<String> {
     let is_valid = (1..=WORKER_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
     (!is_valid).then(|| format!("a worker's name has 1 to {WORKER_NAME_BYTES_MAX} bytes, and no control characters"))
 }

@@ -17,14 +17,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use cluster::Process;
+use cluster::NodeProcess;
 use cluster::address::{free_ports, own_address};
 use cluster::wait::poll;
 use serde_json::Value;
 use tempfile::TempDir;
 
 /// How long a step may take, and how long one with `soon` is repeated.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const REPEAT_GAP: Duration = Duration::from_millis(100);
 /// How much of an output is shown.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
@@ -35,7 +35,7 @@ const LOCAL_FILESYSTEMS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_19
 pub struct Site {
     ip: IpAddr,
     variables: BTreeMap<String, String>,
-    servers: BTreeMap<String, Process>,
+    servers: BTreeMap<String, NodeProcess>,
     // Last, so that the servers are gone before their files.
     folder: TempDir,
     in_memory: Vec<TempDir>,
@@ -129,7 +129,7 @@ impl Site {
                 (outcome, verdict)
             };
             let is_once = !details.contains(&("soon", ""));
-            let (outcome, verdict) = poll(PATIENCE, REPEAT_GAP, attempt, |(_, verdict)| verdict.is_ok() || is_once);
+            let (outcome, verdict) = poll(TIMEOUT, REPEAT_GAP, attempt, |(_, verdict)| verdict.is_ok() || is_once);
             println!("line {}: {step}\n{}", at + 1, shown(&outcome.output));
             if let Err(wrong) = verdict {
                 for name in self.servers.keys() {
@@ -172,7 +172,7 @@ impl Site {
                 match text {
                     "TERM" => server.terminate().unwrap(),
                     "INT" => server.interrupt().unwrap(),
-                    "KILL" => server.strike().unwrap(),
+                    "KILL" => server.send_kill().unwrap(),
                     other => assert_eq!(other, "ends"),
                 }
                 let outcome = self.finish(name, server);
@@ -189,18 +189,18 @@ impl Site {
         Outcome { code: Some(0), ..Outcome::default() }
     }
 
-    fn start(&self, name: &str, line: &str) -> Process {
+    fn start(&self, name: &str, line: &str) -> NodeProcess {
         let file = |ending| Stdio::from(File::create(self.path(&format!("{name}.{ending}"))).unwrap());
         let mut command = Command::new("sh");
         command.args(["-ec", line]).current_dir(self.path("")).stdout(file("out")).stderr(file("err"));
         for name in ["HELIO_KEY", "HELIO_KNOWN_RECEIVERS", "RUST_LOG", "XDG_CACHE_HOME", "XDG_STATE_HOME"] {
             command.env_remove(name);
         }
-        Process::spawn(command.envs(self.variables.iter().filter(|(name, _)| !name.starts_with('@')))).unwrap()
+        NodeProcess::spawn(command.envs(self.variables.iter().filter(|(name, _)| !name.starts_with('@')))).unwrap()
     }
 
-    fn finish(&self, name: &str, mut process: Process) -> Outcome {
-        let code = process.wait(PATIENCE).unwrap().and_then(|status| status.code());
+    fn finish(&self, name: &str, mut process: NodeProcess) -> Outcome {
+        let code = process.wait(TIMEOUT).unwrap().and_then(|status| status.code());
         let read = |ending| fs::read(self.path(&format!("{name}.{ending}"))).unwrap();
         Outcome { code, aside: shown(&read("err")), output: read("out") }
     }

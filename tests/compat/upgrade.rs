@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use clap::Parser;
-use cluster::ledger::{Findings, bytes_of};
-use cluster::nodes::READY_PATIENCE;
+use cluster::ledger::{LedgerFindings, bytes_of};
+use cluster::nodes::READY_TIMEOUT;
 use cluster::runner::{Completion, EXIT_NOT_RUN, Runner, strict_exit_code, trial};
-use cluster::{Cluster, Ledger, Problem, Process, Received, Release, Setup, Shape, ensure, problem, run};
+use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, Release, Setup, Shape, ensure, problem, run};
 use proto::ids::InboxSeq;
 use proto::versions::Version;
 use serde_json::Value;
@@ -32,7 +32,7 @@ const BATCH_IMAGES: u64 = 16;
 const BATCHES_MAX: u64 = 500;
 /// Batches of all senders that must be accepted between two changes of the cluster.
 const BATCHES_BETWEEN: u64 = 6;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const SHAPE: Shape = Shape { cores: 3, has_keys: true, ..Shape::PLAIN };
 
 /// The released program, as a client of one cluster.
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         eprintln!("not run: the upgrade needs the released program: run tests/compat/upgrade");
         return ExitCode::from(EXIT_NOT_RUN);
     };
-    let release = Release::of(&program).unwrap_or_else(|problem| panic!("{problem}"));
+    let release = Release::from_program(&program).unwrap_or_else(|problem| panic!("{problem}"));
     println!("release {}: {SHAPE}", release.name);
     let test = |name, check: fn(&Release) -> Result<(), Problem>| {
         let release = release.clone();
@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 /// A cluster whose nodes begin with this release, or with today's program.
 fn setup(first: Option<&Release>, nodes: u64) -> Setup {
     let others = first.map_or_else(Vec::new, |release| vec![release.clone(); nodes as usize]);
-    Setup { nodes, others, ..Setup::of_shape(TODAY, SHAPE) }
+    Setup { nodes, others, ..Setup::from_shape(TODAY, SHAPE) }
 }
 
 /// Kills each of today's nodes in turn.
@@ -85,19 +85,19 @@ fn restart_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
         cluster.kill(number)?;
         released.wait_for_load(cluster)?;
         cluster.start_node(number)?;
-        cluster.wait_ready(READY_PATIENCE)?;
+        cluster.wait_ready(READY_TIMEOUT)?;
     }
     released.ask(&["status", "--json"]).map(drop)
 }
 
 /// Upgrades as docs/upgrading.md says, the leader second: so the release leads a new node, and hands over in a mixed cluster.
 fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Problem> {
-    let leader = cluster.wait_ready(READY_PATIENCE)?.0;
+    let leader = cluster.wait_ready(READY_TIMEOUT)?.0;
     let mut numbers = cluster.numbers();
     numbers.sort_by_key(|number| *number != leader);
     numbers.swap(0, 1);
     // Just after a release, today's build still has its version.
-    let is_older = !released.release.speaks(Version::OWN);
+    let is_older = !released.release.speaks(Version::CURRENT);
     output_of(released.command_of(Path::new(TODAY), &["keys", "client", "auditor", "--read", "*", "--audit"]))?;
     for number in numbers {
         if is_older && check_upgraded(released).is_ok() {
@@ -110,11 +110,11 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
         }
         released.wait_for_load(cluster)?;
         cluster.start_node(number)?;
-        cluster.wait_ready(READY_PATIENCE)?;
+        cluster.wait_ready(READY_TIMEOUT)?;
         released.wait_for_load(cluster)?;
         released.ask(&["status", "--json"])?;
     }
-    cluster.wait_for("the cluster uses today's version", PATIENCE, |_| check_upgraded(released))?;
+    cluster.wait_for("the cluster uses today's version", TIMEOUT, |_| check_upgraded(released))?;
     released.ask(&["peek", "archive", "--key", "auditor.pem"]).map(drop)
 }
 
@@ -159,7 +159,7 @@ fn under_load(
     };
     released.ask(&["keys", "init", "--nodes", "3"])?;
     cluster.start_all()?;
-    cluster.wait_ready(READY_PATIENCE)?;
+    cluster.wait_ready(READY_TIMEOUT)?;
     released.ask(&["register", "gallery", "archive"])?;
     released.ask(&["register", "vault", "--seal"])?;
 
@@ -178,11 +178,11 @@ fn under_load(
             return Err(Problem(format!("a receiver gave up with {ended}")));
         }
         follower.terminate().unwrap();
-        follower.wait(PATIENCE).unwrap();
+        follower.wait(TIMEOUT).unwrap();
     }
-    let mut found = Findings::default();
+    let mut found = LedgerFindings::default();
     for (receiver, ledger) in RECEIVERS.into_iter().zip(ledgers) {
-        found.add(ledger.judge(receiver, &released.receive_rest(receiver)?));
+        found.add(ledger.findings(receiver, &released.receive_rest(receiver)?));
     }
     cluster.check_alive()?;
     println!("{} images", found.received);
@@ -222,26 +222,26 @@ impl Released {
 
     fn wait_for_load(&self, cluster: &mut Cluster) -> Result<(), Problem> {
         let enough = self.batches.load(Ordering::Relaxed) + BATCHES_BETWEEN;
-        cluster.wait_for("more images are accepted", PATIENCE, |_| match self.batches.load(Ordering::Relaxed) {
+        cluster.wait_for("more images are accepted", TIMEOUT, |_| match self.batches.load(Ordering::Relaxed) {
             batches if batches >= enough => Ok(()),
             batches => Err(Problem(format!("{batches} of {enough} batches are"))),
         })
     }
 
-    fn follow(&self, receiver: &str) -> Process {
+    fn follow(&self, receiver: &str) -> NodeProcess {
         let lines = fs::File::create(self.folder.join(format!("{receiver}.json"))).unwrap();
         let arguments = ["inbox", receiver, "--out", receiver, "--json", "--follow"];
-        Process::spawn(self.command_of(&self.release.program, &arguments).stdout(lines)).unwrap()
+        NodeProcess::spawn(self.command_of(&self.release.program, &arguments).stdout(lines)).unwrap()
     }
 
     /// Empties the inbox, and returns all that ever came from it.
-    fn receive_rest(&self, receiver: &str) -> Result<Vec<Received>, Problem> {
+    fn receive_rest(&self, receiver: &str) -> Result<Vec<ArrivedImage>, Problem> {
         let followed = fs::read_to_string(self.folder.join(format!("{receiver}.json"))).unwrap_or_default();
         let lines = followed + &self.ask(&["inbox", receiver, "--out", receiver, "--json"])?;
         let images = lines.lines().map(|line| {
             let image: Value = line.parse().unwrap();
             let text = |field: &str| image[field].as_str().unwrap();
-            Received {
+            ArrivedImage {
                 seq: InboxSeq(image["seq"].as_u64().unwrap()),
                 image: text("image").parse().unwrap(),
                 name: text("name").to_owned(),

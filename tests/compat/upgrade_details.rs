@@ -7,7 +7,7 @@ use std::process::Command;
 use cluster::{Cluster, Problem, Release};
 use serde_json::Value;
 
-use crate::{PATIENCE, TODAY, output_of, setup};
+use crate::{TIMEOUT, TODAY, output_of, setup};
 
 /// Runs both programs in one folder.
 struct User<'a> {
@@ -21,7 +21,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let user = User::with_card(&release.program, folder.path());
     let mut old = Cluster::start(setup(Some(release), 1))?;
     let new = Cluster::start(setup(None, 1))?;
-    old.wait_for("the release enables its version", PATIENCE, |old| user.released(old, "cluster upgraded"))?;
+    old.wait_for("the release enables its version", TIMEOUT, |old| user.released(old, "cluster upgraded"))?;
     user.released(&old, "register review linked")?;
     user.today(&old, "register detect --pool --attempts 2")?;
     let send = |key: &str| format!("send -r card --from camera --to detect --label line=3 --idempotency-key {key}");
@@ -32,7 +32,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     user.link(&new, &old)?;
     user.today(&new, "register linked@old")?;
     user.released(&new, "send -r card --to linked@old --label line=3")?;
-    old.wait_for("details cross the link", PATIENCE, |old| {
+    old.wait_for("details cross the link", TIMEOUT, |old| {
         match user.today(old, "peek linked --label line=3 --json")? {
             list if list.contains("101/b.png") => Ok(()),
             list => Err(Problem(list)),
@@ -42,7 +42,7 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     // Each program repeats what the other one sent, and nothing arrives twice.
     old.stop(1)?;
     old.start_node(1)?;
-    old.wait_for("the cluster uses today's version", PATIENCE, |old| user.today(old, "cluster upgraded"))?;
+    old.wait_for("the cluster uses today's version", TIMEOUT, |old| user.today(old, "cluster upgraded"))?;
     user.today(&old, &send("before"))?;
     user.released(&old, &send("during"))?;
     user.released(&old, "register detect --max-images 10")?;

@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use logic::group::log::layout::{SEGMENT_HEADER_BYTES, encode_entry};
-use logic::group::log::{EntryHeader, EntryKind, Position, SegmentHeader, StoreId};
+use logic::group::log::{EntryHeader, EntryKind, LogPosition, SegmentHeader, StoreId};
 use logic::seam::io::SegmentId;
 use proto::description::Description;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
     SessionId, Term,
 };
 use proto::record::{Ready, Record, RecordBody};
@@ -20,14 +20,14 @@ pub const SEGMENT_BYTES: u32 = 8192;
 /// A folder of segments; every entry is a round of its own.
 pub struct FakeLog {
     pub folder: TempDir,
-    pub end: Position,
+    pub end: LogPosition,
     round: u64,
 }
 
 impl FakeLog {
     /// A log with one segment without entries.
     pub fn new() -> FakeLog {
-        let log = FakeLog { folder: tempfile::tempdir().unwrap(), end: Position::first(SegmentId(1)), round: 0 };
+        let log = FakeLog { folder: tempfile::tempdir().unwrap(), end: LogPosition::first(SegmentId(1)), round: 0 };
         log.prepare(1);
         log
     }
@@ -43,7 +43,7 @@ impl FakeLog {
             signature: 100 + segment,
             store: StoreId { cluster: ClusterId(7), nonce: 9 },
             durable: 0,
-            durable_upto: Position::default(),
+            durable_upto: LogPosition::default(),
         }
     }
 
@@ -74,7 +74,7 @@ impl FakeLog {
     }
 
     /// Writes bytes at a place.
-    pub fn write(&self, at: Position, bytes: &[u8]) {
+    pub fn write(&self, at: LogPosition, bytes: &[u8]) {
         let file = OpenOptions::new().write(true).open(self.path(at.segment.0)).unwrap();
         file.write_all_at(bytes, at.offset.into()).unwrap();
     }
@@ -90,18 +90,18 @@ impl FakeLog {
     pub fn roll(&mut self, index: u64) {
         let bytes = self.encoded(EntryKind::Seal, index, &[]);
         self.write(self.end, &bytes);
-        self.end = Position { segment: SegmentId(self.end.segment.0 + 1), offset: SEGMENT_HEADER_BYTES };
+        self.end = LogPosition { segment: SegmentId(self.end.segment.0 + 1), offset: SEGMENT_HEADER_BYTES };
     }
 }
 
 /// A record at this time.
 pub fn record(time_ms: u64, body: RecordBody) -> Record {
-    Record::at(time_ms, time_ms, body)
+    Record::new(time_ms, time_ms, body)
 }
 
 /// A record that makes an image ready.
 pub fn ready(session: u64, sequence: u64, receivers: &[u64]) -> RecordBody {
-    let address = Address { node: NodeId(1), core: CoreId(0) };
+    let address = CoreAddress { node: NodeId(1), core: CoreId(0) };
     RecordBody::Ready(Ready {
         image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
         low_water: Sequence(1),

@@ -87,7 +87,7 @@ enum Command {
     Keys(command::keys::KeysCommand),
     /// Send images to other clusters
     #[command(subcommand)]
-    Link(LinkCommand),
+    Link(LinkOrDrop),
     /// Change settings while the cluster runs, or give up a node
     #[command(subcommand)]
     Cluster(command::cluster::ClusterCommand),
@@ -200,7 +200,7 @@ const ENGINE_COMMANDS: [&str; 14] = [
 ];
 
 #[derive(Subcommand, Debug)]
-enum LinkCommand {
+enum LinkOrDrop {
     #[command(flatten)]
     Own(command::link::LinkCommand),
     /// Delete images that the other cluster will never accept
@@ -262,9 +262,9 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Route(which) => command::route::run(&which),
         #[cfg(feature = "engine")]
         Command::Keys(which) => command::keys::run(&which),
-        Command::Link(LinkCommand::Own(which)) => command::link::run(&which),
+        Command::Link(LinkOrDrop::Own(which)) => command::link::run(&which),
         Command::Unregister(arguments) => command::drop::run_unregister(&arguments),
-        Command::Drop(arguments) | Command::Link(LinkCommand::Drop(arguments)) => command::drop::run(&arguments),
+        Command::Drop(arguments) | Command::Link(LinkOrDrop::Drop(arguments)) => command::drop::run(&arguments),
         Command::Send(arguments) => command::send::run(&arguments),
         Command::Inbox(arguments) => command::inbox::run(&arguments),
         Command::Work(arguments) => command::work::run(&arguments),

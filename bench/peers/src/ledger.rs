@@ -11,7 +11,7 @@ pub const ID_BYTES: usize = 8;
 /// How long a receiver waits for an image before it asks `Ledger::is_finished`.
 pub const RECEIVE_WAIT: Duration = Duration::from_millis(100);
 /// After sending has ended, missing images count as lost when none has arrived for this long.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The record of one turn, shared by its sender and its receiver.
 pub struct Ledger {
@@ -94,7 +94,7 @@ impl Ledger {
     /// Whether the receiver may stop.
     pub fn is_finished(&self) -> bool {
         let entries = self.entries();
-        entries.accepted_end.is_some() && (entries.lost() == 0 || entries.last_event.elapsed() > SILENCE_MAX)
+        entries.accepted_end.is_some() && (entries.lost() == 0 || entries.last_event.elapsed() > RESPONSE_TIMEOUT)
     }
 
     pub fn faults(&self) -> Faults {

@@ -17,8 +17,8 @@ use client::{Client, ClientError, Retention};
 use serde_json::json;
 
 use self::report::Turnover;
-use self::store::{COPIES, Look, SHAPE, Store};
-use self::traffic::{INBOXES, Traffic};
+use self::store::{AgeingCluster, COPIES, ClusterSample, SHAPE};
+use self::traffic::{AgeingTraffic, INBOXES};
 use crate::failure::failed;
 use crate::harness::{keys, programs};
 use crate::parallel;
@@ -30,9 +30,9 @@ const FULL_PERCENT: u64 = 85;
 const SENDERS: usize = 6;
 const STORE_BYTES_MIN: u64 = 768 << 20;
 /// Between two looks at the status.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A fault is over when the cluster has been healthy at so many looks in a row.
-const HEALED_LOOKS: u32 = 4;
+const RECOVERED_POLLS: u32 = 4;
 /// The nodes have made their logs and allocated their reserves by then.
 const SETTLING: Duration = Duration::from_secs(3);
 
@@ -63,28 +63,29 @@ pub struct AgeingArguments {
 }
 
 /// A run, as the main thread follows it.
-struct Course<'a> {
-    store: &'a mut Store,
-    traffic: &'a Traffic,
-    room_bytes: u64,     // of all nodes when they were empty
-    healing_looks: u32,  // until the last fault is over
+struct AgeingRun<'a> {
+    store: &'a mut AgeingCluster,
+    traffic: &'a AgeingTraffic,
+    capacity_bytes: u64, // of all nodes when they were empty
+    recovery_polls: u32, // until the last fault is over
     alarms: Vec<String>, // troubles without a fault
 }
 
 /// Measures and prints.
 pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
-    check_room(arguments)?;
+    check_free_space(arguments)?;
     let program = programs::helio(arguments.helio.as_deref())?;
     volumes::enter_namespace(arguments.in_memory)?;
     output::prepare_file(arguments.svg.as_deref())?;
-    let mut store = Store::start(&program, &arguments.dir, arguments.store, arguments.in_memory)?;
+    let mut store = AgeingCluster::start(&program, &arguments.dir, arguments.store, arguments.in_memory)?;
     thread::sleep(SETTLING);
-    let room_bytes: u64 = Look::at(&store.testbed.options).rooms.iter().sum();
-    register(&store, turnover_bytes(room_bytes) / 2).map_err(failed("registering"))?;
-    let traffic = Traffic::new(store.testbed.options.clone(), turnover_bytes(room_bytes));
-    let mut course = Course { store: &mut store, traffic: &traffic, room_bytes, healing_looks: 0, alarms: Vec::new() };
-    let turnovers = course.run(arguments.turnovers)?;
-    let alarms = course.alarms;
+    let capacity_bytes: u64 = ClusterSample::take(&store.testbed.options).capacities.iter().sum();
+    register(&store, turnover_bytes(capacity_bytes) / 2).map_err(failed("registering"))?;
+    let traffic = AgeingTraffic::new(store.testbed.options.clone(), turnover_bytes(capacity_bytes));
+    let mut ageing =
+        AgeingRun { store: &mut store, traffic: &traffic, capacity_bytes, recovery_polls: 0, alarms: Vec::new() };
+    let turnovers = ageing.run(arguments.turnovers)?;
+    let alarms = ageing.alarms;
     progress::stage("reading the retained images");
     store.wait_healthy()?;
     let retained = traffic.audit()?;
@@ -95,7 +96,7 @@ pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
     if arguments.json {
         let result = json!({
             "turnovers": report::json(&turnovers), "last_rate_percent": percent, "images": counts.images,
-            "retained": retained, "refused": counts.refused, "refused_with_room": counts.refused_with_room,
+            "retained": retained, "refused": counts.refused, "refused_with_room": counts.refused_with_space,
             "degraded_without_fault": alarms,
         });
         shape::print_json(SHAPE, result);
@@ -106,7 +107,7 @@ pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
         say!(
             "refused for lack of room: {}; again while the status showed room: {}",
             counts.refused,
-            counts.refused_with_room
+            counts.refused_with_space
         );
         say!("degraded without a fault: {}", alarms.first().map_or("never", String::as_str));
         say!("all {} images arrived once and unchanged, and the {retained} retained ones can be read", counts.images);
@@ -114,7 +115,7 @@ pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
     output::write_file(arguments.svg.as_deref(), || chart::svg(&report::charts(&turnovers)))
 }
 
-fn check_room(AgeingArguments { store, in_memory, dir, .. }: &AgeingArguments) -> Result<(), String> {
+fn check_free_space(AgeingArguments { store, in_memory, dir, .. }: &AgeingArguments) -> Result<(), String> {
     if *store < STORE_BYTES_MIN {
         return Err("--store must be at least 768M".to_owned());
     }
@@ -135,11 +136,11 @@ fn available_memory() -> Option<u64> {
     Some(text.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
-fn turnover_bytes(room_bytes: u64) -> u64 {
-    room_bytes / 100 * FULL_PERCENT / COPIES as u64
+fn turnover_bytes(capacity_bytes: u64) -> u64 {
+    capacity_bytes / 100 * FULL_PERCENT / COPIES as u64
 }
 
-fn register(store: &Store, retained_bytes: u64) -> Result<(), ClientError> {
+fn register(store: &AgeingCluster, retained_bytes: u64) -> Result<(), ClientError> {
     let mut client = Client::new(store.testbed.options.clone())?;
     for name in INBOXES {
         client.register(name)?;
@@ -149,7 +150,7 @@ fn register(store: &Store, retained_bytes: u64) -> Result<(), ClientError> {
     Ok(())
 }
 
-impl Course<'_> {
+impl AgeingRun<'_> {
     fn run(&mut self, count: u64) -> Result<Vec<Turnover>, String> {
         let token = &keys::grant_cameras(&self.store.testbed.options, 1, "ageing-*")?[0];
         let gateways = &self.store.testbed.gateways.clone();
@@ -178,13 +179,13 @@ impl Course<'_> {
         let (begun, sent_before, written_before) =
             (Instant::now(), self.traffic.counts().bytes, self.store.written_bytes());
         let fault = match number.checked_sub(count / 3 + 1) {
-            Some(0) => self.strike(1, false).map(|()| "restart")?,
-            Some(later) if later == count.div_ceil(5) => self.strike(2, true).map(|()| "lost node")?,
-            _ if self.healing_looks > 0 => "repairing",
+            Some(0) => self.inject_fault(1, false).map(|()| "restart")?,
+            Some(later) if later == count.div_ceil(5) => self.inject_fault(2, true).map(|()| "lost node")?,
+            _ if self.recovery_polls > 0 => "repairing",
             _ => "",
         };
         let mut look = self.look()?;
-        while self.traffic.counts().bytes < sent_before + turnover_bytes(self.room_bytes) {
+        while self.traffic.counts().bytes < sent_before + turnover_bytes(self.capacity_bytes) {
             look = self.look()?;
         }
         let mut counts = self.traffic.counts();
@@ -196,31 +197,31 @@ impl Course<'_> {
             // Writes to memory are not counted.
             (written > sent).then(|| 100.0 * written / sent / COPIES as f64),
             Some(self.store.memory_bytes() as f64 / 1e6),
-            Some(look.rooms.iter().sum::<u64>() as f64 / 1e6),
-            Some(100.0 * look.stored_bytes as f64 / self.room_bytes as f64),
+            Some(look.capacities.iter().sum::<u64>() as f64 / 1e6),
+            Some(100.0 * look.stored_bytes as f64 / self.capacity_bytes as f64),
         ];
         counts.latencies.reset();
         Ok(Turnover { figures, fault })
     }
 
     /// One fault at a time, or images could be lost.
-    fn strike(&mut self, node: u64, is_lost: bool) -> Result<(), String> {
+    fn inject_fault(&mut self, node: u64, is_lost: bool) -> Result<(), String> {
         self.store.wait_healthy()?;
-        self.healing_looks = HEALED_LOOKS;
+        self.recovery_polls = RECOVERED_POLLS;
         self.store.restart(node, is_lost)
     }
 
-    fn look(&mut self) -> Result<Look, String> {
-        thread::sleep(LOOK);
+    fn look(&mut self) -> Result<ClusterSample, String> {
+        thread::sleep(POLL_INTERVAL);
         self.store.testbed.check_alive()?;
         if self.traffic.is_over.load(Ordering::Relaxed) {
             return Err("a sender or receiver has ended".to_owned());
         }
-        let look = Look::at(&self.store.testbed.options);
-        match &look.trouble {
-            None => self.healing_looks = self.healing_looks.saturating_sub(1),
-            Some(_) if self.healing_looks > 0 => self.healing_looks = HEALED_LOOKS,
-            Some(trouble) => self.alarms.extend((self.alarms.len() < 10).then(|| trouble.clone())),
+        let look = ClusterSample::take(&self.store.testbed.options);
+        match &look.issue {
+            None => self.recovery_polls = self.recovery_polls.saturating_sub(1),
+            Some(_) if self.recovery_polls > 0 => self.recovery_polls = RECOVERED_POLLS,
+            Some(issue) => self.alarms.extend((self.alarms.len() < 10).then(|| issue.clone())),
         }
         Ok(look)
     }

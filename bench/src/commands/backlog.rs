@@ -13,27 +13,27 @@ use ::node::units;
 use clap::Args;
 use client::{ProbeLoad, ProbePlan};
 use hdrhistogram::Histogram;
-use proto::client::Target;
+use proto::client::CoreSelector;
 
 use crate::failure::text;
-use crate::harness::testbed::{Layout, Testbed};
-use crate::measure::load::{self, Snapshot};
+use crate::harness::testbed::{Testbed, TestbedLayout};
+use crate::measure::load::{self, CpuSnapshot};
 use crate::measure::rounds;
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, print_table, record, round, shown};
-use crate::report::progress::Progress;
+use crate::report::progress::ProgressGuard;
 use crate::report::shape;
-use crate::traffic::filling::Filling;
-use crate::traffic::receiving::Receiver;
+use crate::traffic::filling::BulkFill;
+use crate::traffic::receiving::InboxReader;
 
 /// Time limit for a request to the cluster.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Images that one sender has in flight.
 const WINDOW: usize = 512;
 /// Time between two checks whether a snapshot is being made.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// An inbox that delivers nothing for so long may be empty.
-const RECEIVE_LOOK: Duration = Duration::from_millis(500);
+const RECEIVE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Requests in flight while commits are measured.
 const IN_FLIGHT: usize = 64;
 const ROUNDS: u64 = 5;
@@ -112,9 +112,9 @@ pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
 }
 
 fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Testbed, String> {
-    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.run_by(arguments.helio.as_deref())?;
+    let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.run_by(arguments.helio.as_deref())?;
     layout.setup.drives = arguments.drives;
-    layout.timeout = PATIENCE;
+    layout.timeout = TIMEOUT;
     let testbed = layout.start()?;
     testbed.register(names)?;
     Ok(testbed)
@@ -168,21 +168,22 @@ fn disk_bytes(path: &Path) -> u64 {
 
 fn fill(testbed: &Testbed, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
     let BacklogArguments { size, senders, details, .. } = *arguments;
-    Filling { size, senders, has_details: details, window: WINDOW }.send(&testbed.options, names, all)
+    BulkFill { size, senders, has_details: details, window: WINDOW }.send(&testbed.options, names, all)
 }
 
 /// Receives and acknowledges everything.
 fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
     let count = Arc::new(AtomicU64::new(0));
-    let progress = Progress::of("received", all, &count);
+    let progress = ProgressGuard::new("received", all, &count);
     let started = Instant::now();
     let lanes = 8.min(names.len());
     let count_one = |_: &str, _: &[u8]| {
         count.fetch_add(1, Ordering::Relaxed);
         Ok(())
     };
-    let empty =
-        |name: &String| Receiver::open(&testbed.options, name)?.drain(RECEIVE_LOOK, &AtomicBool::new(true), count_one);
+    let empty = |name: &String| {
+        InboxReader::open(&testbed.options, name)?.drain(RECEIVE_POLL_INTERVAL, &AtomicBool::new(true), count_one)
+    };
     parallel::map(0..lanes, |lane| names.iter().skip(lane).step_by(lanes).try_for_each(empty))?;
     drop(progress);
     let (received, seconds) = (count.load(Ordering::Relaxed), started.elapsed().as_secs_f64());
@@ -224,7 +225,7 @@ fn files(folder: &Path, extension: &str) -> (u64, u64) {
 
 /// Compares the latency of commits with and without a snapshot being made at the same time.
 fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = testbed.cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(text)?.0;
     let begin = Instant::now();
     // For each check: when it was, and whether any node was making a snapshot.
     let look = |is_over: &AtomicBool| {
@@ -232,19 +233,20 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
         while !is_over.load(Ordering::Relaxed) {
             let is_making = (1..=3).any(|node| testbed.status(node).is_ok_and(|status| status.snapshot_under_way));
             looks.push((begin.elapsed(), is_making));
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(looks)
     };
-    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, PATIENCE), Target::Any).map_err(text)?;
+    let mut probes =
+        ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any).map_err(text)?;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
     let own = load::own_and(&testbed.process_ids());
-    let (before, started) = (Snapshot::now(&own), begin.elapsed());
+    let (before, started) = (CpuSnapshot::now(&own), begin.elapsed());
     let mut samples = Vec::new();
     let commit = || probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text);
     let (looks, report) = parallel::beside(look, commit)?;
-    let machine = before.until(Snapshot::now(&own));
+    let machine = before.until(CpuSnapshot::now(&own));
     let (mut quiet, mut busy) = (histogram(), histogram());
     for (at, latency) in samples {
         let next = looks.partition_point(|(look, _)| *look < at);
@@ -280,11 +282,12 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
 
 /// Measures how long a node takes to catch up under load after it missed as many records as there are images.
 fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = testbed.cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let leader = testbed.cluster.wait_leader(TIMEOUT).map_err(text)?.0;
     let numbers = testbed.cluster.numbers();
     let victim = numbers.into_iter().find(|number| *number != leader).expect("three nodes");
     testbed.kill(victim)?;
-    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, PATIENCE), Target::Any).map_err(text)?;
+    let mut probes =
+        ProbeLoad::connect(&testbed.cluster.options_of(leader, TIMEOUT), CoreSelector::Any).map_err(text)?;
     let missed = ProbePlan {
         in_flight: 256,
         payload_bytes: 150,
@@ -292,7 +295,7 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
         count_max: Some(arguments.images.min(MISSED_MAX)),
     };
     probes.run(&missed, |_| {}).map_err(text)?;
-    let before = Snapshot::now(&load::own_and(&testbed.process_ids()));
+    let before = CpuSnapshot::now(&load::own_and(&testbed.process_ids()));
     let begin = Instant::now();
     testbed.start_node(victim, &[])?;
     let commit = |is_over: &AtomicBool| {
@@ -310,13 +313,13 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
         if here + 10_000 > there && here > 0 {
             return Ok(begin.elapsed().as_secs_f64());
         }
-        if begin.elapsed() > 4 * PATIENCE {
+        if begin.elapsed() > 4 * TIMEOUT {
             return Err(format!("node {victim} has not caught up: it has applied {here} of {there} records"));
         }
         thread::sleep(Duration::from_millis(50));
     };
     let (committed, level) = parallel::beside(commit, catch_up)?;
-    let machine = before.until(Snapshot::now(&load::own_and(&testbed.process_ids())));
+    let machine = before.until(CpuSnapshot::now(&load::own_and(&testbed.process_ids())));
     say!(
         "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
          (own CPU {}%, others {})",

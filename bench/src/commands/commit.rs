@@ -26,22 +26,22 @@ use proto::client::NodeStatus;
 use proto::limits::PROBE_BYTES_MAX;
 
 use self::baseline::Baseline;
-use self::generator::{Plan, Service};
-use self::probes::Probes;
-use self::report::{Costs, Measured, Report, Route, Step};
+use self::generator::{CommitPlan, CommitService};
+use self::probes::ProbeClient;
+use self::report::{CommitCosts, CommitMeasurement, CommitReport, CommitStep, RequestPath};
 use crate::failure::{failed, text};
-use crate::harness::testbed::{Layout, Testbed};
-use crate::measure::load::{self, Snapshot};
+use crate::harness::testbed::{Testbed, TestbedLayout};
+use crate::measure::load::{self, CpuSnapshot};
 use crate::measure::loopback;
 use crate::report::numbers::{at_us, name_of};
 use crate::report::{incidents, output, progress, shape};
 
 /// Single flushes that are timed before and after the steps.
-const FLOOR_COUNT: usize = 1000;
+const FLUSH_SAMPLES: usize = 1000;
 /// How long round trips are timed.
 const ROUND_TRIP_TIME: Duration = Duration::from_millis(700);
 /// Time limit for a request to the cluster.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args, Debug)]
 pub struct CommitArguments {
@@ -72,7 +72,7 @@ pub struct CommitArguments {
     dir: PathBuf,
     /// How started nodes flush their log.
     #[arg(long, default_value = "auto")]
-    flush: Flush,
+    flush: FlushMode,
     /// Cores of each started node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
@@ -101,7 +101,7 @@ pub enum Via {
 
 /// How started nodes flush their log.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Flush {
+pub enum FlushMode {
     /// The same as direct.
     Auto,
     /// Through a memory map, then fdatasync.
@@ -111,7 +111,7 @@ pub enum Flush {
 }
 
 /// The cluster under test.
-struct Subject {
+struct CommitCluster {
     // The nodes that this program started. Dropping it ends them.
     started: Option<Testbed>,
     shape: Shape,
@@ -135,7 +135,7 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     let mut subject = if arguments.nodes.is_empty() { start(arguments) } else { running(arguments) }?;
     let steps = steps(arguments, &subject)?;
     subject.started.iter_mut().try_for_each(Testbed::stop)?;
-    let report = Report {
+    let report = CommitReport {
         shape: subject.shape,
         size: arguments.size,
         via: name_of(&arguments.via),
@@ -153,36 +153,36 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     output::write_file(arguments.interval_log.as_deref(), || report.interval_log())
 }
 
-fn single_operations(dir: &Path) -> Result<Costs, String> {
+fn single_operations(dir: &Path) -> Result<CommitCosts, String> {
     progress::stage("single flushes and round trips");
     let p50 = |samples: ::disk::baseline::Samples| samples.percentile(50.0).as_secs_f64() * 1e6;
-    let flush = ::disk::baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync baseline"))?;
-    let direct = ::disk::baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush baseline"))?;
+    let flush = ::disk::baseline::fdatasync_latency(dir, FLUSH_SAMPLES).map_err(failed("fdatasync baseline"))?;
+    let direct = ::disk::baseline::flush_baseline(dir, 4096, FLUSH_SAMPLES).map_err(failed("flush baseline"))?;
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
-    Ok(Costs { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
+    Ok(CommitCosts { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
 }
 
-fn start(arguments: &CommitArguments) -> Result<Subject, String> {
-    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
+fn start(arguments: &CommitArguments) -> Result<CommitCluster, String> {
+    let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
     layout.setup.settings.push(format!("flush = {:?}", name_of(&arguments.flush)));
     let started = layout.start()?;
     let processes = load::own_and(&started.process_ids());
-    let options = started.cluster.options(Routing::Fixed, PATIENCE);
-    Ok(Subject { shape: started.shape, started: Some(started), options, processes })
+    let options = started.cluster.options(Routing::Fixed, TIMEOUT);
+    Ok(CommitCluster { shape: started.shape, started: Some(started), options, processes })
 }
 
-fn running(arguments: &CommitArguments) -> Result<Subject, String> {
+fn running(arguments: &CommitArguments) -> Result<CommitCluster, String> {
     let mut options = crate::harness::keys::options_for(&arguments.nodes);
-    options.deadline = Some(PATIENCE);
+    options.deadline = Some(TIMEOUT);
     let shape = shape::of_cluster(&options).map_err(text)?;
     let options = incidents::watch_running(&options);
     // The nodes may be on other machines: their CPU time counts as that of other processes.
-    Ok(Subject { started: None, shape, options, processes: vec![std::process::id()] })
+    Ok(CommitCluster { started: None, shape, options, processes: vec![std::process::id()] })
 }
 
 /// Waits out an election.
 fn status(options: &Options) -> Result<NodeStatus, String> {
-    let status = poll(PATIENCE, Duration::from_millis(100), || incidents::newest_status(options), Option::is_some);
+    let status = poll(TIMEOUT, Duration::from_millis(100), || incidents::newest_status(options), Option::is_some);
     status.ok_or_else(|| "the cluster has no leader now; try again".to_owned())
 }
 
@@ -190,7 +190,7 @@ fn status(options: &Options) -> Result<NodeStatus, String> {
 fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStatus) -> Result<String, String> {
     let leader = status.ring.member(status.leader).ok_or("the leader is leaving the cluster; try again")?;
     let is_follower = |address: &&String| {
-        client::status_of(address, options.key.as_ref(), options.cluster, PATIENCE)
+        client::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT)
             .is_ok_and(|own| own.node != leader.node)
     };
     let follower = match arguments.via {
@@ -200,14 +200,14 @@ fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStat
     Ok(follower.unwrap_or(&leader.client_address).clone())
 }
 
-fn plans(arguments: &CommitArguments) -> Vec<Plan> {
+fn plans(arguments: &CommitArguments) -> Vec<CommitPlan> {
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0));
     let rates = if arguments.rate.is_empty() { vec![None] } else { arguments.rate.iter().copied().map(Some).collect() };
     let windows = arguments.in_flight.iter().map(|&in_flight| in_flight.clamp(1, PROBES_IN_FLIGHT_MAX));
-    windows.flat_map(|in_flight| rates.iter().map(move |&rate| Plan { in_flight, rate, duration })).collect()
+    windows.flat_map(|in_flight| rates.iter().map(move |&rate| CommitPlan { in_flight, rate, duration })).collect()
 }
 
-fn steps(arguments: &CommitArguments, subject: &Subject) -> Result<Vec<Step>, String> {
+fn steps(arguments: &CommitArguments, subject: &CommitCluster) -> Result<Vec<CommitStep>, String> {
     // One for all steps: removing its files could stall the disk during the next one.
     let mut baseline = Baseline::start(&arguments.dir, arguments.size).map_err(failed("the baseline"))?;
     // Otherwise Linux wakes this thread up to 50 µs after a request is due. The running nodes keep their slack.
@@ -219,22 +219,22 @@ fn steps(arguments: &CommitArguments, subject: &Subject) -> Result<Vec<Step>, St
         progress::stage(format!("{stage}, cluster"));
         let before = status(&subject.options)?;
         let address = address_for(arguments, &subject.options, &before)?;
-        let mut probes = Probes::connect(&address, &subject.options, arguments.size)?;
+        let mut probes = ProbeClient::connect(&address, &subject.options, arguments.size)?;
         let cluster = measure(&mut probes, plan, &subject.processes).map_err(failed(&address));
         probes.refusals.iter().for_each(|(reason, count)| incidents::on_refusals(*count, reason));
         let cluster = cluster?;
         let elections = status(&subject.options)?.term.0.saturating_sub(before.term.0);
-        let route = Route { node: probes.node, leader: before.leader, elections };
+        let route = RequestPath { node: probes.node, leader: before.leader, elections };
         progress::stage(format!("{stage}, baseline"));
         let baseline = measure(&mut baseline, plan, &subject.processes).map_err(failed("the baseline"))?;
-        steps.push(Step { plan, route, cluster, baseline });
+        steps.push(CommitStep { plan, route, cluster, baseline });
     }
     Ok(steps)
 }
 
-fn measure(service: &mut dyn Service, plan: Plan, processes: &[u32]) -> io::Result<Measured> {
-    generator::run(service, Plan { duration: plan.duration / 4, ..plan })?;
-    let before = Snapshot::now(processes);
+fn measure(service: &mut dyn CommitService, plan: CommitPlan, processes: &[u32]) -> io::Result<CommitMeasurement> {
+    generator::run(service, CommitPlan { duration: plan.duration / 4, ..plan })?;
+    let before = CpuSnapshot::now(processes);
     let outcome = generator::run(service, plan)?;
-    Ok(Measured { outcome, load: before.until(Snapshot::now(processes)) })
+    Ok(CommitMeasurement { outcome, load: before.until(CpuSnapshot::now(processes)) })
 }

@@ -23,28 +23,28 @@ use proto::members::ClusterChange;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::testbed::{Layout, Testbed};
+use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::numbers::{at_us, print_table, round};
 use crate::report::shape;
-use crate::traffic::audit::Audit;
-use crate::traffic::receiving::Receiver;
+use crate::traffic::audit::DeliveryAudit;
+use crate::traffic::receiving::InboxReader;
 use crate::traffic::sending::keep_in_flight;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::stream::{self, StreamPlan};
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
 const ABSENT: &str = "absent";
 /// Longer than nodes wait until they take the cluster for idle.
 const QUIET: Duration = Duration::from_millis(3100);
 /// Between two looks at what is copied.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// The senders run for at most this part of the time that the copying took without them.
 const LASTING_SHARE: f64 = 0.6;
 /// Bar: without load, copying reaches this part of the disk's limit.
-const BAR_SHARE: f64 = 0.6;
+const GOAL_SHARE: f64 = 0.6;
 /// Bar: the senders' p99 grows by at most this factor.
-const BAR_FACTOR: f64 = 2.0;
+const GOAL_FACTOR: f64 = 2.0;
 
 /// `bench copies`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -82,21 +82,21 @@ pub struct CopiesArguments {
 }
 
 /// What a sender saw for some seconds. Rates are per second.
-struct Sending {
+struct SenderSample {
     images: f64,
     p99_us: f64,
     copied_bytes: f64,
-    audit: Audit,
+    audit: DeliveryAudit,
 }
 
-struct Report {
-    disk: (f64, f64),                      // bytes per second that it writes, and that it copies
-    idle_bytes: f64,                       // per second
-    steps: Vec<(usize, Sending, Sending)>, // in flight, alone, beside the copying
+struct CopiesReport {
+    disk: (f64, f64),                                // bytes per second that it writes, and that it copies
+    idle_bytes: f64,                                 // per second
+    steps: Vec<(usize, SenderSample, SenderSample)>, // in flight, alone, beside the copying
 }
 
 /// A cluster that has just lost a node with images.
-struct Loss {
+struct NodeLoss {
     testbed: Testbed,
     lost: NodeId,
     target: u64, // the node that will get the copies
@@ -104,19 +104,19 @@ struct Loss {
 
 /// Measures and prints.
 pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
-    let mut audit = Audit::default();
-    let mut turns: Vec<[Vec<Sending>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
+    let mut audit = DeliveryAudit::default();
+    let mut turns: Vec<[Vec<SenderSample>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
     let [write, copy, idle_bytes] = rounds::measure(arguments.rounds, |_| {
         let (write, copy) =
             durable_bandwidths(&arguments.dir, arguments.stored as u64, 16).map_err(failed("disk baseline"))?;
-        let mut loss = Loss::new(arguments)?;
+        let mut loss = NodeLoss::new(arguments)?;
         thread::sleep(QUIET);
         loss.give_up()?;
         let found = [write, copy, loss.copy(arguments)?];
         receive(arguments, &loss.testbed.options)?;
         drop(loss);
 
-        let mut loss = Loss::new(arguments)?;
+        let mut loss = NodeLoss::new(arguments)?;
         let lasting = LASTING_SHARE * arguments.stored as f64 / found[2] / arguments.in_flight.len() as f64;
         let seconds = arguments.seconds.min(lasting);
         // Files, connections and caches are ready after this.
@@ -140,26 +140,26 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
     })?;
     let steps =
         arguments.in_flight.iter().zip(turns).map(|(&count, [alone, beside])| (count, middle(alone), middle(beside)));
-    Report { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
+    CopiesReport { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
     audit.check()
 }
 
 /// The turn with the median p99.
-fn middle(mut turns: Vec<Sending>) -> Sending {
+fn middle(mut turns: Vec<SenderSample>) -> SenderSample {
     turns.sort_by(|one, other| one.p99_us.total_cmp(&other.p99_us));
     turns.swap_remove(turns.len() / 2)
 }
 
-impl Loss {
-    fn new(arguments: &CopiesArguments) -> Result<Loss, String> {
-        let layout = Layout::new(&arguments.dir, 1)?.run_by(arguments.helio.as_deref())?;
-        let mut testbed = Layout { timeout: PATIENCE, ..layout }.start()?;
+impl NodeLoss {
+    fn new(arguments: &CopiesArguments) -> Result<NodeLoss, String> {
+        let layout = TestbedLayout::new(&arguments.dir, 1)?.run_by(arguments.helio.as_deref())?;
+        let mut testbed = TestbedLayout { timeout: TIMEOUT, ..layout }.start()?;
         testbed.register(&[ABSENT, "bench-0"])?;
         let holders = fill(arguments, &testbed.options)?;
         let target = testbed.cluster.numbers().into_iter().find(|number| !holders.contains(number));
         let target = target.ok_or("every node has the images already")?;
         testbed.kill(holders[0]).and_then(|()| testbed.wait_ready()).map_err(failed("losing a node"))?;
-        Ok(Loss { testbed, lost: NodeId(holders[0]), target })
+        Ok(NodeLoss { testbed, lost: NodeId(holders[0]), target })
     }
 
     /// Lets the copying begin, and waits until it has.
@@ -178,7 +178,7 @@ impl Loss {
 
     fn wait_for_more_than(&self, bytes: f64) -> Result<(), String> {
         let is_reached = || Ok(self.stored()? > bytes);
-        let is_reached: Result<bool, String> = poll(PATIENCE, LOOK, is_reached, |found| *found != Ok(false));
+        let is_reached: Result<bool, String> = poll(TIMEOUT, POLL_INTERVAL, is_reached, |found| *found != Ok(false));
         if is_reached? { Ok(()) } else { Err("the copying does not get on".to_owned()) }
     }
 
@@ -211,7 +211,7 @@ fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, Stri
 /// Receives the images that waited, and checks their order and bytes.
 fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), String> {
     let (contents, count) = waiting(arguments);
-    Receiver::open(options, ABSENT)?.take(count as u64, PATIENCE, |image, name, bytes| {
+    InboxReader::open(options, ABSENT)?.take(count as u64, TIMEOUT, |image, name, bytes| {
         name == image.to_string() && bytes == *contents[image as usize % contents.len()]
     })
 }
@@ -219,16 +219,17 @@ fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), String>
 /// Sends images that are received at once, so they add next to nothing to what the target stores.
 fn send(
     arguments: &CopiesArguments,
-    loss: &Loss,
+    loss: &NodeLoss,
     in_flight: usize,
     rate: Option<f64>,
     seconds: f64,
-) -> Result<Sending, String> {
+) -> Result<SenderSample, String> {
     let duration = Duration::from_secs_f64(seconds.clamp(0.01, 3600.0));
-    let plan = Plan { rate, ..Plan::new(stream::noise(16, arguments.size), &["bench-0"], in_flight, duration) };
+    let plan =
+        StreamPlan { rate, ..StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], in_flight, duration) };
     let (before, begin) = (loss.stored()?, Instant::now());
     let outcome = stream::run(&loss.testbed.options, &plan)?;
-    Ok(Sending {
+    Ok(SenderSample {
         images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),
         p99_us: at_us(&outcome.accepted, 99.0),
         copied_bytes: (loss.stored()? - before) / begin.elapsed().as_secs_f64(),
@@ -236,27 +237,27 @@ fn send(
     })
 }
 
-impl Report {
-    fn print(&self, arguments: &CopiesArguments, audit: Audit) {
+impl CopiesReport {
+    fn print(&self, arguments: &CopiesArguments, audit: DeliveryAudit) {
         // Both nodes use one disk here, so it reads and writes each byte.
         let [write, limit, idle] = [self.disk.0, self.disk.1, self.idle_bytes].map(|bytes| bytes / 1e6);
-        let factor = |alone: &Sending, beside: &Sending| beside.p99_us / alone.p99_us.max(1e-9);
+        let factor = |alone: &SenderSample, beside: &SenderSample| beside.p99_us / alone.p99_us.max(1e-9);
         if arguments.json {
-            let of = |sending: &Sending| json!({ "images_per_second": round(sending.images), "p99_us": round(sending.p99_us) });
+            let of = |sending: &SenderSample| json!({ "images_per_second": round(sending.images), "p99_us": round(sending.p99_us) });
             let steps = self.steps.iter().map(|(in_flight, alone, beside)| {
                 json!({ "in_flight": in_flight, "alone": of(alone), "beside": of(beside),
-                    "copied_mb_per_second": round(beside.copied_bytes / 1e6), "met": factor(alone, beside) <= BAR_FACTOR })
+                    "copied_mb_per_second": round(beside.copied_bytes / 1e6), "met": factor(alone, beside) <= GOAL_FACTOR })
             });
             let report = json!({
                 "disk": { "write_mb_per_second": round(write), "copy_mb_per_second": round(limit) },
-                "idle": { "copied_mb_per_second": round(idle), "met": idle >= BAR_SHARE * limit },
+                "idle": { "copied_mb_per_second": round(idle), "met": idle >= GOAL_SHARE * limit },
                 "steps": steps.collect::<Vec<_>>(), "audit": audit.json(),
             });
             return shape::print_json(shape::plain(1), report);
         }
         shape::print(shape::plain(1));
         say!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
-        let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
+        let row = |(in_flight, alone, beside): &(usize, SenderSample, SenderSample)| {
             let numbers = [
                 *in_flight as f64,
                 alone.images,

@@ -10,22 +10,22 @@ use clap::Args;
 use client::{ProbeLoad, ProbePlan};
 use cluster::Shape;
 use hdrhistogram::Histogram;
-use proto::client::Target;
+use proto::client::CoreSelector;
 use serde_json::json;
 
 use crate::failure::{failed, text};
-use crate::harness::testbed::{Layout, Testbed};
+use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, print_table, record, shown};
 use crate::report::{progress, shape};
-use crate::traffic::audit::Audit;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::audit::DeliveryAudit;
+use crate::traffic::stream::{self, StreamPlan};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
 const RECORD_BYTES: usize = 150;
 /// Bar: with polling, p50 is at most this part of that with the defaults.
-const BAR: f64 = 2.0 / 3.0;
+const GOAL: f64 = 2.0 / 3.0;
 
 /// `bench cores`. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -51,12 +51,12 @@ pub struct CoresArguments {
 }
 
 /// One way to run the node, and its latencies with one request in flight.
-struct Series {
+struct PinningSeries {
     name: &'static str,
     settings: Vec<String>,
     commits: Histogram<u64>,
     images: Histogram<u64>,
-    audit: Audit,
+    audit: DeliveryAudit,
 }
 
 /// Measures and prints.
@@ -68,20 +68,20 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
     };
     let pinned = format!("cpus = \"{node_cpu}\"");
     let ways = [("default", vec![]), ("pinned", vec![pinned.clone()]), ("polling", vec![pinned, "poll = true".into()])];
-    let mut all = ways.map(|(name, settings)| Series {
+    let mut all = ways.map(|(name, settings)| PinningSeries {
         name,
         settings,
         commits: histogram(),
         images: histogram(),
-        audit: Audit::default(),
+        audit: DeliveryAudit::default(),
     });
     for turn in 1..=arguments.turns.max(1) {
         for series in &mut all {
             progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns.max(1)));
-            let mut layout = Layout::new(&arguments.dir, 1)?;
+            let mut layout = TestbedLayout::new(&arguments.dir, 1)?;
             layout.setup.nodes = 1;
             layout.setup.settings.clone_from(&series.settings);
-            layout.timeout = PATIENCE;
+            layout.timeout = TIMEOUT;
             let testbed = layout.start()?;
             let load_cpus = if series.settings.is_empty() { &allowed[..] } else { &[load_cpu] };
             // On a thread of its own, since the next node would inherit the CPUs of this one.
@@ -96,32 +96,33 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
     all.iter().try_for_each(|series| series.audit.check())
 }
 
-fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut Series) -> Result<(), String> {
+fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut PinningSeries) -> Result<(), String> {
     let options = &testbed.options;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
     testbed.register(&["bench-0"])?;
-    let mut load = ProbeLoad::connect(options, Target::Any).map_err(text)?;
+    let mut load = ProbeLoad::connect(options, CoreSelector::Any).map_err(text)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
-    let images = Plan::new(stream::noise(16, arguments.size), &["bench-0"], 1, duration);
+    let images = StreamPlan::new(stream::noise(16, arguments.size), &["bench-0"], 1, duration);
     // Files, connections and caches are ready after this.
-    stream::run(options, &Plan { duration: duration / 2, ..images.clone() })?;
+    stream::run(options, &StreamPlan { duration: duration / 2, ..images.clone() })?;
     load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(text)?;
     let outcome = stream::run(options, &images)?;
     series.audit.add(outcome.audit);
     series.images.add(&outcome.accepted).map_err(text)
 }
 
-fn print(arguments: &CoresArguments, all: &[Series; 3]) {
+fn print(arguments: &CoresArguments, all: &[PinningSeries; 3]) {
     let shape = Shape { nodes: 1, ..shape::plain(1) };
     let [default, _, polling] = all;
-    let part = |of: fn(&Series) -> &Histogram<u64>| at_us(of(polling), 50.0) / at_us(of(default), 50.0).max(1e-9);
+    let part =
+        |of: fn(&PinningSeries) -> &Histogram<u64>| at_us(of(polling), 50.0) / at_us(of(default), 50.0).max(1e-9);
     let bars = [("commit", part(|series| &series.commits)), ("image", part(|series| &series.images))];
     if arguments.json {
         let series = all.each_ref().map(|series| {
             json!({ "node": series.name, "commit": percentiles_json(&series.commits), "image": percentiles_json(&series.images),
                 "audit": series.audit.json() })
         });
-        let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": BAR, "met": found <= BAR }));
+        let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": GOAL, "met": found <= GOAL }));
         return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
     }
     shape::print(shape);

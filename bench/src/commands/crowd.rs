@@ -9,14 +9,14 @@ use client::Options;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::testbed::{AS_DEPLOYED, Layout};
+use crate::harness::testbed::{AS_DEPLOYED, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::numbers::print_table;
 use crate::report::shape;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::stream::{self, StreamPlan};
 
 /// The share of one sender's rate that the crowd should reach.
-const BAR: f64 = 0.7;
+const GOAL: f64 = 0.7;
 const IN_FLIGHT: usize = 64;
 /// Images that are accepted before this do not count: the clients are still connecting.
 const WARM_UP: Duration = Duration::from_secs(4);
@@ -51,7 +51,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     if !(0.1..=3600.0).contains(&arguments.seconds) {
         return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
     }
-    let mut layout = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed);
+    let mut layout = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed);
     // With keys, the whole crowd shares one.
     layout.setup.settings.push("client_percent = 100".to_owned());
     let testbed = layout.start()?;
@@ -60,12 +60,12 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     testbed.register(&receivers)?;
     let duration = WARM_UP + Duration::from_secs_f64(arguments.seconds);
-    let one = Plan::new(stream::noise(16, arguments.size), &receivers[..1], IN_FLIGHT, duration);
-    let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
+    let one = StreamPlan::new(stream::noise(16, arguments.size), &receivers[..1], IN_FLIGHT, duration);
+    let crowd = StreamPlan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
     let options = &testbed.options;
     let [many, single] = rounds::measure(arguments.rounds, |_| Ok([rate(options, &crowd)?, rate(options, &one)?]))?;
     if arguments.json {
-        let result = json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR });
+        let result = json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": GOAL });
         shape::print_json(testbed.shape, result);
         return Ok(());
     }
@@ -80,7 +80,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
+fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, String> {
     let outcome = stream::run(options, plan)?;
     outcome.audit.check()?;
     let counted = outcome.times.iter().filter(|&at| (WARM_UP..plan.duration).contains(at)).count();

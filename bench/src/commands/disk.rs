@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
-use crate::measure::load::{Load, Snapshot};
+use crate::measure::load::{CpuLoad, CpuSnapshot};
 use crate::measure::loopback;
 use crate::report::numbers::{PERCENTILES, at_us, percentiles_json, percentiles_json_of, print_table, round, shown};
 use crate::report::progress;
@@ -21,7 +21,7 @@ const BANDWIDTH_BYTES: u64 = 512 << 20;
 /// Transfers in flight while bandwidth is measured.
 const BANDWIDTH_IN_FLIGHT: usize = 4;
 /// Blocking flushes that are timed to find the fastest possible flush.
-const FLOOR_COUNT: usize = 3000;
+const FLUSH_SAMPLES: usize = 3000;
 /// Records of one flush of the log.
 const BATCHES: [usize; 3] = [1, 64, 256];
 /// Bytes of each record.
@@ -42,16 +42,16 @@ pub struct DiskArguments {
     json: bool,
 }
 
-struct Limits {
+struct MachineLimits {
     fdatasync: Samples,
-    floor: Samples,
+    direct_flush: Samples,
     bandwidth: Bandwidth,
     loopback_rate: f64,
     round_trips: Histogram<u64>,
     // Name, CRC-32 and CRC-64 in bytes per second.
     checksums: Vec<(&'static str, f64, f64)>,
     flushes: Vec<FlushRun>,
-    load: Load,
+    load: CpuLoad,
 }
 
 /// Measures and prints.
@@ -65,9 +65,9 @@ pub fn run(arguments: &DiskArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn measure(dir: &Path, time: Duration) -> Result<Limits, String> {
+fn measure(dir: &Path, time: Duration) -> Result<MachineLimits, String> {
     let own = [std::process::id()];
-    let before = Snapshot::now(&own);
+    let before = CpuSnapshot::now(&own);
     let mut flushes = Vec::new();
     for method in [FlushMethod::Direct, FlushMethod::Mmap] {
         for batch in BATCHES {
@@ -76,15 +76,15 @@ fn measure(dir: &Path, time: Duration) -> Result<Limits, String> {
         }
     }
     progress::stage("single flushes, bandwidth, loopback and checksums");
-    Ok(Limits {
-        fdatasync: baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync"))?,
-        floor: baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush floor"))?,
+    Ok(MachineLimits {
+        fdatasync: baseline::fdatasync_latency(dir, FLUSH_SAMPLES).map_err(failed("fdatasync"))?,
+        direct_flush: baseline::flush_baseline(dir, 4096, FLUSH_SAMPLES).map_err(failed("flush floor"))?,
         bandwidth: baseline::bandwidth(dir, BANDWIDTH_BYTES, BANDWIDTH_IN_FLIGHT).map_err(failed("bandwidth"))?,
         loopback_rate: loopback::stream_rate(time).map_err(failed("loopback"))?,
         round_trips: loopback::round_trips(time).map_err(failed("loopback"))?,
         checksums: CRC_BYTES.iter().map(|&(name, bytes)| checksum(name, bytes, time / 4)).collect(),
         flushes,
-        load: before.until(Snapshot::now(&own)),
+        load: before.until(CpuSnapshot::now(&own)),
     })
 }
 
@@ -124,11 +124,11 @@ fn samples_json(samples: &Samples) -> Value {
     percentiles_json_of(samples.ascending().len() as u64, |percent| micros(samples, percent))
 }
 
-impl Limits {
+impl MachineLimits {
     fn json(&self) -> Value {
         json!({
             "fdatasync": samples_json(&self.fdatasync),
-            "flush_floor": samples_json(&self.floor),
+            "flush_floor": samples_json(&self.direct_flush),
             "direct_write_mb_s": megabytes(self.bandwidth.write),
             "direct_read_mb_s": megabytes(self.bandwidth.read),
             "loopback_mb_s": megabytes(self.loopback_rate),
@@ -150,7 +150,7 @@ impl Limits {
         };
         let mut rows = vec![
             row("4 KiB append + fdatasync", &|percent| micros(&self.fdatasync, percent), None),
-            row("4 KiB pwritev2, O_DIRECT, RWF_DSYNC", &|percent| micros(&self.floor, percent), None),
+            row("4 KiB pwritev2, O_DIRECT, RWF_DSYNC", &|percent| micros(&self.direct_flush, percent), None),
         ];
         for run in &self.flushes {
             let name = format!("log {}, {} records a flush", method_name(run.method), run.batch);

@@ -14,13 +14,13 @@ use cluster::Shape;
 use serde_json::json;
 
 use crate::harness::programs;
-use crate::harness::testbed::{AS_DEPLOYED, Gateways, Layout, RECEIVER, Testbed};
+use crate::harness::testbed::{AS_DEPLOYED, Gateways, RECEIVER, Testbed, TestbedLayout};
 use crate::report::{output, progress, shape};
-use crate::traffic::audit::Audit;
+use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::stream::{self, StreamPlan};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
 const BEFORE: Duration = Duration::from_millis(700);
 /// And in all.
@@ -47,7 +47,7 @@ pub struct FailoverArguments {
     helio: Option<PathBuf>,
     /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
     #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
-    slow: Vec<slow::Way>,
+    slow: Vec<slow::Slowdown>,
     /// With --slow: images a second, of three senders together.
     #[arg(long, default_value_t = 300, value_name = "N", requires = "slow", value_parser = clap::value_parser!(u32).range(3..))]
     rate: u32,
@@ -79,7 +79,7 @@ enum Victim {
     Home,
 }
 
-struct Series {
+struct FailoverSeries {
     name: &'static str,
     gaps: Vec<Duration>, // ascending
     bar: Duration,
@@ -91,11 +91,11 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     if !arguments.slow.is_empty() {
         let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
         let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
-        return slow::run(&slow::Arguments { slow, rate, seconds, size, in_flight, dir, cores, json });
+        return slow::run(&slow::SlowArguments { slow, rate, seconds, size, in_flight, dir, cores, json });
     }
-    let mut testbed = Layout { timeout: PATIENCE, ..layout(arguments)? }.start()?;
+    let mut testbed = TestbedLayout { timeout: TIMEOUT, ..layout(arguments)? }.start()?;
     testbed.register(&Vec::from_iter((0..NAMES).map(|number| format!("bench-{number}"))))?;
-    let mut audit = Audit::default();
+    let mut audit = DeliveryAudit::default();
     let mut series = Vec::new();
     for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
@@ -106,7 +106,7 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
             audit.add(found);
         }
         gaps.sort_unstable();
-        series.push(Series { name, gaps, bar: Duration::from_millis(bar) });
+        series.push(FailoverSeries { name, gaps, bar: Duration::from_millis(bar) });
     }
     let shape = testbed.shape;
     drop(testbed);
@@ -121,13 +121,18 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     audit.check()
 }
 
-fn layout(arguments: &FailoverArguments) -> Result<Layout, String> {
-    Ok(Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
+fn layout(arguments: &FailoverArguments) -> Result<TestbedLayout, String> {
+    Ok(TestbedLayout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
 }
 
 /// Its nodes run `helio`, since those of `bench` have no gateway.
-fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit) -> Result<Series, String> {
-    let mut testbed = Layout { gateways: Gateways::InNodes, ..layout(arguments)?.run_by(Some(helio))? }.start()?;
+fn python_series(
+    arguments: &FailoverArguments,
+    helio: &Path,
+    audit: &mut DeliveryAudit,
+) -> Result<FailoverSeries, String> {
+    let mut testbed =
+        TestbedLayout { gateways: Gateways::InNodes, ..layout(arguments)?.run_by(Some(helio))? }.start()?;
     testbed.register(&[RECEIVER])?;
     let key = if arguments.as_deployed { testbed.camera_keys(1, RECEIVER)?.pop() } else { None };
     let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
@@ -140,11 +145,15 @@ fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit)
         audit.add(found);
     }
     gaps.sort_unstable();
-    Ok(Series { name: "node of a Python sender (1 in flight)", gaps, bar: Duration::from_secs(4) })
+    Ok(FailoverSeries { name: "node of a Python sender (1 in flight)", gaps, bar: Duration::from_secs(4) })
 }
 
 /// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
-fn kill(testbed: &mut Testbed, arguments: &FailoverArguments, victim: Victim) -> Result<(Duration, Audit), String> {
+fn kill(
+    testbed: &mut Testbed,
+    arguments: &FailoverArguments,
+    victim: Victim,
+) -> Result<(Duration, DeliveryAudit), String> {
     let leader = testbed.wait_ready()?;
     let ring = testbed.status(leader)?.ring;
     // The sender is connected to the home of this receiver, which is not the leader.
@@ -154,7 +163,7 @@ fn kill(testbed: &mut Testbed, arguments: &FailoverArguments, victim: Victim) ->
     let receiver = receiver.ok_or("no receiver has its home at a follower")?;
     let number = if victim == Victim::Leader { leader } else { home_of(&receiver).expect("it has a home") };
     let duration = if arguments.silent { ALL_SILENT } else { ALL };
-    let plan = Plan::new(stream::noise(8, arguments.size), &[receiver], arguments.in_flight, duration);
+    let plan = StreamPlan::new(stream::noise(8, arguments.size), &[receiver], arguments.in_flight, duration);
     let options = testbed.options.clone();
     let stream = thread::spawn(move || stream::run(&options, &plan));
     let begin = Instant::now();
@@ -175,11 +184,17 @@ fn kill(testbed: &mut Testbed, arguments: &FailoverArguments, victim: Victim) ->
     Ok((gap, outcome.audit))
 }
 
-fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], python: Option<&Series>, audit: Audit) {
+fn print(
+    arguments: &FailoverArguments,
+    shape: Shape,
+    series: &[FailoverSeries],
+    python: Option<&FailoverSeries>,
+    audit: DeliveryAudit,
+) {
     let ms = |gap: Duration| (gap.as_secs_f64() * 1e4).round() / 10.0;
-    let median = |series: &Series| series.gaps[series.gaps.len() / 2];
+    let median = |series: &FailoverSeries| series.gaps[series.gaps.len() / 2];
     if arguments.json {
-        let row = |series: &Series| {
+        let row = |series: &FailoverSeries| {
             json!({ "killed": series.name, "kills": series.gaps.len(), "median_ms": ms(median(series)),
                 "max_ms": ms(series.gaps[series.gaps.len() - 1]), "bar_ms": ms(series.bar),
                 "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })

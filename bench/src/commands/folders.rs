@@ -11,17 +11,17 @@ use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::programs;
-use crate::harness::testbed::{AS_DEPLOYED, Layout, RECEIVER, Testbed};
+use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
-use crate::report::comparison::Comparison;
+use crate::report::comparison::RateComparison;
 use crate::report::shape;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::stream::{self, StreamPlan};
 
 const POOL: &str = "bench-pool";
 /// How long the rate of `bench images` is measured in each round.
 const STREAM_TIME: Duration = Duration::from_secs(2);
 /// The share of its limit that each route should reach.
-const BARS: [f64; 4] = [0.5, 0.8, 0.8, 0.8];
+const GOALS: [f64; 4] = [0.5, 0.8, 0.8, 0.8];
 
 /// `bench folders`. Starts three nodes on loopback. Exit code 1 if a file was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -46,13 +46,13 @@ pub struct FoldersArguments {
 }
 
 /// Runs the measured commands.
-struct Turns {
+struct FolderTrials {
     helio: PathBuf,
     testbed: Testbed,
 }
 
 /// A folder of pictures.
-struct Source {
+struct SourceFolder {
     path: PathBuf,
     files: u64,
     bytes: usize, // of each
@@ -61,10 +61,10 @@ struct Source {
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
     testbed.register(&[RECEIVER])?;
     testbed.register_pool(POOL)?;
-    let turns = Turns { helio, testbed };
+    let turns = FolderTrials { helio, testbed };
     let small = turns.source("small", arguments.files, 16 << 10)?;
     let large = turns.source("large", arguments.files / 5, 256 << 10)?;
     turns.stream(&large)?; // Files, connections and caches are ready after this.
@@ -80,39 +80,39 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
         Ok([received, copied, sent, turns.stream(&large)?, keyed, ordered, pooled])
     })?;
     let routes = [
-        Comparison { names: ["helio inbox, 16 KiB", "cp -r and sync"], rates: [received, copied] },
-        Comparison { names: ["helio send, 256 KiB", "bench images"], rates: [sent, streamed] },
-        Comparison { names: ["with --idempotency-key", "helio send"], rates: [keyed, sent] },
-        Comparison { names: ["helio inbox of a pool, 256 KiB", "an ordered inbox"], rates: [pooled, ordered] },
+        RateComparison { names: ["helio inbox, 16 KiB", "cp -r and sync"], rates: [received, copied] },
+        RateComparison { names: ["helio send, 256 KiB", "bench images"], rates: [sent, streamed] },
+        RateComparison { names: ["with --idempotency-key", "helio send"], rates: [keyed, sent] },
+        RateComparison { names: ["helio inbox of a pool, 256 KiB", "an ordered inbox"], rates: [pooled, ordered] },
     ];
     if arguments.json {
         let mut objects = routes.map(|route| route.json("route"));
-        objects.iter_mut().zip(BARS).for_each(|(object, bar)| object["bar"] = bar.into());
+        objects.iter_mut().zip(GOALS).for_each(|(object, bar)| object["bar"] = bar.into());
         shape::print_json(turns.testbed.shape, json!({ "routes": objects }));
     } else {
         shape::print(turns.testbed.shape);
-        Comparison::print(&routes, "files/s");
+        RateComparison::print(&routes, "files/s");
         say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     }
     Ok(())
 }
 
-impl Turns {
-    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<Source, String> {
+impl FolderTrials {
+    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<SourceFolder, String> {
         let path = self.testbed.cluster.folder().join(name);
         fs::create_dir(&path).map_err(failed(name))?;
         for number in 0..files {
             fs::write(path.join(format!("{number:06}.png")), &*bytes_of(number, bytes)).map_err(failed(name))?;
         }
-        Ok(Source { path, files, bytes })
+        Ok(SourceFolder { path, files, bytes })
     }
 
-    fn send(&self, name: &str, source: &Source, flags: &[&str]) -> Result<f64, String> {
+    fn send(&self, name: &str, source: &SourceFolder, flags: &[&str]) -> Result<f64, String> {
         self.rate(source, [self.testbed.helio(&self.helio, &["send", "--to", name]).args(flags).arg(&source.path)])
     }
 
     /// Also compares what arrived, in its order, with the source.
-    fn receive(&self, name: &str, source: &Source) -> Result<f64, String> {
+    fn receive(&self, name: &str, source: &SourceFolder) -> Result<f64, String> {
         let out = self.testbed.cluster.folder().join("received");
         let rate =
             self.rate(source, [self.testbed.helio(&self.helio, &["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
@@ -131,20 +131,23 @@ impl Turns {
         remove(&out).map(|()| rate)
     }
 
-    fn copy(&self, source: &Source) -> Result<f64, String> {
+    fn copy(&self, source: &SourceFolder) -> Result<f64, String> {
         let out = self.testbed.cluster.folder().join("copied");
         let rate = self.rate(source, [Command::new("cp").arg("-r").args([&source.path, &out]), &mut self.sync()])?;
         remove(&out).map(|()| rate)
     }
 
     /// The rate of `bench images` with 64 in flight.
-    fn stream(&self, source: &Source) -> Result<f64, String> {
+    fn stream(&self, source: &SourceFolder) -> Result<f64, String> {
         finish(&mut self.sync())?;
-        stream::rate(&self.testbed.options, &Plan::new(stream::noise(1, source.bytes), &[RECEIVER], 64, STREAM_TIME))
+        stream::rate(
+            &self.testbed.options,
+            &StreamPlan::new(stream::noise(1, source.bytes), &[RECEIVER], 64, STREAM_TIME),
+        )
     }
 
     /// Files a second of these commands, from their start to their end. Earlier writes are on the disk before.
-    fn rate<const N: usize>(&self, source: &Source, commands: [&mut Command; N]) -> Result<f64, String> {
+    fn rate<const N: usize>(&self, source: &SourceFolder, commands: [&mut Command; N]) -> Result<f64, String> {
         finish(&mut self.sync())?;
         let start = Instant::now();
         commands.into_iter().try_for_each(finish)?;

@@ -10,22 +10,22 @@ use cluster::Shape;
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
-use crate::harness::testbed::{Layout, Testbed};
+use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::measure::{load, rounds};
 use crate::parallel;
 use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
-use crate::traffic::filling::Filling;
-use crate::traffic::receiving::Receiver;
+use crate::traffic::filling::BulkFill;
+use crate::traffic::receiving::InboxReader;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The inbox with the history.
 const ARCHIVE: &str = "archive";
 /// Gets replays, and the images that are compared with them.
 const TARGET: &str = "target";
-const SMALL: Filling = Filling { size: 1024, senders: 4, has_details: true, window: 512 };
+const SMALL: BulkFill = BulkFill { size: 1024, senders: 4, has_details: true, window: 512 };
 /// A load that leaves no queue, so that its latency is the cluster's.
-const STEADY: Filling = Filling { window: 4, ..SMALL };
+const STEADY: BulkFill = BulkFill { window: 4, ..SMALL };
 /// Two copies of a small image, with slots and pages.
 const DISK_BYTES_EACH: u64 = 9500;
 const ROUNDS: u64 = 5;
@@ -45,7 +45,7 @@ pub struct HistoryArguments {
 }
 
 /// The inbox `ARCHIVE`, and the turns that use it.
-struct History {
+struct HistoryBench {
     /// Asks the leader, where a search disturbs most.
     client: Client,
     testbed: Testbed,
@@ -59,7 +59,7 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
     if ::disk::machine::free_bytes(&arguments.dir).map_err(failed("--dir"))? < needed {
         return Err(format!("this needs {} MiB of free space: name another --dir, or fewer --images", needed >> 20));
     }
-    let mut history = History::start(arguments)?;
+    let mut history = HistoryBench::start(arguments)?;
     // The measured inbox has a retention of its own.
     shape::print(Shape { has_history: true, ..shape::plain(1) });
     let archive = history.client.inbox(ARCHIVE).map_err(failed(ARCHIVE))?;
@@ -74,7 +74,7 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
     progress::stage("replaying");
     history.replays()?;
     progress::stage("sending with and without a history");
-    let plain = History::start(arguments)?;
+    let plain = HistoryBench::start(arguments)?;
     // Until both have their files, and the history is being trimmed.
     plain.pass(history.batch()).and_then(|_| history.pass(history.batch()))?;
     let [without, with] = medians(|_| Ok([plain.pass(history.batch())?, history.pass(history.batch())?]))?;
@@ -85,13 +85,13 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
     history.testbed.check_alive().map_err(failed("nodes"))
 }
 
-impl History {
-    fn start(arguments: &HistoryArguments) -> Result<History, String> {
-        let mut testbed = Layout { timeout: PATIENCE, ..Layout::new(&arguments.dir, 1)? }.start()?;
+impl HistoryBench {
+    fn start(arguments: &HistoryArguments) -> Result<HistoryBench, String> {
+        let mut testbed = TestbedLayout { timeout: TIMEOUT, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
         testbed.register(&[ARCHIVE, TARGET])?;
         let leader = testbed.wait_ready()?;
-        let client = Client::new(testbed.cluster.options_of(leader, PATIENCE)).map_err(failed("client"))?;
-        Ok(History { client, testbed, images: arguments.images })
+        let client = Client::new(testbed.cluster.options_of(leader, TIMEOUT)).map_err(failed("client"))?;
+        Ok(HistoryBench { client, testbed, images: arguments.images })
     }
 
     /// Images in one round of a comparison.
@@ -101,10 +101,10 @@ impl History {
 
     /// Sends so many images while they are received. Returns their rate.
     fn pass(&self, images: u64) -> Result<f64, String> {
-        let mut receiver = Receiver::open(&self.testbed.options, ARCHIVE)?;
+        let mut receiver = InboxReader::open(&self.testbed.options, ARCHIVE)?;
         let started = Instant::now();
         let receiver =
-            thread::spawn(move || receiver.take(images, PATIENCE, |_, _, _| true).and_then(|()| receiver.close()));
+            thread::spawn(move || receiver.take(images, TIMEOUT, |_, _, _| true).and_then(|()| receiver.close()));
         SMALL.send(&self.testbed.options, &[ARCHIVE.to_owned()], images)?;
         receiver.join().map_err(|_| "the receiver panicked")??;
         Ok(images as f64 / started.elapsed().as_secs_f64())
@@ -189,7 +189,7 @@ impl History {
             }
             let replayed = images as f64 / started.elapsed().as_secs_f64();
             let (sent, _) =
-                Filling { size: 4096, ..SMALL }.send(&self.testbed.options, &[TARGET.to_owned()], images)?;
+                BulkFill { size: 4096, ..SMALL }.send(&self.testbed.options, &[TARGET.to_owned()], images)?;
             self.clear_target(2 * images)?;
             Ok([replayed, sent])
         })?;

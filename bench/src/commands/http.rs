@@ -15,19 +15,19 @@ use cluster::Shape;
 use cluster::ledger::bytes_of;
 use serde_json::{Value, json};
 
-use self::turns::Turn;
+use self::turns::TrialResult;
 use crate::failure::failed;
 use crate::harness::keys;
-use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed};
+use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout};
 use crate::measure::rounds;
 use crate::report::numbers::{name_of, print_table, round};
 use crate::report::{progress, shape};
-use crate::traffic::audit::Audit;
+use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
 
 /// Part of the client's rate that sending by HTTP must reach.
-const BAR: f64 = 0.5;
+const GOAL: f64 = 0.5;
 /// Cameras for each image in flight, and the most, unless their number is given.
 const CAMERAS: (usize, usize) = (8, 500);
 
@@ -42,7 +42,7 @@ pub struct HttpArguments {
         default_value = "send,receive,events,python,cameras,waiting",
         value_name = "ROUTE,..."
     )]
-    routes: Vec<Route>,
+    routes: Vec<HttpCase>,
     /// Size of each image.
     #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
     size: usize,
@@ -73,7 +73,7 @@ pub struct HttpArguments {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Route {
+enum HttpCase {
     /// One connection for each image in flight
     Send,
     /// One receiver lists, reads and acknowledges, one request at a time
@@ -90,7 +90,7 @@ enum Route {
 
 /// What a route must reach, compared with its yardstick. Only the JSON has that.
 #[derive(Clone, Copy)]
-enum Bar {
+enum HttpGoal {
     /// So much of its images a second.
     Share(f64),
     /// At most so many milliseconds more.
@@ -98,14 +98,14 @@ enum Bar {
 }
 
 /// A route's result.
-struct Row {
-    route: Route,
+struct HttpResult {
+    route: HttpCase,
     what: String,
     found: f64,
     yardstick: &'static str,
     beside: f64,
-    bar: Bar,
-    audit: Audit,
+    bar: HttpGoal,
+    audit: DeliveryAudit,
 }
 
 /// Measures and prints.
@@ -122,29 +122,30 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     for &route in &arguments.routes {
         progress::stage(format!("route {route:?}"));
         let is_possible = match route {
-            Route::Python => python::check(&arguments.python),
-            Route::Waiting => waiting::check(clients),
+            HttpCase::Python => python::check(&arguments.python),
+            HttpCase::Waiting => waiting::check(clients),
             _ => Ok(()),
         };
         if let Err(why) = is_possible {
             omitted.push(why);
             continue;
         }
-        let has_keys = route == Route::Cameras;
+        let has_keys = route == HttpCase::Cameras;
         let testbed =
-            Layout { has_keys, gateways: Gateways::InThisProcess, ..Layout::new(&arguments.dir, 1)? }.start()?;
+            TestbedLayout { has_keys, gateways: Gateways::InThisProcess, ..TestbedLayout::new(&arguments.dir, 1)? }
+                .start()?;
         testbed.register(&[RECEIVER])?;
         match route {
-            Route::Waiting => waited = Some(waiting::measure(&testbed, &load, clients)?),
+            HttpCase::Waiting => waited = Some(waiting::measure(&testbed, &load, clients)?),
             _ => rows.push(measure(arguments, route, &testbed, &load)?),
         }
     }
     if arguments.json {
-        let send = rows.iter().find(|row| row.route == Route::Send);
+        let send = rows.iter().find(|row| row.route == HttpCase::Send);
         let (own, http) = (send.map(|row| row.beside), send.map(|row| row.found));
-        let routes: Vec<Value> = rows.iter().map(Row::json).collect();
+        let routes: Vec<Value> = rows.iter().map(HttpResult::json).collect();
         let all = json!({
-            "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR, "routes": routes, "not_run": omitted,
+            "image_bytes": arguments.size, "client": own, "http": http, "bar": GOAL, "routes": routes, "not_run": omitted,
             "waiting": waited.map(|waited| waited.json()),
         });
         shape::print_json(shape::plain(1), all);
@@ -157,7 +158,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             let HttpArguments { size, in_flight, rounds, .. } = arguments;
             say!("images of {size} bytes, {in_flight} in flight; medians of {rounds} rounds");
             let head = ["", "found", "beside", "", "result", "lost", "duplicates", "out of order"];
-            print_table(&head, rows.iter().map(Row::cells));
+            print_table(&head, rows.iter().map(HttpResult::cells));
         }
         waited.iter().for_each(|waited| say!("{}", waited.text()));
         omitted.iter().for_each(|why| say!("not run: {why}"));
@@ -165,10 +166,15 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     rows.iter().try_for_each(|row| row.audit.check().map_err(failed(&row.what)))
 }
 
-fn measure(arguments: &HttpArguments, route: Route, testbed: &Testbed, load: &Workload) -> Result<Row, String> {
+fn measure(
+    arguments: &HttpArguments,
+    route: HttpCase,
+    testbed: &Testbed,
+    load: &Workload,
+) -> Result<HttpResult, String> {
     // `turns` gives that of the yardstick first.
-    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
-        let mut audit = Audit::default();
+    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[TrialResult; 2], String>| {
+        let mut audit = DeliveryAudit::default();
         let mut run = |number| {
             progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));
             let turns = turns().map_err(failed(&what))?;
@@ -177,26 +183,26 @@ fn measure(arguments: &HttpArguments, route: Route, testbed: &Testbed, load: &Wo
         };
         run(0)?;
         let [beside, found] = rounds::medians((1..=arguments.rounds.max(1)).map(run))?;
-        Ok(Row { route, what, found, yardstick, beside, bar, audit })
+        Ok(HttpResult { route, what, found, yardstick, beside, bar, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {
-        compare(what, Bar::Share(share), "bench images", &|| Ok([turns::by_stream(testbed, load)?, turn()?]))
+        compare(what, HttpGoal::Share(share), "bench images", &|| Ok([turns::by_stream(testbed, load)?, turn()?]))
     };
     match route {
-        Route::Waiting => unreachable!("it is compared with nothing"),
-        Route::Send => {
+        HttpCase::Waiting => unreachable!("it is compared with nothing"),
+        HttpCase::Send => {
             let turns = || Ok([turns::by_client(testbed, load)?, turns::by_http(testbed, load)?]);
-            compare("sending".into(), Bar::Share(BAR), "our client", &turns)
+            compare("sending".into(), HttpGoal::Share(GOAL), "our client", &turns)
         }
-        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(testbed, load)),
-        Route::Events => compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| {
+        HttpCase::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(testbed, load)),
+        HttpCase::Events => compare("events, p99".into(), HttpGoal::Within(10.0), "delivery", &|| {
             receiving::delivery_and_event_ms(testbed, load)
         }),
-        Route::Python => {
+        HttpCase::Python => {
             let what = format!("Python, {} threads", turns::PYTHON_THREADS);
             beside_images(what, 0.6, &|| turns::by_python(testbed, load))
         }
-        Route::Cameras => {
+        HttpCase::Cameras => {
             let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
             let tokens = keys::grant_cameras(&testbed.options, arguments.cameras.map_or(usual, usize::from), RECEIVER)?;
             beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| {
@@ -206,25 +212,25 @@ fn measure(arguments: &HttpArguments, route: Route, testbed: &Testbed, load: &Wo
     }
 }
 
-impl Row {
+impl HttpResult {
     fn shape(&self) -> Shape {
-        Shape { has_keys: self.route == Route::Cameras, ..shape::plain(1) }
+        Shape { has_keys: self.route == HttpCase::Cameras, ..shape::plain(1) }
     }
 
     fn is_met(&self) -> bool {
         match self.bar {
-            Bar::Share(share) => self.found >= share * self.beside,
-            Bar::Within(ms) => self.found <= self.beside + ms,
+            HttpGoal::Share(share) => self.found >= share * self.beside,
+            HttpGoal::Within(ms) => self.found <= self.beside + ms,
         }
     }
 
     fn cells(&self) -> Vec<String> {
-        let Row { found, beside, audit, .. } = *self;
+        let HttpResult { found, beside, audit, .. } = *self;
         let [found, beside, result] = match self.bar {
-            Bar::Share(_) => {
+            HttpGoal::Share(_) => {
                 [format!("{found:.0}/s"), format!("{beside:.0}/s"), format!("{:.0} %", found / beside * 100.0)]
             }
-            Bar::Within(_) => {
+            HttpGoal::Within(_) => {
                 [format!("{found:.1} ms"), format!("{beside:.1} ms"), format!("{:+.1} ms", found - beside)]
             }
         };
@@ -234,8 +240,8 @@ impl Row {
 
     fn json(&self) -> Value {
         let (unit, bar) = match self.bar {
-            Bar::Share(share) => ("images/s", share),
-            Bar::Within(ms) => ("ms", ms),
+            HttpGoal::Share(share) => ("images/s", share),
+            HttpGoal::Within(ms) => ("ms", ms),
         };
         json!({
             "route": name_of(&self.route), "unit": unit,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::disk::baseline::{FloorFile, flush_floor};
+use ::disk::baseline::{BaselineFile, flush_baseline};
 use ::node::units;
 use clap::{ArgGroup, Args};
 use client::{Client, Options};
@@ -19,24 +19,24 @@ use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
 
-use self::counts::Counts;
+use self::counts::KernelCounters;
 use crate::failure::{failed, text};
 use crate::harness::keys;
-use crate::harness::names::{Kind, Names};
-use crate::harness::testbed::{AS_DEPLOYED, Layout, Testbed};
+use crate::harness::names::{InboxKind, RunNames};
+use crate::harness::testbed::{AS_DEPLOYED, Testbed, TestbedLayout};
 use crate::measure::ceiling::{self, Blocks};
-use crate::measure::leader::{self, Leader, Role};
-use crate::measure::load::{self, Load, Snapshot};
-use crate::measure::threads::Threads;
+use crate::measure::leader::{self, LeaderCounters, LeaderRole};
+use crate::measure::load::{self, CpuLoad, CpuSnapshot};
+use crate::measure::threads::ThreadTimes;
 use crate::measure::{loopback, system_calls};
 use crate::parallel;
-use crate::report::chart::Style;
+use crate::report::chart::LineStyle;
 use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{output, page, progress, shape};
-use crate::traffic::stream::{self, Contents, Outcome, Plan};
+use crate::traffic::stream::{self, Contents, StreamOutcome, StreamPlan};
 
 /// Durable writes of each baseline.
-const FLOOR_COUNT: usize = 300;
+const FLUSH_SAMPLES: usize = 300;
 /// How long the baseline measures round trips.
 const ROUND_TRIP_TIME: Duration = Duration::from_millis(500);
 /// Hops between processes that a small image waits for: sender, ingest, holder, leader, follower, leader, ingest, sender.
@@ -51,7 +51,7 @@ const COPIES: f64 = 2.0;
 /// How far senders may get ahead of receivers in a running cluster, beyond twice the images in flight.
 const BACKLOG_IMAGES_MAX: usize = 1024;
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
-/// What JSON calls the figures of `Step::costs`.
+/// What JSON calls the figures of `ImagesStep::costs`.
 const COST_KEYS: [&str; 5] = ["node_cpu_us", "client_cpu_us", "disk_writes", "disk_flushes", "packets"];
 
 /// `bench images`. Exit code 1 if an image was lost, changed, or came twice or out of order.
@@ -112,7 +112,7 @@ pub struct ImagesArguments {
     cores: u16,
     /// Choose the receivers so that the leader's node has this role for their images. Otherwise that is chance.
     #[arg(long, value_name = "ROLE", conflicts_with_all = ["pool", "rules"])]
-    leader: Option<Role>,
+    leader: Option<LeaderRole>,
     /// Run the nodes with this `helio`, to compare versions.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "nodes")]
     helio: Option<PathBuf>,
@@ -136,7 +136,7 @@ pub struct ImagesArguments {
 }
 
 /// The physical costs of the same minute: p50 in microseconds.
-struct Costs {
+struct PhysicalCosts {
     image_write: f64,
     log_write: f64,
     hop: f64,
@@ -144,17 +144,17 @@ struct Costs {
     disk_mb_per_second: f64, // not a latency: what the disk writes durably
 }
 
-struct Step {
+struct ImagesStep {
     in_flight: usize,
-    outcome: Outcome,
+    outcome: StreamOutcome,
     seconds: f64,
-    spent: Counts,
-    threads: Threads,
-    leader: Option<leader::Cost>,
+    spent: KernelCounters,
+    threads: ThreadTimes,
+    leader: Option<leader::LeaderCost>,
     system_calls: Option<f64>, // of the nodes, for each image
     ceiling: f64,              // images a second
     fresh_ceiling: Option<f64>,
-    load: Load,
+    load: CpuLoad,
 }
 
 impl ImagesArguments {
@@ -174,15 +174,15 @@ impl ImagesArguments {
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
-    let contents = pictures(arguments)?;
+    let contents = read_images(arguments)?;
     let (started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,
         None => shape::of_cluster(&options).map_err(failed("--nodes"))?,
     };
     let names = match started {
-        Some(_) => Names::fixed(&options)?,
-        None => Names::temporary(&options, shape.has_history)?,
+        Some(_) => RunNames::fixed(&options)?,
+        None => RunNames::temporary(&options, shape.has_history)?,
     };
     let processes = load::own_and(&started.as_ref().map(Testbed::process_ids).unwrap_or_default());
     if arguments.pool {
@@ -197,7 +197,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
 fn measure(
     arguments: &ImagesArguments,
     options: &Options,
-    names: &Names,
+    names: &RunNames,
     shape: Shape,
     contents: &Contents,
     processes: &[u32],
@@ -208,11 +208,11 @@ fn measure(
     let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
     let public = keys.as_ref().map(|keys| keys.public());
     for name in &receivers {
-        names.register(name, public.as_deref().map_or(Kind::Ordered, Kind::Sealed))?;
+        names.register(name, public.as_deref().map_or(InboxKind::Ordered, InboxKind::Sealed))?;
     }
     let backlog_max = (!arguments.nodes.is_empty()).then(|| BACKLOG_IMAGES_MAX.min(BACKLOG_BYTES_MAX / mean.max(1)));
     let plan_of =
-        |in_flight| Plan { keys: keys.clone(), backlog_max, ..plan(arguments, contents, &receivers, in_flight) };
+        |in_flight| StreamPlan { keys: keys.clone(), backlog_max, ..plan(arguments, contents, &receivers, in_flight) };
     if let Some(rules) = arguments.rules {
         let plans = Vec::from_iter(arguments.in_flight.iter().copied().map(plan_of));
         return routes::compare(options, names, shape, &plans, rules, arguments.json);
@@ -222,18 +222,18 @@ fn measure(
         progress::stage(format!("step {} of {}: {in_flight} in flight", steps.len() + 1, arguments.in_flight.len()));
         let plan = plan_of(in_flight);
         stream::warm_up(options, &plan)?;
-        let leader = Leader::now(options);
-        let threads = Threads::now(&processes[1..]);
+        let leader = LeaderCounters::now(options);
+        let threads = ThreadTimes::now(&processes[1..]);
         let (before, counts, begin) =
-            (Snapshot::now(processes), Counts::now(&processes[1..], &arguments.dir), Instant::now());
+            (CpuSnapshot::now(processes), KernelCounters::now(&processes[1..], &arguments.dir), Instant::now());
         let outcome = stream::run(options, &plan)?;
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
-        let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
-        let threads = Threads::now(&processes[1..]).since(&threads);
-        let load = before.until(Snapshot::now(processes));
+        let spent = KernelCounters::now(&processes[1..], &arguments.dir).since(counts);
+        let threads = ThreadTimes::now(&processes[1..]).since(&threads);
+        let load = before.until(CpuSnapshot::now(processes));
         let images = outcome.times.len().max(1) as f64;
-        let leader = leader.and_then(|before| Leader::now(options)?.since(before, &threads, images));
-        let counted = || stream::run(options, &Plan { duration: plan.duration / 2, ..plan.clone() });
+        let leader = leader.and_then(|before| LeaderCounters::now(options)?.since(before, &threads, images));
+        let counted = || stream::run(options, &StreamPlan { duration: plan.duration / 2, ..plan.clone() });
         let system_calls = match system_calls::during(&processes[1..], counted) {
             Some((calls, outcome)) => Some(round(calls as f64 / outcome?.times.len().max(1) as f64)),
             None => None,
@@ -243,7 +243,7 @@ fn measure(
             |blocks| ceiling::rate(&arguments.dir, blocks, mean, window, time).map_err(failed("the ceiling"));
         let ceiling = ceiling_on(Blocks::Written)?;
         let fresh_ceiling = shape.has_history.then(|| ceiling_on(Blocks::Fresh)).transpose()?;
-        steps.push(Step {
+        steps.push(ImagesStep {
             in_flight: plan.in_flight,
             outcome,
             seconds,
@@ -258,25 +258,26 @@ fn measure(
     }
     progress::stage("the baseline");
     let costs = baseline(&arguments.dir, mean)?;
-    let report = Report { arguments, shape, mean, costs, steps };
+    let report = ImagesReport { arguments, shape, mean, costs, steps };
     output::write_file(arguments.html.as_deref(), || report.html())?;
     if arguments.json {
         shape::print_json(shape, report.json());
     } else {
         report.print();
     }
-    let check = |step: &Step| step.outcome.audit.check().map_err(failed(&format!("{} in flight", step.in_flight)));
+    let check =
+        |step: &ImagesStep| step.outcome.audit.check().map_err(failed(&format!("{} in flight", step.in_flight)));
     report.steps.iter().try_for_each(check)
 }
 
-fn plan(arguments: &ImagesArguments, contents: &Contents, receivers: &[String], in_flight: usize) -> Plan {
+fn plan(arguments: &ImagesArguments, contents: &Contents, receivers: &[String], in_flight: usize) -> StreamPlan {
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
-    let plan = Plan::new(contents.clone(), receivers, in_flight, duration);
-    Plan { senders: arguments.senders.max(1), rate: arguments.rate, ..plan }
+    let plan = StreamPlan::new(contents.clone(), receivers, in_flight, duration);
+    StreamPlan { senders: arguments.senders.max(1), rate: arguments.rate, ..plan }
 }
 
 /// The images to send: photographs of a folder, or bytes that cannot be compressed.
-fn pictures(arguments: &ImagesArguments) -> Result<Contents, String> {
+fn read_images(arguments: &ImagesArguments) -> Result<Contents, String> {
     let Some(folder) = &arguments.pictures else {
         return Ok(stream::noise(16, arguments.size));
     };
@@ -307,22 +308,22 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), St
 
 /// Nodes of `program`, or else of this one.
 fn start(arguments: &ImagesArguments, program: Option<&Path>) -> Result<Testbed, String> {
-    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.run_by(program)?;
+    let mut layout = TestbedLayout::new(&arguments.dir, arguments.cores)?.run_by(program)?;
     layout.setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
     layout.setup.has_history = arguments.history;
     layout.deployed(arguments.as_deployed).start()
 }
 
-fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
+fn baseline(dir: &Path, image_bytes: usize) -> Result<PhysicalCosts, String> {
     let blocks = image_bytes.div_ceil(4096).clamp(1, 256) * 4096;
     let p50 = |bytes| {
-        let samples = flush_floor(dir, bytes, FLOOR_COUNT).map_err(failed("disk baseline"))?;
+        let samples = flush_baseline(dir, bytes, FLUSH_SAMPLES).map_err(failed("disk baseline"))?;
         Ok::<f64, String>(samples.percentile(50.0).as_secs_f64() * 1e6)
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
     let model = 1e6 / ceiling::rate(dir, Blocks::Written, blocks, 1, LIMIT_TIME).map_err(failed("the ceiling"))?;
     let disk_mb_per_second = disk_limit(dir).map_err(failed("the disk's limit"))?;
-    Ok(Costs {
+    Ok(PhysicalCosts {
         image_write: p50(blocks)?,
         log_write: p50(4096)?,
         hop: at_us(&trips, 50.0) / 2.0,
@@ -333,10 +334,10 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
 
 /// Megabytes a second that the disk writes durably, to blocks that were written before.
 fn disk_limit(dir: &Path) -> Result<f64, String> {
-    let files = (0..LIMIT_WRITERS).map(|_| FloorFile::new(dir, 1 << 20).map_err(text));
+    let files = (0..LIMIT_WRITERS).map(|_| BaselineFile::new(dir, 1 << 20).map_err(text));
     let mut files = files.collect::<Result<Vec<_>, _>>()?;
     let begin = Instant::now();
-    let write = |file: &mut FloorFile| {
+    let write = |file: &mut BaselineFile| {
         let mut writes = 0u32;
         while begin.elapsed() < LIMIT_TIME {
             file.write().map_err(text)?;
@@ -348,7 +349,7 @@ fn disk_limit(dir: &Path) -> Result<f64, String> {
     Ok(parallel::map(&mut files, write)?.into_iter().sum())
 }
 
-impl Step {
+impl ImagesStep {
     fn count(&self) -> f64 {
         self.outcome.times.len().max(1) as f64
     }
@@ -366,32 +367,32 @@ impl Step {
     }
 }
 
-struct Report<'a> {
+struct ImagesReport<'a> {
     arguments: &'a ImagesArguments,
     shape: Shape,
     mean: usize,
-    costs: Costs,
-    steps: Vec<Step>,
+    costs: PhysicalCosts,
+    steps: Vec<ImagesStep>,
 }
 
-impl Report<'_> {
+impl ImagesReport<'_> {
     /// One durable write of an image, one of the log, and the hops.
     fn least_us(&self) -> f64 {
         self.costs.image_write + self.costs.log_write + HOPS * self.costs.hop
     }
 
-    fn ratio(&self, step: &Step) -> f64 {
+    fn ratio(&self, step: &ImagesStep) -> f64 {
         at_us(&step.outcome.accepted, 50.0) / self.least_us().max(1e-9)
     }
 
     /// The part of the disk's limit that all copies of the images take.
-    fn disk_share(&self, step: &Step) -> f64 {
+    fn disk_share(&self, step: &ImagesStep) -> f64 {
         COPIES * step.megabytes() / self.costs.disk_mb_per_second.max(1e-9)
     }
 
-    /// Those of `Step::costs` that were measured. This machine's counters say nothing about a running cluster.
-    fn measured_costs(&self, step: &Step) -> [Option<f64>; 5] {
-        let Counts { cpu_ticks, client_ticks, writes, packets, .. } = step.spent;
+    /// Those of `ImagesStep::costs` that were measured. This machine's counters say nothing about a running cluster.
+    fn measured_costs(&self, step: &ImagesStep) -> [Option<f64>; 5] {
+        let KernelCounters { cpu_ticks, client_ticks, writes, packets, .. } = step.spent;
         let is_local = self.arguments.nodes.is_empty();
         // A disk without a volatile cache counts writes, and really has no flushes.
         let has_disk = is_local && writes > 0;
@@ -404,7 +405,7 @@ impl Report<'_> {
         shape::print(self.shape);
         say!("images of {} bytes on average; latencies in milliseconds", self.mean);
         let head = ["in flight", "", "images/s", "MB/s", "p50", "p90", "p99", "p99.9", "max"];
-        let row = |step: &Step, what: &str, found: &Histogram<u64>| {
+        let row = |step: &ImagesStep, what: &str, found: &Histogram<u64>| {
             let mut row = vec![step.in_flight.to_string(), what.to_owned()];
             row.extend([step.per_second(), step.megabytes()].map(|rate| shown(Some(rate), 0)));
             let ms = |percentile| shown(measured_us(found, percentile).map(|us| us / 1e3), 2);
@@ -441,9 +442,9 @@ impl Report<'_> {
         print_table(&head, rows);
         for step in &self.steps {
             step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
-            step.leader.into_iter().for_each(leader::Cost::print);
+            step.leader.into_iter().for_each(leader::LeaderCost::print);
         }
-        let Costs { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
+        let PhysicalCosts { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
         say!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
         );
@@ -459,7 +460,8 @@ impl Report<'_> {
                 say!("and {percent:.0} % of that on fresh blocks, as a history fills them: {fresh:.0} images/s");
             }
         }
-        let share = |step: &Step| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
+        let share =
+            |step: &ImagesStep| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
         let shares: Vec<String> = self.steps.iter().map(share).collect();
         say!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
         for step in self.steps.iter().filter(|step| step.in_flight <= 1) {
@@ -484,7 +486,7 @@ impl Report<'_> {
                 "unmeasured": unmeasured,
                 "audit": step.outcome.audit.json(),
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
-                "leader": step.leader.map(leader::Cost::json),
+                "leader": step.leader.map(leader::LeaderCost::json),
                 "fresh_ceiling_per_second": step.fresh_ceiling.map(round),
                 "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,
             })
@@ -501,8 +503,11 @@ impl Report<'_> {
 
     fn html(&self) -> String {
         let curves = self.steps.iter().enumerate().flat_map(|(color, step)| {
-            let style =
-                |what, is_dashed| Style { label: format!("{} in flight, {what}", step.in_flight), color, is_dashed };
+            let style = |what, is_dashed| LineStyle {
+                label: format!("{} in flight, {what}", step.in_flight),
+                color,
+                is_dashed,
+            };
             [(style("accepted", false), &step.outcome.accepted), (style("delivered", true), &step.outcome.delivered)]
         });
         let head = ["in flight", "images/s", "MB/s", "node CPU us", "disk writes", "flushes", "packets", "audit"];

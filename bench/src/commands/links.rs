@@ -15,16 +15,16 @@ use proto::links::LinkAction;
 use serde_json::json;
 
 use crate::failure::{failed, text};
-use crate::harness::testbed::{Layout, PATIENCE};
+use crate::harness::testbed::{TIMEOUT, TestbedLayout};
 use crate::report::numbers::print_table;
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Outcome, Plan, There};
+use crate::traffic::stream::{self, RemoteCluster, StreamOutcome, StreamPlan};
 
 const RECEIVERS: usize = 4;
 /// Images under way of each sender.
 const IN_FLIGHT: usize = 4;
 /// Part of the local rate that a link must reach, without and with a delay.
-const BARS: [f64; 2] = [0.45, 0.35];
+const GOALS: [f64; 2] = [0.45, 0.35];
 
 /// `bench links`. Starts two clusters of three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
 /// order.
@@ -51,10 +51,10 @@ pub struct LinksArguments {
 }
 
 /// One measurement.
-struct Step {
+struct LinkStep {
     what: String,
     senders: usize,
-    outcome: Outcome,
+    outcome: StreamOutcome,
     bar: Option<f64>,
 }
 
@@ -62,9 +62,9 @@ struct Step {
 pub fn run(arguments: &LinksArguments) -> Result<(), String> {
     let receivers = Vec::from_iter((0..RECEIVERS).map(|number| format!("bench-{number}")));
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
-    let single = Plan::new(stream::noise(16, arguments.size), &receivers, IN_FLIGHT, duration);
-    let plan = |senders: usize| Plan { senders, ..single.clone() };
-    let west = Layout::new(&arguments.dir, 1)?.start()?;
+    let single = StreamPlan::new(stream::noise(16, arguments.size), &receivers, IN_FLIGHT, duration);
+    let plan = |senders: usize| StreamPlan { senders, ..single.clone() };
+    let west = TestbedLayout::new(&arguments.dir, 1)?.start()?;
     let options = &west.options;
     west.register(&receivers)?;
     let counts = [arguments.senders.max(1), 1];
@@ -73,33 +73,34 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         progress::stage(format!("within a cluster, senders: {senders}"));
         stream::warm_up(options, &plan(senders))?;
         let outcome = stream::run(options, &plan(senders))?;
-        steps.push(Step { what: "local".to_owned(), senders, outcome, bar: None });
+        steps.push(LinkStep { what: "local".to_owned(), senders, outcome, bar: None });
     }
     for (at, round_trip) in [0, arguments.round_trip_ms].into_iter().enumerate() {
         let delay = Duration::from_millis(round_trip) / 2;
-        let east = Layout { delay, ..Layout::new(&arguments.dir, 1)? }.start()?;
-        let there = There { options: east.options.clone(), link: format!("east{at}") };
+        let east = TestbedLayout { delay, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
+        let there = RemoteCluster { options: east.options.clone(), link: format!("east{at}") };
         east.register(&receivers)?;
-        let link = find_link(&there.link, &there.options.nodes[0], "", PATIENCE).map_err(text)?;
+        let link = find_link(&there.link, &there.options.nodes[0], "", TIMEOUT).map_err(text)?;
         west.client()?.change_link(LinkAction::Add, link).map_err(text)?;
         west.register(&Vec::from_iter(receivers.iter().map(|name| format!("{name}@{}", there.link))))?;
-        for (senders, bar) in counts.into_iter().zip([Some(BARS[at]), None]) {
+        for (senders, bar) in counts.into_iter().zip([Some(GOALS[at]), None]) {
             progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
-            let plan = Plan { there: Some(there.clone()), ..plan(senders) };
+            let plan = StreamPlan { remote: Some(there.clone()), ..plan(senders) };
             stream::warm_up(options, &plan)?;
             let outcome = stream::run(options, &plan)?;
-            steps.push(Step { what: format!("link, {round_trip} ms"), senders, outcome, bar });
+            steps.push(LinkStep { what: format!("link, {round_trip} ms"), senders, outcome, bar });
         }
     }
     report(arguments, &steps);
-    let check =
-        |step: &Step| step.outcome.audit.check().map_err(failed(&format!("{}, {} senders", step.what, step.senders)));
+    let check = |step: &LinkStep| {
+        step.outcome.audit.check().map_err(failed(&format!("{}, {} senders", step.what, step.senders)))
+    };
     steps.iter().try_for_each(check)
 }
 
-fn report(arguments: &LinksArguments, steps: &[Step]) {
-    let rate = |step: &Step| step.outcome.times.len() as f64 / step.outcome.delivered_in.as_secs_f64().max(1e-9);
-    let local = |step: &Step| {
+fn report(arguments: &LinksArguments, steps: &[LinkStep]) {
+    let rate = |step: &LinkStep| step.outcome.times.len() as f64 / step.outcome.delivered_in.as_secs_f64().max(1e-9);
+    let local = |step: &LinkStep| {
         let same = steps.iter().find(|other| other.what == "local" && other.senders == step.senders);
         rate(step) / same.map_or(f64::NAN, rate)
     };

@@ -10,20 +10,20 @@ use std::time::{Duration, Instant};
 use ::node::units;
 use clap::Args;
 use client::{Client, Image, MemorySource, Options, Routing, Sender};
-use cluster::ledger::{Findings, bytes_of, receive_some};
+use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, Shape, problem};
 use proto::description::Description;
 
 use crate::failure::text;
-use crate::harness::testbed::Layout;
-use crate::measure::load::{self, Snapshot};
+use crate::harness::testbed::TestbedLayout;
+use crate::measure::load::{self, CpuSnapshot};
 use crate::parallel;
 use crate::report::numbers::{median, print_table, shown};
 use crate::report::{progress, shape};
 
 const FOUNDERS: u64 = 3;
 const RECEIVERS: usize = 50;
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const SEND_PAUSE: Duration = Duration::from_millis(20);
 /// How long a killed node stays away.
 const AWAY: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ pub struct NodesArguments {
 
 /// Measures and prints.
 pub fn run(arguments: &NodesArguments) -> Result<(), String> {
-    let mut layout = Layout::new(&arguments.dir, 1)?;
+    let mut layout = TestbedLayout::new(&arguments.dir, 1)?;
     layout.setup.spare = arguments.count - FOUNDERS;
     // Small segments, so that new nodes need a snapshot.
     layout.setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
@@ -52,7 +52,7 @@ pub fn run(arguments: &NodesArguments) -> Result<(), String> {
 }
 
 fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let names: Vec<String> = (0..RECEIVERS).map(|number| format!("receiver-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(problem("connecting"))?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(problem("registering"))?;
@@ -61,11 +61,11 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     let (ledger, kills) = parallel::beside(send, || disturb(cluster, arguments).map_err(text)).map_err(Problem)?;
     progress::stage("measuring idle nodes, and comparing the images");
     print_costs(cluster)?;
-    let mut findings = Findings::default();
+    let mut findings = LedgerFindings::default();
     for name in &names {
-        findings.add(ledger.judge(name, &receive_some(options.clone(), name, ledger.due(name), PATIENCE)?));
+        findings.add(ledger.findings(name, &receive_some(options.clone(), name, ledger.due(name), TIMEOUT)?));
     }
-    let Findings { received, lost, twice, out_of_order, wrong_bytes, .. } = findings;
+    let LedgerFindings { received, lost, duplicates: twice, out_of_order, wrong_bytes, .. } = findings;
     say!(
         "{kills} kills, {received} images: lost {lost}, duplicates {twice}, out of order {out_of_order}, wrong bytes {wrong_bytes}"
     );
@@ -91,13 +91,13 @@ fn disturb(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<u64, Pro
     let began = Instant::now();
     for number in FOUNDERS + 1..=arguments.count {
         cluster.join_node(number)?;
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
     }
     say!("{} nodes joined in {:.0} s", arguments.count - FOUNDERS, began.elapsed().as_secs_f64());
     let began = Instant::now();
     let mut kills: u64 = 0;
     loop {
-        let leader = cluster.wait_ready(PATIENCE)?;
+        let leader = cluster.wait_ready(TIMEOUT)?;
         if began.elapsed().as_secs_f64() >= arguments.seconds.min(3600.0) {
             return Ok(kills);
         }
@@ -110,15 +110,15 @@ fn disturb(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<u64, Pro
 }
 
 fn print_costs(cluster: &mut Cluster) -> Result<(), Problem> {
-    let leader = cluster.wait_ready(PATIENCE)?.0;
+    let leader = cluster.wait_ready(TIMEOUT)?.0;
     let cpus = thread::available_parallelism().map_or(1, usize::from) as f64;
     let mut rows = Vec::new();
     for (what, is_leader) in [("the leader", true), ("each other node", false)] {
         let numbers = cluster.running().into_iter().filter(|number| (*number == leader) == is_leader);
         let processes: Vec<u32> = numbers.filter_map(|number| cluster.process_id(number)).collect();
-        let before = Snapshot::now(&processes);
+        let before = CpuSnapshot::now(&processes);
         thread::sleep(AWAY);
-        let percent = before.until(Snapshot::now(&processes)).ours * cpus * 100.0 / processes.len() as f64;
+        let percent = before.until(CpuSnapshot::now(&processes)).ours * cpus * 100.0 / processes.len() as f64;
         let middle = |of: &dyn Fn(u32) -> u64| median(processes.iter().map(|process| of(*process) as f64));
         let memory = middle(&|process| load::memory_kib(process) >> 10);
         let files =

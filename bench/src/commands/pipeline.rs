@@ -12,11 +12,11 @@ use clap::Args;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
-use self::turns::Turns;
-use crate::harness::testbed::{Gateways, Layout};
+use self::turns::PipelineTrials;
+use crate::harness::testbed::{Gateways, TestbedLayout};
 use crate::harness::{delay, programs};
 use crate::measure::rounds;
-use crate::report::comparison::Comparison;
+use crate::report::comparison::RateComparison;
 use crate::report::shape;
 use crate::traffic::sending::Workload;
 
@@ -55,14 +55,15 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
         return Err(format!("--size is at least {}", turns::RESULT_BYTES));
     }
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed = Layout { gateways: Gateways::InThisProcess, ..Layout::new(&arguments.dir, 1)? }.start()?;
+    let testbed =
+        TestbedLayout { gateways: Gateways::InThisProcess, ..TestbedLayout::new(&arguments.dir, 1)? }.start()?;
     let load = Workload {
         image: bytes_of(1, arguments.size),
         in_flight: 64,
         duration: Duration::from_secs(2),
         python: arguments.python.clone(),
     };
-    let turns = Turns::new(&testbed, load, arguments.images)?;
+    let turns = PipelineTrials::new(&testbed, load, arguments.images)?;
     let near = testbed.gateways[0].to_string();
     let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
     turns.engine()?; // Files, connections and caches are ready after this.
@@ -82,19 +83,22 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     })?;
     let [engine, python, xargs, delayed, sender, rust, no_prefetch, command, results, pools] = medians;
     let stages = [
-        Comparison { names: ["one Python worker with small results", "bench images"], rates: [python, engine] },
-        Comparison { names: ["the same at a round trip of 20 ms", "on loopback"], rates: [delayed, python] },
-        Comparison { names: ["one Python thread sends", "bench images"], rates: [sender, engine] },
-        Comparison { names: ["one Rust worker with small results", "without prefetch"], rates: [rust, no_prefetch] },
-        Comparison { names: ["helio work --jobs 4 -- wc -c {}", "xargs -P4"], rates: [command, xargs] },
-        Comparison { names: ["the same with --result-to and history", "xargs -P4"], rates: [results, xargs] },
-        Comparison { names: ["three pools in a row that pass on", "bench images"], rates: [pools, engine] },
+        RateComparison { names: ["one Python worker with small results", "bench images"], rates: [python, engine] },
+        RateComparison { names: ["the same at a round trip of 20 ms", "on loopback"], rates: [delayed, python] },
+        RateComparison { names: ["one Python thread sends", "bench images"], rates: [sender, engine] },
+        RateComparison {
+            names: ["one Rust worker with small results", "without prefetch"],
+            rates: [rust, no_prefetch],
+        },
+        RateComparison { names: ["helio work --jobs 4 -- wc -c {}", "xargs -P4"], rates: [command, xargs] },
+        RateComparison { names: ["the same with --result-to and history", "xargs -P4"], rates: [results, xargs] },
+        RateComparison { names: ["three pools in a row that pass on", "bench images"], rates: [pools, engine] },
     ];
     if arguments.json {
         shape::print_json(shape::plain(1), json!({ "stages": stages.map(|stage| stage.json("stage")) }));
     } else {
         shape::print(shape::plain(1));
-        Comparison::print(&stages, "images/s");
+        RateComparison::print(&stages, "images/s");
         say!("medians of {} rounds; lost 0, duplicates 0", arguments.rounds);
     }
     Ok(())

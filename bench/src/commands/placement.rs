@@ -9,9 +9,9 @@ use hdrhistogram::Histogram;
 use logic::group::state::State;
 use logic::seam::io::{Caller, ConnId, CoreNote, Effect, Input, Now, View};
 use logic::shard::Shard;
-use proto::client::{ClientRequest, Target};
+use proto::client::{ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, CoreId, InboxSeq, Incarnation, LogIndex, NodeId};
-use proto::members::Seat;
+use proto::members::SeatChange;
 use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
@@ -117,7 +117,7 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
         let index = LogIndex(state.applied().0 + 1);
         let start = Instant::now();
         state.apply(index, &Record { time_ms: 1, behind_s: 0, body, by: None });
-        let view = View { ring: state.ring().clone(), contact: true, ..View::default() };
+        let view = View { ring: state.ring().clone(), has_leader: true, ..View::default() };
         (start.elapsed(), Arc::new(view))
     };
     let (_, view) = apply(RecordBody::Genesis {
@@ -127,7 +127,7 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
         image_bytes_max: 1 << 20,
         is_new: false,
     });
-    let mut core = Core::new(&view, receivers)?;
+    let mut core = PlacementCore::new(&view, receivers)?;
     let (mut applied, mut looked) = (histogram(), histogram());
     for round in 0..200u64 {
         let node = NodeId(2 + round / 4 % (nodes - 1));
@@ -143,7 +143,7 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
                 peer_address,
                 rejoin: None,
             },
-            change => RecordBody::Seat(Seat { node, weight: Some(change as u8 % 2 + 1), zone: None }),
+            change => RecordBody::Seat(SeatChange { node, weight: Some(change as u8 % 2 + 1), zone: None }),
         };
         let (took, view) = apply(body);
         record(&mut applied, took);
@@ -158,24 +158,24 @@ fn row(what: &str, histogram: &Histogram<u64>) -> Vec<String> {
 }
 
 /// The second core of node 1: the first one has the replicated state.
-struct Core {
+struct PlacementCore {
     shard: Shard,
     effects: Vec<Effect>,
 }
 
-impl Core {
+impl PlacementCore {
     /// With receivers whose home it is.
-    fn new(view: &Arc<View>, receivers: u64) -> Result<Core, String> {
+    fn new(view: &Arc<View>, receivers: u64) -> Result<PlacementCore, String> {
         let mut effects = Vec::new();
         let shard = shard::start(NOW, &mut effects)?;
-        let mut core = Core { shard, effects };
+        let mut core = PlacementCore { shard, effects };
         core.step(Input::Core { from: CoreId(0), note: CoreNote::View(Arc::clone(view)) });
         let at_home = |name: &String| view.ring.home(name).is_some_and(|home| home.core_for(name) == ADDRESS);
         for (name, conn) in (0..).map(client).filter(at_home).zip(1..=receivers) {
-            let (conn, target) = (ConnId(conn), Target::Client(name.clone()));
+            let (conn, target) = (ConnId(conn), CoreSelector::Client(name.clone()));
             let hello = ClientRequest::Hello {
                 version_min: Version::BASE.0,
-                version_max: Version::OWN.0,
+                version_max: Version::CURRENT.0,
                 cluster: ClusterId::UNKNOWN,
                 target,
                 credentials: Vec::new(),
@@ -199,8 +199,8 @@ impl Core {
         let mut next = Some(CoreNote::View(Arc::clone(view)));
         while let Some(note) = next {
             record(steps, self.step(Input::Core { from: CoreId(0), note }));
-            let has_more = |effect: &Effect| matches!(effect, Effect::Tell { note: CoreNote::LookOn, .. });
-            next = self.effects.iter().any(has_more).then_some(CoreNote::LookOn);
+            let has_more = |effect: &Effect| matches!(effect, Effect::Notify { note: CoreNote::RecheckHomes, .. });
+            next = self.effects.iter().any(has_more).then_some(CoreNote::RecheckHomes);
         }
     }
 }

@@ -23,10 +23,10 @@ use clap::{Args, value_parser};
 use cluster::ledger::bytes_of;
 
 use self::cameras::Cameras;
-use self::case::{Case, Destination, Language};
-use self::report::Report;
+use self::case::{Destination, Language, ScalingCase};
+use self::report::ScalingReport;
 use self::results::{BUILDS, Point, Results};
-use self::trial::Trial;
+use self::trial::ScalingTrial;
 use crate::harness::testbed::check_size;
 use crate::harness::{namespace, programs};
 use crate::measure::rounds;
@@ -134,20 +134,20 @@ pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
 }
 
 fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Result<(), String> {
-    let trial = Trial {
+    let trial = ScalingTrial {
         cameras: Cameras { count: arguments.cameras.unwrap_or(CAMERAS).into(), load: workload(arguments) },
         copies: arguments.copies,
         dir: arguments.dir.clone(),
     };
     let (points, outcome) = measure(arguments, &programs, |case, program| trial.run(case, program));
     if !points.is_empty() {
-        publish(arguments, &programs, &Report { trial, rounds: arguments.rounds.into(), points })?;
+        publish(arguments, &programs, &ScalingReport { trial, rounds: arguments.rounds.into(), points })?;
     }
     outcome
 }
 
 fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &[PathBuf]) -> Result<(), String> {
-    let trial = limited::Trial {
+    let trial = limited::BandwidthTrial {
         bits_per_second,
         cameras: arguments.cameras.map(usize::from),
         load: workload(arguments),
@@ -159,7 +159,11 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
     namespace::enter_network()?;
     let (points, outcome) = measure(arguments, programs, |case, program| trial.run(case, program));
     if !points.is_empty() {
-        publish(arguments, programs, &limited::Rates { trial: &trial, rounds: arguments.rounds.into(), points })?;
+        publish(
+            arguments,
+            programs,
+            &limited::BandwidthReport { trial: &trial, rounds: arguments.rounds.into(), points },
+        )?;
     }
     outcome
 }
@@ -173,12 +177,12 @@ fn workload(arguments: &ScalingArguments) -> Workload {
     }
 }
 
-fn cases(arguments: &ScalingArguments) -> BTreeSet<Case> {
+fn cases(arguments: &ScalingArguments) -> BTreeSet<ScalingCase> {
     let mut cases = BTreeSet::new();
     for &to in &arguments.to {
         for &from in &arguments.from {
             for &nodes in &arguments.nodes {
-                cases.extend(arguments.cores.iter().map(|&cores| Case { to, from, nodes, cores }));
+                cases.extend(arguments.cores.iter().map(|&cores| ScalingCase { to, from, nodes, cores }));
             }
         }
     }
@@ -189,7 +193,7 @@ fn cases(arguments: &ScalingArguments) -> BTreeSet<Case> {
 fn measure<Run: Clone>(
     arguments: &ScalingArguments,
     programs: &[PathBuf],
-    run_once: impl Fn(Case, &Path) -> Result<Run, String>,
+    run_once: impl Fn(ScalingCase, &Path) -> Result<Run, String>,
 ) -> (Vec<Point<Run>>, Result<(), String>) {
     let cases = cases(arguments);
     let (builds, rounds) = (programs.len(), usize::from(arguments.rounds));

@@ -8,18 +8,18 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
-use logic::group::state::{Outcome, State};
+use logic::group::state::{ApplyOutcome, State};
 use logic::seam::limits::DESCRIPTIONS_UNSTORED_BYTES;
 use proto::description::Description;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, Sequence, SessionId,
 };
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::versions::Version;
 
-use self::snapshots::Snapshots;
+use self::snapshots::SnapshotFolder;
 use crate::failure::failed;
 use crate::measure::load;
 use crate::report::numbers::{print_table, shown};
@@ -49,13 +49,13 @@ pub struct StateArguments {
 }
 
 /// A state, and the index of the last record applied to it.
-struct Growing {
+struct GrowingState {
     state: State,
     index: u64,
 }
 
-impl Growing {
-    fn apply(&mut self, body: RecordBody) -> Outcome {
+impl GrowingState {
+    fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         self.index += 1;
         self.state.apply(
             LogIndex(self.index),
@@ -66,7 +66,7 @@ impl Growing {
 
 /// Builds a state from records, and prints its size.
 pub fn run(arguments: &StateArguments) -> Result<(), String> {
-    let mut growing = Growing { state: State::default(), index: 0 };
+    let mut growing = GrowingState { state: State::default(), index: 0 };
     growing.apply(RecordBody::Genesis {
         cluster: ClusterId(1),
         members: (1..=NODES).map(member).collect(),
@@ -74,8 +74,8 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         image_bytes_max: 64 << 20,
         is_new: false,
     });
-    growing.apply(RecordBody::Enable { version: Version::OWN, is_new: false });
-    let mut snapshots = Snapshots::new(&arguments.dir).map_err(failed("--dir"))?;
+    growing.apply(RecordBody::Enable { version: Version::CURRENT, is_new: false });
+    let mut snapshots = SnapshotFolder::new(&arguments.dir).map_err(failed("--dir"))?;
     let mut rows = Vec::new();
     let mut inboxes = measured(&mut rows, "clients", arguments.clients.max(1), |count| {
         Ok((0..count).filter_map(|number| register(&mut growing, number)).collect::<Vec<_>>())
@@ -152,7 +152,7 @@ fn object_of(number: u64, session: SessionId, sequence: u64) -> ObjectId {
 }
 
 fn accept(
-    growing: &mut Growing,
+    growing: &mut GrowingState,
     number: u64,
     ObjectId { image, fingerprint }: ObjectId,
     inbox: InboxId,
@@ -172,7 +172,7 @@ fn accept(
         output: None,
     };
     match growing.apply(RecordBody::Ready(ready)) {
-        Outcome::Ready(_) => Ok(()),
+        ApplyOutcome::Ready(_) => Ok(()),
         outcome => Err(format!("image {number} was not accepted: {outcome:?}")),
     }
 }
@@ -189,17 +189,17 @@ fn row(what: &str, count: u64, bytes: u64, start: Instant) -> Vec<String> {
     ]
 }
 
-fn register(growing: &mut Growing, number: u64) -> Option<InboxId> {
+fn register(growing: &mut GrowingState, number: u64) -> Option<InboxId> {
     match growing.apply(RecordBody::Register { name: format!("receiver-{number:08}"), seal: String::new() }) {
-        Outcome::Registered(inbox) => Some(inbox),
+        ApplyOutcome::Registered(inbox) => Some(inbox),
         _ => None,
     }
 }
 
-fn open_session(growing: &mut Growing, number: u64) -> Option<SessionId> {
+fn open_session(growing: &mut GrowingState, number: u64) -> Option<SessionId> {
     let key = u128::from(scrambled(number)) << 64 | u128::from(scrambled(!number));
     match growing.apply(RecordBody::OpenSession { sender: format!("camera-{}", number % SENDERS), key }) {
-        Outcome::SessionOpened(session, ..) => Some(session),
+        ApplyOutcome::SessionOpened(session, ..) => Some(session),
         _ => None,
     }
 }
@@ -215,7 +215,7 @@ fn member(node: u64) -> Member {
 
 fn holders(number: u64) -> Vec<Holder> {
     let holder = |copy: u64| Holder {
-        address: Address { node: NodeId(1 + (number + copy) % NODES), core: CoreId((number % 2) as u16) },
+        address: CoreAddress { node: NodeId(1 + (number + copy) % NODES), core: CoreId((number % 2) as u16) },
         incarnation: Incarnation(1),
     };
     (0..u64::from(COPIES)).map(holder).collect()

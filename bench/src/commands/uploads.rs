@@ -9,8 +9,8 @@ use cluster::Shape;
 use serde_json::json;
 
 use crate::harness::programs;
-use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed, check_size};
-use crate::measure::load::Snapshot;
+use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout, check_size};
+use crate::measure::load::CpuSnapshot;
 use crate::measure::rounds;
 use crate::report::numbers::{print_table, round};
 use crate::report::{progress, shape};
@@ -83,7 +83,7 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
 }
 
 fn start(program: &Path, dir: &Path) -> Result<Testbed, String> {
-    let mut layout = Layout::new(dir, 1)?.run_by(Some(program))?;
+    let mut layout = TestbedLayout::new(dir, 1)?.run_by(Some(program))?;
     layout.setup.nodes = 1;
     layout.gateways = Gateways::InNodes;
     let testbed = layout.start()?;
@@ -95,10 +95,10 @@ fn start(program: &Path, dir: &Path) -> Result<Testbed, String> {
 fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], String> {
     let process = testbed.process_ids();
     let senders = vec![("bench".to_owned(), None); arguments.connections.into()];
-    let before = Snapshot::now(&process);
+    let before = CpuSnapshot::now(&process);
     let sent =
         post_to(testbed.gateways[0], senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
-    let figures = [sent.rate(), before.own_us_until(Snapshot::now(&process)) / sent.images() as f64];
+    let figures = [sent.rate(), before.own_us_until(CpuSnapshot::now(&process)) / sent.images() as f64];
     let (_, audit) = beside_receiver(&testbed.options, image, || Ok(sent))?;
     audit.check().map(|()| figures)
 }

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::Client;
-use cluster::Process;
+use cluster::NodeProcess;
 use cluster::ledger::bytes_of;
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
 use crate::harness::programs;
-use crate::harness::testbed::{AS_DEPLOYED, Layout, PATIENCE, RECEIVER, Testbed};
+use crate::harness::testbed::{AS_DEPLOYED, RECEIVER, TIMEOUT, Testbed, TestbedLayout};
 use crate::measure::{load, rounds};
 use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
@@ -50,25 +50,25 @@ pub struct WatchArguments {
 }
 
 /// Runs the measured commands.
-struct Turns {
+struct WatchTrials {
     helio: PathBuf,
     testbed: Testbed,
     client: Client,
 }
 
 /// A running `helio send`.
-struct Sending {
-    process: Process,
+struct SendProcess {
+    process: NodeProcess,
     lines: Lines<BufReader<PipeReader>>,
 }
 
 /// Measures and prints.
 pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let helio = programs::helio(arguments.helio.as_deref())?;
-    let testbed = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    let testbed = TestbedLayout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
     shape::print(testbed.shape);
     testbed.register(&[RECEIVER])?;
-    let mut turns = Turns { helio, client: testbed.client()?, testbed };
+    let mut turns = WatchTrials { helio, client: testbed.client()?, testbed };
     turns.backlog(arguments, 0)?; // Files, connections and caches are ready after this.
     let rates = rounds::medians((1..=arguments.rounds).map(|round| turns.backlog(arguments, round)))?;
     let rows = ["helio send", "--watch", "--watch --remove"]
@@ -93,7 +93,7 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     Ok(())
 }
 
-impl Turns {
+impl WatchTrials {
     fn path(&self, name: &str) -> PathBuf {
         self.testbed.cluster.folder().join(name)
     }
@@ -114,7 +114,7 @@ impl Turns {
         Ok(source)
     }
 
-    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<Sending, String> {
+    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<SendProcess, String> {
         let mut command = self.testbed.helio(&self.helio, &["send", "-r", "--to", RECEIVER]);
         command.arg(source).args(flags);
         if !flags.is_empty() {
@@ -122,8 +122,8 @@ impl Turns {
         }
         let (reader, writer) = std::io::pipe().map_err(failed("pipe"))?;
         command.stderr(fs::File::create(self.path("said")).map_err(failed("folder"))?);
-        let process = Process::spawn(command.stdout(writer)).map_err(failed("helio"))?;
-        Ok(Sending { process, lines: BufReader::new(reader).lines() })
+        let process = NodeProcess::spawn(command.stdout(writer)).map_err(failed("helio"))?;
+        Ok(SendProcess { process, lines: BufReader::new(reader).lines() })
     }
 
     fn empty_inbox(&mut self, expected: u64) -> Result<(), String> {
@@ -150,7 +150,7 @@ impl Turns {
             let since = Instant::now();
             let mut sending = self.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?;
             sending.wait_for(arguments.files)?;
-            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
+            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < TIMEOUT {
                 sleep(Duration::from_millis(1));
             }
             let rate = arguments.files as f64 / since.elapsed().as_secs_f64();
@@ -194,7 +194,7 @@ impl Turns {
         for scan in [1, 1 + scans] {
             let since = Instant::now();
             while number_in(&metrics, "heliograph_watch_scans_total").is_none_or(|found| found < scan as f64) {
-                if since.elapsed() > PATIENCE * 10 * scans as u32 {
+                if since.elapsed() > TIMEOUT * 10 * scans as u32 {
                     return Err("the watcher does not scan".to_owned());
                 }
                 sleep(Duration::from_millis(100));
@@ -218,7 +218,7 @@ impl Turns {
     }
 }
 
-impl Sending {
+impl SendProcess {
     /// Until so many more files are reported as accepted.
     fn wait_for(&mut self, count: u64) -> Result<(), String> {
         let lines = self.lines.by_ref().map_while(Result::ok);

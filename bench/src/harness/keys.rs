@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::node::keys::key_id;
-use admin::keys::authority::Folder;
+use admin::keys::authority::KeyFolder;
 use client::credentials::KeySource;
 use client::{Client, Options};
 use proto::grants::Grant;
@@ -37,7 +37,7 @@ pub fn make(nodes: u64) -> Result<TempDir, String> {
         .permissions(Permissions::from_mode(0o700))
         .tempdir()
         .map_err(failed("a folder for keys"))?;
-    let authority = Folder::create(folder.path()).map_err(text)?;
+    let authority = KeyFolder::create(folder.path()).map_err(text)?;
     for node in 1..=nodes {
         authority.make_node(NodeId(node), None, VALID_DAYS).map_err(text)?;
     }

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What an inbox is registered as.
 #[derive(Clone, Copy)]
-pub enum Kind<'a> {
+pub enum InboxKind<'a> {
     Ordered,
     /// With this public key.
     Sealed(&'a str),
@@ -29,30 +29,30 @@ pub enum Kind<'a> {
 }
 
 /// Makes the names of one run.
-pub struct Names {
+pub struct RunNames {
     prefix: String,
     is_temporary: bool,
-    made: Arc<Mutex<Made>>,
+    made: Arc<Mutex<CreatedNames>>,
 }
 
 /// What has to be removed. It includes names whose requests got no answer.
-struct Made {
+struct CreatedNames {
     client: Client,
     inboxes: Vec<String>,
     routes: Vec<String>,
 }
 
-impl Names {
+impl RunNames {
     /// Names that are the same in each run, and stay. They follow the cluster's default retention.
-    pub fn fixed(options: &Options) -> Result<Names, String> {
+    pub fn fixed(options: &Options) -> Result<RunNames, String> {
         let client = Client::new(Options { deadline: Some(TIMEOUT), ..options.clone() }).map_err(failed("client"))?;
-        let made = Made { client, inboxes: Vec::new(), routes: Vec::new() };
-        Ok(Names { prefix: "bench".to_owned(), is_temporary: false, made: Arc::new(Mutex::new(made)) })
+        let made = CreatedNames { client, inboxes: Vec::new(), routes: Vec::new() };
+        Ok(RunNames { prefix: "bench".to_owned(), is_temporary: false, made: Arc::new(Mutex::new(made)) })
     }
 
     /// For a running cluster. A key that may not manage new names gets the fixed ones, if no history is at stake.
-    pub fn temporary(options: &Options, has_history: bool) -> Result<Names, String> {
-        let mut names = Names::fixed(options)?;
+    pub fn temporary(options: &Options, has_history: bool) -> Result<RunNames, String> {
+        let mut names = RunNames::fixed(options)?;
         let prefix = format!("bench-{:016x}", getrandom::u64().map_err(failed("random numbers"))?);
         let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
         if may_manage {
@@ -71,12 +71,12 @@ impl Names {
     }
 
     /// The name with this ending.
-    pub fn of(&self, ending: &str) -> String {
+    pub fn name_for(&self, ending: &str) -> String {
         format!("{}-{ending}", self.prefix)
     }
 
-    /// Registers a name that `of` gave.
-    pub fn register(&self, name: &str, kind: Kind<'_>) -> Result<(), String> {
+    /// Registers a name that `name_for` gave.
+    pub fn register(&self, name: &str, kind: InboxKind<'_>) -> Result<(), String> {
         let mut made = lock(&self.made);
         if self.is_temporary {
             made.inboxes.push(name.to_owned());
@@ -85,9 +85,9 @@ impl Names {
         }
         let client = &mut made.client;
         let registered = match kind {
-            Kind::Ordered => client.register(name),
-            Kind::Sealed(public) => client.register_sealed(name, public),
-            Kind::Pool => client.configure(name, true, Rules::default(), ""),
+            InboxKind::Ordered => client.register(name),
+            InboxKind::Sealed(public) => client.register_sealed(name, public),
+            InboxKind::Pool => client.configure(name, true, Rules::default(), ""),
         };
         let inbox = status_of(name, registered.map_err(failed("registering"))?);
         if !self.is_temporary {
@@ -96,7 +96,7 @@ impl Names {
         client.retain(&inbox, Some(Retention::OFF)).map_err(failed("turning retention off"))
     }
 
-    /// Makes a route under a name that `of` gave.
+    /// Makes a route under a name that `name_for` gave.
     pub fn add_route(&self, name: &str, rules: &[RouteRule]) -> Result<(), ClientError> {
         let mut made = lock(&self.made);
         let changed = made.client.change_route(name, |route| rules.iter().for_each(|rule| _ = route.add(rule)));
@@ -115,13 +115,13 @@ impl Names {
 }
 
 /// For a run that fails or panics.
-impl Drop for Names {
+impl Drop for RunNames {
     fn drop(&mut self) {
         self.remove().unwrap_or_else(|text| note(&text));
     }
 }
 
-impl Made {
+impl CreatedNames {
     /// Tries once, up to the first failure.
     fn remove(&mut self, prefix: &str) -> Result<(), String> {
         let routes = std::mem::take(&mut self.routes);
@@ -146,7 +146,7 @@ impl Made {
 }
 
 /// The process then ends by that signal. Further ones are ignored, since `timeout` sends each twice.
-fn remove_at_signal(made: Arc<Mutex<Made>>, prefix: String) -> io::Result<()> {
+fn remove_at_signal(made: Arc<Mutex<CreatedNames>>, prefix: String) -> io::Result<()> {
     let mut signals = supervisor::ending_signals()?;
     let wait = move || {
         let Some(signal) = signals.forever().next() else { return };
@@ -178,6 +178,6 @@ fn status_of(name: &str, inbox: InboxId) -> InboxStatus {
     InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() }
 }
 
-fn lock(made: &Mutex<Made>) -> MutexGuard<'_, Made> {
+fn lock(made: &Mutex<CreatedNames>) -> MutexGuard<'_, CreatedNames> {
     made.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,12 +1,12 @@
 //! One core of a node that runs inside this process, without a cluster.
 
-use logic::seam::io::{Effect, Now, Room};
-use logic::seam::start::{Beginning, ShardConfig, ShardStart};
+use logic::seam::io::{Effect, FilesystemSpace, Now};
+use logic::seam::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;
 
-pub const ADDRESS: Address = Address { node: NodeId(1), core: CoreId(1) };
+pub const ADDRESS: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(1) };
 pub const CORES: u16 = 2;
 
 /// A core without the replicated state.
@@ -28,10 +28,10 @@ pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, String> {
         scrub_pass_us: 0,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,
-        beginning: Beginning::Forms,
-        version: Version::OWN,
+        start_mode: StartMode::Bootstrap,
+        version: Version::CURRENT,
         directory: 0,
     };
-    let start = ShardStart { files: Vec::new(), room: Room::default(), group: None };
+    let start = ShardOnDisk { files: Vec::new(), free_space: FilesystemSpace::default(), group: None };
     Shard::new(config, start, now, effects).map_err(|error| error.text)
 }

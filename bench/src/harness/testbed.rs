@@ -1,4 +1,4 @@
-//! The cluster under test. A command describes it with a `Layout`, and gets a `Testbed` whose nodes are ready.
+//! The cluster under test. A command describes it with a `TestbedLayout`, and gets a `Testbed` whose nodes are ready.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::{Client, Options, Routing, Rules};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Setup, Shape};
-use gateway::{Gateway, Running};
+use gateway::{GatewayConfig, RunningGateway};
 use proto::client::NodeStatus;
 use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;
@@ -20,7 +20,7 @@ use crate::failure::{failed, text};
 use crate::report::{incidents, shape};
 
 /// Without progress for so long, a measurement fails.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The inbox of commands that need only one.
 pub const RECEIVER: &str = "bench";
 /// The help of `--as-deployed`.
@@ -28,7 +28,7 @@ pub const AS_DEPLOYED: &str = "Start the nodes as users deploy them: with keys, 
     Their history may fill three tenths of the disk.";
 
 /// The cluster that a command wants.
-pub struct Layout {
+pub struct TestbedLayout {
     pub setup: Setup,
     /// Whether it gets new keys.
     pub has_keys: bool,
@@ -52,7 +52,7 @@ pub enum Gateways {
 
 /// A cluster that runs. Dropping it ends the nodes and removes their files, in the order of the fields.
 pub struct Testbed {
-    _gateway: Option<Running>,
+    _gateway: Option<RunningGateway>,
     pub cluster: Cluster,
     /// They know all nodes, and have the administrator's key.
     pub options: Options,
@@ -63,24 +63,31 @@ pub struct Testbed {
     _keys: Option<TempDir>,
 }
 
-impl Layout {
+impl TestbedLayout {
     /// Nodes of `shape::plain` that this program runs, with their data below `dir`. The default history would take a
     /// tenth of the disk for each node.
-    pub fn new(dir: &Path, cores: u16) -> Result<Layout, String> {
+    pub fn new(dir: &Path, cores: u16) -> Result<TestbedLayout, String> {
         let program = std::env::current_exe().map_err(failed("own executable"))?;
         let setup = Setup {
             settings: Vec::new(),
             observer: incidents::observe,
             parent: Some(dir.to_owned()),
             log: "warn".to_owned(),
-            ..Setup::of_shape(program, shape::plain(cores))
+            ..Setup::from_shape(program, shape::plain(cores))
         };
         let gateways = Gateways::None;
-        Ok(Layout { setup, has_keys: false, gateways, flags: Vec::new(), delay: Duration::ZERO, timeout: PATIENCE })
+        Ok(TestbedLayout {
+            setup,
+            has_keys: false,
+            gateways,
+            flags: Vec::new(),
+            delay: Duration::ZERO,
+            timeout: TIMEOUT,
+        })
     }
 
     /// Applies `--as-deployed`: keys, the default history, and the cores that the nodes choose.
-    pub fn deployed(mut self, is_as_deployed: bool) -> Layout {
+    pub fn deployed(mut self, is_as_deployed: bool) -> TestbedLayout {
         if is_as_deployed {
             self.has_keys = true;
             self.setup.has_history = true;
@@ -90,7 +97,7 @@ impl Layout {
     }
 
     /// Lets a build of `helio` run the nodes, if one is named.
-    pub fn run_by(mut self, helio: Option<&Path>) -> Result<Layout, String> {
+    pub fn run_by(mut self, helio: Option<&Path>) -> Result<TestbedLayout, String> {
         if helio.is_some() {
             self.setup.program = std::path::absolute(programs::helio(helio)?).map_err(failed("the program"))?;
         }
@@ -99,7 +106,7 @@ impl Layout {
 
     /// Starts the nodes, and waits until they are ready.
     pub fn start(self) -> Result<Testbed, String> {
-        let Layout { mut setup, has_keys, gateways: served, mut flags, delay, timeout } = self;
+        let TestbedLayout { mut setup, has_keys, gateways: served, mut flags, delay, timeout } = self;
         let keys = has_keys.then(|| keys::make(setup.nodes)).transpose()?;
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned()).or(setup.keys);
         let mut cluster = Cluster::prepare(setup.clone()).map_err(text)?;
@@ -116,9 +123,9 @@ impl Layout {
             disable_transparent_huge_pages(false).map_err(failed("huge pages"))?;
         }
         cluster.numbers().into_iter().try_for_each(|number| start_node(&mut cluster, &flags, number, &[]))?;
-        cluster.wait_ready(PATIENCE).map_err(text)?;
+        cluster.wait_ready(TIMEOUT).map_err(text)?;
         let options = cluster.options(Routing::Home, timeout);
-        let found = shape::of_cluster(&cluster.options(Routing::Any, PATIENCE)).map_err(failed("the nodes' shape"))?;
+        let found = shape::of_cluster(&cluster.options(Routing::Any, TIMEOUT)).map_err(failed("the nodes' shape"))?;
         // A new cluster may not have enabled its history yet.
         let shape = Shape { has_history: setup.has_history, ..found };
         let mut gateway = None;
@@ -206,12 +213,13 @@ impl Testbed {
 }
 
 /// Runs a gateway in this process, at a free port of loopback.
-pub fn serve_http(options: Options, spool: &Path) -> Result<Running, String> {
+pub fn serve_http(options: Options, spool: &Path) -> Result<RunningGateway, String> {
     // Each client takes several. If that fails, a connection says so.
     _ = ::disk::descriptors::raise();
     let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
     let report = Arc::new(|| json!({}));
-    let gateway = Gateway { options, spool: spool.to_owned(), names: Vec::new(), report, node: None, metrics: None };
+    let gateway =
+        GatewayConfig { options, spool: spool.to_owned(), names: Vec::new(), report, node: None, metrics: None };
     gateway::serve(listener, gateway).map_err(failed("serve"))
 }
 

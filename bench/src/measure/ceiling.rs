@@ -44,8 +44,8 @@ pub fn rate(dir: &Path, blocks: Blocks, image_bytes: usize, in_flight: usize, ti
     let image_bytes = image_bytes.max(1).next_multiple_of(BLOCK_BYTES);
     let piece = image_bytes.min(CHUNK_BYTES_MAX);
     let window = image_bytes.saturating_mul(in_flight.max(1)).min(WINDOW_BYTES_MAX);
-    let mut first = Holder::new(dir, blocks, piece, window)?;
-    let mut second = Holder::new(dir, blocks, piece, window)?;
+    let mut first = CeilingHolder::new(dir, blocks, piece, window)?;
+    let mut second = CeilingHolder::new(dir, blocks, piece, window)?;
     let (sender, from_sender) = pair()?;
     let (to_second, from_first) = pair()?;
     let (to_receiver, mut receiver) = pair()?;
@@ -86,7 +86,7 @@ fn send(mut socket: &TcpStream, piece: usize, window: usize, time: Duration) -> 
     Ok(accepted as f64 / began.elapsed().as_secs_f64())
 }
 
-struct Holder {
+struct CeilingHolder {
     file: File,
     blocks: Blocks,
     memory: Vec<u8>,
@@ -94,9 +94,9 @@ struct Holder {
     buffer_bytes: usize, // whole pieces
 }
 
-impl Holder {
+impl CeilingHolder {
     /// Its file has no name.
-    fn new(dir: &Path, blocks: Blocks, piece: usize, window: usize) -> io::Result<Holder> {
+    fn new(dir: &Path, blocks: Blocks, piece: usize, window: usize) -> io::Result<CeilingHolder> {
         let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
         let file = File::options().write(true).custom_flags(flags).open(tempfile::NamedTempFile::new_in(dir)?)?;
         let mut filler = vec![0xa5; WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX + BLOCK_BYTES];
@@ -106,7 +106,7 @@ impl Holder {
         }
         let buffer_bytes = window.min(CHUNK_BYTES_MAX) / piece * piece;
         let buffers = (window / piece + 1).min(BUFFERS_MAX);
-        Ok(Holder { file, blocks, memory: vec![1; buffers * buffer_bytes + BLOCK_BYTES], piece, buffer_bytes })
+        Ok(CeilingHolder { file, blocks, memory: vec![1; buffers * buffer_bytes + BLOCK_BYTES], piece, buffer_bytes })
     }
 
     /// The first one sends `onward` to the second, and to the receiver. Returns only the errors of the disk: those of sockets are how a run ends.

@@ -8,16 +8,16 @@ use proto::ids::{CoreId, NodeId};
 use proto::ring::Member;
 use serde_json::{Value, json};
 
-use super::threads::Threads;
+use super::threads::ThreadTimes;
 use crate::failure::failed;
-use crate::harness::names::Names;
+use crate::harness::names::RunNames;
 use crate::report::numbers::round;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the leader's node does for the images, in the order of the ring.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum Role {
+pub enum LeaderRole {
     /// It takes them from the sender, stores and delivers them.
     Home,
     /// It stores the second copy.
@@ -27,7 +27,12 @@ pub enum Role {
 }
 
 /// The names of receivers. With a role, only such for which the leader has it, and that core 0 does not serve.
-pub fn receivers(client: &mut Client, names: &Names, count: usize, role: Option<Role>) -> Result<Vec<String>, String> {
+pub fn receivers(
+    client: &mut Client,
+    names: &RunNames,
+    count: usize,
+    role: Option<LeaderRole>,
+) -> Result<Vec<String>, String> {
     let status = client.status().map_err(failed("the status"))?;
     let fits = |name: &String| {
         let spares_core_0 = |member: &Member| member.cores == 1 || member.core_for(name).core != CoreId(0);
@@ -35,47 +40,47 @@ pub fn receivers(client: &mut Client, names: &Names, count: usize, role: Option<
             |role| status.ring.successors(name).nth(role as usize).is_some_and(|at| at.node == status.leader);
         role.is_none_or(|role| has_role(role) && status.ring.members().iter().all(|member| spares_core_0(member)))
     };
-    let names = (0..1000 * count).map(|number| names.of(&number.to_string())).filter(fits);
+    let names = (0..1000 * count).map(|number| names.name_for(&number.to_string())).filter(fits);
     let names: Vec<String> = names.take(count).collect();
     if names.len() < count { Err("--leader: the cluster needs a leader and three nodes".to_owned()) } else { Ok(names) }
 }
 
 /// The leader, and the frames between its core 0 and other nodes so far.
 #[derive(Clone, Copy, Debug)]
-pub struct Leader {
+pub struct LeaderCounters {
     node: NodeId,
     frames: u64,
 }
 
 /// For each image.
 #[derive(Clone, Copy, Debug)]
-pub struct Cost {
+pub struct LeaderCost {
     node: NodeId,
     frames: Option<f64>,
     pub cpu_us: Option<f64>,
 }
 
-impl Leader {
-    pub fn now(options: &Options) -> Option<Leader> {
+impl LeaderCounters {
+    pub fn now(options: &Options) -> Option<LeaderCounters> {
         let status = Client::new(options.clone()).ok()?.status().ok()?;
         let address = &status.ring.member(status.leader)?.client_address;
-        let report = client::report_of(address, options.key.as_ref(), status.cluster, PATIENCE).ok()?;
-        Some(Leader { node: status.leader, frames: report.condition.frames })
+        let report = client::report_of(address, options.key.as_ref(), status.cluster, TIMEOUT).ok()?;
+        Some(LeaderCounters { node: status.leader, frames: report.condition.frames })
     }
 
-    pub fn is_still(self, before: Leader) -> bool {
+    pub fn is_still(self, before: LeaderCounters) -> bool {
         self.node == before.node
     }
 
     /// `None` if another node leads by now.
-    pub fn since(self, before: Leader, threads: &Threads, images: f64) -> Option<Cost> {
+    pub fn since(self, before: LeaderCounters, threads: &ThreadTimes, images: f64) -> Option<LeaderCost> {
         let frames = (self.frames > before.frames).then(|| (self.frames - before.frames) as f64 / images);
         let cpu_us = threads.us_of(&format!("node-{}-core-0", self.node.0)).map(|us| us / images);
-        self.is_still(before).then_some(Cost { node: self.node, frames, cpu_us })
+        self.is_still(before).then_some(LeaderCost { node: self.node, frames, cpu_us })
     }
 }
 
-impl Cost {
+impl LeaderCost {
     pub fn print(self) {
         let frames = self.frames.map(|frames| format!("{frames:.2} frames"));
         let cpu = self.cpu_us.map(|us| format!("{us:.1} us, which bounds a cluster at {:.0} images/s", 1e6 / us));

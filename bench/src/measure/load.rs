@@ -11,7 +11,7 @@ pub const TICK_US: f64 = 10_000.0;
 
 /// CPU time used so far, in ticks of the kernel.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Snapshot {
+pub struct CpuSnapshot {
     // Of all CPUs. Idle time and time spent waiting for the disk are not busy.
     total: u64,
     busy: u64,
@@ -21,7 +21,7 @@ pub struct Snapshot {
 
 /// Shares of the machine's CPU time between two snapshots.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub struct CpuLoad {
     /// Used by this program and its nodes.
     pub ours: f64,
     /// Used by other processes.
@@ -51,28 +51,28 @@ pub fn own_and(nodes: &[u32]) -> Vec<u32> {
     [&[std::process::id()], nodes].concat()
 }
 
-impl Snapshot {
+impl CpuSnapshot {
     /// The times now. `ours` are this process and its nodes on this machine.
-    pub fn now(ours: &[u32]) -> Snapshot {
+    pub fn now(ours: &[u32]) -> CpuSnapshot {
         let (total, busy) = fs::read_to_string("/proc/stat").ok().and_then(|text| machine(&text)).unwrap_or_default();
-        Snapshot { total, busy, ours: ours.iter().copied().filter_map(ticks).sum() }
+        CpuSnapshot { total, busy, ours: ours.iter().copied().filter_map(ticks).sum() }
     }
 
     /// Microseconds of CPU time that our processes used until `later`.
-    pub fn own_us_until(&self, later: Snapshot) -> f64 {
+    pub fn own_us_until(&self, later: CpuSnapshot) -> f64 {
         later.ours.saturating_sub(self.ours) as f64 * TICK_US
     }
 
     /// The load between `self` and `later`.
-    pub fn until(&self, later: Snapshot) -> Load {
+    pub fn until(&self, later: CpuSnapshot) -> CpuLoad {
         let total = later.total.saturating_sub(self.total).max(1) as f64;
         let ours = later.ours.saturating_sub(self.ours) as f64 / total;
         let busy = later.busy.saturating_sub(self.busy) as f64 / total;
-        Load { ours: ours.min(1.0), others: (busy - ours).clamp(0.0, 1.0), loadavg: loadavg() }
+        CpuLoad { ours: ours.min(1.0), others: (busy - ours).clamp(0.0, 1.0), loadavg: loadavg() }
     }
 }
 
-impl Load {
+impl CpuLoad {
     /// For `--json`.
     pub fn json(&self) -> Value {
         json!({ "own_cpu_share": self.ours, "other_cpu_share": self.others, "loadavg_1": self.loadavg })
@@ -107,7 +107,7 @@ fn process_ticks(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Snapshot, machine, process_ticks};
+    use super::{CpuSnapshot, machine, process_ticks};
 
     #[test]
     fn proc_files_are_parsed() {
@@ -120,13 +120,13 @@ mod tests {
     #[test]
     fn work_of_this_process_counts_as_ours() {
         let own = [std::process::id()];
-        let before = Snapshot::now(&own);
+        let before = CpuSnapshot::now(&own);
         let start = std::time::Instant::now();
         let mut sum = 0u64;
         while start.elapsed() < std::time::Duration::from_millis(150) {
             sum = sum.wrapping_mul(31).wrapping_add(1);
         }
-        let load = before.until(Snapshot::now(&own));
+        let load = before.until(CpuSnapshot::now(&own));
         assert!(load.ours > 0.0 && load.ours <= 1.0 && sum != 1, "{load:?}");
     }
 }

@@ -14,25 +14,25 @@ const LISTED_PARTS: f64 = 200.0;
 
 /// Nanoseconds that threads have run, by node and thread id.
 #[derive(Clone, Debug, Default)]
-pub struct Threads(BTreeMap<(usize, u32), Thread>);
+pub struct ThreadTimes(BTreeMap<(usize, u32), ThreadTime>);
 
 #[derive(Clone, Debug)]
-struct Thread {
+struct ThreadTime {
     name: String, // the kernel keeps 15 bytes, and a thread without a name has that of the one that started it
     nanoseconds: u64,
 }
 
 /// One thread's time for one image.
-struct Cost<'a> {
+struct ThreadCost<'a> {
     node: usize,
     id: u32,
     name: &'a str,
     us: f64,
 }
 
-impl Threads {
+impl ThreadTimes {
     /// Those of these processes, which are the nodes from 1 on. It has none if the kernel does not count their time.
-    pub fn now(processes: &[u32]) -> Threads {
+    pub fn now(processes: &[u32]) -> ThreadTimes {
         let mut threads = BTreeMap::new();
         for (node, process) in (1..).zip(processes) {
             for task in fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten() {
@@ -40,16 +40,16 @@ impl Threads {
                     let id = task.file_name().to_str()?.parse().ok()?;
                     let name = fs::read_to_string(task.path().join("comm")).ok()?.trim().to_owned();
                     let times = fs::read_to_string(task.path().join("schedstat")).ok()?;
-                    Some(((node, id), Thread { name, nanoseconds: times.split(' ').next()?.parse().ok()? }))
+                    Some(((node, id), ThreadTime { name, nanoseconds: times.split(' ').next()?.parse().ok()? }))
                 };
                 threads.extend(read());
             }
         }
-        Threads(threads)
+        ThreadTimes(threads)
     }
 
     /// The threads that have run since then. One that has ended meanwhile is missing.
-    pub fn since(mut self, before: &Threads) -> Threads {
+    pub fn since(mut self, before: &ThreadTimes) -> ThreadTimes {
         self.0.retain(|key, thread| {
             let earlier = before.0.get(key).map_or(0, |thread| thread.nanoseconds);
             thread.nanoseconds = thread.nanoseconds.saturating_sub(earlier);
@@ -80,7 +80,7 @@ impl Threads {
         let Some(busiest) = costs.first() else { return };
         let all_us: f64 = costs.iter().map(|cost| cost.us).sum();
         let (listed, others) = costs.split_at(costs.partition_point(|cost| cost.us * LISTED_PARTS >= all_us));
-        let row = |cost: &Cost<'_>| {
+        let row = |cost: &ThreadCost<'_>| {
             vec![format!("n{} {}", cost.node, cost.name), cost.id.to_string(), format!("{:.1}", cost.us)]
         };
         let mut rows: Vec<_> = listed.iter().map(row).collect();
@@ -94,16 +94,15 @@ impl Threads {
 
     /// All threads, for so many images.
     pub fn json(&self, images: f64) -> Value {
-        let object =
-            |cost: Cost<'_>| json!({ "node": cost.node, "id": cost.id, "name": cost.name, "cpu_us": round(cost.us) });
+        let object = |cost: ThreadCost<'_>| json!({ "node": cost.node, "id": cost.id, "name": cost.name, "cpu_us": round(cost.us) });
         self.costs(images).into_iter().map(object).collect()
     }
 
     /// The busiest first.
-    fn costs(&self, images: f64) -> Vec<Cost<'_>> {
+    fn costs(&self, images: f64) -> Vec<ThreadCost<'_>> {
         let mut threads = Vec::from_iter(&self.0);
         threads.sort_by_key(|(_, thread)| Reverse(thread.nanoseconds));
-        let costs = threads.into_iter().map(|(&(node, id), thread)| Cost {
+        let costs = threads.into_iter().map(|(&(node, id), thread)| ThreadCost {
             node,
             id,
             name: &thread.name,
@@ -117,21 +116,22 @@ impl Threads {
 mod tests {
     use super::*;
 
-    impl Threads {
+    impl ThreadTimes {
         /// From the node, name and microseconds of each.
-        pub fn of_us(threads: &[(usize, &str, u64)]) -> Threads {
-            let threads = (0..)
-                .zip(threads)
-                .map(|(id, &(node, name, us))| ((node, id), Thread { name: name.to_owned(), nanoseconds: us * 1000 }));
-            Threads(threads.collect())
+        pub fn of_us(threads: &[(usize, &str, u64)]) -> ThreadTimes {
+            let threads = (0..).zip(threads).map(|(id, &(node, name, us))| {
+                ((node, id), ThreadTime { name: name.to_owned(), nanoseconds: us * 1000 })
+            });
+            ThreadTimes(threads.collect())
         }
     }
 
     #[test]
     fn threads_of_one_name_stay_apart_and_count_only_their_new_time() {
         let threads = |times: &[(u32, u64)]| {
-            let entry = |&(id, nanoseconds): &(u32, u64)| ((1, id), Thread { name: "core".to_owned(), nanoseconds });
-            Threads(times.iter().map(entry).collect())
+            let entry =
+                |&(id, nanoseconds): &(u32, u64)| ((1, id), ThreadTime { name: "core".to_owned(), nanoseconds });
+            ThreadTimes(times.iter().map(entry).collect())
         };
         let spent = threads(&[(7, 9000), (8, 500), (9, 6000)]).since(&threads(&[(6, 1), (7, 5000), (8, 500)]));
         let found: Vec<_> = spent.costs(2.0).iter().map(|cost| (cost.id, cost.us)).collect();

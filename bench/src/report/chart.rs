@@ -17,7 +17,7 @@ pub struct Chart {
     pub x_title: &'static str,
     pub x: Axis,
     pub y: Axis,
-    pub lines: Vec<Line>,
+    pub lines: Vec<ChartLine>,
 }
 
 /// Ticks with their labels, ascending. The axis is linear, and reaches from the first to the last.
@@ -25,14 +25,14 @@ pub struct Axis(pub Vec<(f64, String)>);
 
 /// How a line looks, and what the legend calls it.
 #[derive(Clone)]
-pub struct Style {
+pub struct LineStyle {
     pub label: String,
     pub color: usize,
     pub is_dashed: bool,
 }
 
-pub struct Line {
-    pub style: Style,
+pub struct ChartLine {
+    pub style: LineStyle,
     pub points: Vec<(f64, f64)>,
 }
 
@@ -95,7 +95,7 @@ impl Chart {
         svg + &text(middle, BOTTOM + 32.0, "middle", self.x_title)
     }
 
-    fn line(&self, index: usize, line: &Line) -> String {
+    fn line(&self, index: usize, line: &ChartLine) -> String {
         let color = COLORS[line.style.color % COLORS.len()];
         let dashes = if line.style.is_dashed { "5 3" } else { "none" };
         let stroke = format!("fill='none' stroke='{color}' stroke-width='1.5' stroke-dasharray='{dashes}'");

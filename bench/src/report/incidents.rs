@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use client::{ClientError, Options, Routing};
 use cluster::Cluster;
-use cluster::nodes::Moment;
+use cluster::nodes::ClusterEvent;
 use proto::client::NodeStatus;
 use proto::ids::{NodeId, Term};
 use serde_json::{Value, json};
@@ -20,18 +20,18 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ON_PURPOSE: &str = "this benchmark stops or slows nodes on purpose";
 
-static RUN: Mutex<Run> =
-    Mutex::new(Run { clusters: BTreeMap::new(), incidents: Vec::new(), stage: None, plans_faults: false });
+static RUN: Mutex<IncidentLog> =
+    Mutex::new(IncidentLog { clusters: BTreeMap::new(), incidents: Vec::new(), stage: None, plans_faults: false });
 
-struct Run {
+struct IncidentLog {
     /// By their folders. One that was running has none.
-    clusters: BTreeMap<Option<PathBuf>, Watched>,
+    clusters: BTreeMap<Option<PathBuf>, WatchedCluster>,
     incidents: Vec<Incident>,
     stage: Option<String>,
     plans_faults: bool,
 }
 
-struct Watched {
+struct WatchedCluster {
     options: Options,
     /// The last answer at each address, while it answers.
     statuses: BTreeMap<String, NodeStatus>,
@@ -40,40 +40,42 @@ struct Watched {
 }
 
 struct Incident {
-    kind: Kind,
+    kind: IncidentKind,
     count: u64,
     reason: String,
     stage: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum IncidentKind {
     Elections,
     Refusals,
     Failures,
 }
 
 /// The observer of each cluster that this program starts.
-pub fn observe(cluster: &Cluster, moment: Moment) {
+pub fn observe(cluster: &Cluster, moment: ClusterEvent) {
     let mut run = run();
     let key = Some(cluster.folder().to_owned());
     match (moment, run.clusters.get_mut(&key)) {
-        (Moment::Ready, Some(watched)) => watched.options.nodes = cluster.client_addresses(),
-        (Moment::Ready, None) => drop(run.clusters.insert(key, Watched::new(cluster.options(Routing::Any, TIMEOUT)))),
-        (Moment::Disturbed, Some(watched)) => watched.is_disturbed = true,
-        (Moment::Ending, Some(_)) => {
+        (ClusterEvent::Ready, Some(watched)) => watched.options.nodes = cluster.client_addresses(),
+        (ClusterEvent::Ready, None) => {
+            drop(run.clusters.insert(key, WatchedCluster::new(cluster.options(Routing::Any, TIMEOUT))))
+        }
+        (ClusterEvent::Disturbed, Some(watched)) => watched.is_disturbed = true,
+        (ClusterEvent::Ending, Some(_)) => {
             run.look();
             run.clusters.remove(&key);
         }
-        (Moment::Disturbed | Moment::Ending, None) => {}
+        (ClusterEvent::Disturbed | ClusterEvent::Ending, None) => {}
     }
 }
 
 /// Watches the cluster of `--nodes`, at those of its members that answer. Returns options that name them.
 pub fn watch_running(options: &Options) -> Options {
-    let given = Watched::new(options.clone());
+    let given = WatchedCluster::new(options.clone());
     let members = given.statuses.values().take(1).flat_map(|status| status.ring.members());
-    let mut watched = Watched::new(Options {
+    let mut watched = WatchedCluster::new(Options {
         nodes: members.map(|member| member.client_address.clone()).collect(),
         ..options.clone()
     });
@@ -96,7 +98,7 @@ pub fn on_stage(stage: &str) {
 
 /// Adds refusals that no node counts.
 pub fn on_refusals(count: u64, reason: &str) {
-    run().add(Kind::Refusals, count, reason.to_owned());
+    run().add(IncidentKind::Refusals, count, reason.to_owned());
 }
 
 /// One line for each, for people.
@@ -113,14 +115,14 @@ pub fn lines() -> Vec<String> {
 pub fn json() -> Value {
     let mut run = run();
     run.look();
-    let list = |kind: Kind| {
+    let list = |kind: IncidentKind| {
         let own = run.incidents.iter().filter(|incident| incident.kind == kind);
         (
             kind.name(),
             Value::from_iter(own.map(|own| json!({ "count": own.count, "reason": own.reason, "stage": own.stage }))),
         )
     };
-    Value::from_iter([Kind::Elections, Kind::Refusals, Kind::Failures].map(list))
+    Value::from_iter([IncidentKind::Elections, IncidentKind::Refusals, IncidentKind::Failures].map(list))
 }
 
 /// What the node with the newest leader says. A leader that was paused does not know its successor at once.
@@ -128,7 +130,7 @@ pub fn newest_status(options: &Options) -> Option<NodeStatus> {
     ask_all(options).into_iter().flatten().filter(|status| status.leader.0 != 0).max_by_key(|status| status.term)
 }
 
-impl Run {
+impl IncidentLog {
     fn look(&mut self) {
         let plans_faults = self.plans_faults;
         for (kind, count, reason) in
@@ -138,7 +140,7 @@ impl Run {
         }
     }
 
-    fn add(&mut self, kind: Kind, count: u64, reason: String) {
+    fn add(&mut self, kind: IncidentKind, count: u64, reason: String) {
         // Planned ones come in every stage.
         let stage = if reason == ON_PURPOSE { None } else { self.stage.clone() };
         match self
@@ -152,16 +154,20 @@ impl Run {
     }
 }
 
-impl Watched {
-    fn new(options: Options) -> Watched {
-        let mut watched =
-            Watched { options, statuses: BTreeMap::new(), leadership: (Term(0), NodeId(0)), is_disturbed: false };
+impl WatchedCluster {
+    fn new(options: Options) -> WatchedCluster {
+        let mut watched = WatchedCluster {
+            options,
+            statuses: BTreeMap::new(),
+            leadership: (Term(0), NodeId(0)),
+            is_disturbed: false,
+        };
         watched.look(false);
         watched
     }
 
     /// What has happened since the last look.
-    fn look(&mut self, plans_faults: bool) -> Vec<(Kind, u64, String)> {
+    fn look(&mut self, plans_faults: bool) -> Vec<(IncidentKind, u64, String)> {
         let is_planned = plans_faults || self.is_disturbed;
         let mut found = Vec::new();
         let mut failed = BTreeMap::new();
@@ -177,7 +183,7 @@ impl Watched {
                         let earlier =
                             before.counts.refused.iter().find(|(other, _)| *other == refusal && !has_restarted);
                         let count = count.saturating_sub(earlier.map_or(0, |(_, count)| *count));
-                        found.push((Kind::Refusals, count, format!("images were refused with {refusal:?}")));
+                        found.push((IncidentKind::Refusals, count, format!("images were refused with {refusal:?}")));
                     }
                 }
                 _ => {}
@@ -197,7 +203,7 @@ impl Watched {
             );
             if term.0 > 0 {
                 found.push((
-                    Kind::Elections,
+                    IncidentKind::Elections,
                     now.term.0 - term.0,
                     if is_planned { ON_PURPOSE.to_owned() } else { why },
                 ));
@@ -205,19 +211,19 @@ impl Watched {
             self.leadership = (now.term, now.leader);
         }
         if !is_planned {
-            found.extend(failed.iter().map(|(node, why)| (Kind::Failures, 1, format!("{node} {why}"))));
+            found.extend(failed.iter().map(|(node, why)| (IncidentKind::Failures, 1, format!("{node} {why}"))));
         }
         found.retain(|(_, count, _)| *count > 0);
         found
     }
 }
 
-impl Kind {
+impl IncidentKind {
     fn name(self) -> &'static str {
         match self {
-            Kind::Elections => "elections",
-            Kind::Refusals => "refusals",
-            Kind::Failures => "failures",
+            IncidentKind::Elections => "elections",
+            IncidentKind::Refusals => "refusals",
+            IncidentKind::Failures => "failures",
         }
     }
 }
@@ -235,6 +241,6 @@ fn ask_all(options: &Options) -> Vec<Result<NodeStatus, ClientError>> {
     })
 }
 
-fn run() -> MutexGuard<'static, Run> {
+fn run() -> MutexGuard<'static, IncidentLog> {
     RUN.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,7 +2,7 @@
 
 use hdrhistogram::Histogram;
 
-use super::chart::{self, Axis, Chart, Line, Style, escaped};
+use super::chart::{self, Axis, Chart, ChartLine, LineStyle, escaped};
 use super::numbers::at_us;
 
 /// Points of a curve from one nine to the next, as from 99 to 99.9 %.
@@ -30,7 +30,7 @@ pub fn html(title: &str, charts: &[Chart], head: &[&str], rows: &[Vec<String>], 
 }
 
 /// Latency against percentile, both logarithmic. Each curve ends where it runs out of samples.
-pub fn percentile_chart<'a>(curves: impl Iterator<Item = (Style, &'a Histogram<u64>)>) -> Chart {
+pub fn percentile_chart<'a>(curves: impl Iterator<Item = (LineStyle, &'a Histogram<u64>)>) -> Chart {
     let percentile = |nines: f64| 100.0 - 10f64.powf(2.0 - nines);
     let mut lines = Vec::new();
     let mut nines_max = 2;
@@ -39,14 +39,14 @@ pub fn percentile_chart<'a>(curves: impl Iterator<Item = (Style, &'a Histogram<u
         nines_max = nines_max.max(end.ceil() as usize);
         let steps = (0..(end * POINTS_PER_NINE).ceil() as u32).map(|index| f64::from(index) / POINTS_PER_NINE);
         let points = steps.map(|nines| (nines, at_us(latencies, percentile(nines))));
-        lines.push(Line { style, points: points.chain([(end, at_us(latencies, 100.0))]).collect() });
+        lines.push(ChartLine { style, points: points.chain([(end, at_us(latencies, 100.0))]).collect() });
     }
     let tick = |nines: usize| (nines as f64, format!("{:.*}", nines.saturating_sub(2), percentile(nines as f64)));
     latency_chart("Latency by percentile", "percentile", Axis((0..=nines_max).map(tick).collect()), lines)
 }
 
 /// Draws lines whose heights are microseconds on a logarithmic axis.
-pub fn latency_chart(title: &str, x_title: &'static str, x: Axis, mut lines: Vec<Line>) -> Chart {
+pub fn latency_chart(title: &str, x_title: &'static str, x: Axis, mut lines: Vec<ChartLine>) -> Chart {
     let mut power_min = 3;
     let mut power_max = 4;
     for (_, height) in lines.iter_mut().flat_map(|line| &mut line.points) {

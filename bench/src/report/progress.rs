@@ -10,14 +10,14 @@ use super::output::note;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-static STATE: Mutex<State> = Mutex::new(State { stage: None, counters: Vec::new() });
+static STATE: Mutex<ProgressState> = Mutex::new(ProgressState { stage: None, counters: Vec::new() });
 
-struct State {
+struct ProgressState {
     stage: Option<String>,
-    counters: Vec<Counter>,
+    counters: Vec<ProgressCounter>,
 }
 
-struct Counter {
+struct ProgressCounter {
     what: &'static str,
     done: Arc<AtomicU64>,
     all: u64,
@@ -25,7 +25,7 @@ struct Counter {
 }
 
 /// Shows a count until it is dropped.
-pub struct Progress(Arc<AtomicU64>);
+pub struct ProgressGuard(Arc<AtomicU64>);
 
 /// Reports from now on, until the process ends.
 pub fn start() {
@@ -47,23 +47,23 @@ pub fn stage(text: impl Into<String>) {
     state().stage = Some(text);
 }
 
-impl Progress {
-    pub fn of(what: &'static str, all: u64, done: &Arc<AtomicU64>) -> Progress {
-        state().counters.push(Counter { what, done: done.clone(), all, started: Instant::now() });
-        Progress(done.clone())
+impl ProgressGuard {
+    pub fn new(what: &'static str, all: u64, done: &Arc<AtomicU64>) -> ProgressGuard {
+        state().counters.push(ProgressCounter { what, done: done.clone(), all, started: Instant::now() });
+        ProgressGuard(done.clone())
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         state().counters.retain(|counter| !Arc::ptr_eq(&counter.done, &self.0));
     }
 }
 
-impl State {
+impl ProgressState {
     fn text(&self) -> String {
         let mut text = self.stage.as_deref().unwrap_or("measuring").to_owned();
-        for Counter { what, done, all, started } in &self.counters {
+        for ProgressCounter { what, done, all, started } in &self.counters {
             let done = done.load(Ordering::Relaxed);
             text += &format!("; {what}: {done} of {all}, {:.0}/s", done as f64 / started.elapsed().as_secs_f64());
         }
@@ -71,7 +71,7 @@ impl State {
     }
 }
 
-fn state() -> MutexGuard<'static, State> {
+fn state() -> MutexGuard<'static, ProgressState> {
     STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn count_is_shown_beside_the_stage_while_it_lasts() {
         stage("round 1 of 3");
-        let progress = Progress::of("accepted", 9, &Arc::new(AtomicU64::new(4)));
+        let progress = ProgressGuard::new("accepted", 9, &Arc::new(AtomicU64::new(4)));
         assert!(state().text().starts_with("round 1 of 3; accepted: 4 of 9, "));
         drop(progress);
         assert_eq!(state().text(), "round 1 of 3");

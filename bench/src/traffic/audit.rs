@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// Every image is compared. All of these must be 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Audit {
+pub struct DeliveryAudit {
     /// Accepted and never received.
     pub lost: u64,
     /// Received again.
@@ -19,10 +19,10 @@ pub struct Audit {
     pub failed: u64,
 }
 
-impl Audit {
+impl DeliveryAudit {
     /// Whether nothing is wrong.
     pub fn is_good(&self) -> bool {
-        *self == Audit::default()
+        *self == DeliveryAudit::default()
     }
 
     pub fn check(&self) -> Result<(), String> {
@@ -39,7 +39,7 @@ impl Audit {
     }
 
     /// Adds the results of another stream.
-    pub fn add(&mut self, other: Audit) {
+    pub fn add(&mut self, other: DeliveryAudit) {
         self.lost += other.lost;
         self.duplicates += other.duplicates;
         self.out_of_order += other.out_of_order;
@@ -48,9 +48,9 @@ impl Audit {
     }
 }
 
-impl std::fmt::Display for Audit {
+impl std::fmt::Display for DeliveryAudit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Audit { lost, duplicates, out_of_order, wrong_bytes, failed } = self;
+        let DeliveryAudit { lost, duplicates, out_of_order, wrong_bytes, failed } = self;
         write!(
             f,
             "lost {lost}, duplicates {duplicates}, out of order {out_of_order}, wrong bytes {wrong_bytes}, failed {failed}"
@@ -60,12 +60,12 @@ impl std::fmt::Display for Audit {
 
 /// What has arrived.
 #[derive(Default)]
-pub struct Tally {
+pub struct ArrivalTally {
     numbers: BTreeMap<usize, BTreeSet<u64>>, // by sender
-    audit: Audit,
+    audit: DeliveryAudit,
 }
 
-impl Tally {
+impl ArrivalTally {
     /// An image has arrived. Returns its number, if it has one.
     pub fn note(&mut self, name: &str, is_right: bool) -> Option<u64> {
         let id = name.split_once('.').and_then(|(sender, number)| Some((sender.parse().ok()?, number.parse().ok()?)));
@@ -92,10 +92,10 @@ impl Tally {
     }
 
     /// The result, if each sender had so many images accepted.
-    pub fn judge(&self, counts: &[u64]) -> Audit {
+    pub fn judge(&self, counts: &[u64]) -> DeliveryAudit {
         let arrived = |sender, count| self.numbers.get(&sender).map_or(0, |numbers| numbers.range(..count).count());
         let lost = counts.iter().enumerate().map(|(sender, &count)| count - arrived(sender, count) as u64).sum();
-        Audit { lost, ..self.audit }
+        DeliveryAudit { lost, ..self.audit }
     }
 }
 
@@ -105,12 +105,12 @@ mod tests {
 
     #[test]
     fn every_kind_of_fault_is_counted() {
-        let mut tally = Tally::default();
+        let mut tally = ArrivalTally::default();
         for name in ["0.0", "1.1", "0.1", "1.0", "0.1", "cat.png"] {
             tally.note(name, true);
         }
         tally.note("0.3", false);
-        let audit = Audit { lost: 3, duplicates: 1, out_of_order: 1, wrong_bytes: 2, failed: 0 };
+        let audit = DeliveryAudit { lost: 3, duplicates: 1, out_of_order: 1, wrong_bytes: 2, failed: 0 };
         assert_eq!(tally.judge(&[4, 2, 2]), audit);
     }
 }

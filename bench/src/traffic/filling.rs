@@ -12,11 +12,11 @@ use super::sending::keep_in_flight;
 use crate::failure::{failed, text};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
-use crate::report::progress::Progress;
+use crate::report::progress::ProgressGuard;
 
 /// What is sent, and how.
 #[derive(Clone, Copy)]
-pub struct Filling {
+pub struct BulkFill {
     pub size: usize,
     pub senders: u64,
     /// A path, and the labels `line` for the sender's number, `serial` for the image's, and `verdict`.
@@ -25,11 +25,11 @@ pub struct Filling {
     pub window: usize,
 }
 
-impl Filling {
+impl BulkFill {
     /// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
     pub fn send(self, options: &Options, names: &[String], all: u64) -> Result<(f64, f64), String> {
         let count = Arc::new(AtomicU64::new(0));
-        let _progress = Progress::of("accepted", all, &count);
+        let _progress = ProgressGuard::new("accepted", all, &count);
         let started = Instant::now();
         let senders = self.senders.max(1);
         let work = |number: u64| -> Result<Histogram<u64>, String> {

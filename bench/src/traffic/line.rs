@@ -4,31 +4,35 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use crate::failure::failed;
-use crate::harness::testbed::PATIENCE;
+use crate::harness::testbed::TIMEOUT;
 
 /// A keep-alive HTTP connection to a gateway, without pipelining.
-pub struct Line {
+pub struct GatewayConnection {
     stream: BufReader<TcpStream>,
     headers: String, // of every request
     body: Vec<u8>,   // of the last answer
 }
 
-impl Line {
-    pub fn open(address: SocketAddr, token: Option<&str>) -> Result<Line, String> {
+impl GatewayConnection {
+    pub fn open(address: SocketAddr, token: Option<&str>) -> Result<GatewayConnection, String> {
         let stream = TcpStream::connect(address).map_err(failed("connect"))?;
-        stream.set_nodelay(true).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).map_err(failed("connect"))?;
+        stream.set_nodelay(true).and_then(|()| stream.set_read_timeout(Some(TIMEOUT))).map_err(failed("connect"))?;
         let bearer = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-        Ok(Line { stream: BufReader::new(stream), headers: format!("Host: {address}\r\n{bearer}"), body: Vec::new() })
+        Ok(GatewayConnection {
+            stream: BufReader::new(stream),
+            headers: format!("Host: {address}\r\n{bearer}"),
+            body: Vec::new(),
+        })
     }
 
     /// The body of the answer, unless that is an error. `request` is the method and the path.
-    pub fn ask(&mut self, request: &str, body: &[u8]) -> Result<&[u8], String> {
+    pub fn request(&mut self, request: &str, body: &[u8]) -> Result<&[u8], String> {
         self.begin(&format!("{request} HTTP/1.1"), body)?;
         Ok(&self.body)
     }
 
     /// The same with an idempotency key.
-    pub fn ask_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), String> {
+    pub fn request_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), String> {
         self.begin(&format!("{request} HTTP/1.1\r\nIdempotency-Key: {key}"), body)
     }
 

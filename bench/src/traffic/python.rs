@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::NamedTempFile;
 
-use super::sending::Sent;
+use super::sending::SendTotals;
 use crate::failure::failed;
 
 /// Why this program cannot send, if it cannot.
@@ -33,8 +33,8 @@ pub fn file_with(image: &[u8]) -> Result<NamedTempFile, String> {
 }
 
 /// Runs a script that sends, and then prints the counts and the seconds.
-pub fn send(command: &mut Command) -> Result<Sent, String> {
+pub fn send(command: &mut Command) -> Result<SendTotals, String> {
     let output = command.output().map_err(failed("start Python"))?;
     let said = |_| format!("Python ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).map(|(counts, seconds)| Sent { counts, seconds }).map_err(said)
+    serde_json::from_slice(&output.stdout).map(|(counts, seconds)| SendTotals { counts, seconds }).map_err(said)
 }

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use client::{Inbox, Options, Worker};
 
-use super::audit::{Audit, Tally};
-use super::sending::Sent;
+use super::audit::{ArrivalTally, DeliveryAudit};
+use super::sending::SendTotals;
 use crate::failure::failed;
-use crate::harness::testbed::{PATIENCE, RECEIVER};
+use crate::harness::testbed::{RECEIVER, TIMEOUT};
 use crate::parallel;
 
 /// An open inbox.
-pub struct Receiver {
+pub struct InboxReader {
     inbox: Inbox,
     name: String,
 }
 
-impl Receiver {
-    pub fn open(options: &Options, name: &str) -> Result<Receiver, String> {
-        Ok(Receiver { inbox: Inbox::open(options.clone(), name).map_err(failed(name))?, name: name.to_owned() })
+impl InboxReader {
+    pub fn open(options: &Options, name: &str) -> Result<InboxReader, String> {
+        Ok(InboxReader { inbox: Inbox::open(options.clone(), name).map_err(failed(name))?, name: name.to_owned() })
     }
 
     /// Takes the next image. Returns what `on_image` does, or `None` if none came in time.
@@ -56,7 +56,7 @@ impl Receiver {
     ) -> Result<(), String> {
         loop {
             let is_last = self.next(look, &mut on_image)?.is_none() && is_over.load(Ordering::Acquire);
-            if is_last && self.inbox.is_caught_up(PATIENCE).map_err(failed(&self.name))? {
+            if is_last && self.inbox.is_caught_up(TIMEOUT).map_err(failed(&self.name))? {
                 return self.close();
             }
         }
@@ -64,7 +64,7 @@ impl Receiver {
 
     /// Waits until the cluster has confirmed the acknowledgements.
     pub fn close(mut self) -> Result<(), String> {
-        let is_flushed = self.inbox.flush(PATIENCE).map_err(failed(&self.name))?;
+        let is_flushed = self.inbox.flush(TIMEOUT).map_err(failed(&self.name))?;
         if is_flushed { Ok(()) } else { Err("acknowledgements are not confirmed".to_owned()) }
     }
 }
@@ -79,7 +79,7 @@ pub fn take_until(
     note: impl Fn(&str, &[u8]),
 ) -> Result<(), String> {
     let Some(name) = worker else {
-        let mut receiver = Receiver::open(options, inbox)?;
+        let mut receiver = InboxReader::open(options, inbox)?;
         while !is_over.load(Ordering::Acquire) {
             receiver.next(look, |name, bytes| {
                 note(name, bytes);
@@ -103,15 +103,15 @@ pub fn take_until(
 pub fn beside_receiver(
     options: &Options,
     image: &[u8],
-    send: impl FnOnce() -> Result<Sent, String>,
-) -> Result<(Sent, Audit), String> {
-    let mut tally = Tally::default();
+    send: impl FnOnce() -> Result<SendTotals, String>,
+) -> Result<(SendTotals, DeliveryAudit), String> {
+    let mut tally = ArrivalTally::default();
     let note = |name: &str, bytes: &[u8]| {
         tally.note(name, bytes == image);
         Ok(())
     };
     let receive =
-        |is_over: &AtomicBool| Receiver::open(options, RECEIVER)?.drain(Duration::from_millis(50), is_over, note);
+        |is_over: &AtomicBool| InboxReader::open(options, RECEIVER)?.drain(Duration::from_millis(50), is_over, note);
     let ((), sent) = parallel::beside(receive, send)?;
     let audit = tally.judge(&sent.counts);
     Ok((sent, audit))

@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 
 use client::{Image, MemorySource, Sender};
 
-use super::line::Line;
-use super::stream::Plan;
+use super::line::GatewayConnection;
+use super::stream::StreamPlan;
 use crate::failure::failed;
 use crate::harness::testbed::RECEIVER;
 use crate::parallel;
 
 /// What the senders of a turn have done.
-pub struct Sent {
+pub struct SendTotals {
     /// The accepted images of each.
     pub counts: Vec<u64>,
     pub seconds: f64,
 }
 
-impl Sent {
+impl SendTotals {
     pub fn images(&self) -> u64 {
         self.counts.iter().sum()
     }
@@ -45,8 +45,8 @@ pub struct Workload {
 
 impl Workload {
     /// The same load as a stream of `bench images`, to the inbox `RECEIVER`.
-    pub fn plan(&self) -> Plan {
-        Plan::new(Arc::new(vec![self.image.clone()]), &[RECEIVER], self.in_flight, self.duration)
+    pub fn plan(&self) -> StreamPlan {
+        StreamPlan::new(Arc::new(vec![self.image.clone()]), &[RECEIVER], self.in_flight, self.duration)
     }
 
     /// Sends the images `NUMBER.0`, `NUMBER.1` and so on while `goes_on` accepts their count, and returns that count.
@@ -90,17 +90,18 @@ pub fn post_to(
     senders: Vec<(String, Option<&str>)>,
     image: &[u8],
     duration: Duration,
-) -> Result<Sent, String> {
-    let lines: Vec<Line> = senders.iter().map(|(_, token)| Line::open(address, *token)).collect::<Result<_, _>>()?;
+) -> Result<SendTotals, String> {
+    let lines: Vec<GatewayConnection> =
+        senders.iter().map(|(_, token)| GatewayConnection::open(address, *token)).collect::<Result<_, _>>()?;
     let start = Instant::now();
-    let send = |(number, mut line): (usize, Line)| {
+    let send = |(number, mut connection): (usize, GatewayConnection)| {
         let (from, mut count) = (&senders[number].0, 0);
         while start.elapsed() < duration {
-            line.ask(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
+            connection.request(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
             count += 1;
         }
         Ok(count)
     };
     let counts = parallel::map(lines.into_iter().enumerate(), send)?;
-    Ok(Sent { counts, seconds: start.elapsed().as_secs_f64() })
+    Ok(SendTotals { counts, seconds: start.elapsed().as_secs_f64() })
 }

@@ -18,7 +18,7 @@ use hdrhistogram::Histogram;
 use proto::checksum::crc64;
 use seal::Keys;
 
-use super::audit::{Audit, Tally};
+use super::audit::{ArrivalTally, DeliveryAudit};
 use crate::failure::text;
 use crate::parallel;
 use crate::report::numbers::{histogram, record};
@@ -41,7 +41,7 @@ pub fn noise(count: u64, bytes: usize) -> Contents {
 
 /// What is sent.
 #[derive(Clone)]
-pub struct Plan {
+pub struct StreamPlan {
     /// The pictures, in turn.
     pub contents: Contents,
     /// Sessions that send at the same time.
@@ -57,16 +57,16 @@ pub struct Plan {
     /// The receivers' private keys, if images are sealed.
     pub keys: Option<Arc<Keys>>,
     /// The receivers are in another cluster.
-    pub there: Option<There>,
+    pub remote: Option<RemoteCluster>,
     /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take room
     /// from the history of a cluster's users.
     pub backlog_max: Option<usize>,
 }
 
-impl Plan {
+impl StreamPlan {
     /// One sender, as fast as its images are accepted.
-    pub fn new(contents: Contents, receivers: &[impl ToString], in_flight: usize, duration: Duration) -> Plan {
-        Plan {
+    pub fn new(contents: Contents, receivers: &[impl ToString], in_flight: usize, duration: Duration) -> StreamPlan {
+        StreamPlan {
             contents,
             senders: 1,
             receivers: receivers.iter().map(ToString::to_string).collect(),
@@ -74,22 +74,25 @@ impl Plan {
             rate: None,
             duration,
             keys: None,
-            there: None,
+            remote: None,
             backlog_max: None,
         }
     }
 }
 
 /// Images that are sent and not yet received.
-struct Backlog {
+struct BacklogLimit {
     images: AtomicUsize,
     images_max: Option<usize>,
 }
 
-impl Backlog {
-    fn of(plan: &Plan) -> Backlog {
+impl BacklogLimit {
+    fn new(plan: &StreamPlan) -> BacklogLimit {
         let under_way = plan.in_flight.saturating_mul(plan.senders).saturating_mul(2);
-        Backlog { images: AtomicUsize::new(0), images_max: plan.backlog_max.map(|max| max.saturating_add(under_way)) }
+        BacklogLimit {
+            images: AtomicUsize::new(0),
+            images_max: plan.backlog_max.map(|max| max.saturating_add(under_way)),
+        }
     }
 
     /// Waits until another image fits, and counts it. False if none does before `end`.
@@ -112,7 +115,7 @@ impl Backlog {
 
 /// Another cluster, and what the senders' own cluster calls it.
 #[derive(Clone)]
-pub struct There {
+pub struct RemoteCluster {
     /// How to reach it.
     pub options: Options,
     /// The link.
@@ -120,7 +123,7 @@ pub struct There {
 }
 
 /// What came of it.
-pub struct Outcome {
+pub struct StreamOutcome {
     /// From the moment at which an image was due until it was accepted.
     pub accepted: Histogram<u64>,
     /// The same, until its receiver had it.
@@ -132,10 +135,10 @@ pub struct Outcome {
     /// Bytes of accepted images.
     pub bytes: u64,
     /// What is wrong.
-    pub audit: Audit,
+    pub audit: DeliveryAudit,
 }
 
-impl Outcome {
+impl StreamOutcome {
     /// Accepted images a second; `None` if there were none.
     pub fn rate(&self) -> Option<f64> {
         Some(self.times.len() as f64 / self.times.last()?.as_secs_f64())
@@ -143,76 +146,81 @@ impl Outcome {
 }
 
 /// What the threads of one stream share.
-struct Stream<'a> {
+struct StreamState<'a> {
     options: &'a Options,
-    plan: &'a Plan,
-    address: Address<'a>,
-    backlog: Backlog,
+    plan: &'a StreamPlan,
+    address: Addressing<'a>,
+    backlog: BacklogLimit,
     begin: Instant,
     timed: Duration,
 }
 
 /// Which image of a sender it is, who receives it, and when it was due.
-type Flying = (u64, usize, Duration, PendingImage);
+type InFlightImage = (u64, usize, Duration, PendingImage);
 
-struct Sent {
+struct SenderResult {
     latencies: Histogram<u64>,
     accepted: Vec<(u64, usize, Duration)>, // the number, the receiver, and when
     bytes: u64,
     failed: u64,
 }
 
-struct Received {
+struct ReceiverResult {
     latencies: Histogram<u64>,
-    tally: Tally,
+    tally: ArrivalTally,
     last: Duration,
 }
 
 /// Sends and receives until the plan is over and everything accepted was received.
-pub fn run(options: &Options, plan: &Plan) -> Result<Outcome, String> {
+pub fn run(options: &Options, plan: &StreamPlan) -> Result<StreamOutcome, String> {
     run_timing(options, plan, Duration::ZERO)
 }
 
 /// Images a second. Fails if the audit does.
-pub fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
+pub fn rate(options: &Options, plan: &StreamPlan) -> Result<f64, String> {
     let outcome = run(options, plan)?;
     outcome.audit.check()?;
     outcome.rate().ok_or_else(|| outcome.audit.to_string())
 }
 
 /// Runs a quarter of the plan. Files, connections and caches are ready after this.
-pub fn warm_up(options: &Options, plan: &Plan) -> Result<Audit, String> {
-    Ok(run(options, &Plan { duration: plan.duration / 4, ..plan.clone() })?.audit)
+pub fn warm_up(options: &Options, plan: &StreamPlan) -> Result<DeliveryAudit, String> {
+    Ok(run(options, &StreamPlan { duration: plan.duration / 4, ..plan.clone() })?.audit)
 }
 
 /// The same as `run`, but latencies count only for images that are due from `timed` on. The audit covers all.
-pub fn run_timing(options: &Options, plan: &Plan, timed: Duration) -> Result<Outcome, String> {
+pub fn run_timing(options: &Options, plan: &StreamPlan, timed: Duration) -> Result<StreamOutcome, String> {
     let address = |_, name: &str, to: &str| {
-        let to = plan.there.as_ref().map_or_else(|| to.to_owned(), |there| format!("{to}@{}", there.link));
+        let to = plan.remote.as_ref().map_or_else(|| to.to_owned(), |remote| format!("{to}@{}", remote.link));
         (Description::named(name), to)
     };
     run_addressed(options, plan, timed, &address)
 }
 
 /// From an image's number, name and receiver, makes its description and the name to which it is sent.
-pub type Address<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + Sync);
+pub type Addressing<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + Sync);
 
 /// The same, with details or through a route.
-pub fn run_addressed(options: &Options, plan: &Plan, timed: Duration, address: Address<'_>) -> Result<Outcome, String> {
-    let stream = Stream { options, plan, address, backlog: Backlog::of(plan), begin: Instant::now(), timed };
+pub fn run_addressed(
+    options: &Options,
+    plan: &StreamPlan,
+    timed: Duration,
+    address: Addressing<'_>,
+) -> Result<StreamOutcome, String> {
+    let stream = StreamState { options, plan, address, backlog: BacklogLimit::new(plan), begin: Instant::now(), timed };
     let receive = |is_over: &AtomicBool| parallel::map(&plan.receivers, |name| stream.receive(name, is_over));
     let (received, sent) = parallel::beside(receive, || parallel::map(0..plan.senders, |number| stream.send(number)))?;
     Ok(judge(sent, &received))
 }
 
-fn judge(sent: Vec<Sent>, received: &[Received]) -> Outcome {
-    let mut outcome = Outcome {
+fn judge(sent: Vec<SenderResult>, received: &[ReceiverResult]) -> StreamOutcome {
+    let mut outcome = StreamOutcome {
         accepted: histogram(),
         delivered: histogram(),
         times: Vec::new(),
         delivered_in: received.iter().map(|one| one.last).max().unwrap_or_default(),
         bytes: 0,
-        audit: Audit::default(),
+        audit: DeliveryAudit::default(),
     };
     for one in received {
         outcome.delivered += &one.latencies;
@@ -231,8 +239,8 @@ fn judge(sent: Vec<Sent>, received: &[Received]) -> Outcome {
     outcome
 }
 
-impl Stream<'_> {
-    fn send(&self, number: usize) -> Result<Sent, String> {
+impl StreamState<'_> {
+    fn send(&self, number: usize) -> Result<SenderResult, String> {
         let plan = self.plan;
         let sender = Sender::connect(self.options.clone(), &format!("bench-{number}")).map_err(text)?;
         let mut submissions = (0u64..).map_while(|turn| Some((turn, self.wait_until_due(turn)?))).map(|(turn, due)| {
@@ -244,7 +252,7 @@ impl Stream<'_> {
             let pending = sender.start(Image::new(source).description(description.clone()).to([to]));
             pending.map(|pending| (turn, receiver, due, pending)).map_err(text)
         });
-        let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
+        let mut sent = SenderResult { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
         if plan.in_flight <= 1 {
             submissions.try_for_each(|flying| flying.map(|flying| self.settle(flying, &mut sent)))?;
             return Ok(sent);
@@ -252,7 +260,7 @@ impl Stream<'_> {
         thread::scope(|scope| {
             // Images are accepted in their order, so one thread can wait for all of them: for one, while the others are
             // in the channel or on their way into it.
-            let (teller, outcomes) = sync_channel::<Flying>(plan.in_flight - 2);
+            let (teller, outcomes) = sync_channel::<InFlightImage>(plan.in_flight - 2);
             scope.spawn(|| outcomes.into_iter().for_each(|flying| self.settle(flying, &mut sent)));
             submissions.try_for_each(|flying| teller.send(flying?).map_err(text))
         })?;
@@ -273,7 +281,7 @@ impl Stream<'_> {
         (due < self.plan.duration).then_some(due)
     }
 
-    fn settle(&self, (turn, receiver, due, pending): Flying, sent: &mut Sent) {
+    fn settle(&self, (turn, receiver, due, pending): InFlightImage, sent: &mut SenderResult) {
         match pending.wait() {
             Ok(receipt) => {
                 sent.accepted.push((turn, receiver, self.record(&mut sent.latencies, due)));
@@ -292,12 +300,13 @@ impl Stream<'_> {
         at
     }
 
-    fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<Received, String> {
+    fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<ReceiverResult, String> {
         let plan = self.plan;
-        let options = plan.there.as_ref().map_or(self.options, |there| &there.options);
+        let options = plan.remote.as_ref().map_or(self.options, |remote| &remote.options);
         let mut inbox = Inbox::open(options.clone(), name).map_err(text)?;
         let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
-        let mut received = Received { latencies: histogram(), tally: Tally::default(), last: Duration::ZERO };
+        let mut received =
+            ReceiverResult { latencies: histogram(), tally: ArrivalTally::default(), last: Duration::ZERO };
         let mut over_since = None;
         // Hundreds of receivers that look ten times a second would be a load of their own.
         let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
@@ -307,7 +316,7 @@ impl Stream<'_> {
                     let since = *over_since.get_or_insert_with(Instant::now);
                     // From another cluster, images may still come.
                     let mut is_done = || inbox.is_caught_up(Duration::from_secs(5)).unwrap_or(false);
-                    let is_near = plan.there.is_none();
+                    let is_near = plan.remote.is_none();
                     if is_near && is_done() || since.elapsed() > if is_near { MISSING_FOR } else { LINK_QUIET } {
                         break;
                     }
@@ -339,7 +348,7 @@ mod tests {
 
     #[test]
     fn full_backlog_takes_an_image_only_after_one_was_received() {
-        let backlog = Backlog { images: AtomicUsize::new(0), images_max: Some(1) };
+        let backlog = BacklogLimit { images: AtomicUsize::new(0), images_max: Some(1) };
         assert!(backlog.add(Instant::now()));
         assert!(!backlog.add(Instant::now()));
         backlog.remove();

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use client::{Client, Image, Query, Retention, RouteRule, Routing, Sender};
-use cluster::{Cluster, Problem, Process, Setup};
+use cluster::{Cluster, NodeProcess, Problem, Setup};
 use proto::grants::Grant;
 use proto::ids::InboxSeq;
 use proto::members::ClusterChange;
@@ -67,8 +67,8 @@ impl InUse {
     }
 
     /// Starts a long run, and returns it with its inbox once images have passed through that.
-    fn begin(&mut self, words: &str, other_inbox: &str) -> (Process, String) {
-        let process = Process::spawn(self.command(words).args(["--seconds", "1h"])).unwrap();
+    fn begin(&mut self, words: &str, other_inbox: &str) -> (NodeProcess, String) {
+        let process = NodeProcess::spawn(self.command(words).args(["--seconds", "1h"])).unwrap();
         let name = self.cluster.wait_for("images are received", TIMEOUT, |_| {
             let mut inboxes = self.client.inboxes("", "").unwrap().inboxes.into_iter();
             let own = inboxes.find(|inbox| inbox.acked.0 > 2 && inbox.name != other_inbox);

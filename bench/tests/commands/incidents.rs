@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use cluster::wait::until;
-use cluster::{Cluster, Process, Setup};
+use cluster::{Cluster, NodeProcess, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -24,7 +24,8 @@ fn election_is_reported_and_the_next_step_finds_the_new_leader() {
     command
         .args("commit --rate 50,51 --seconds 2 --json --html page --nodes".split(' '))
         .arg(&cluster.address(other).client);
-    let mut bench = Process::spawn(command.current_dir(cluster.folder()).stdout(File::create(&out).unwrap())).unwrap();
+    let mut bench =
+        NodeProcess::spawn(command.current_dir(cluster.folder()).stdout(File::create(&out).unwrap())).unwrap();
     until("it measures", || cluster.status(other).is_ok_and(|now| now.applied.0 > before.applied.0 + 20));
     cluster.process(first).pause().unwrap();
     until("another node leads", || cluster.status(other).is_ok_and(|now| ![0, first].contains(&now.leader.0)));
@@ -52,7 +53,7 @@ fn no_signal_leaves_a_file_or_a_process() {
         let dir = tempfile::tempdir().unwrap();
         let mut command = cluster::command(BENCH);
         command.args(["crowd", "--as-deployed"]).current_dir(dir.path()).env("TMPDIR", dir.path());
-        let mut bench = Process::spawn(&mut command).unwrap();
+        let mut bench = NodeProcess::spawn(&mut command).unwrap();
         let processes = || {
             let all = fs::read_dir("/proc").unwrap().flatten();
             all.filter(|process| fs::read_link(process.path().join("cwd")).is_ok_and(|cwd| cwd == dir.path())).count()

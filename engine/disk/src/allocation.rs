@@ -26,27 +26,27 @@ const FIEMAP_EXTENT_SHARED: u32 = 0x2000;
 
 /// A part of a file where a write needs free space.
 #[derive(Debug, PartialEq, Eq)]
-struct Gap {
+struct UnallocatedRange {
     range: Range<u64>,
     is_shared: bool,
 }
 
 /// `struct fiemap` of Linux, with room for its answer.
 #[repr(C)]
-struct ExtentMap {
+struct Fiemap {
     start: u64,
     length: u64,
     flags: u32,
     found: u32,
     capacity: u32,
     reserved: u32,
-    extents: [Extent; EXTENTS_AT_ONCE],
+    extents: [FiemapExtent; EXTENTS_AT_ONCE],
 }
 
 /// `struct fiemap_extent`.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
-struct Extent {
+struct FiemapExtent {
     logical: u64,
     physical: u64,
     length: u64,
@@ -56,11 +56,11 @@ struct Extent {
 }
 
 /// Allocates the vote and the log, in the order in which they will be written. A start does this before it takes any other space.
-pub fn complete_log(dir: &DataDirView) {
+pub fn allocate_log(dir: &DataDirView) {
     let segments = dir.segments().unwrap_or_default().into_iter().map(|segment| dir.segment_path(segment));
     for path in [dir.vote_path(), dir.rounds_path()].into_iter().chain(segments).chain([dir.spare_path()]) {
         // Recovery reports whatever else is wrong with a file.
-        if open(&path).and_then(|file| complete(&file, file.metadata()?.len())).is_err_and(|error| is_no_space(&error))
+        if open(&path).and_then(|file| allocate(&file, file.metadata()?.len())).is_err_and(|error| is_no_space(&error))
         {
             return tracing::warn!(
                 "{}: a copy has left this file sparse or shared, and the disk has no room to allocate it. The node runs, but \
@@ -77,12 +77,12 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Allocates the first `bytes` of a file, and lengthens it if it is shorter. On a full disk it takes what it can, and fails.
-pub(crate) fn complete(file: &File, bytes: u64) -> io::Result<()> {
+pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     gaps(file, bytes)?.iter().try_for_each(|gap| fill(file, gap))
 }
 
-/// Like `complete`, unless that would leave less than `reserve_bytes` free. Returns whether the file is complete.
-pub(crate) fn complete_beside_reserve(path: &Path, bytes: u64, reserve_bytes: u64) -> io::Result<bool> {
+/// Like `allocate`, unless that would leave less than `reserve_bytes` free. Returns whether the file is complete.
+pub(crate) fn allocate_above_reserve(path: &Path, bytes: u64, reserve_bytes: u64) -> io::Result<bool> {
     let file = open(path)?;
     let gaps = gaps(&file, bytes)?;
     if gaps.is_empty() {
@@ -106,7 +106,7 @@ pub(crate) fn allocated_bytes(file: &std::fs::Metadata) -> u64 {
     file.len().min(file.blocks() * 512)
 }
 
-fn gaps(file: &File, bytes: u64) -> io::Result<Vec<Gap>> {
+fn gaps(file: &File, bytes: u64) -> io::Result<Vec<UnallocatedRange>> {
     let metadata = file.metadata()?;
     let length = metadata.len().min(bytes);
     let mut gaps = Vec::new();
@@ -120,11 +120,11 @@ fn gaps(file: &File, bytes: u64) -> io::Result<Vec<Gap>> {
         for extent in &extents {
             let range = extent.logical.max(offset)..length.min(extent.logical + extent.length);
             if offset < range.start {
-                gaps.push(Gap { range: offset..range.start, is_shared: false });
+                gaps.push(UnallocatedRange { range: offset..range.start, is_shared: false });
             }
             offset = range.end;
             if extent.flags & FIEMAP_EXTENT_SHARED != 0 {
-                gaps.push(Gap { range, is_shared: true });
+                gaps.push(UnallocatedRange { range, is_shared: true });
             }
         }
         if extents.len() < EXTENTS_AT_ONCE {
@@ -132,12 +132,12 @@ fn gaps(file: &File, bytes: u64) -> io::Result<Vec<Gap>> {
         }
     }
     if offset < bytes {
-        gaps.push(Gap { range: offset..bytes, is_shared: false });
+        gaps.push(UnallocatedRange { range: offset..bytes, is_shared: false });
     }
     Ok(gaps)
 }
 
-fn fill(file: &File, gap: &Gap) -> io::Result<()> {
+fn fill(file: &File, gap: &UnallocatedRange) -> io::Result<()> {
     let mode = if gap.is_shared { libc::FALLOC_FL_UNSHARE_RANGE } else { 0 };
     let filled = match fallocate(file, mode, gap.range.clone()) {
         // btrfs cannot unshare.
@@ -151,15 +151,15 @@ fn fill(file: &File, gap: &Gap) -> io::Result<()> {
 }
 
 #[allow(unsafe_code)]
-fn extents(file: &File, range: Range<u64>) -> io::Result<Vec<Extent>> {
-    let mut map = ExtentMap {
+fn extents(file: &File, range: Range<u64>) -> io::Result<Vec<FiemapExtent>> {
+    let mut map = Fiemap {
         start: range.start,
         length: range.end - range.start,
         flags: 0,
         found: 0,
         capacity: EXTENTS_AT_ONCE as u32,
         reserved: 0,
-        extents: [Extent::default(); EXTENTS_AT_ONCE],
+        extents: [FiemapExtent::default(); EXTENTS_AT_ONCE],
     };
     // SAFETY: `file` keeps the descriptor open, and `map` has room for as many extents as it says.
     if unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP as libc::Ioctl, &raw mut map) } != 0 {
@@ -186,8 +186,8 @@ mod tests {
         }
         file.sync_all().unwrap();
         let before = std::fs::read(&path).unwrap();
-        assert!(!complete_beside_reserve(&path, 16 << 20, u64::MAX).unwrap());
-        assert!(complete_beside_reserve(&path, 16 << 20, 0).unwrap());
+        assert!(!allocate_above_reserve(&path, 16 << 20, u64::MAX).unwrap());
+        assert!(allocate_above_reserve(&path, 16 << 20, 0).unwrap());
         assert_eq!(allocated_bytes(&file.metadata().unwrap()), 16 << 20);
         assert_eq!(gaps(&file, 16 << 20).unwrap(), []);
         assert!(std::fs::read(&path).unwrap().starts_with(&before));

@@ -25,7 +25,7 @@ use crate::log_files::LogFiles;
 /// Bytes of one transfer when measuring bandwidth.
 const TRANSFER_BYTES: usize = 1 << 20;
 /// Size of the file that single flushes overwrite again and again.
-const FLOOR_BYTES: u64 = 16 << 20;
+const BASELINE_FILE_BYTES: u64 = 16 << 20;
 
 /// Measured times, in ascending order.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ pub struct FlushRun {
 /// Measures 4 KiB writes through the page cache, each followed by fdatasync, to blocks that were written before. This is how a
 /// log without O_DIRECT becomes durable, and the latency by which disks are compared.
 pub fn fdatasync_latency(dir: &Path, count: usize) -> io::Result<Samples> {
-    let scratch = Scratch::new(dir)?;
+    let scratch = ScratchDir::new(dir)?;
     let path = scratch.path.join("fdatasync");
     written_file(&path)?;
     let file = OpenOptions::new().read(true).write(true).open(&path)?;
@@ -98,27 +98,27 @@ pub fn fdatasync_latency(dir: &Path, count: usize) -> io::Result<Samples> {
 
 /// Measures blocking pwritev2 calls of `bytes` (whole blocks) with O_DIRECT and RWF_DSYNC, to blocks that were written before. No
 /// log and no store can be faster.
-pub fn flush_floor(dir: &Path, bytes: usize, count: usize) -> io::Result<Samples> {
-    let mut file = FloorFile::new(dir, bytes)?;
+pub fn flush_baseline(dir: &Path, bytes: usize, count: usize) -> io::Result<Samples> {
+    let mut file = BaselineFile::new(dir, bytes)?;
     sample(count, bytes, |_| file.write())
 }
 
-/// The file of `flush_floor`. It is removed when it is dropped.
-pub struct FloorFile {
+/// The file of `flush_baseline`. It is removed when it is dropped.
+pub struct BaselineFile {
     file: File,
     block: AlignedBytes,
     offset: u64, // of the next write
-    _scratch: Scratch,
+    _scratch: ScratchDir,
 }
 
-impl FloorFile {
+impl BaselineFile {
     /// A file in `dir` for writes of `bytes` (whole blocks).
-    pub fn new(dir: &Path, bytes: usize) -> io::Result<FloorFile> {
-        let scratch = Scratch::new(dir)?;
+    pub fn new(dir: &Path, bytes: usize) -> io::Result<BaselineFile> {
+        let scratch = ScratchDir::new(dir)?;
         let file = written_file(&scratch.path.join("floor"))?;
         let mut block = AlignedBytes::new(bytes);
         block.bytes_mut().fill(0xa5);
-        Ok(FloorFile { file, block, offset: 0, _scratch: scratch })
+        Ok(BaselineFile { file, block, offset: 0, _scratch: scratch })
     }
 
     /// Writes the next place durably.
@@ -129,17 +129,17 @@ impl FloorFile {
     /// The same with fewer bytes than the file was made for, rounded up to whole blocks.
     pub fn write_only(&mut self, bytes: usize) -> io::Result<()> {
         let blocks = &self.block.bytes()[..bytes.next_multiple_of(BLOCK_BYTES)];
-        let offset = if self.offset + blocks.len() as u64 > FLOOR_BYTES { 0 } else { self.offset };
+        let offset = if self.offset + blocks.len() as u64 > BASELINE_FILE_BYTES { 0 } else { self.offset };
         self.offset = offset + blocks.len() as u64;
         write_durable(&self.file, blocks, offset)
     }
 }
 
-/// Times `write` for one place after the other in a file of `FLOOR_BYTES`, starting over at its end.
+/// Times `write` for one place after the other in a file of `BASELINE_FILE_BYTES`, starting over at its end.
 fn sample(count: usize, bytes: usize, mut write: impl FnMut(u64) -> io::Result<()>) -> io::Result<Samples> {
     let mut samples = Vec::with_capacity(count);
     for number in 0..count as u64 {
-        let offset = number % (FLOOR_BYTES / bytes as u64) * bytes as u64;
+        let offset = number % (BASELINE_FILE_BYTES / bytes as u64) * bytes as u64;
         let started = Instant::now();
         write(offset)?;
         samples.push(started.elapsed());
@@ -149,7 +149,7 @@ fn sample(count: usize, bytes: usize, mut write: impl FnMut(u64) -> io::Result<(
 
 /// Measures sequential transfers of 1 MiB, `bytes` in total, with `in_flight` of them at a time.
 pub fn bandwidth(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<Bandwidth> {
-    let scratch = Scratch::new(dir)?;
+    let scratch = ScratchDir::new(dir)?;
     let pieces = bytes.div_ceil(TRANSFER_BYTES as u64);
     let file = direct_file(&scratch.path.join("bandwidth"), pieces * TRANSFER_BYTES as u64)?;
     let write = timed_transfers(
@@ -165,7 +165,7 @@ pub fn bandwidth(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<Bandwid
 
 /// Measures durable writes of 1 MiB like `bandwidth`, and then copies, which read each piece first. Returns the bytes per second of both.
 pub fn durable_bandwidths(dir: &Path, bytes: u64, in_flight: usize) -> io::Result<(f64, f64)> {
-    let scratch = Scratch::new(dir)?;
+    let scratch = ScratchDir::new(dir)?;
     let pieces = bytes.div_ceil(TRANSFER_BYTES as u64);
     let file = |name| direct_file(&scratch.path.join(name), pieces * TRANSFER_BYTES as u64);
     let (source, target) = (file("source")?, file("target")?);
@@ -187,11 +187,11 @@ pub fn log_flushes(
     record_bytes: usize,
     time: Duration,
 ) -> io::Result<FlushRun> {
-    let scratch = Scratch::new(dir)?;
+    let scratch = ScratchDir::new(dir)?;
     let data_dir = DataDir::open(&scratch.path.join("node"), NodeId(1), 1, true).map_err(io::Error::other)?;
     let files = LogFiles::open(&data_dir).map_err(io::Error::other)?;
     crate::machine::raise_memlock();
-    let handle = executor::spawn("bench-log", move || drive(method, files, batch, record_bytes, time));
+    let handle = executor::spawn("bench-log", move || run_flushes(method, files, batch, record_bytes, time));
     let outcome = handle.map_err(io::Error::other)?.join();
     let (flushes, elapsed) = outcome.map_err(|_| io::Error::other("the executor panicked"))??;
     #[allow(clippy::cast_precision_loss)]
@@ -199,7 +199,7 @@ pub fn log_flushes(
     Ok(FlushRun { method, batch, flushes: Samples::new(flushes), records_per_second })
 }
 
-async fn drive(
+async fn run_flushes(
     method: FlushMethod,
     files: LogFiles,
     batch: usize,
@@ -254,22 +254,22 @@ fn prepare_ahead(device: &LogDevice, segment: SegmentId) -> glommio::Task<io::Re
 }
 
 /// A directory that is removed when this value is dropped.
-struct Scratch {
+struct ScratchDir {
     path: PathBuf,
 }
 
-impl Scratch {
-    fn new(dir: &Path) -> io::Result<Scratch> {
+impl ScratchDir {
+    fn new(dir: &Path) -> io::Result<ScratchDir> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = dir.join(format!("helio-bench-{}-{number}", std::process::id()));
         fs::create_dir_all(dir)?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
-        Ok(Scratch { path })
+        Ok(ScratchDir { path })
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove the files of the measurement");
@@ -280,16 +280,16 @@ impl Drop for Scratch {
 fn direct_file(path: &Path, bytes: u64) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let file = options.read(true).write(true).create_new(true).custom_flags(libc::O_DIRECT).open(path)?;
-    crate::allocation::complete(&file, bytes)?;
+    crate::allocation::allocate(&file, bytes)?;
     file.sync_all()?;
     Ok(file)
 }
 
-/// A file of `FLOOR_BYTES` zeros, durable, none of them in the page cache.
+/// A file of `BASELINE_FILE_BYTES` zeros, durable, none of them in the page cache.
 fn written_file(path: &Path) -> io::Result<File> {
-    let file = direct_file(path, FLOOR_BYTES)?;
+    let file = direct_file(path, BASELINE_FILE_BYTES)?;
     let zeros = AlignedBytes::new(TRANSFER_BYTES);
-    for offset in (0..FLOOR_BYTES).step_by(TRANSFER_BYTES) {
+    for offset in (0..BASELINE_FILE_BYTES).step_by(TRANSFER_BYTES) {
         file.write_all_at(zeros.bytes(), offset)?;
     }
     file.sync_all()?;
@@ -384,7 +384,7 @@ mod tests {
     #[test]
     fn limits_are_measured_and_no_files_are_left() {
         let dir = test_dir();
-        assert_eq!(flush_floor(dir.path(), 4096, 20).unwrap().ascending().len(), 20);
+        assert_eq!(flush_baseline(dir.path(), 4096, 20).unwrap().ascending().len(), 20);
         assert_eq!(fdatasync_latency(dir.path(), 20).unwrap().ascending().len(), 20);
         let rates = bandwidth(dir.path(), 4 << 20, 4).unwrap();
         assert!(rates.write > 0.0 && rates.read > 0.0);

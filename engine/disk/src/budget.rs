@@ -16,29 +16,31 @@ use std::task::{Context, Poll, Waker};
 
 /// A budget of units, shared by clones.
 #[derive(Clone, Debug)]
-pub struct Budget {
-    state: Rc<RefCell<State>>,
+pub struct FairSemaphore {
+    state: Rc<RefCell<SemaphoreState>>,
 }
 
 #[derive(Debug)]
-struct State {
+struct SemaphoreState {
     total: u64,
     free: u64,
     next_waiter: u64,
     queue: VecDeque<(u64, Option<Waker>)>,
 }
 
-impl State {
+impl SemaphoreState {
     /// Call this after every change that may let the first waiter continue.
     fn front_waker(&mut self) -> Option<Waker> {
         self.queue.front_mut().and_then(|(_, waker)| waker.take())
     }
 }
 
-impl Budget {
+impl FairSemaphore {
     /// With that many units, all free.
-    pub fn new(total: u64) -> Budget {
-        Budget { state: Rc::new(RefCell::new(State { total, free: total, next_waiter: 0, queue: VecDeque::new() })) }
+    pub fn new(total: u64) -> FairSemaphore {
+        FairSemaphore {
+            state: Rc::new(RefCell::new(SemaphoreState { total, free: total, next_waiter: 0, queue: VecDeque::new() })),
+        }
     }
 
     /// Units that are free now.
@@ -49,7 +51,7 @@ impl Budget {
     /// Waits until `units` are free and all earlier requests are served.
     pub fn acquire(&self, units: u64) -> Acquire {
         assert!(units <= self.state.borrow().total, "{units} units can never be free of {}", self.state.borrow().total);
-        Acquire { budget: self.clone(), units, waiter: None }
+        Acquire { semaphore: self.clone(), units, waiter: None }
     }
 
     /// Takes `units` if they are free and nobody waits.
@@ -59,21 +61,21 @@ impl Budget {
             return None;
         }
         state.free -= units;
-        Some(Permit { budget: self.clone(), units })
+        Some(Permit { semaphore: self.clone(), units })
     }
 }
 
 /// Units taken from a budget; given back on drop.
 #[derive(Debug)]
 pub struct Permit {
-    budget: Budget,
+    semaphore: FairSemaphore,
     units: u64,
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
         let waker = {
-            let mut state = self.budget.state.borrow_mut();
+            let mut state = self.semaphore.state.borrow_mut();
             state.free += self.units;
             assert!(state.free <= state.total, "free {} total {}", state.free, state.total);
             state.front_waker()
@@ -85,11 +87,11 @@ impl Drop for Permit {
     }
 }
 
-/// See [`Budget::acquire`].
+/// See [`FairSemaphore::acquire`].
 #[derive(Debug)]
 #[must_use = "nothing is taken before it is awaited"]
 pub struct Acquire {
-    budget: Budget,
+    semaphore: FairSemaphore,
     units: u64,
     // Some: this future waits in the queue under that number.
     waiter: Option<u64>,
@@ -100,7 +102,7 @@ impl Future for Acquire {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Permit> {
         let this = self.get_mut();
-        let mut state = this.budget.state.borrow_mut();
+        let mut state = this.semaphore.state.borrow_mut();
         let first = match (this.waiter, state.queue.front()) {
             (Some(number), Some((front, _))) => number == *front,
             (None, front) => front.is_none(),
@@ -118,7 +120,7 @@ impl Future for Acquire {
             if let Some(waker) = waker {
                 waker.wake();
             }
-            return Poll::Ready(Permit { budget: this.budget.clone(), units: this.units });
+            return Poll::Ready(Permit { semaphore: this.semaphore.clone(), units: this.units });
         }
         match this.waiter {
             None => {
@@ -140,7 +142,7 @@ impl Drop for Acquire {
     fn drop(&mut self) {
         let Some(number) = self.waiter else { return };
         let waker = {
-            let mut state = self.budget.state.borrow_mut();
+            let mut state = self.semaphore.state.borrow_mut();
             let was_front = state.queue.front().is_some_and(|(front, _)| *front == number);
             state.queue.retain(|(other, _)| *other != number);
             if was_front { state.front_waker() } else { None }
@@ -168,28 +170,28 @@ mod tests {
     #[test]
     fn a_large_request_is_not_overtaken_by_small_ones() {
         executor::run("budget", async {
-            let budget = Budget::new(4);
-            let held = budget.acquire(3).await;
+            let semaphore = FairSemaphore::new(4);
+            let held = semaphore.acquire(3).await;
             let order = Rc::new(RefCell::new(Vec::new()));
             let tasks: Vec<_> = [4u64, 1]
                 .into_iter()
                 .map(|units| {
-                    let (budget, order) = (budget.clone(), order.clone());
+                    let (semaphore, order) = (semaphore.clone(), order.clone());
                     spawn_local(async move {
-                        let _permit = budget.acquire(units).await;
+                        let _permit = semaphore.acquire(units).await;
                         order.borrow_mut().push(units);
                     })
                 })
                 .collect();
             settle().await;
             assert!(order.borrow().is_empty(), "one unit is free, but the request for four came first");
-            assert!(budget.try_acquire(1).is_none());
+            assert!(semaphore.try_acquire(1).is_none());
             drop(held);
             for task in tasks {
                 task.await;
             }
             assert_eq!(*order.borrow(), [4, 1]);
-            assert_eq!(budget.free(), 4);
+            assert_eq!(semaphore.free(), 4);
         })
         .unwrap();
     }
@@ -197,12 +199,12 @@ mod tests {
     #[test]
     fn a_waiter_that_is_dropped_lets_the_next_one_in() {
         executor::run("budget", async {
-            let budget = Budget::new(1);
-            let held = budget.acquire(1).await;
+            let semaphore = FairSemaphore::new(1);
+            let held = semaphore.acquire(1).await;
             let served = Rc::new(Cell::new(false));
-            let waiting = budget.clone();
+            let waiting = semaphore.clone();
             let leaver = spawn_local(async move { drop(waiting.acquire(1).await) });
-            let (waiting, flag) = (budget.clone(), served.clone());
+            let (waiting, flag) = (semaphore.clone(), served.clone());
             let stayer = spawn_local(async move {
                 let _permit = waiting.acquire(1).await;
                 flag.set(true);
@@ -213,7 +215,7 @@ mod tests {
             leaver.cancel().await;
             stayer.await;
             assert!(served.get());
-            assert_eq!(budget.free(), 1);
+            assert_eq!(semaphore.free(), 1);
         })
         .unwrap();
     }

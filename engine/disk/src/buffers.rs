@@ -19,12 +19,12 @@ use glommio::io::DmaBuffer;
 use logic::image::store::layout::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, DMA_BUFFER_BYTES};
 
-use crate::budget::{Budget, Permit};
-use crate::loans::{Borrowed, Lent};
+use crate::budget::{FairSemaphore, Permit};
+use crate::loans::{BorrowedBuffer, LentBuffer};
 
 /// Whole blocks that a chunk with this payload takes, in memory and on disk.
 #[must_use]
-pub fn blocks_of(payload_bytes: usize) -> u32 {
+pub fn blocks_for(payload_bytes: usize) -> u32 {
     assert!(payload_bytes <= CHUNK_BYTES_MAX, "payload of {payload_bytes} bytes");
     u32::try_from((CHUNK_HEADER_BYTES + payload_bytes).div_ceil(BLOCK_BYTES)).expect("at most 257 blocks")
 }
@@ -32,12 +32,12 @@ pub fn blocks_of(payload_bytes: usize) -> u32 {
 /// The chunk buffers of one core. Clones share the pool; belongs to one executor.
 #[derive(Clone)]
 pub struct BufferPool {
-    inner: Rc<Pool>,
+    inner: Rc<BufferPoolInner>,
 }
 
-struct Pool {
+struct BufferPoolInner {
     budget_bytes: u64,
-    room: Budget,
+    capacity: FairSemaphore,
     read_bytes: Cell<u64>,
 }
 
@@ -47,9 +47,9 @@ impl BufferPool {
     pub fn new(budget_bytes: u64) -> BufferPool {
         let budget_bytes = budget_bytes.max(DMA_BUFFER_BYTES as u64);
         BufferPool {
-            inner: Rc::new(Pool {
+            inner: Rc::new(BufferPoolInner {
                 budget_bytes,
-                room: Budget::new(budget_bytes / BLOCK_BYTES as u64),
+                capacity: FairSemaphore::new(budget_bytes / BLOCK_BYTES as u64),
                 read_bytes: Cell::new(0),
             }),
         }
@@ -59,34 +59,34 @@ impl BufferPool {
     ///
     /// Header and padding are zero. The payload holds old bytes: overwrite all of it.
     pub async fn take(&self, payload_bytes: usize) -> ChunkBuffer {
-        let blocks = blocks_of(payload_bytes);
-        let permit = self.inner.room.acquire(u64::from(blocks)).await;
+        let blocks = blocks_for(payload_bytes);
+        let permit = self.inner.capacity.acquire(u64::from(blocks)).await;
         self.fill(blocks, payload_bytes, permit)
     }
 
     /// Room for a buffer whose permit was dropped. Waits like `take`.
     pub async fn readmit(&self, buffer: &mut ChunkBuffer) {
-        buffer.permit = Some(self.inner.room.acquire(u64::from(buffer.blocks())).await);
+        buffer.permit = Some(self.inner.capacity.acquire(u64::from(buffer.blocks())).await);
     }
 
     /// The buffer that another core has lent. Waits like `take`.
-    pub async fn borrow(&self, lent: Lent) -> ChunkBuffer {
-        let permit = self.inner.room.acquire((lent.bytes() / BLOCK_BYTES) as u64).await;
-        ChunkBuffer::new(Memory::Borrowed(lent.admit()), Some(permit))
+    pub async fn borrow(&self, lent: LentBuffer) -> ChunkBuffer {
+        let permit = self.inner.capacity.acquire((lent.bytes() / BLOCK_BYTES) as u64).await;
+        ChunkBuffer::new(BufferMemory::Borrowed(lent.admit()), Some(permit))
     }
 
     /// As `take`, but `None` instead of waiting.
     #[must_use]
     pub fn try_take(&self, payload_bytes: usize) -> Option<ChunkBuffer> {
-        let blocks = blocks_of(payload_bytes);
-        let permit = self.inner.room.try_acquire(u64::from(blocks))?;
+        let blocks = blocks_for(payload_bytes);
+        let permit = self.inner.capacity.try_acquire(u64::from(blocks))?;
         Some(self.fill(blocks, payload_bytes, permit))
     }
 
     /// Bytes of all buffers in use, including those from reads.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        let taken_blocks = self.inner.budget_bytes / BLOCK_BYTES as u64 - self.inner.room.free();
+        let taken_blocks = self.inner.budget_bytes / BLOCK_BYTES as u64 - self.inner.capacity.free();
         taken_blocks * BLOCK_BYTES as u64 + self.inner.read_bytes.get()
     }
 
@@ -102,14 +102,14 @@ impl BufferPool {
         let mut dma = allocate_dma_buffer_global(bytes);
         dma.as_bytes_mut()[..CHUNK_HEADER_BYTES].fill(0);
         dma.as_bytes_mut()[CHUNK_HEADER_BYTES + payload_bytes..].fill(0);
-        ChunkBuffer::new(Memory::Taken(Rc::new(dma)), Some(permit))
+        ChunkBuffer::new(BufferMemory::Taken(Rc::new(dma)), Some(permit))
     }
 
     /// Wraps the buffer of a finished read. It is read-only, and counted until it is dropped.
     pub(crate) fn adopt_read(&self, dma: DmaBuffer) -> ChunkBuffer {
         let bytes = dma.len() as u64;
         self.inner.read_bytes.set(self.inner.read_bytes.get() + bytes);
-        ChunkBuffer::new(Memory::Read(dma, self.inner.clone()), None)
+        ChunkBuffer::new(BufferMemory::Read(dma, self.inner.clone()), None)
     }
 }
 
@@ -123,29 +123,29 @@ impl fmt::Debug for BufferPool {
 ///
 /// Fill it before you share it as `Rc<ChunkBuffer>`.
 pub struct ChunkBuffer {
-    memory: Memory,
+    memory: BufferMemory,
     permit: Option<Permit>,
     has_header: Cell<bool>, // false once the header was written, or the right to write it was lent
 }
 
-enum Memory {
+enum BufferMemory {
     /// From the global allocator. Shared only while the kernel uses it.
     Taken(Rc<DmaBuffer>),
     /// From a read, and counted by its pool; glommio makes it read-only.
-    Read(DmaBuffer, Rc<Pool>),
+    Read(DmaBuffer, Rc<BufferPoolInner>),
     /// Of another core.
-    Borrowed(Borrowed),
+    Borrowed(BorrowedBuffer),
 }
 
 impl ChunkBuffer {
-    fn new(memory: Memory, permit: Option<Permit>) -> ChunkBuffer {
+    fn new(memory: BufferMemory, permit: Option<Permit>) -> ChunkBuffer {
         ChunkBuffer { memory, permit, has_header: Cell::new(true) }
     }
 
     /// All bytes, to fill. Panics unless the buffer is fresh from `take`.
     #[must_use]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
-        let Memory::Taken(dma) = &mut self.memory else { panic!("read and borrowed buffers are read-only") };
+        let BufferMemory::Taken(dma) = &mut self.memory else { panic!("read and borrowed buffers are read-only") };
         Rc::get_mut(dma).expect("filled before it is shared").as_bytes_mut()
     }
 
@@ -189,20 +189,20 @@ impl ChunkBuffer {
     /// The right to write the header. There is one at most, for all cores.
     pub(crate) fn take_header(&self) -> Option<&Rc<DmaBuffer>> {
         let writable = match &self.memory {
-            Memory::Taken(dma) => Some(dma),
-            Memory::Read(..) => None,
-            Memory::Borrowed(borrowed) => borrowed.alias.as_ref(),
+            BufferMemory::Taken(dma) => Some(dma),
+            BufferMemory::Read(..) => None,
+            BufferMemory::Borrowed(borrowed) => borrowed.alias.as_ref(),
         };
         writable.filter(|_| self.has_header.take())
     }
 
     /// Header, payload and padding; whole blocks.
     pub(crate) fn span(&self) -> *const [u8] {
-        let of = |dma: &DmaBuffer| ptr::slice_from_raw_parts(dma.as_ptr(), dma.len());
+        let span_of = |dma: &DmaBuffer| ptr::slice_from_raw_parts(dma.as_ptr(), dma.len());
         match &self.memory {
-            Memory::Taken(dma) => of(dma),
-            Memory::Read(dma, _) => of(dma),
-            Memory::Borrowed(borrowed) => borrowed.span,
+            BufferMemory::Taken(dma) => span_of(dma),
+            BufferMemory::Read(dma, _) => span_of(dma),
+            BufferMemory::Borrowed(borrowed) => borrowed.span,
         }
     }
 
@@ -229,7 +229,7 @@ impl fmt::Debug for ChunkBuffer {
 
 impl Drop for ChunkBuffer {
     fn drop(&mut self) {
-        if let Memory::Read(dma, pool) = &self.memory {
+        if let BufferMemory::Read(dma, pool) = &self.memory {
             pool.read_bytes.set(pool.read_bytes.get() - dma.len() as u64);
         }
     }
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn take_waits_for_room_and_buffers_still_in_use_are_not_reused() {
+    fn take_waits_for_capacity_and_buffers_still_in_use_are_not_reused() {
         executor::run("buffers", async {
             let pool = BufferPool::new(0);
             assert_eq!(pool.budget_bytes(), DMA_BUFFER_BYTES as u64, "one buffer always fits");

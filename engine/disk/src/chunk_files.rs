@@ -27,25 +27,25 @@ use logic::image::store::layout::{
     DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of, first_file,
 };
 use logic::image::store::slot::{Slot, damaged_slots, entries_in, signature_at, slots_in, table_of};
-use logic::seam::io::{DiskError, DriveId, Extent, FileId, Room};
-use logic::seam::start::ChunkFileStart;
+use logic::seam::io::{DiskError, DriveId, Extent, FileId, FilesystemSpace};
+use logic::seam::start::ChunkFileIndex;
 use proto::ids::CoreId;
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES, SECTOR_BYTES};
 
 use crate::allocation;
-use crate::budget::{Acquire, Budget};
+use crate::budget::{Acquire, FairSemaphore};
 use crate::buffers::{BufferPool, ChunkBuffer};
 use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
-use crate::error::{Outcome, from_glommio, is_device_fault, is_forbidden, outcome};
+use crate::error::{DiskOutcome, from_glommio, is_device_fault, is_forbidden, outcome};
 use crate::inventory;
 use crate::machine;
-use crate::new_file::{self, NewFile};
+use crate::new_file::{self, FileSpec};
 use crate::open_files::OpenFiles;
 use crate::reading;
-use crate::repair::{Repair, lengthen};
+use crate::repair::{FileRepair, lengthen};
 use crate::write_depth::WriteDepth;
 
 /// Maximum reads, or writes, under way: well below the 128 entries of io_uring, and enough for any disk of today.
@@ -57,7 +57,7 @@ const SCAN_PIECE_BYTES: usize = 1 << 20;
 /// Unreadable blocks of a file that may be skipped. With more, the file counts as unreadable, and is left as it is.
 pub(crate) const SKIPS_MAX: u32 = 1024;
 /// Least time between two messages about failed reads, which are tried again and again.
-const COMPLAINT_PAUSE: Duration = Duration::from_secs(10);
+const ERROR_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Files whose names are checked at a time.
 const CHECKED_FILES_MAX: usize = 64;
 
@@ -121,16 +121,16 @@ impl ChunkOpenError {
 #[derive(Debug)]
 pub struct FoundChunkFile {
     /// What it holds.
-    pub start: ChunkFileStart,
+    pub start: ChunkFileIndex,
     /// The repairs it needs.
-    pub repairs: Vec<Repair>,
+    pub repairs: Vec<FileRepair>,
     /// Slots of its table that can be neither read nor believed.
     pub damaged_slots: usize,
-    /// Its slot table on disk is not complete: `mend` writes it.
+    /// Its slot table on disk is not complete: `repair` writes it.
     pub is_open: bool,
 }
 
-pub(crate) fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> ChunkOpenError {
+pub(crate) fn system_error(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> ChunkOpenError {
     let path = path.to_owned();
     move |error| ChunkOpenError::System { path, action, error }
 }
@@ -138,21 +138,21 @@ pub(crate) fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error
 /// The chunk files of one core, open. Clones share them; belongs to that core's executor.
 #[derive(Clone)]
 pub struct ChunkFiles {
-    inner: Rc<Inner>,
+    inner: Rc<ChunkFilesInner>,
 }
 
-struct Inner {
+struct ChunkFilesInner {
     dir: DataDirView,
     core: CoreId,
     pool: BufferPool,
     known: RefCell<BTreeSet<FileId>>,
     without_inodes: RefCell<BTreeSet<DriveId>>,
     open: RefCell<OpenFiles>,
-    opening: BTreeMap<DriveId, Budget>, // one file at a time, so that many reads of it share a descriptor
-    reading: BTreeMap<DriveId, Budget>,
-    writing: BTreeMap<DriveId, Budget>,
-    beside_log: WriteDepth,
-    complained: Cell<Option<Instant>>,
+    opening: BTreeMap<DriveId, FairSemaphore>, // one file at a time, so that many reads of it share a descriptor
+    reading: BTreeMap<DriveId, FairSemaphore>,
+    writing: BTreeMap<DriveId, FairSemaphore>,
+    log_drive_depth: WriteDepth,
+    last_error_logged: Cell<Option<Instant>>,
 }
 
 impl ChunkFiles {
@@ -164,8 +164,8 @@ impl ChunkFiles {
         let dir = dir.view().clone();
         let mut files = Vec::new();
         for (drive, core_dir) in dir.core_dirs(core) {
-            tidy(&core_dir)?;
-            files.extend(chunk_files_in(drive, &core_dir).map_err(failed(&core_dir, "list it"))?);
+            clean_core_dir(&core_dir)?;
+            files.extend(chunk_files_in(drive, &core_dir).map_err(system_error(&core_dir, "list it"))?);
         }
         Ok(files
             .into_iter()
@@ -173,11 +173,11 @@ impl ChunkFiles {
     }
 
     /// Restores the length of a file, writes its slot table and closes it, durably. Idempotent. Blocking; call it before the file is used.
-    pub fn mend(dir: &DataDir, core: CoreId, found: &ChunkFileStart) -> Result<(), ChunkOpenError> {
+    pub fn repair(dir: &DataDir, core: CoreId, found: &ChunkFileIndex) -> Result<(), ChunkOpenError> {
         let path = dir.view().chunk_path(core, found.file);
         let (node, file, signature) = (dir.view().node(), found.file, found.signature);
         let header = ChunkFileHeader { node, core, file, signature, is_open: false, list: None }.encode();
-        mend(&path, &header, &found.table).map_err(failed(&path, "repair it"))
+        repair(&path, &header, &found.table).map_err(system_error(&path, "repair it"))
     }
 
     /// As `load`, but changes nothing, and goes on after unreadable blocks, and after a drive that cannot be listed. For inspectors; a running node may write
@@ -185,7 +185,7 @@ impl ChunkFiles {
     pub fn inspect(dir: &DataDirView, core: CoreId) -> impl Iterator<Item = Result<FoundChunkFile, ChunkOpenError>> {
         let files = dir.core_dirs(core).flat_map(|(drive, core_dir)| match chunk_files_in(drive, &core_dir) {
             Ok(files) => files.into_iter().map(Ok).collect(),
-            Err(error) => vec![Err(failed(&core_dir, "list it")(error))],
+            Err(error) => vec![Err(system_error(&core_dir, "list it")(error))],
         });
         files.filter_map(move |file| match file.map(|file| load_file(dir, core, file, SKIPS_MAX)) {
             // Its node has removed it meanwhile.
@@ -216,11 +216,11 @@ impl ChunkFiles {
     #[must_use]
     pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
         let dir = dir.view().clone();
-        let budgets = |units| dir.drives().map(|(drive, _)| (drive, Budget::new(units))).collect();
+        let budgets = |units| dir.drives().map(|(drive, _)| (drive, FairSemaphore::new(units))).collect();
         let [opening, reading, writing] = [1, IO_UNITS_MAX, IO_UNITS_MAX].map(budgets);
         let open_max = descriptors::chunk_files_max(descriptors::limit().unwrap_or(0), dir.cores());
         let open = RefCell::new(OpenFiles::new(open_max as usize));
-        let inner = Inner {
+        let inner = ChunkFilesInner {
             dir,
             core,
             pool,
@@ -230,8 +230,8 @@ impl ChunkFiles {
             opening,
             reading,
             writing,
-            beside_log: WriteDepth::new(IO_UNITS_MAX),
-            complained: Cell::default(),
+            log_drive_depth: WriteDepth::new(IO_UNITS_MAX),
+            last_error_logged: Cell::default(),
         };
         ChunkFiles { inner: Rc::new(inner) }
     }
@@ -263,18 +263,18 @@ impl ChunkFiles {
     }
 
     /// Creates a chunk file, open, which must not exist. Without disk space or a descriptor, no partial file is left.
-    pub async fn create(&self, file: FileId, signature: u64) -> Outcome<()> {
+    pub async fn create(&self, file: FileId, signature: u64) -> DiskOutcome<()> {
         let inner = &*self.inner;
         let path = inner.dir.chunk_path(inner.core, file);
         let header = inner.header(file, signature).encode();
-        let new = NewFile {
+        let new = FileSpec {
             bytes: FILE_BYTES,
             zeroed_bytes: DATA_OFFSET,
             header: &header,
             spare: None,
             has_time: &|_| false,
         };
-        match outcome(new_file::make(&path, new).await)? {
+        match outcome(new_file::create(&path, new).await)? {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
@@ -288,9 +288,9 @@ impl ChunkFiles {
         if drive_of(extent.file) != DriveId(0) {
             return self.write_now(extent, &chunks).await;
         }
-        let admission = self.inner.beside_log.admit().await;
+        let admission = self.inner.log_drive_depth.admit().await;
         self.write_now(extent, &chunks).await?;
-        self.inner.beside_log.on_written(admission, Instant::now());
+        self.inner.log_drive_depth.on_written(admission, Instant::now());
         Ok(())
     }
 
@@ -301,19 +301,19 @@ impl ChunkFiles {
         if let [(chunk, slot)] = chunks
             && let Some(in_place) = chunk.with_slot(slot)
         {
-            let _unit = self.inner.turn(extent.file).await;
+            let _unit = self.inner.write_permit(extent.file).await;
             return direct_io::write_shared(&file, in_place, offset_of(extent)).await;
         }
         let mut joined = allocate_dma_buffer_global(blocks as usize * BLOCK_BYTES);
         join(chunks, &mut joined);
-        let _unit = self.inner.turn(extent.file).await;
+        let _unit = self.inner.write_permit(extent.file).await;
         direct_io::write(&file, joined, offset_of(extent)).await
     }
 
     /// Allocates what a copy has left out of a file, unless that takes from the reserve. Returns whether it may be opened.
     pub async fn allocate(&self, file: FileId, reserve_bytes: u64) -> io::Result<bool> {
         let path = self.path(file);
-        new_file::blocking(move || allocation::complete_beside_reserve(&path, FILE_BYTES, reserve_bytes)).await
+        new_file::blocking(move || allocation::allocate_above_reserve(&path, FILE_BYTES, reserve_bytes)).await
     }
 
     /// Notes durably that a file gets new chunks.
@@ -328,7 +328,7 @@ impl ChunkFiles {
         let opened = self.inner.file(file)?;
         for (number, piece) in table.chunks(TABLE_PIECE_BYTES).enumerate() {
             let buffer = direct_io::padded(piece);
-            let _unit = self.inner.turn(file).await;
+            let _unit = self.inner.write_permit(file).await;
             direct_io::write(&opened, buffer, TABLE_OFFSET + (number * TABLE_PIECE_BYTES) as u64).await?;
         }
         let list = is_list.then(|| ((table.len() / SLOT_BYTES) as u32, crc32fast::hash(table)));
@@ -352,12 +352,12 @@ impl ChunkFiles {
         match self.inner.read(extent).await {
             Ok(result) => Ok(self.inner.pool.adopt_read(DmaBuffer::from(result))),
             Err(error) => {
-                if self.inner.complained.get().is_none_or(|then| then.elapsed() >= COMPLAINT_PAUSE) {
-                    self.inner.complained.set(Some(Instant::now()));
+                if self.inner.last_error_logged.get().is_none_or(|then| then.elapsed() >= ERROR_LOG_INTERVAL) {
+                    self.inner.last_error_logged.set(Some(Instant::now()));
                     let path = self.path(extent.file);
                     tracing::error!(path = %path.display(), %error, "cannot read a chunk; using other copies, and trying again");
                 }
-                Err(if is_forbidden(&error) { DiskError::Forbidden } else { reading::failure(&error) })
+                Err(if is_forbidden(&error) { DiskError::Forbidden } else { reading::classify_error(&error) })
             }
         }
     }
@@ -420,16 +420,18 @@ impl ChunkFiles {
     }
 
     /// Room for new files on a drive.
-    pub async fn room(&self, drive: DriveId) -> io::Result<Room> {
+    pub async fn free_space(&self, drive: DriveId) -> io::Result<FilesystemSpace> {
         let dir = self.inner.dir.clone();
-        let lacks_inodes =
-            move |room: Room, path: &Path| room.free_bytes == 0 && machine::lacks_inodes(path).unwrap_or(false);
-        let look = move || room(dir.drive_path(drive)).map(|room| (room, lacks_inodes(room, dir.drive_path(drive))));
+        let lacks_inodes = move |space: FilesystemSpace, path: &Path| {
+            space.free_bytes == 0 && machine::lacks_inodes(path).unwrap_or(false)
+        };
+        let look =
+            move || free_space(dir.drive_path(drive)).map(|space| (space, lacks_inodes(space, dir.drive_path(drive))));
         let found = executor::blocking(look).await;
         let mut without_inodes = self.inner.without_inodes.borrow_mut();
         without_inodes.remove(&drive);
         without_inodes.extend(matches!(found, Ok((_, true))).then_some(drive));
-        found.map(|(room, _)| room)
+        found.map(|(space, _)| space)
     }
 
     /// As `room` last found them.
@@ -440,9 +442,9 @@ impl ChunkFiles {
 }
 
 /// Room for new files on a drive. Blocking.
-pub fn room(drive: &Path) -> io::Result<Room> {
+pub fn free_space(drive: &Path) -> io::Result<FilesystemSpace> {
     // Without an inode there is no new file, however many bytes are free.
-    Ok(Room { free_bytes: if machine::lacks_inodes(drive)? { 0 } else { machine::free_bytes(drive)? } })
+    Ok(FilesystemSpace { free_bytes: if machine::lacks_inodes(drive)? { 0 } else { machine::free_bytes(drive)? } })
 }
 
 /// A file that is still in use is closed by the drop of its last user.
@@ -453,9 +455,9 @@ async fn close(file: Option<Rc<DmaFile>>) -> io::Result<()> {
     }
 }
 
-impl Inner {
+impl ChunkFilesInner {
     /// Waits until the file's drive takes another write.
-    fn turn(&self, file: FileId) -> Acquire {
+    fn write_permit(&self, file: FileId) -> Acquire {
         self.writing[&drive_of(file)].acquire(1)
     }
 
@@ -525,14 +527,14 @@ fn join(chunks: &[(Rc<ChunkBuffer>, [u8; SLOT_BYTES])], joined: &mut DmaBuffer) 
 }
 
 /// Removes the unfinished files of a core's directory, and makes the others' names durable.
-pub(crate) fn tidy(core_dir: &Path) -> Result<(), ChunkOpenError> {
-    remove_unfinished(core_dir).map_err(failed(core_dir, "remove unfinished files"))?;
-    sync_dir(core_dir).map_err(failed(core_dir, "sync it"))
+pub(crate) fn clean_core_dir(core_dir: &Path) -> Result<(), ChunkOpenError> {
+    remove_unfinished(core_dir).map_err(system_error(core_dir, "remove unfinished files"))?;
+    sync_dir(core_dir).map_err(system_error(core_dir, "sync it"))
 }
 
 /// Makes durable what an earlier process wrote.
 pub(crate) fn sync(path: &Path) -> Result<(), ChunkOpenError> {
-    reading::open(path).map_err(failed(path, "open it"))?.sync_data().map_err(failed(path, "sync it"))
+    reading::open(path).map_err(system_error(path, "open it"))?.sync_data().map_err(system_error(path, "sync it"))
 }
 
 /// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one. Up to `skips`
@@ -544,28 +546,28 @@ pub(crate) fn load_file(
     mut skips: u32,
 ) -> Result<FoundChunkFile, ChunkOpenError> {
     let path = dir.chunk_path(core, file);
-    let opened = reading::open(&path).map_err(failed(&path, "open it"))?;
-    let length = opened.metadata().map_err(failed(&path, "find its length"))?.len();
+    let opened = reading::open(&path).map_err(system_error(&path, "open it"))?;
+    let length = opened.metadata().map_err(system_error(&path, "find its length"))?.len();
     let mut sector = Box::new([0; SECTOR_BYTES]);
     read_ahead(&opened, false);
-    read_skipping(&opened, length, &mut sector[..], 0, &mut skips).map_err(failed(&path, "read its header"))?;
+    read_skipping(&opened, length, &mut sector[..], 0, &mut skips).map_err(system_error(&path, "read its header"))?;
     let mut repairs = Vec::new();
     let header = match ChunkFileHeader::decode(&sector) {
         Ok(found) if (found.node, found.core, found.file) == (dir.node(), core, file) => Some(found),
         Ok(found) => return Err(ChunkOpenError::NotOurs { path, found }),
         Err(ChunkHeaderError::Version { found }) => return Err(ChunkOpenError::Version { path, found }),
         Err(ChunkHeaderError::Damaged) => {
-            repairs.push(Repair::ChunkFileHeader { path: path.clone() });
+            repairs.push(FileRepair::ChunkFileHeader { path: path.clone() });
             None
         }
     };
     if length < FILE_BYTES {
-        repairs.push(Repair::ChunkFileLength { path: path.clone(), found: length });
+        repairs.push(FileRepair::ChunkFileLength { path: path.clone(), found: length });
     }
     let list = header.and_then(|header| header.list);
     let mut table = vec![0; list.map_or(TABLE_BYTES, |(count, _)| count.min(FILE_BLOCKS) as usize * SLOT_BYTES)];
     read_skipping(&opened, length, &mut table, TABLE_OFFSET, &mut skips)
-        .map_err(failed(&path, "read its slot table"))?;
+        .map_err(system_error(&path, "read its slot table"))?;
     let damaged_in = |header: &ChunkFileHeader| match list {
         Some((_, checksum)) if checksum == crc32fast::hash(&table) => 0,
         Some(_) => (table.len() / SLOT_BYTES - slots_in(&table, file, header.signature).count()).max(1),
@@ -573,11 +575,11 @@ pub(crate) fn load_file(
     };
     let is_complete = |header: &ChunkFileHeader| !header.is_open && damaged_in(header) == 0;
     if let Some(header) = header.filter(|header| is_complete(header) && length == FILE_BYTES) {
-        let start = ChunkFileStart { file, signature: header.signature, table };
+        let start = ChunkFileIndex { file, signature: header.signature, table };
         return Ok(FoundChunkFile { start, repairs, damaged_slots: 0, is_open: false });
     }
     read_ahead(&opened, true);
-    let front = read_fronts(&opened, length, &mut skips).map_err(failed(&path, "read it"))?;
+    let front = read_inline_slots(&opened, length, &mut skips).map_err(system_error(&path, "read it"))?;
     let signature = header.map_or_else(|| most_frequent_signature(file, &table, &front), |header| header.signature);
     // The table of an open file is of an earlier time.
     let damaged_slots = header.filter(|header| !header.is_open).map_or(0, |header| damaged_in(&header));
@@ -588,12 +590,12 @@ pub(crate) fn load_file(
     // Chunks that were cut off count as missing before anybody reads them.
     let is_there = |slot: &Slot| payload_offset(slot) + u64::from(slot.length) <= length;
     let table = table_of(slots_in(&table, file, signature).chain(in_front).filter(is_there), signature);
-    let start = ChunkFileStart { file, signature, table };
+    let start = ChunkFileIndex { file, signature, table };
     Ok(FoundChunkFile { start, repairs, damaged_slots, is_open: true })
 }
 
 /// What lies where the slot of a chunk would be, for every block of the data region.
-fn read_fronts(file: &File, length: u64, skips: &mut u32) -> io::Result<Vec<u8>> {
+fn read_inline_slots(file: &File, length: u64, skips: &mut u32) -> io::Result<Vec<u8>> {
     let mut fronts = Vec::with_capacity(TABLE_BYTES);
     let mut piece = vec![0; SCAN_PIECE_BYTES];
     for offset in (DATA_OFFSET..FILE_BYTES).step_by(SCAN_PIECE_BYTES) {
@@ -616,12 +618,12 @@ fn most_frequent_signature(file: FileId, table: &[u8], front: &[u8]) -> u64 {
 
 /// Fills unreadable blocks with bytes that are neither a header, a slot nor an empty slot, as long as `skips` last.
 fn read_skipping(file: &File, length: u64, bytes: &mut [u8], offset: u64, skips: &mut u32) -> io::Result<()> {
-    match read_what_is_there(file, length, bytes, offset) {
+    match read_up_to_end(file, length, bytes, offset) {
         Err(error) if *skips > 0 && is_device_fault(&error) => {}
         result => return result,
     }
     for (block, at) in bytes.chunks_mut(BLOCK_BYTES).zip((offset..).step_by(BLOCK_BYTES)) {
-        match read_what_is_there(file, length, block, at) {
+        match read_up_to_end(file, length, block, at) {
             Err(error) if *skips > 0 && is_device_fault(&error) => {
                 *skips -= 1;
                 block.fill(0xff);
@@ -632,16 +634,16 @@ fn read_skipping(file: &File, length: u64, bytes: &mut [u8], offset: u64, skips:
     Ok(())
 }
 
-fn read_what_is_there(file: &File, length: u64, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+fn read_up_to_end(file: &File, length: u64, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     let rest = usize::try_from(length.saturating_sub(offset)).unwrap_or(usize::MAX);
     let there = rest.min(bytes.len());
     file.read_exact_at(&mut bytes[..there], offset)
 }
 
-fn mend(path: &Path, header: &[u8; SECTOR_BYTES], table: &[u8]) -> io::Result<()> {
+fn repair(path: &Path, header: &[u8; SECTOR_BYTES], table: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let bytes = if file.metadata()?.len() < FILE_BYTES { FILE_BYTES } else { DATA_OFFSET };
-    lengthen(&mut file, |file| allocation::complete(file, bytes))?;
+    lengthen(&mut file, |file| allocation::allocate(file, bytes))?;
     file.write_all_at(table, TABLE_OFFSET)?;
     file.sync_data()?;
     // The whole block, or the kernel would read it first, and it may be unreadable.

@@ -7,7 +7,7 @@ use proto::ids::{Fingerprint, ImageId, NodeId, ObjectId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 
 use super::*;
-use crate::buffers::blocks_of;
+use crate::buffers::blocks_for;
 use crate::direct_io::join_all;
 use crate::test_dir::test_dir;
 
@@ -39,7 +39,7 @@ fn slot(block: u32, payload: usize, birth: u64) -> Slot {
     let length = payload as u32;
     let image = ImageId { session: SessionId(1), sequence: Sequence(birth) };
     let object = ObjectId { image, fingerprint: Fingerprint { length: length.into(), checksum: 5 } };
-    let extent = Extent { file: FILE, block, blocks: blocks_of(payload) };
+    let extent = Extent { file: FILE, block, blocks: blocks_for(payload) };
     Slot { object, chunk: 0, length, crc32: 1, crc64: 2, extent, birth }
 }
 
@@ -148,7 +148,7 @@ fn next_process_finds_the_chunks_of_an_open_file_in_front_of_them_and_those_of_a
     .unwrap();
     let found = load(&dir);
     assert_eq!((slots_of(&found[0]), found[0].is_open, found[0].damaged_slots), (written.to_vec(), true, 0));
-    ChunkFiles::mend(&dir, CORE, &found[0].start).unwrap();
+    ChunkFiles::repair(&dir, CORE, &found[0].start).unwrap();
     let again = load(&dir);
     assert_eq!((slots_of(&again[0]), again[0].is_open), (written.to_vec(), false));
     // The file is opened again, a chunk is replaced, and the file is closed with a table that lacks another.
@@ -207,8 +207,8 @@ fn chunk_keeps_its_address_from_the_buffer_to_the_disk_and_many_are_written_at_o
             assert_eq!(read.payload(1), [number as u8]);
             assert_eq!(read.span().addr() % SECTOR_BYTES, 0);
         }
-        let room = files.room(DriveId(0)).await.unwrap();
-        assert!(room.free_bytes > 0, "{room:?}");
+        let space = files.free_space(DriveId(0)).await.unwrap();
+        assert!(space.free_bytes > 0, "{space:?}");
     })
     .unwrap();
 }
@@ -241,13 +241,13 @@ fn changed(change: impl FnOnce(&File)) -> (tempfile::TempDir, DataDir, [Slot; 3]
         write_three(&files, &pool).await
     })
     .unwrap();
-    load(&dir).iter().for_each(|found| ChunkFiles::mend(&dir, CORE, &found.start).unwrap());
+    load(&dir).iter().for_each(|found| ChunkFiles::repair(&dir, CORE, &found.start).unwrap());
     change(&fs::OpenOptions::new().read(true).write(true).open(dir.view().chunk_path(CORE, FILE)).unwrap());
     (temp, dir, written)
 }
 
 /// Checks that an inspector predicts the repairs of a start, and that no repairs are left after them.
-fn check_repaired(dir: &DataDir, repairs: &[Repair], damaged_slots: usize, slots: &[Slot]) {
+fn check_repaired(dir: &DataDir, repairs: &[FileRepair], damaged_slots: usize, slots: &[Slot]) {
     let path = dir.view().chunk_path(CORE, FILE);
     let before = fs::read(&path).unwrap();
     let foreseen = ChunkFiles::inspect(dir.view(), CORE).next().unwrap().unwrap();
@@ -255,7 +255,7 @@ fn check_repaired(dir: &DataDir, repairs: &[Repair], damaged_slots: usize, slots
     assert_eq!((&foreseen.repairs[..], &found[0].repairs[..], &found[1].repairs[..]), (repairs, repairs, &[][..]));
     assert_eq!((foreseen.damaged_slots, slots_of(&found[0])), (damaged_slots, slots.to_vec()));
     assert!(found[0].is_open && fs::read(&path).unwrap() == before, "loading changes nothing");
-    ChunkFiles::mend(dir, CORE, &found[0].start).unwrap();
+    ChunkFiles::repair(dir, CORE, &found[0].start).unwrap();
     let again = &load(dir)[0];
     assert!(again.repairs.is_empty() && !again.is_open, "{:?}", again.repairs);
     assert_eq!((slots_of(again), fs::metadata(&path).unwrap().len()), (slots.to_vec(), FILE_BYTES));
@@ -265,7 +265,7 @@ fn check_repaired(dir: &DataDir, repairs: &[Repair], damaged_slots: usize, slots
 fn damaged_header_and_slots_are_written_again_and_no_chunk_is_lost() {
     let (_temp, dir, written) = changed(|file| file.write_all_at(&[0xee; 40], 4).unwrap());
     let path = dir.view().chunk_path(CORE, FILE);
-    check_repaired(&dir, &[Repair::ChunkFileHeader { path }], 0, &written);
+    check_repaired(&dir, &[FileRepair::ChunkFileHeader { path }], 0, &written);
     let (_temp, dir, written) =
         changed(|file| file.write_all_at(&[0xee; 40], TABLE_OFFSET + 5 * SLOT_BYTES as u64).unwrap());
     check_repaired(&dir, &[], 1, &written);
@@ -278,12 +278,12 @@ fn a_chunk_file_that_was_cut_off_gets_its_length_back_and_keeps_its_remaining_ch
     for (found, left) in [(data(50), 2), (data(4) + 777, 1), (TABLE_OFFSET + 5 * SLOT_BYTES as u64, 0)] {
         let (_temp, dir, written) = changed(|file| file.set_len(found).unwrap());
         let path = dir.view().chunk_path(CORE, FILE);
-        check_repaired(&dir, &[Repair::ChunkFileLength { path, found }], 0, &written[..left]);
+        check_repaired(&dir, &[FileRepair::ChunkFileLength { path, found }], 0, &written[..left]);
     }
     for found in [100, 0] {
         let (_temp, dir, _) = changed(|file| file.set_len(found).unwrap());
         let path = dir.view().chunk_path(CORE, FILE);
-        let repairs = [Repair::ChunkFileHeader { path: path.clone() }, Repair::ChunkFileLength { path, found }];
+        let repairs = [FileRepair::ChunkFileHeader { path: path.clone() }, FileRepair::ChunkFileLength { path, found }];
         check_repaired(&dir, &repairs, 0, &[]);
     }
 }
@@ -323,7 +323,7 @@ fn list_is_read_alone_and_no_damage_to_it_or_cut_while_it_is_written_loses_a_chu
             "none" => assert_eq!((&load(&dir)[0].start.table, load(&dir)[0].is_open), (&list, false)),
             "header" => {
                 zero(0);
-                check_repaired(&dir, &[Repair::ChunkFileHeader { path }], 0, &written);
+                check_repaired(&dir, &[FileRepair::ChunkFileHeader { path }], 0, &written);
             }
             _ => {
                 zero(TABLE_OFFSET);

@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use logic::image::store::layout::{FILE_BYTES, drive_of};
-use logic::seam::io::{ChunkFileStart, DriveId, FileId, Scanned};
+use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId};
 use proto::ids::CoreId;
 
 use crate::allocation;
-use crate::chunk_files::{self, ChunkFiles, ChunkOpenError, FoundChunkFile, SKIPS_MAX, failed};
+use crate::chunk_files::{self, ChunkFiles, ChunkOpenError, FoundChunkFile, SKIPS_MAX, system_error};
 use crate::dir::{DataDir, chunk_files_in, core_dir_in};
 use crate::drives;
 use crate::error::is_no_space;
@@ -30,8 +30,8 @@ pub struct ChunkScan {
     has_warned_of_space: bool,
     unread: Option<BTreeSet<FileId>>, // `None` until they were listed
     absent: BTreeSet<FileId>,
-    absent_drives: Vec<PathBuf>, // their entries in the inventory
-    unnoted: Vec<FileId>,        // the inventory lacks them
+    absent_drives: Vec<PathBuf>,   // their entries in the inventory
+    not_in_inventory: Vec<FileId>, // the inventory lacks them
     /// The last read that the device failed, or that was forbidden.
     pub read_error: Option<ChunkOpenError>,
     /// A write or sync that the device failed. Nothing more may be confirmed on the drive then.
@@ -51,7 +51,7 @@ impl ChunkScan {
             unread: None,
             absent: BTreeSet::new(),
             absent_drives: Vec::new(),
-            unnoted: Vec::new(),
+            not_in_inventory: Vec::new(),
             read_error: None,
             write_error: None,
         }
@@ -59,12 +59,14 @@ impl ChunkScan {
 
     /// How far it has come.
     #[must_use]
-    pub fn scanned(&self) -> Scanned {
+    pub fn scanned(&self) -> DriveScanResult {
         match self.unread.as_ref().map(BTreeSet::last) {
-            None => Scanned::Nothing,
-            Some(Some(&last)) => Scanned::Partly { last: self.absent.last().map_or(last, |&other| last.max(other)) },
-            Some(None) if self.absent.is_empty() && self.absent_drives.is_empty() => Scanned::All,
-            Some(None) => Scanned::Incomplete { last: self.absent.last().copied() },
+            None => DriveScanResult::Nothing,
+            Some(Some(&last)) => {
+                DriveScanResult::Partly { last: self.absent.last().map_or(last, |&other| last.max(other)) }
+            }
+            Some(None) if self.absent.is_empty() && self.absent_drives.is_empty() => DriveScanResult::All,
+            Some(None) => DriveScanResult::Incomplete { last: self.absent.last().copied() },
         }
     }
 
@@ -75,10 +77,11 @@ impl ChunkScan {
             let path = view.drive_path(self.drive);
             let core_dir = core_dir_in(path, self.core);
             let is_ours = view.drive_id(self.drive).map_or(Ok(()), |id| drives::check_marker(path, id));
-            let listed =
-                is_ours.and_then(|()| chunk_files_in(self.drive, &core_dir)).map_err(failed(&core_dir, "list it"));
-            if let Some(files) = note(&mut self.read_error, listed)? {
-                note(&mut self.write_error, chunk_files::tidy(&core_dir))?;
+            let listed = is_ours
+                .and_then(|()| chunk_files_in(self.drive, &core_dir))
+                .map_err(system_error(&core_dir, "list it"));
+            if let Some(files) = keep_device_fault(&mut self.read_error, listed)? {
+                keep_device_fault(&mut self.write_error, chunk_files::clean_core_dir(&core_dir))?;
                 self.compare(files.into_iter().collect());
             }
         } else {
@@ -99,9 +102,9 @@ impl ChunkScan {
     }
 
     /// Brings the inventory up to date with the files that were listed. With `forgets`, nothing is absent afterwards.
-    pub fn take_stock(&mut self, forgets: bool) {
+    pub fn update_inventory(&mut self, forgets: bool) {
         let entry = |file| inventory::entry_of_file(self.dir.view(), self.core, file);
-        self.unnoted.drain(..).for_each(|file| _ = inventory::add(&entry(file)));
+        self.not_in_inventory.drain(..).for_each(|file| _ = inventory::add(&entry(file)));
         if forgets {
             let entries = std::mem::take(&mut self.absent).into_iter().map(entry).chain(self.absent_drives.drain(..));
             entries.for_each(|entry| _ = fs::remove_file(entry));
@@ -117,7 +120,7 @@ impl ChunkScan {
         let (noted, elsewhere): (BTreeSet<FileId>, BTreeSet<FileId>) =
             files.into_iter().filter(|file| is_ours(drive_of(*file))).partition(|file| drive_of(*file) == self.drive);
         self.absent = &noted - &listed;
-        self.unnoted = listed.difference(&noted).copied().collect();
+        self.not_in_inventory = listed.difference(&noted).copied().collect();
         let drives = absent_drives.iter().filter(|(drive, _)| is_ours(*drive));
         self.absent_drives = drives.map(|(drive, id)| inventory::entry_of_drive(view, self.core, *drive, id)).collect();
         self.absent_drives.extend(elsewhere.into_iter().map(|file| inventory::entry_of_file(view, self.core, file)));
@@ -135,20 +138,20 @@ impl ChunkScan {
             }
             loaded => loaded?,
         };
-        note(&mut self.write_error, chunk_files::sync(&view.chunk_path(self.core, file)))?;
+        keep_device_fault(&mut self.write_error, chunk_files::sync(&view.chunk_path(self.core, file)))?;
         self.allocate(file);
         self.unread.as_mut().expect("the file was listed").remove(&file);
         Ok(Some(found))
     }
 
-    /// See `ChunkFiles::mend`. Does nothing after a failed write. Without space, the next start reads all of the file again.
-    pub fn mend(&mut self, found: &ChunkFileStart) -> Result<(), ChunkOpenError> {
+    /// See `ChunkFiles::repair`. Does nothing after a failed write. Without space, the next start reads all of the file again.
+    pub fn repair(&mut self, found: &ChunkFileIndex) -> Result<(), ChunkOpenError> {
         if self.write_error.is_some() {
             return Ok(());
         }
-        match ChunkFiles::mend(&self.dir, self.core, found) {
+        match ChunkFiles::repair(&self.dir, self.core, found) {
             Err(ChunkOpenError::System { error, .. }) if is_no_space(&error) => self.warn_of_space(found.file),
-            mended => drop(note(&mut self.write_error, mended)?),
+            mended => drop(keep_device_fault(&mut self.write_error, mended)?),
         }
         Ok(())
     }
@@ -160,7 +163,7 @@ impl ChunkScan {
             |found: fs::Metadata| found.len() == FILE_BYTES && allocation::allocated_bytes(&found) < FILE_BYTES;
         if self.write_error.is_none()
             && fs::metadata(&path).is_ok_and(is_sparse)
-            && matches!(allocation::complete_beside_reserve(&path, FILE_BYTES, self.reserve_bytes), Ok(false))
+            && matches!(allocation::allocate_above_reserve(&path, FILE_BYTES, self.reserve_bytes), Ok(false))
         {
             self.warn_of_space(file);
         }
@@ -178,7 +181,10 @@ impl ChunkScan {
 }
 
 /// Keeps a fault of the device, and returns any other error.
-fn note<T>(fault: &mut Option<ChunkOpenError>, result: Result<T, ChunkOpenError>) -> Result<Option<T>, ChunkOpenError> {
+fn keep_device_fault<T>(
+    fault: &mut Option<ChunkOpenError>,
+    result: Result<T, ChunkOpenError>,
+) -> Result<Option<T>, ChunkOpenError> {
     match result {
         Err(error) if error.is_device_fault() => {
             *fault = Some(error);

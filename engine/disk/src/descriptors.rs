@@ -6,13 +6,13 @@
 
 use std::io;
 
-use crate::finding::Finding;
+use crate::finding::MachineIssue;
 
 /// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one more.
 const BASE: u64 = 16;
 const PER_CORE: u64 = 6;
 /// For files that are open only for a moment: votes, snapshots, directories.
-const PASSING: u64 = 64;
+const TRANSIENT: u64 = 64;
 /// With fewer spare descriptors than this, clients soon run out of them.
 const SPARE: u64 = 512;
 /// Chunk files that a core keeps open.
@@ -22,7 +22,7 @@ pub(crate) const REMEDY: &str = "raise it with `ulimit -n 65536` or `LimitNOFILE
 
 /// Connections that a node may accept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Connections {
+pub struct ConnectionLimits {
     /// From clients.
     pub clients: u64,
     /// From peers.
@@ -64,28 +64,28 @@ fn read() -> io::Result<libc::rlimit> {
 /// Maximum open chunk files of each of `cores` cores under a limit.
 #[must_use]
 pub fn chunk_files_max(limit: u64, cores: u16) -> u64 {
-    (limit / 2).saturating_sub(needed(cores) + PASSING).min(CHUNK_FILES_MAX * u64::from(cores)) / u64::from(cores)
+    (limit / 2).saturating_sub(needed(cores) + TRANSIENT).min(CHUNK_FILES_MAX * u64::from(cores)) / u64::from(cores)
 }
 
 /// Connections that a node may accept, if it wants `wanted` clients. At least one of each
 /// kind, so that the node can still be reached.
 #[must_use]
-pub fn connections(limit: u64, cores: u16, wanted: u32) -> Connections {
-    let files = (limit / 2).max(needed(cores) + PASSING);
+pub fn connections(limit: u64, cores: u16, wanted: u32) -> ConnectionLimits {
+    let files = (limit / 2).max(needed(cores) + TRANSIENT);
     let rest = limit.saturating_sub(files);
     let clients = (rest / 2).clamp(1, u64::from(wanted).max(1));
-    Connections { clients, peers: (rest.saturating_sub(clients) / 2).max(1) }
+    ConnectionLimits { clients, peers: (rest.saturating_sub(clients) / 2).max(1) }
 }
 
 /// Judges whether a node can start under the limit, and serve so many clients.
-pub(crate) fn judge(limit: u64, cores: u16, clients: u32) -> Option<Finding> {
+pub(crate) fn check_limit(limit: u64, cores: u16, clients: u32) -> Option<MachineIssue> {
     let needed = needed(cores);
     if limit < needed {
         let what = format!(
             "the limit of open files is {limit}; {cores} cores need {needed} before any \
              client connects"
         );
-        return Some(Finding::refusal(what, REMEDY));
+        return Some(MachineIssue::refusal(what, REMEDY));
     }
     let fitting = connections(limit, cores, clients).clients;
     if limit < needed + SPARE {
@@ -93,12 +93,12 @@ pub(crate) fn judge(limit: u64, cores: u16, clients: u32) -> Option<Finding> {
             "the limit of open files is {limit}, of which {cores} cores need {needed}: few are \
              left for clients and chunk files, and {fitting} clients may connect at a time"
         );
-        return Some(Finding::warning(what, REMEDY));
+        return Some(MachineIssue::warning(what, REMEDY));
     }
     (fitting < u64::from(clients)).then(|| {
         let what =
             format!("the limit of open files is {limit}: {fitting} clients may connect at a time, not {clients} (connections_max)");
-        Finding::warning(what, format!("{REMEDY}, or lower connections_max"))
+        MachineIssue::warning(what, format!("{REMEDY}, or lower connections_max"))
     })
 }
 

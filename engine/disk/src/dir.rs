@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LOCK                      flock of the process that uses the directory; its pid inside
-//! HELIOGRAPH                marker: format, node, cores, further drives (text, see `Marker`)
+//! HELIOGRAPH                marker: format, node, cores, further drives (text, see `DirMarker`)
 //! identity                  written by the node when it knows its cluster
 //! vote                      term and vote, two copies
 //! log/<16 digits>.seg       segments, in log order
@@ -169,7 +169,7 @@ impl DirError {
     }
 }
 
-pub(crate) fn system(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> DirError {
+pub(crate) fn system_error(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> DirError {
     let path = path.to_owned();
     move |error| DirError::System { path, action, error }
 }
@@ -208,16 +208,16 @@ impl DataDir {
 
     fn lock(path: &Path, node: NodeId, cores: u16, create: bool) -> Result<DataDir, DirError> {
         assert!(cores > 0, "a node has at least one core");
-        let mut ours = Marker { node: node.0, cores, drives: Vec::new() };
-        match first_foreign(path)? {
-            Content::Nothing if !create => return Err(DirError::Missing { path: path.to_owned() }),
-            Content::Nothing => make_directory(path)?,
-            Content::Ours => {}
-            Content::Foreign(found) => return Err(DirError::Foreign { path: path.to_owned(), found }),
+        let mut ours = DirMarker { node: node.0, cores, drives: Vec::new() };
+        match classify(path)? {
+            DirContent::Nothing if !create => return Err(DirError::Missing { path: path.to_owned() }),
+            DirContent::Nothing => make_directory(path)?,
+            DirContent::Ours => {}
+            DirContent::Foreign(found) => return Err(DirError::Foreign { path: path.to_owned(), found }),
         }
         let lock = take_lock(path)?;
         // Check again under the lock: two processes may have found an empty directory at the same time.
-        match Marker::read(path)? {
+        match DirMarker::read(path)? {
             Some(found) => {
                 found.check(&ours, path)?;
                 ours = found;
@@ -229,7 +229,7 @@ impl DataDir {
     }
 
     /// Lists these drives in the marker, durably, and keeps their locks.
-    pub(crate) fn set_drives(&mut self, drives: Vec<Drive>, locks: Vec<File>) -> Result<(), DirError> {
+    pub(crate) fn set_drives(&mut self, drives: Vec<ListedDrive>, locks: Vec<File>) -> Result<(), DirError> {
         self.locks.extend(locks);
         if self.view.marker.drives == drives {
             return Ok(());
@@ -245,7 +245,7 @@ impl DataDir {
         assert!(cores > self.view.cores(), "from {} cores to {cores}", self.view.cores());
         for (_, drive) in self.view.drives() {
             (self.view.cores()..cores).try_for_each(|core| make_part(&core_dir_in(drive, CoreId(core))))?;
-            sync_dir(drive).map_err(system(drive, "sync it"))?;
+            sync_dir(drive).map_err(system_error(drive, "sync it"))?;
         }
         self.view.marker.cores = cores;
         self.view.marker.write(&self.view.path)
@@ -254,7 +254,7 @@ impl DataDir {
     /// Replaces the identity file, durably. Blocking; call it before any core runs.
     pub fn replace_identity(&self, bytes: &[u8]) -> Result<(), DirError> {
         let path = self.view.identity_path();
-        replace_file(&path, &path.with_extension("new"), bytes).map_err(system(&path, "write it"))
+        replace_file(&path, &path.with_extension("new"), bytes).map_err(system_error(&path, "write it"))
     }
 
     /// Whether the directory exists and is empty, as on a new filesystem or where a volume is not mounted.
@@ -269,7 +269,9 @@ impl DataDir {
     pub fn in_use(path: &Path) -> Option<DirError> {
         let mut file = reading::open(&path.join(LOCK)).ok()?;
         match file.try_lock_shared() {
-            Err(TryLockError::WouldBlock) => Some(DirError::InUse { path: path.to_owned(), pid: holder(&mut file) }),
+            Err(TryLockError::WouldBlock) => {
+                Some(DirError::InUse { path: path.to_owned(), pid: lock_owner(&mut file) })
+            }
             // Free. Dropping the file releases the lock at once.
             _ => None,
         }
@@ -286,17 +288,17 @@ impl DataDir {
 #[derive(Clone, Debug)]
 pub struct DataDirView {
     path: PathBuf,
-    marker: Marker,
+    marker: DirMarker,
 }
 
 impl DataDirView {
     /// Opens the directory of any node. Blocking.
     pub fn open(path: &Path) -> Result<DataDirView, DirError> {
-        match first_foreign(path)? {
-            Content::Nothing => Err(DirError::Missing { path: path.to_owned() }),
-            Content::Foreign(found) => Err(DirError::Foreign { path: path.to_owned(), found }),
-            Content::Ours => {
-                let marker = Marker::read(path)?.ok_or_else(|| DirError::Missing { path: path.to_owned() })?;
+        match classify(path)? {
+            DirContent::Nothing => Err(DirError::Missing { path: path.to_owned() }),
+            DirContent::Foreign(found) => Err(DirError::Foreign { path: path.to_owned(), found }),
+            DirContent::Ours => {
+                let marker = DirMarker::read(path)?.ok_or_else(|| DirError::Missing { path: path.to_owned() })?;
                 Ok(DataDirView { path: path.to_owned(), marker })
             }
         }
@@ -419,11 +421,11 @@ impl DataDirView {
         self.drives().find(|(number, _)| *number == drive).expect("only listed drives are named").1
     }
 
-    pub(crate) fn listed(&self) -> &[Drive] {
+    pub(crate) fn listed(&self) -> &[ListedDrive] {
         &self.marker.drives
     }
 
-    pub(crate) fn listed_mut(&mut self) -> &mut [Drive] {
+    pub(crate) fn listed_mut(&mut self) -> &mut [ListedDrive] {
         &mut self.marker.drives
     }
 
@@ -506,7 +508,7 @@ fn segment_path_in(folder: &Path, segment: SegmentId) -> PathBuf {
 
 /// A further directory for chunk files, as the marker lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Drive {
+pub(crate) struct ListedDrive {
     pub(crate) number: DriveId,
     /// Random; the drive's own marker has it, too.
     pub(crate) id: String,
@@ -516,13 +518,13 @@ pub(crate) struct Drive {
 
 /// The marker file: one `key value` a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Marker {
+struct DirMarker {
     node: u64,
     cores: u16,
-    drives: Vec<Drive>, // ascending
+    drives: Vec<ListedDrive>, // ascending
 }
 
-impl Marker {
+impl DirMarker {
     fn encode(&self) -> String {
         let format = if self.drives.is_empty() { FORMAT } else { FORMAT_WITH_DRIVES };
         let mut text =
@@ -530,14 +532,14 @@ impl Marker {
         if format == FORMAT_WITH_DRIVES {
             text += &format!("drives {}\n", self.drives.len());
         }
-        for Drive { number, id, path } in &self.drives {
+        for ListedDrive { number, id, path } in &self.drives {
             text += &format!("drive {} {id} {}\n", number.0, path.display());
         }
         text
     }
 
     /// `None` if it is damaged. An error is a format whose other lines cannot be read.
-    fn decode(text: &str) -> Option<Result<Marker, u32>> {
+    fn decode(text: &str) -> Option<Result<DirMarker, u32>> {
         let mut lines = text.lines();
         if lines.next() != Some("heliograph data directory") {
             return None;
@@ -549,37 +551,38 @@ impl Marker {
         }
         let (node, cores) = (value("node")?.parse().ok()?, value("cores")?.parse().ok()?);
         let count: usize = if format == FORMAT { 0 } else { value("drives")?.parse().ok()? };
-        let mut drives: Vec<Drive> = Vec::new();
+        let mut drives: Vec<ListedDrive> = Vec::new();
         for _ in 0..count {
             let (number, rest) = value("drive")?.split_once(' ')?;
             let (id, path) = rest.split_once(' ')?;
             let allowed = drives.last().map_or(0, |last| last.number.0) + 1..DRIVES_MAX as u64;
             let number = number.parse().ok().filter(|number| allowed.contains(number))?;
-            drives.push(Drive { number: DriveId(number), id: id.to_owned(), path: path.into() });
+            drives.push(ListedDrive { number: DriveId(number), id: id.to_owned(), path: path.into() });
         }
-        Some(Ok(Marker { node, cores, drives }))
+        Some(Ok(DirMarker { node, cores, drives }))
     }
 
-    fn read(dir: &Path) -> Result<Option<Marker>, DirError> {
+    fn read(dir: &Path) -> Result<Option<DirMarker>, DirError> {
         let path = dir.join(MARKER);
         let file = match reading::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(system(&path, "open it")(error)),
+            Err(error) => return Err(system_error(&path, "open it")(error)),
         };
         let mut bytes = Vec::new();
-        file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes).map_err(system(&path, "read it"))?;
+        file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes).map_err(system_error(&path, "read it"))?;
         let marker =
-            std::str::from_utf8(&bytes).ok().and_then(Marker::decode).ok_or(DirError::MarkerDamaged { path })?;
+            std::str::from_utf8(&bytes).ok().and_then(DirMarker::decode).ok_or(DirError::MarkerDamaged { path })?;
         marker.map(Some).map_err(|found| DirError::Format { path: dir.to_owned(), found, known: FORMAT_WITH_DRIVES })
     }
 
     fn write(&self, dir: &Path) -> Result<(), DirError> {
         let target = dir.join(MARKER);
-        replace_file(&target, &dir.join(MARKER_NEW), self.encode().as_bytes()).map_err(system(&target, "write it"))
+        replace_file(&target, &dir.join(MARKER_NEW), self.encode().as_bytes())
+            .map_err(system_error(&target, "write it"))
     }
 
-    fn check(&self, ours: &Marker, path: &Path) -> Result<(), DirError> {
+    fn check(&self, ours: &DirMarker, path: &Path) -> Result<(), DirError> {
         let path = path.to_owned();
         if self.node != ours.node {
             return Err(DirError::OtherNode { path, found: self.node, node: ours.node });
@@ -591,7 +594,7 @@ impl Marker {
     }
 }
 
-enum Content {
+enum DirContent {
     /// No directory, an empty one, or one whose creation was interrupted.
     Nothing,
     /// There is a marker.
@@ -600,23 +603,23 @@ enum Content {
     Foreign(PathBuf),
 }
 
-fn first_foreign(path: &Path) -> Result<Content, DirError> {
+fn classify(path: &Path) -> Result<DirContent, DirError> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Content::Nothing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DirContent::Nothing),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-            return Ok(Content::Foreign(path.file_name().map(PathBuf::from).unwrap_or_default()));
+            return Ok(DirContent::Foreign(path.file_name().map(PathBuf::from).unwrap_or_default()));
         }
-        Err(error) => return Err(system(path, "list it")(error)),
+        Err(error) => return Err(system_error(path, "list it")(error)),
     };
     if has_first_format(path) {
         return Err(DirError::NeedsMigration { path: path.to_owned() });
     }
     if path.join(MARKER).exists() {
-        return Ok(Content::Ours);
+        return Ok(DirContent::Ours);
     }
     for entry in entries {
-        let name = entry.map_err(system(path, "list it"))?.file_name();
+        let name = entry.map_err(system_error(path, "list it"))?.file_name();
         let text = name.to_string_lossy();
         // What an interrupted `make_parts` leaves.
         let made_by_us = [LOCK, MARKER_NEW, LOG, SNAPSHOTS, INVENTORY, LOST_AND_FOUND].contains(&text.as_ref())
@@ -625,10 +628,10 @@ fn first_foreign(path: &Path) -> Result<Content, DirError> {
             return Err(DirError::MarkerDamaged { path: path.join(MARKER) });
         }
         if !made_by_us {
-            return Ok(Content::Foreign(PathBuf::from(name)));
+            return Ok(DirContent::Foreign(PathBuf::from(name)));
         }
     }
-    Ok(Content::Nothing)
+    Ok(DirContent::Nothing)
 }
 
 /// The marker is the same in both formats, so the version of the identity tells, or that of a segment if the identity is damaged.
@@ -647,19 +650,19 @@ fn has_first_format(dir: &Path) -> bool {
 
 /// Creates the directory durably, but not its parents: a mistyped path must be an error.
 pub(crate) fn make_directory(path: &Path) -> Result<(), DirError> {
-    let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
+    let path = std::path::absolute(path).map_err(system_error(path, "resolve it"))?;
     let Some(parent) = path.parent() else { return Ok(()) };
     match DirBuilder::new().mode(0o700).create(&path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(DirError::ParentMissing { parent: parent.to_owned() })
         }
-        Err(error) => Err(system(&path, "create it")(error)),
-        Ok(()) => sync_dir(parent).map_err(system(parent, "sync it")),
+        Err(error) => Err(system_error(&path, "create it")(error)),
+        Ok(()) => sync_dir(parent).map_err(system_error(parent, "sync it")),
     }
 }
 
-fn make_parts(path: &Path, marker: &Marker) -> Result<(), DirError> {
+fn make_parts(path: &Path, marker: &DirMarker) -> Result<(), DirError> {
     let cores = (0..marker.cores).map(|core| core_dir_in(path, CoreId(core)));
     for part in cores.chain([path.join(LOG), path.join(SNAPSHOTS)]) {
         make_part(&part)?;
@@ -669,7 +672,7 @@ fn make_parts(path: &Path, marker: &Marker) -> Result<(), DirError> {
 
 pub(crate) fn make_part(part: &Path) -> Result<(), DirError> {
     match DirBuilder::new().mode(0o770).create(part) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(system(part, "create it")(error)),
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(system_error(part, "create it")(error)),
         _ => Ok(()),
     }
 }
@@ -682,13 +685,13 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
         .create(true)
         .truncate(false)
         .open(&lock_path)
-        .map_err(system(&lock_path, "open it"))?;
+        .map_err(system_error(&lock_path, "open it"))?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            return Err(DirError::InUse { path: path.to_owned(), pid: holder(&mut file) });
+            return Err(DirError::InUse { path: path.to_owned(), pid: lock_owner(&mut file) });
         }
-        Err(TryLockError::Error(error)) => return Err(system(&lock_path, "lock it")(error)),
+        Err(TryLockError::Error(error)) => return Err(system_error(&lock_path, "lock it")(error)),
     }
     if let Err(error) = close_to_others(path) {
         let path = path.display();
@@ -699,7 +702,7 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
     let written = file.write_all(text.as_bytes()).and_then(|()| file.set_len(text.len() as u64));
     match written {
         // The pid is only for messages.
-        Err(error) if !is_no_space(&error) => Err(system(&lock_path, "write it")(error)),
+        Err(error) if !is_no_space(&error) => Err(system_error(&lock_path, "write it")(error)),
         _ => Ok(file),
     }
 }
@@ -726,7 +729,7 @@ fn close_to_others(path: &Path) -> io::Result<()> {
 }
 
 /// The pid of the process that holds the lock, for messages. That process may be writing it just now.
-fn holder(lock: &mut File) -> String {
+fn lock_owner(lock: &mut File) -> String {
     let mut pid = String::new();
     let _ = lock.take(32).read_to_string(&mut pid);
     let pid = pid.trim();

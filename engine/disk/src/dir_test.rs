@@ -28,7 +28,7 @@ fn directory_and_drive_are_closed_to_other_users_but_keep_their_group() {
     let temp = test_dir();
     let paths = ["data", "drive"].map(|name| temp.path().join(name));
     let modes_after_start = || {
-        let wanted = crate::drives::Wanted { paths: &paths[1..], forget: &[], accept: &[], rejoins: false };
+        let wanted = crate::drives::DriveOptions { paths: &paths[1..], forget: &[], accept: &[], rejoins: false };
         open(&paths[0]).unwrap().attach(wanted).unwrap();
         paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o7777)
     };

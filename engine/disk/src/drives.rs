@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LOCK                      as in the data directory
-//! HELIOGRAPH-DRIVE          marker: format, node, id (text, see `Marker`)
+//! HELIOGRAPH-DRIVE          marker: format, node, id (text, see `DriveMarker`)
 //! GENERATION                see `generations`
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! before-rejoin-<n>/        old chunk files (`set_aside`); only `helio salvage` reads it
@@ -24,7 +24,7 @@ use logic::seam::io::DriveId;
 use proto::ids::{CoreId, NodeId};
 use proto::limits::DRIVES_MAX;
 
-use crate::dir::{self, DataDir, DataDirView, DirError, Drive, system};
+use crate::dir::{self, DataDir, DataDirView, DirError, ListedDrive, system_error};
 use crate::error::is_device_fault;
 use crate::generations::{self, GENERATION, Outdated};
 use crate::inventory::{self, Inventory};
@@ -40,7 +40,7 @@ const FORGETTING: &str =
 
 /// The drives that a start asks for.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct DriveOptions<'a> {
     /// The directories beside the data directory, in any order.
     pub paths: &'a [PathBuf],
     /// The ids of drives that are given up.
@@ -161,10 +161,10 @@ pub enum DriveError {
 }
 
 /// Checks the drives as a start does. The data directory need not exist yet. Changes nothing. Blocking.
-pub fn check(data: &Path, node: NodeId, wanted: Wanted<'_>) -> Result<(), DriveError> {
+pub fn check(data: &Path, node: NodeId, options: DriveOptions<'_>) -> Result<(), DriveError> {
     match DataDirView::open(data) {
-        Ok(view) if view.node() == node => judge(data, node, Some(&view), wanted).map(drop),
-        Err(DirError::Missing { .. }) => judge(data, node, None, wanted).map(drop),
+        Ok(view) if view.node() == node => plan(data, node, Some(&view), options).map(drop),
+        Err(DirError::Missing { .. }) => plan(data, node, None, options).map(drop),
         // Opening the data directory reports the real mistake.
         _ => Ok(()),
     }
@@ -172,13 +172,13 @@ pub fn check(data: &Path, node: NodeId, wanted: Wanted<'_>) -> Result<(), DriveE
 
 /// Checks the drives where `view` has them, as a start does that names exactly these. Changes nothing. Blocking.
 pub fn check_listed(view: &DataDirView) -> Result<(), DriveError> {
-    let wanted = Wanted { paths: &view.drive_paths(), forget: &[], accept: &[], rejoins: false };
-    judge(view.path(), view.node(), Some(view), wanted).map(drop)
+    let options = DriveOptions { paths: &view.drive_paths(), forget: &[], accept: &[], rejoins: false };
+    plan(view.path(), view.node(), Some(view), options).map(drop)
 }
 
 /// Has `view` look for its further drives at these paths. They are told apart by their markers, or else by their order.
 pub fn relocate(view: &mut DataDirView, paths: &[PathBuf]) {
-    let id_at = |path: &Path| Some(Marker::read(path).ok()??.id);
+    let id_at = |path: &Path| Some(DriveMarker::read(path).ok()??.id);
     let mut unknown = paths.to_vec();
     let mut unplaced = Vec::new();
     for drive in view.listed_mut() {
@@ -193,7 +193,7 @@ pub fn relocate(view: &mut DataDirView, paths: &[PathBuf]) {
 /// The small files of further drives that are missing or damaged, or are not theirs. Blocking.
 #[must_use]
 pub fn unusable_files(view: &DataDirView) -> Vec<PathBuf> {
-    let of_drive = |Drive { id, path, .. }: &Drive| match check_marker(path, id) {
+    let of_drive = |ListedDrive { id, path, .. }: &ListedDrive| match check_marker(path, id) {
         Ok(()) => generations::unusable(view, id, path),
         Err(_) => vec![path.join(MARKER)],
     };
@@ -214,7 +214,7 @@ pub fn has_images(path: &Path) -> bool {
 
 /// The error of the device, if `path` is a listed drive of this data directory and fails. Blocking.
 #[must_use]
-pub fn fault_of(data: &Path, path: &Path) -> Option<io::Error> {
+pub fn device_fault(data: &Path, path: &Path) -> Option<io::Error> {
     DataDirView::open(data).ok()?.listed().iter().find(|drive| drive.path == path)?;
     let tried = reading::open(&path.join(MARKER))
         .and_then(|_| machine::free_bytes(path))
@@ -224,7 +224,7 @@ pub fn fault_of(data: &Path, path: &Path) -> Option<io::Error> {
 
 /// An error unless the directory has the marker of the drive with this id.
 pub(crate) fn check_marker(path: &Path, id: &str) -> io::Result<()> {
-    match Marker::read(path) {
+    match DriveMarker::read(path) {
         Ok(Some(marker)) if marker.id == id => Ok(()),
         Err(DirError::System { error, .. }) => Err(error),
         _ => Err(io::Error::other("this node's drive is not there: mount it")),
@@ -241,24 +241,25 @@ fn unless_failing<T>(result: Result<T, DirError>) -> Result<Option<T>, DirError>
 
 impl DataDir {
     /// Locks the drives, makes the new ones, and lists exactly these in the marker, durably. Blocking; call it before any file is open.
-    pub fn attach(&mut self, wanted: Wanted<'_>) -> Result<(), DriveError> {
+    pub fn attach(&mut self, options: DriveOptions<'_>) -> Result<(), DriveError> {
         let view = self.view().clone();
-        let Judged { mut kept, new } = judge(view.path(), view.node(), Some(&view), wanted)?;
+        let DrivePlan { mut kept, new } = plan(view.path(), view.node(), Some(&view), options)?;
         new.iter().try_for_each(|path| dir::make_directory(path))?;
         let mut locks = new.iter().map(|path| dir::take_lock(path)).collect::<Result<Vec<_>, _>>()?;
         for drive in &kept {
             locks.extend(unless_failing(dir::take_lock(&drive.path))?);
         }
         // Check again under the locks: another node may have taken an empty directory meanwhile.
-        judge(view.path(), view.node(), Some(&view), wanted)?;
+        plan(view.path(), view.node(), Some(&view), options)?;
         kept.iter().try_for_each(|drive| unless_failing(make_parts(&drive.path, view.cores())).map(drop))?;
-        let is_kept = |drive: &&Drive| kept.iter().any(|other| other.id == drive.id);
+        let is_kept = |drive: &&ListedDrive| kept.iter().any(|other| other.id == drive.id);
         let forgotten = view.listed().iter().filter(|drive| !is_kept(drive));
         let outdated = kept.iter().filter(|drive| {
-            generations::compare(&view, &drive.id, &drive.path) == Some(Outdated::Drive) && !wanted.rejoins
+            generations::compare(&view, &drive.id, &drive.path) == Some(Outdated::Drive) && !options.rejoins
         });
         for drive in forgotten.chain(outdated) {
-            inventory::add_absent_drive(&view, drive.number, &drive.id).map_err(system(view.path(), "write to it"))?;
+            inventory::add_absent_drive(&view, drive.number, &drive.id)
+                .map_err(system_error(view.path(), "write to it"))?;
         }
         let absent = absent_drives(&view);
         for path in new {
@@ -266,25 +267,26 @@ impl DataDir {
                 tracing::warn!(folder = %folder.display(), "set aside the images of the former data directory");
             }
             make_parts(&path, view.cores())?;
-            let marker = Marker { node: view.node().0, id: format!("{:016x}", RandomState::new().hash_one(&path)) };
+            let marker =
+                DriveMarker { node: view.node().0, id: format!("{:016x}", RandomState::new().hash_one(&path)) };
             let target = path.join(MARKER);
             dir::replace_file(&target, &path.join(MARKER_NEW), marker.encode().as_bytes())
-                .map_err(system(&target, "write it"))?;
+                .map_err(system_error(&target, "write it"))?;
             let is_free = |number: &DriveId| kept.iter().all(|drive| drive.number != *number);
             let free = || (1..DRIVES_MAX as u64).map(DriveId).filter(is_free);
             // A drive that was forgotten may come back.
             let unused = free().find(|number| absent.iter().all(|drive| drive.number != *number));
             let number = unused.or_else(|| free().next()).expect("there are few drives");
             tracing::info!(drive = %path.display(), "added a drive");
-            kept.push(Drive { number, id: marker.id, path });
+            kept.push(ListedDrive { number, id: marker.id, path });
         }
         kept.sort_by_key(|drive| drive.number);
         self.set_drives(kept, locks)?;
-        for drive in self.view().listed().iter().filter(|drive| wanted.accept.contains(&drive.id)) {
+        for drive in self.view().listed().iter().filter(|drive| options.accept.contains(&drive.id)) {
             tracing::warn!("--accept-outdated {}: leave it out of the next start", drive.id);
-            generations::advance(self.view(), drive.number).map_err(system(&drive.path, "write to it"))?;
+            generations::advance(self.view(), drive.number).map_err(system_error(&drive.path, "write to it"))?;
         }
-        for id in wanted.forget {
+        for id in options.forget {
             match view.listed().iter().find(|drive| drive.id == *id) {
                 Some(drive) => {
                     tracing::warn!(drive = %drive.path.display(), "forgot a drive: fetching its images from other nodes")
@@ -297,21 +299,28 @@ impl DataDir {
 }
 
 /// The wanted drives, sorted out.
-struct Judged {
-    kept: Vec<Drive>, // with their paths of today
+struct DrivePlan {
+    kept: Vec<ListedDrive>, // with their paths of today
     new: Vec<PathBuf>,
 }
 
-fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'_>) -> Result<Judged, DriveError> {
+fn plan(
+    data: &Path,
+    node: NodeId,
+    view: Option<&DataDirView>,
+    options: DriveOptions<'_>,
+) -> Result<DrivePlan, DriveError> {
     let listed = view.map_or(&[][..], DataDirView::listed);
-    let (mut kept, mut new) = (Vec::<Drive>::new(), Vec::new());
+    let (mut kept, mut new) = (Vec::<ListedDrive>::new(), Vec::new());
     let mut returning = view.map(absent_drives).unwrap_or_default();
     returning.retain(|drive| listed.iter().all(|other| other.number != drive.number));
     let mut seen = vec![data.to_owned()];
-    for path in wanted.paths {
-        let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
-        let marker = match (Marker::read(&path), listed.iter().find(|drive| drive.path == path)) {
-            (Err(error), Some(drive)) if error.is_device_fault() => Some(Marker { node: node.0, id: drive.id.clone() }),
+    for path in options.paths {
+        let path = std::path::absolute(path).map_err(system_error(path, "resolve it"))?;
+        let marker = match (DriveMarker::read(&path), listed.iter().find(|drive| drive.path == path)) {
+            (Err(error), Some(drive)) if error.is_device_fault() => {
+                Some(DriveMarker { node: node.0, id: drive.id.clone() })
+            }
             (marker, _) => marker?,
         };
         let id = marker.as_ref().map(|marker| &marker.id);
@@ -324,21 +333,23 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
             return Err(DriveError::OtherNode { path, found: marker.node, node: node.0 });
         }
         match listed.iter().chain(&returning).find(|drive| Some(&drive.id) == id) {
-            Some(drive) if wanted.forget.contains(&drive.id) => return Err(DriveError::StillThere { path }),
-            Some(drive) => kept.push(Drive { path, ..drive.clone() }),
+            Some(drive) if options.forget.contains(&drive.id) => return Err(DriveError::StillThere { path }),
+            Some(drive) => kept.push(ListedDrive { path, ..drive.clone() }),
             None => new.push((path, marker.is_some())),
         }
     }
     let is_absent =
-        |drive: &&Drive| kept.iter().all(|other| other.id != drive.id) && !wanted.forget.contains(&drive.id);
-    if let Some(Drive { id, path, .. }) = listed.iter().find(is_absent).cloned() {
+        |drive: &&ListedDrive| kept.iter().all(|other| other.id != drive.id) && !options.forget.contains(&drive.id);
+    if let Some(ListedDrive { id, path, .. }) = listed.iter().find(is_absent).cloned() {
         return Err(if seen.contains(&path) {
             DriveError::Missing { path, id }
         } else {
             DriveError::NotNamed { path, id }
         });
     }
-    for Drive { id, path, .. } in kept.iter().filter(|drive| !wanted.rejoins && !wanted.accept.contains(&drive.id)) {
+    for ListedDrive { id, path, .. } in
+        kept.iter().filter(|drive| !options.rejoins && !options.accept.contains(&drive.id))
+    {
         let (id, path) = (id.clone(), path.clone());
         match view.and_then(|view| generations::compare(view, &id, &path)) {
             Some(Outdated::Drive) => return Err(DriveError::Outdated { path, id }),
@@ -350,25 +361,25 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
     let mut parts = cores.flat_map(|core| kept.iter().map(move |drive| dir::core_dir_in(&drive.path, CoreId(core))));
     let is_missing =
         |part: &Path| part.metadata().map_or_else(|error| !is_device_fault(&error), |found| !found.is_dir());
-    if let Some(part) = parts.find(|part| is_missing(part) && !wanted.rejoins) {
+    if let Some(part) = parts.find(|part| is_missing(part) && !options.rejoins) {
         return Err(DriveError::PartMissing { part });
     }
     for (path, is_marked) in &new {
         match (first_content(path)?, is_marked) {
             (None, _) => {}
-            (Some(_), true) if wanted.rejoins => {}
+            (Some(_), true) if options.rejoins => {}
             (Some(_), true) => return Err(DriveError::NotListed { path: path.clone(), node: node.0 }),
             (Some(found), false) => return Err(DriveError::Foreign { path: path.clone(), found }),
         }
     }
-    Ok(Judged { kept, new: new.into_iter().map(|(path, _)| path).collect() })
+    Ok(DrivePlan { kept, new: new.into_iter().map(|(path, _)| path).collect() })
 }
 
 /// The drives whose chunks some core still misses. They have no paths.
-fn absent_drives(view: &DataDirView) -> Vec<Drive> {
+fn absent_drives(view: &DataDirView) -> Vec<ListedDrive> {
     let drives = (0..view.cores()).flat_map(|core| Inventory::read(view, CoreId(core)).absent_drives);
     let drives = drives.filter(|(number, _)| (1..DRIVES_MAX as u64).contains(&number.0));
-    drives.map(|(number, id)| Drive { number, id, path: PathBuf::new() }).collect()
+    drives.map(|(number, id)| ListedDrive { number, id, path: PathBuf::new() }).collect()
 }
 
 /// Whether two paths lead to one directory, or one into the other. They need not exist yet.
@@ -389,14 +400,14 @@ fn first_content(path: &Path) -> Result<Option<PathBuf>, DirError> {
         (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
             return if parent.is_dir() { Ok(None) } else { Err(DirError::ParentMissing { parent: parent.to_owned() }) };
         }
-        (entries, _) => entries.map_err(system(path, "list it"))?,
+        (entries, _) => entries.map_err(system_error(path, "list it"))?,
     };
     for entry in entries {
-        let entry = entry.map_err(system(path, "list it"))?;
+        let entry = entry.map_err(system_error(path, "list it"))?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_nothing = [dir::LOCK, MARKER, MARKER_NEW, GENERATION, dir::LOST_AND_FOUND].contains(&name.as_str())
             || name.starts_with(dir::SET_ASIDE)
-            || name.starts_with(dir::CORE) && !set_aside::holds(&entry.path())?;
+            || name.starts_with(dir::CORE) && !set_aside::has_entries(&entry.path())?;
         if !is_nothing {
             return Ok(Some(name.into()));
         }
@@ -406,34 +417,34 @@ fn first_content(path: &Path) -> Result<Option<PathBuf>, DirError> {
 
 fn make_parts(path: &Path, cores: u16) -> Result<(), DirError> {
     (0..cores).try_for_each(|core| dir::make_part(&dir::core_dir_in(path, CoreId(core))))?;
-    dir::sync_dir(path).map_err(system(path, "sync it"))
+    dir::sync_dir(path).map_err(system_error(path, "sync it"))
 }
 
 /// The marker file of a drive: one `key value` a line.
-struct Marker {
+struct DriveMarker {
     node: u64,
     id: String,
 }
 
-impl Marker {
+impl DriveMarker {
     fn encode(&self) -> String {
         format!("heliograph drive\nformat 1\nnode {}\nid {}\n", self.node, self.id)
     }
 
     /// `None` if there is none, or a damaged one: then the directory is taken for no drive.
-    fn read(drive: &Path) -> Result<Option<Marker>, DirError> {
+    fn read(drive: &Path) -> Result<Option<DriveMarker>, DirError> {
         let path = drive.join(MARKER);
         let mut bytes = Vec::new();
         match reading::open(&path).and_then(|file| file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-            Err(error) => Err(system(&path, "read it")(error)),
-            Ok(_) => Ok(Marker::decode(&String::from_utf8_lossy(&bytes))),
+            Err(error) => Err(system_error(&path, "read it")(error)),
+            Ok(_) => Ok(DriveMarker::decode(&String::from_utf8_lossy(&bytes))),
         }
     }
 
-    fn decode(text: &str) -> Option<Marker> {
+    fn decode(text: &str) -> Option<DriveMarker> {
         let (node, id) = text.strip_prefix("heliograph drive\nformat 1\nnode ")?.trim_end().split_once("\nid ")?;
-        Some(Marker { node: node.parse().ok()?, id: id.to_owned() })
+        Some(DriveMarker { node: node.parse().ok()?, id: id.to_owned() })
     }
 }
 

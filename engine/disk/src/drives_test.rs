@@ -10,7 +10,7 @@ fn start(root: &Path, words: &str) -> Result<DataDir, DriveError> {
     let names = words.split_whitespace().filter(|word| !word.starts_with(['-', '!']));
     let paths: Vec<PathBuf> = names.map(|name| root.join(name)).collect();
     let forget: Vec<String> = words.split(' ').filter_map(|word| Some(word.strip_prefix('-')?.to_owned())).collect();
-    let wanted = Wanted { paths: &paths, forget: &forget, rejoins: words.contains('!'), accept: &[] };
+    let wanted = DriveOptions { paths: &paths, forget: &forget, rejoins: words.contains('!'), accept: &[] };
     check(&root.join("data"), NodeId(1), wanted)?;
     let mut dir = DataDir::open(&root.join("data"), NodeId(1), 2, true)?;
     dir.attach(wanted).map(|()| dir)
@@ -116,7 +116,7 @@ fn directories_that_are_not_for_this_node_alone_are_refused() {
     refused(root, "a b c/notes", "cannot list it");
     fs::copy(root.join("a").join(MARKER), root.join("c").join(MARKER)).unwrap();
     refused(root, "a b c", "a copy of it");
-    fs::write(root.join("c").join(MARKER), Marker { node: 2, id: "7".into() }.encode()).unwrap();
+    fs::write(root.join("c").join(MARKER), DriveMarker { node: 2, id: "7".into() }.encode()).unwrap();
     refused(root, "a b c !", "is a drive of node 2");
     assert!(matches!(DataDir::open(&root.join("a"), NodeId(1), 2, true), Err(DirError::Foreign { .. })));
     fs::remove_dir(root.join("b/core-0")).unwrap();

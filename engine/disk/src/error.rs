@@ -8,7 +8,7 @@ use logic::seam::io::DiskError;
 use crate::descriptors::REMEDY;
 
 /// The outer error ends the process, or the use of a further drive (promise P6); the inner one is the completion's result.
-pub type Outcome<T> = io::Result<Result<T, DiskError>>;
+pub type DiskOutcome<T> = io::Result<Result<T, DiskError>>;
 
 /// Whether disk space ran out: full filesystem, quota, or maximum size of a file.
 #[must_use]
@@ -47,7 +47,7 @@ pub(crate) fn from_glommio(error: GlommioError<()>) -> io::Error {
 }
 
 /// Classifies the failure to create a file: no disk space and no descriptor are expected, all else ends the process.
-pub(crate) fn outcome<T>(result: io::Result<T>) -> Outcome<T> {
+pub(crate) fn outcome<T>(result: io::Result<T>) -> DiskOutcome<T> {
     match result {
         Ok(value) => Ok(Ok(value)),
         Err(error) if is_no_space(&error) => Ok(Err(DiskError::NoSpace)),

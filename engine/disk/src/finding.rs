@@ -13,27 +13,27 @@ pub enum Severity {
 
 /// A problem of the machine, with its remedy.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Finding {
+pub struct MachineIssue {
     /// How bad.
     pub severity: Severity,
     /// What it is and what to do.
     pub text: String,
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for MachineIssue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
 }
 
-impl Finding {
+impl MachineIssue {
     /// A problem that keeps a node from running, and what to do about it.
-    pub(crate) fn refusal(what: impl fmt::Display, remedy: impl fmt::Display) -> Finding {
-        Finding { severity: Severity::Refusal, text: format!("{what}: {remedy}") }
+    pub(crate) fn refusal(what: impl fmt::Display, remedy: impl fmt::Display) -> MachineIssue {
+        MachineIssue { severity: Severity::Refusal, text: format!("{what}: {remedy}") }
     }
 
     /// A problem that a node can live with, and what to do about it.
-    pub(crate) fn warning(what: impl fmt::Display, remedy: impl fmt::Display) -> Finding {
-        Finding { severity: Severity::Warning, text: format!("{what}: {remedy}") }
+    pub(crate) fn warning(what: impl fmt::Display, remedy: impl fmt::Display) -> MachineIssue {
+        MachineIssue { severity: Severity::Warning, text: format!("{what}: {remedy}") }
     }
 }

@@ -13,7 +13,7 @@ use std::time::UNIX_EPOCH;
 use proto::checksum::crc64;
 
 use crate::dir::{DataDirView, INVENTORY, LOCK};
-use crate::stamp::{self, Verdict};
+use crate::stamp::{self, Provenance};
 
 /// Changes when `LOCK` is copied, or deleted by an operator who has restored a snapshot. 0 if it cannot be read.
 fn fingerprint(dir: &DataDirView) -> u64 {
@@ -28,20 +28,20 @@ fn fingerprint(dir: &DataDirView) -> u64 {
 pub fn had_rejoin(dir: &DataDirView) -> bool {
     let text = fs::read_to_string(path(dir)).unwrap_or_default();
     // A power cut may have left it empty.
-    !text.ends_with('\n') || text == encode(dir, true) && stamp::judge(dir) != Verdict::Copy
+    !text.ends_with('\n') || text == encode(dir, true) && stamp::provenance(dir) != Provenance::Copy
 }
 
 /// Notes this start. A failure only leaves the flag without effect.
-pub fn note(dir: &DataDirView, has_rejoin: bool) {
+pub fn record(dir: &DataDirView, has_rejoin: bool) {
     write(dir, &path(dir), &encode(dir, has_rejoin));
 }
 
-/// A number for this copy, if the files may have been copied since `note_original`; otherwise 0. Call it before the
+/// A number for this copy, if the files may have been copied since `record_original`; otherwise 0. Call it before the
 /// node writes to them.
 #[must_use]
 pub fn detect_copy(dir: &DataDirView) -> u64 {
     let path = path_of_original(dir);
-    let original = if stamp::judge(dir) == Verdict::Original {
+    let original = if stamp::provenance(dir) == Provenance::Original {
         let text = fs::read_to_string(&path).unwrap_or_default();
         text.strip_suffix('\n').and_then(|digits| u64::from_str_radix(digits, 16).ok())
     } else {
@@ -54,7 +54,7 @@ pub fn detect_copy(dir: &DataDirView) -> u64 {
 }
 
 /// These files count as the original from now on.
-pub fn note_original(dir: &DataDirView) {
+pub fn record_original(dir: &DataDirView) {
     write(dir, &path_of_original(dir), &format!("{:016x}\n", fingerprint(dir)));
 }
 

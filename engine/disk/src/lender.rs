@@ -8,13 +8,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::buffers::ChunkBuffer;
-use crate::loans::{Lent, Mailbox, News};
+use crate::loans::{LentBuffer, LoanEvent, LoanEvents};
 
 /// The buffers that one core has lent. Each loan keeps a guard `G` until the borrower has room for the buffer.
 pub struct Lender<G> {
     loans: RefCell<HashMap<u64, Loan<G>>>,
     last: Cell<u64>,
-    news: Arc<Mailbox>,
+    events: Arc<LoanEvents>,
 }
 
 struct Loan<G> {
@@ -24,14 +24,14 @@ struct Loan<G> {
 
 impl<G> Default for Lender<G> {
     fn default() -> Lender<G> {
-        Lender { loans: RefCell::default(), last: Cell::default(), news: Arc::default() }
+        Lender { loans: RefCell::default(), last: Cell::default(), events: Arc::default() }
     }
 }
 
 impl<G> Lender<G> {
     /// Lends a filled buffer. The right to write its header goes with it, unless it was used or given away before.
     #[allow(unsafe_code)]
-    pub fn lend(&self, chunk: Rc<ChunkBuffer>, guard: G) -> Lent {
+    pub fn lend(&self, chunk: Rc<ChunkBuffer>, guard: G) -> LentBuffer {
         // SAFETY: the copy is never dropped, so the memory is freed once. The original outlives it in `loans`.
         let alias = chunk.take_header().map(|dma| ManuallyDrop::new(unsafe { ptr::read(Rc::as_ptr(dma)) }));
         let span = chunk.span();
@@ -39,7 +39,7 @@ impl<G> Lender<G> {
         self.last.set(loan);
         self.loans.borrow_mut().insert(loan, Loan { chunk, guard: Some(guard) });
         // SAFETY: `loans` keeps the shared, and so read-only, buffer until it is returned. `take_header` gives the header once.
-        unsafe { Lent::new(span, alias, loan, Arc::clone(&self.news)) }
+        unsafe { LentBuffer::new(span, alias, loan, Arc::clone(&self.events)) }
     }
 
     /// Drops the guards of admitted buffers, and the buffers that were returned.
@@ -47,14 +47,14 @@ impl<G> Lender<G> {
         if self.count() == 0 {
             return;
         }
-        for news in self.news.take() {
+        for event in self.events.take() {
             // Dropped after the borrow has ended, since that may wake tasks.
-            match news {
-                News::Admitted(loan) => {
+            match event {
+                LoanEvent::Admitted(loan) => {
                     let guard = self.loans.borrow_mut().get_mut(&loan).and_then(|loan| loan.guard.take());
                     drop(guard);
                 }
-                News::Returned(loan) => {
+                LoanEvent::Returned(loan) => {
                     let returned = self.loans.borrow_mut().remove(&loan);
                     drop(returned);
                 }
@@ -153,7 +153,7 @@ mod tests {
             let (pool, lender) = (BufferPool::new(4 << 20), Lender::default());
             let chunk = filled(&pool).await;
             let loans = [(); 2].map(|()| lender.lend(Rc::clone(&chunk), ()));
-            let loans = loans.map(Lent::admit);
+            let loans = loans.map(LentBuffer::admit);
             assert_eq!(loans.each_ref().map(|borrowed| borrowed.alias.is_some()), [true, false]);
             assert!(chunk.take_header().is_none());
             let lost = lender.lend(Rc::clone(&chunk), ());

@@ -21,49 +21,49 @@ use glommio::io::DmaBuffer;
 
 /// What became of the loans of one lender.
 #[derive(Default)]
-pub(crate) struct Mailbox(Mutex<Vec<News>>);
+pub(crate) struct LoanEvents(Mutex<Vec<LoanEvent>>);
 
-pub(crate) enum News {
+pub(crate) enum LoanEvent {
     Admitted(u64),
     Returned(u64),
 }
 
 /// A buffer on its way to another core. Dropping it ends the loan.
-pub struct Lent {
+pub struct LentBuffer {
     span: *const [u8],
     alias: Option<ManuallyDrop<DmaBuffer>>, // if the borrower may write the header
-    receipt: Receipt,
+    token: LoanToken,
 }
 
 // SAFETY: the lender keeps the memory until the receipt is dropped, and nobody writes the payload. An alias is of a buffer from the
 // global allocator, which is a pointer and a length without any state of its thread. It is never dropped.
 #[allow(unsafe_code)]
-unsafe impl Send for Lent {}
+unsafe impl Send for LentBuffer {}
 
 /// The memory of a buffer that another core has lent.
-pub(crate) struct Borrowed {
+pub(crate) struct BorrowedBuffer {
     pub(crate) span: *const [u8],
     pub(crate) alias: Option<Rc<DmaBuffer>>,
-    receipt: Option<Receipt>,
+    token: Option<LoanToken>,
 }
 
-struct Receipt {
+struct LoanToken {
     loan: u64,
-    news: Arc<Mailbox>,
+    events: Arc<LoanEvents>,
 }
 
-impl Lent {
+impl LentBuffer {
     /// # Safety
-    /// `span` must stay allocated, and its payload unchanged, until `news` has `Returned(loan)`. `alias` must be of that memory,
+    /// `span` must stay allocated, and its payload unchanged, until `events` has `Returned(loan)`. `alias` must be of that memory,
     /// and its only holder of the right to write the header.
     #[allow(unsafe_code)]
     pub(crate) unsafe fn new(
         span: *const [u8],
         alias: Option<ManuallyDrop<DmaBuffer>>,
         loan: u64,
-        news: Arc<Mailbox>,
-    ) -> Lent {
-        Lent { span, alias, receipt: Receipt { loan, news } }
+        events: Arc<LoanEvents>,
+    ) -> LentBuffer {
+        LentBuffer { span, alias, token: LoanToken { loan, events } }
     }
 
     /// Header, payload and padding.
@@ -72,36 +72,36 @@ impl Lent {
     }
 
     /// The borrower has room for it.
-    pub(crate) fn admit(self) -> Borrowed {
-        let Lent { span, alias, receipt } = self;
-        receipt.news.lock().push(News::Admitted(receipt.loan));
-        Borrowed { span, alias: alias.map(|alias| Rc::new(ManuallyDrop::into_inner(alias))), receipt: Some(receipt) }
+    pub(crate) fn admit(self) -> BorrowedBuffer {
+        let LentBuffer { span, alias, token } = self;
+        token.events.lock().push(LoanEvent::Admitted(token.loan));
+        BorrowedBuffer { span, alias: alias.map(|alias| Rc::new(ManuallyDrop::into_inner(alias))), token: Some(token) }
     }
 }
 
-impl Drop for Borrowed {
+impl Drop for BorrowedBuffer {
     fn drop(&mut self) {
         match self.alias.take().map(Rc::try_unwrap) {
             None => {}
             Some(Ok(alias)) => mem::forget(alias),
             // A write was cancelled at the node's end, and the kernel may still read the memory. It is never returned.
-            Some(Err(in_use)) => mem::forget((in_use, self.receipt.take())),
+            Some(Err(in_use)) => mem::forget((in_use, self.token.take())),
         }
     }
 }
 
-impl Drop for Receipt {
+impl Drop for LoanToken {
     fn drop(&mut self) {
-        self.news.lock().push(News::Returned(self.loan));
+        self.events.lock().push(LoanEvent::Returned(self.loan));
     }
 }
 
-impl Mailbox {
-    pub(crate) fn take(&self) -> Vec<News> {
+impl LoanEvents {
+    pub(crate) fn take(&self) -> Vec<LoanEvent> {
         mem::take(&mut *self.lock())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<News>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<LoanEvent>> {
         // Nothing that holds the lock can panic in the middle of a change.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -24,11 +24,11 @@ use logic::seam::io::{DiskError, LogFile, LogWrite, SegmentId};
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDirView, sync_dir};
-use crate::error::{Outcome, outcome};
-use crate::log_direct::Direct;
+use crate::error::{DiskOutcome, outcome};
+use crate::log_direct::DirectWriter;
 use crate::log_files::{LogFiles, ROUNDS_BYTES, SegmentMap};
-use crate::log_mmap::Mapped;
-use crate::new_file::{self, NewFile};
+use crate::log_mmap::MmapWriter;
+use crate::new_file::{self, FileSpec};
 use crate::reading;
 use crate::zeroing_pace::ZeroingPace;
 
@@ -76,13 +76,13 @@ impl FromStr for FlushMethod {
 /// The log's device. Clones share it; belongs to core 0's executor.
 #[derive(Clone)]
 pub struct LogDevice {
-    device: Rc<Device>,
+    device: Rc<LogDeviceInner>,
 }
 
-struct Device {
+struct LogDeviceInner {
     dir: DataDirView,
     segment_bytes: u32,
-    method: Method,
+    method: LogWriter,
     // Segments that nobody writes, mapped for reading.
     maps: RefCell<BTreeMap<SegmentId, Arc<SegmentMap>>>,
     segments: RefCell<BTreeSet<SegmentId>>, // that should exist
@@ -92,9 +92,9 @@ struct Device {
     has_rounds: Cell<bool>,
 }
 
-enum Method {
-    Direct(Direct),
-    Mmap(Mapped),
+enum LogWriter {
+    Direct(DirectWriter),
+    Mmap(MmapWriter),
 }
 
 impl LogDevice {
@@ -107,14 +107,14 @@ impl LogDevice {
             segment_bytes > 0 && (segment_bytes as usize).is_multiple_of(BLOCK_BYTES),
             "{segment_bytes} bytes a segment"
         );
-        files.mend()?;
+        files.repair()?;
         let is_new = files.segments.is_empty();
         let has_rounds = !files.rounds().is_empty();
         let method = match method {
-            FlushMethod::Direct => Method::Direct(Direct::new(&files)),
-            FlushMethod::Mmap => Method::Mmap(Mapped::start(files.dir.clone())?),
+            FlushMethod::Direct => LogWriter::Direct(DirectWriter::new(&files)),
+            FlushMethod::Mmap => LogWriter::Mmap(MmapWriter::start(files.dir.clone())?),
         };
-        let device = Device {
+        let device = LogDeviceInner {
             dir: files.dir,
             segment_bytes,
             method,
@@ -146,8 +146,8 @@ impl LogDevice {
             }
         }
         let result = match &device.method {
-            Method::Direct(direct) => direct.flush(writes).await,
-            Method::Mmap(mapped) => mapped.flush(writes).await,
+            LogWriter::Direct(direct) => direct.flush(writes).await,
+            LogWriter::Mmap(mapped) => mapped.flush(writes).await,
         };
         device.flushing.set(false);
         result
@@ -156,20 +156,20 @@ impl LogDevice {
     /// Creates a segment: allocated, zeroed, header written, durable. Flushes go on meanwhile.
     ///
     /// The segment must not exist. Without disk space no partial file is left.
-    pub async fn prepare(&self, segment: SegmentId, header: Box<[u8; SECTOR_BYTES]>) -> Outcome<()> {
+    pub async fn prepare(&self, segment: SegmentId, header: Box<[u8; SECTOR_BYTES]>) -> DiskOutcome<()> {
         let device = &*self.device;
         let path = device.dir.segment_path(segment);
         let bytes = u64::from(device.segment_bytes);
         let spare = device.dir.spare_path();
         let has_time = &|zeroed_bytes| device.pace.has_time(segment, zeroed_bytes, Instant::now());
-        let file = NewFile { bytes, zeroed_bytes: bytes, header: &header, spare: Some(&spare), has_time };
-        match outcome(new_file::make(&path, file).await)? {
+        let file = FileSpec { bytes, zeroed_bytes: bytes, header: &header, spare: Some(&spare), has_time };
+        match outcome(new_file::create(&path, file).await)? {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
         match &device.method {
-            Method::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
-            Method::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
+            LogWriter::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
+            LogWriter::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
         }
         device.segments.borrow_mut().insert(segment);
         Ok(Ok(()))
@@ -230,8 +230,8 @@ impl LogDevice {
         device.segments.borrow_mut().retain(|segment| !is_gone(*segment));
         device.maps.borrow_mut().retain(|segment, _| !is_gone(*segment));
         match &device.method {
-            Method::Direct(direct) => direct.forget(is_gone),
-            Method::Mmap(mapped) => mapped.forget(is_gone),
+            LogWriter::Direct(direct) => direct.forget(is_gone),
+            LogWriter::Mmap(mapped) => mapped.forget(is_gone),
         }
     }
 
@@ -242,7 +242,7 @@ impl LogDevice {
             Ok(bytes) => Ok(bytes),
             Err(error) => {
                 tracing::error!(segment = segment.0, offset, length, %error, "cannot read the log");
-                Err(reading::failure(&error))
+                Err(reading::classify_error(&error))
             }
         }
     }
@@ -254,8 +254,8 @@ impl LogDevice {
         assert!(!self.device.flushing.get(), "closed during a flush");
         self.device.maps.borrow_mut().clear();
         match &self.device.method {
-            Method::Direct(direct) => direct.close().await,
-            Method::Mmap(mapped) => {
+            LogWriter::Direct(direct) => direct.close().await,
+            LogWriter::Mmap(mapped) => {
                 mapped.close();
                 Ok(())
             }
@@ -268,8 +268,8 @@ impl LogDevice {
         }
         let device = &*self.device;
         let written = match &device.method {
-            Method::Direct(direct) => direct.read(segment, offset, length).await,
-            Method::Mmap(mapped) => mapped.read(segment, offset, length).await,
+            LogWriter::Direct(direct) => direct.read(segment, offset, length).await,
+            LogWriter::Mmap(mapped) => mapped.read(segment, offset, length).await,
         };
         if let Some(result) = written {
             return result;
@@ -297,8 +297,8 @@ impl LogDevice {
     fn keep_map(&self, segment: SegmentId, map: Arc<SegmentMap>) {
         // If the segment was opened for writing meanwhile, it is no longer read through a plain map.
         let written = match &self.device.method {
-            Method::Direct(direct) => direct.is_open(segment),
-            Method::Mmap(mapped) => mapped.is_open(segment),
+            LogWriter::Direct(direct) => direct.is_open(segment),
+            LogWriter::Mmap(mapped) => mapped.is_open(segment),
         };
         if written {
             return;
@@ -312,7 +312,7 @@ impl LogDevice {
     }
 }
 
-impl Device {
+impl LogDeviceInner {
     /// Creates the ring of round identifiers if there is none.
     async fn ensure_rounds(&self) -> io::Result<()> {
         if self.has_rounds.get() {
@@ -320,8 +320,8 @@ impl Device {
         }
         let bytes = ROUNDS_BYTES as u64;
         let file =
-            NewFile { bytes, zeroed_bytes: bytes, header: &[0; SECTOR_BYTES], spare: None, has_time: &|_| false };
-        new_file::make(&self.dir.rounds_path(), file).await?;
+            FileSpec { bytes, zeroed_bytes: bytes, header: &[0; SECTOR_BYTES], spare: None, has_time: &|_| false };
+        new_file::create(&self.dir.rounds_path(), file).await?;
         self.has_rounds.set(true);
         Ok(())
     }

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use logic::group::log::{Position, SegmentHeader, StoreId};
+use logic::group::log::{LogPosition, SegmentHeader, StoreId};
 use proto::ids::{ClusterId, NodeId};
 
 use super::*;
 use crate::dir::DataDir;
 use crate::log_files::ROUNDS_BYTES;
-use crate::repair::Repair;
+use crate::repair::FileRepair;
 use crate::test_dir::test_dir;
 
 const SEGMENT_BYTES: u32 = 1 << 20;
@@ -24,7 +24,7 @@ fn open(path: &Path) -> (DataDir, LogFiles) {
 fn header(value: u8) -> Box<[u8; SECTOR_BYTES]> {
     let (segment, signature) = (SegmentId(value.into()), value.into());
     let store = StoreId { cluster: ClusterId(1), nonce: 1 };
-    let durable_upto = Position::default();
+    let durable_upto = LogPosition::default();
     SegmentHeader { segment_bytes: SEGMENT_BYTES, segment, signature, durable: 0, durable_upto, store }.encode()
 }
 
@@ -38,7 +38,7 @@ fn write(segment: u64, offset: u32, bytes: Vec<u8>) -> LogWrite {
 }
 
 /// The life of a log: appends of many sizes, two segments in one flush, a cut tail, rounds. Each step is one flush.
-fn life() -> Vec<Vec<LogWrite>> {
+fn flush_sequence() -> Vec<Vec<LogWrite>> {
     let mut flushes = Vec::new();
     let mut offset = 512;
     for (round, length) in [1, 200, 311, 512, 4096, 3, 70_000, 100_001, 0, 64].into_iter().enumerate() {
@@ -105,25 +105,25 @@ fn both_methods_leave_the_same_bytes_on_disk() {
     for method in METHODS {
         let temp = test_dir();
         let (dir, files) = open(temp.path());
-        live(method, files, &life(), true);
-        assert!(found(&dir) == expected(&life()), "{method}");
+        live(method, files, &flush_sequence(), true);
+        assert!(found(&dir) == expected(&flush_sequence()), "{method}");
     }
 }
 
 #[test]
 fn a_restart_at_any_flush_with_either_method_changes_nothing() {
-    let life = life();
-    for cut in 1..life.len() {
+    let flush_sequence = flush_sequence();
+    for cut in 1..flush_sequence.len() {
         let temp = test_dir();
         let (first, second) = if cut % 2 == 0 { (METHODS[0], METHODS[1]) } else { (METHODS[1], METHODS[0]) };
         let (dir, files) = open(temp.path());
-        live(first, files, &life[..cut], true);
+        live(first, files, &flush_sequence[..cut], true);
         drop(dir);
         let (dir, files) = open(temp.path());
         assert_eq!(files.segments().iter().map(|(segment, _)| segment.0).collect::<Vec<_>>(), [1, 2]);
-        assert!(files.segments()[0].1 == expected(&life[..cut])[1], "cut at {cut}");
-        live(second, files, &life[cut..], false);
-        assert!(found(&dir) == expected(&life), "cut at {cut}");
+        assert!(files.segments()[0].1 == expected(&flush_sequence[..cut])[1], "cut at {cut}");
+        live(second, files, &flush_sequence[cut..], false);
+        assert!(found(&dir) == expected(&flush_sequence), "cut at {cut}");
     }
 }
 
@@ -132,14 +132,14 @@ fn flushed_bytes_can_be_read_from_every_segment() {
     for method in METHODS {
         let temp = test_dir();
         let (_dir, files) = open(temp.path());
-        let life = life();
-        let expected = expected(&life);
+        let flush_sequence = flush_sequence();
+        let expected = expected(&flush_sequence);
         executor::run("log", async {
             let device = LogDevice::start(method, files, SEGMENT_BYTES).await.unwrap();
             for segment in 1..=8 {
                 device.prepare(SegmentId(segment), header(segment as u8)).await.unwrap().unwrap();
             }
-            for writes in life {
+            for writes in flush_sequence {
                 device.flush(writes).await.unwrap();
             }
             // The newest segments are open for writing, the oldest are read through maps by now.
@@ -261,7 +261,7 @@ fn a_ring_that_is_gone_is_made_again_with_the_first_flush_and_not_before() {
     for method in METHODS {
         let temp = test_dir();
         let (dir, files) = open(temp.path());
-        live(method, files, &life()[..2], true);
+        live(method, files, &flush_sequence()[..2], true);
         fs::remove_file(dir.view().rounds_path()).unwrap();
         // A process that is killed before it wrote anything leaves no trace in the log.
         live(method, LogFiles::open(&dir).unwrap(), &[], false);
@@ -277,7 +277,7 @@ fn a_ring_that_was_emptied_is_made_again() {
     let (dir, _) = open(temp.path());
     let path = dir.view().rounds_path();
     fs::write(&path, b"").unwrap();
-    let repair = [Repair::RoundsLength { path: path.clone(), found: 0 }];
+    let repair = [FileRepair::RoundsLength { path: path.clone(), found: 0 }];
     let foreseen = LogFiles::inspect(dir.view()).unwrap();
     assert_eq!((foreseen.repairs(), foreseen.rounds()), (&repair[..], &[][..]));
     assert!(path.exists(), "an inspector changes nothing");
@@ -333,7 +333,7 @@ fn a_segment_that_was_cut_off_keeps_what_is_left_and_gets_its_length_back() {
         let before = fs::read(&path).unwrap();
         let found = 3000;
         fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(found).unwrap();
-        let repair = [Repair::SegmentLength { path: path.clone(), found, stated: SEGMENT_BYTES }];
+        let repair = [FileRepair::SegmentLength { path: path.clone(), found, stated: SEGMENT_BYTES }];
         assert_eq!(LogFiles::inspect(dir.view()).unwrap().repairs(), repair, "{method}");
         assert_eq!(fs::metadata(&path).unwrap().len(), found, "an inspector changes nothing");
         // This write spans the place where the file was cut off.

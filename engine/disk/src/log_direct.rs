@@ -34,7 +34,7 @@ const ROUNDS_KEY: u64 = u64::MAX;
 
 const _: () = assert!(ROUNDS_BYTES.is_multiple_of(BLOCK_BYTES) && ROUNDS_BYTES as u64 <= RUN_BYTES_MAX);
 
-pub(crate) struct Direct {
+pub(crate) struct DirectWriter {
     dir: DataDirView,
     // By `key_of`.
     open: RefCell<BTreeMap<u64, Rc<OpenFile>>>,
@@ -54,18 +54,18 @@ struct OpenFile {
 }
 
 /// A range of whole blocks and its new content.
-struct Run {
+struct BlockRun {
     offset: u64,
     buffer: DmaBuffer,
 }
 
-impl Direct {
-    pub(crate) fn new(files: &LogFiles) -> Direct {
+impl DirectWriter {
+    pub(crate) fn new(files: &LogFiles) -> DirectWriter {
         let zero_from = files.segments.iter().map(|(segment, map)| (*segment, map.zero_from())).collect();
         // A missing ring is created with zeros.
         let mut rounds = files.rounds().to_vec();
         rounds.resize(ROUNDS_BYTES, 0);
-        Direct {
+        DirectWriter {
             dir: files.dir.clone(),
             open: RefCell::new(BTreeMap::new()),
             zero_from: RefCell::new(zero_from),
@@ -97,7 +97,7 @@ impl Direct {
             let file = self.open_file(writes[0].file).await?;
             let runs = match writes[0].file {
                 LogFile::Segment(_) => file.runs(&writes).await?,
-                LogFile::Rounds => self.runs_of_rounds(&writes),
+                LogFile::Rounds => self.rounds_runs(&writes),
             };
             for run in runs {
                 let file = file.clone();
@@ -109,13 +109,13 @@ impl Direct {
     }
 
     /// Makes `writes` in the copy of the ring, and returns the blocks that they touch.
-    fn runs_of_rounds(&self, writes: &[&LogWrite]) -> Vec<Run> {
+    fn rounds_runs(&self, writes: &[&LogWrite]) -> Vec<BlockRun> {
         let mut rounds = self.rounds.borrow_mut();
         for write in writes {
             rounds[write.offset as usize..][..write.bytes.len()].copy_from_slice(&write.bytes);
         }
         let index = |offset| usize::try_from(offset).expect("within the ring");
-        let run = |range: Range<u64>| Run {
+        let run = |range: Range<u64>| BlockRun {
             offset: range.start,
             buffer: direct_io::padded(&rounds[index(range.start)..index(range.end)]),
         };
@@ -180,7 +180,7 @@ impl Direct {
 
 impl OpenFile {
     /// Combines `writes` into runs of whole blocks, later ones over earlier ones, and remembers the new tail.
-    async fn runs(&self, writes: &[&LogWrite]) -> io::Result<Vec<Run>> {
+    async fn runs(&self, writes: &[&LogWrite]) -> io::Result<Vec<BlockRun>> {
         let mut runs = Vec::new();
         for range in merged(writes) {
             assert!(range.end <= self.length, "write up to {} of {} bytes", range.end, self.length);
@@ -188,7 +188,7 @@ impl OpenFile {
             while offset < range.end {
                 let end = range.end.min(offset + RUN_BYTES_MAX);
                 let buffer = direct_io::zeroed(usize::try_from(end - offset).expect("at most RUN_BYTES_MAX"));
-                runs.push(Run { offset, buffer });
+                runs.push(BlockRun { offset, buffer });
                 offset = end;
             }
         }
@@ -289,7 +289,7 @@ fn partly_covered(writes: &[&LogWrite]) -> Vec<u64> {
 }
 
 /// Copies bytes to their place in the runs that cover them.
-fn place(runs: &mut [Run], offset: u64, bytes: &[u8]) {
+fn place(runs: &mut [BlockRun], offset: u64, bytes: &[u8]) {
     let mut offset = offset;
     let mut rest = bytes;
     let first = runs.partition_point(|run| run.offset + run.buffer.len() as u64 <= offset);

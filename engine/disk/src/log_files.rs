@@ -3,7 +3,7 @@
 //! Invariants:
 //! - After `LogFiles::open` every byte that the maps show is durable: recovery relies on it.
 //! - Every page is touched while opening: an unreadable sector is an error here and not a signal later.
-//! - Only `mend` writes, and only where recovery has nothing to read. It does not replace a missing file of rounds by an empty
+//! - Only `repair` writes, and only where recovery has nothing to read. It does not replace a missing file of rounds by an empty
 //!   one: recovery must see that it is gone.
 
 use std::cmp::Ordering;
@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use logic::group::log::{HeaderError, Reader, Rounds, used_bytes};
+use logic::group::log::{HeaderError, Rounds, SegmentReader, used_bytes};
 use logic::seam::io::SegmentId;
 use memmap2::{Advice, Mmap, MmapOptions};
 use proto::limits::SECTOR_BYTES;
 
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::reading;
-use crate::repair::{Repair, lengthen};
+use crate::repair::{FileRepair, lengthen};
 
 /// Bytes of the file of round identifiers.
 pub(crate) const ROUNDS_BYTES: usize = logic::group::log::rounds::ROUNDS_BYTES as usize;
@@ -41,7 +41,7 @@ pub struct LogOpenError {
     pub error: io::Error,
 }
 
-fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> LogOpenError {
+fn open_error(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> LogOpenError {
     let path = path.to_owned();
     move |error| LogOpenError { path, action, error }
 }
@@ -55,12 +55,12 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
     let (mut header, file) = (Vec::new(), reading::open(&path)?);
     let length = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
-    if Reader::new(&header).is_ok_and(|reader| length >= u64::from(reader.header().segment_bytes)) {
+    if SegmentReader::new(&header).is_ok_and(|reader| length >= u64::from(reader.header().segment_bytes)) {
         return Ok(None);
     }
     let bytes = reading::read(&path)?;
     let is_unused = used_bytes(&bytes) <= SECTOR_BYTES;
-    let is_unusable = match Reader::new(&bytes) {
+    let is_unusable = match SegmentReader::new(&bytes) {
         Ok(reader) => bytes.len() < reader.header().segment_bytes as usize,
         Err(HeaderError::Version { .. }) => false,
         Err(_) => true,
@@ -73,40 +73,42 @@ fn cut_off(path: &Path) -> io::Result<Option<(u64, u32)>> {
     let (mut header, file) = (Vec::new(), reading::open(path)?);
     let found = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
-    let stated = Reader::new(&header).ok().map(|reader| reader.header().segment_bytes);
+    let stated = SegmentReader::new(&header).ok().map(|reader| reader.header().segment_bytes);
     Ok(stated.filter(|stated| found < u64::from(*stated)).map(|stated| (found, stated)))
 }
 
 /// Finds the repairs that need no judgement of the log: the unusable segment to remove, and wrong lengths of other segments and
 /// of the ring.
-fn find_repairs(dir: &DataDirView) -> Result<(Option<SegmentId>, Vec<Repair>), LogOpenError> {
+fn find_repairs(dir: &DataDirView) -> Result<(Option<SegmentId>, Vec<FileRepair>), LogOpenError> {
     let log_dir = dir.log_dir();
-    let removed = unusable_spare(dir).map_err(failed(&log_dir, "look at its last segment"))?;
-    let mut repairs: Vec<Repair> =
-        removed.map(|segment| Repair::UnusedSegment { path: dir.segment_path(segment) }).into_iter().collect();
-    for segment in dir.segments().map_err(failed(&log_dir, "list it"))? {
+    let removed = unusable_spare(dir).map_err(open_error(&log_dir, "look at its last segment"))?;
+    let mut repairs: Vec<FileRepair> =
+        removed.map(|segment| FileRepair::UnusedSegment { path: dir.segment_path(segment) }).into_iter().collect();
+    for segment in dir.segments().map_err(open_error(&log_dir, "list it"))? {
         let path = dir.segment_path(segment);
         if Some(segment) != removed
-            && let Some((found, stated)) = cut_off(&path).map_err(failed(&path, "read its header"))?
+            && let Some((found, stated)) = cut_off(&path).map_err(open_error(&path, "read its header"))?
         {
-            repairs.push(Repair::SegmentLength { path, found, stated });
+            repairs.push(FileRepair::SegmentLength { path, found, stated });
         }
     }
     let path = dir.rounds_path();
     match fs::metadata(&path) {
         Ok(metadata) if metadata.len() != ROUNDS_BYTES as u64 => {
-            repairs.push(Repair::RoundsLength { path, found: metadata.len() });
+            repairs.push(FileRepair::RoundsLength { path, found: metadata.len() });
         }
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&path, "find its length")(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(open_error(&path, "find its length")(error));
+        }
         Ok(_) | Err(_) => {}
     }
     Ok((removed, repairs))
 }
 
-fn carry_out(repair: &Repair) -> io::Result<()> {
+fn apply_repair(repair: &FileRepair) -> io::Result<()> {
     match repair {
-        Repair::UnusedSegment { path } => fs::remove_file(path),
-        Repair::SegmentLength { path, stated, .. } => {
+        FileRepair::UnusedSegment { path } => fs::remove_file(path),
+        FileRepair::SegmentLength { path, stated, .. } => {
             let mut file = fs::OpenOptions::new().append(true).open(path)?;
             let missing = u64::from(*stated).saturating_sub(file.metadata()?.len());
             lengthen(&mut file, |file| {
@@ -115,10 +117,10 @@ fn carry_out(repair: &Repair) -> io::Result<()> {
             })
         }
         // An empty ring is removed, so that recovery sees that it is lost.
-        Repair::RoundsLength { path, found: 0 } => fs::remove_file(path),
-        Repair::RoundsLength { path, .. } => {
+        FileRepair::RoundsLength { path, found: 0 } => fs::remove_file(path),
+        FileRepair::RoundsLength { path, .. } => {
             let new = path.with_extension("new");
-            fs::write(&new, of_their_length(reading::read(path)?))?;
+            fs::write(&new, pad_rounds(reading::read(path)?))?;
             File::open(&new)?.sync_all()?;
             publish(&new, path)
         }
@@ -131,7 +133,7 @@ fn carry_out(repair: &Repair) -> io::Result<()> {
 const CUT_OFF: u8 = 0xff;
 
 /// Gives a ring its full length, with unreadable slots where it was cut off. An empty ring stays empty.
-fn of_their_length(mut rounds: Vec<u8>) -> Vec<u8> {
+fn pad_rounds(mut rounds: Vec<u8>) -> Vec<u8> {
     if !rounds.is_empty() {
         rounds.resize(ROUNDS_BYTES, CUT_OFF);
     }
@@ -199,7 +201,7 @@ pub struct LogFiles {
     pub(crate) dir: DataDirView,
     pub(crate) segments: BTreeMap<SegmentId, Arc<SegmentMap>>,
     rounds: Vec<u8>,
-    repairs: Vec<Repair>,
+    repairs: Vec<FileRepair>,
 }
 
 impl LogFiles {
@@ -207,9 +209,9 @@ impl LogFiles {
     /// them out.
     pub fn open(dir: &DataDir) -> Result<LogFiles, LogOpenError> {
         let log_dir = dir.view().log_dir();
-        remove_unfinished(&log_dir).map_err(failed(&log_dir, "remove unfinished files"))?;
+        remove_unfinished(&log_dir).map_err(open_error(&log_dir, "remove unfinished files"))?;
         let files = LogFiles::load(dir.view(), true)?;
-        sync_dir(&log_dir).map_err(failed(&log_dir, "sync it"))?;
+        sync_dir(&log_dir).map_err(open_error(&log_dir, "sync it"))?;
         Ok(files)
     }
 
@@ -223,31 +225,31 @@ impl LogFiles {
         let rounds = read_rounds(dir, false)?;
         std::thread::sleep(settle);
         let mut files = LogFiles { rounds, ..LogFiles::load(dir, false)? };
-        let stores = files.segments.values().filter_map(|map| Some(Reader::new(map).ok()?.header().store));
+        let stores = files.segments.values().filter_map(|map| Some(SegmentReader::new(map).ok()?.header().store));
         let records = stores.flat_map(|store| Rounds::new(&files.rounds, store).records());
         let Some(end) = records.max_by_key(|record| record.round).map(|record| record.end) else { return Ok(files) };
         for (segment, map) in std::mem::take(&mut files.segments) {
-            let is_later = Reader::new(&map).is_ok_and(|reader| reader.header().durable_upto > end);
+            let is_later = SegmentReader::new(&map).is_ok_and(|reader| reader.header().durable_upto > end);
             let kept = match segment.cmp(&end.segment) {
                 Ordering::Less => map.len(),
                 Ordering::Equal => end.offset as usize,
                 Ordering::Greater if is_later => break,
                 Ordering::Greater => SECTOR_BYTES,
             };
-            let copy = map.copy(kept).map_err(failed(&dir.segment_path(segment), "copy it"))?;
+            let copy = map.copy(kept).map_err(open_error(&dir.segment_path(segment), "copy it"))?;
             files.segments.insert(segment, Arc::new(copy));
         }
         Ok(files)
     }
 
     /// Carries out the repairs. Idempotent. Blocking.
-    pub(crate) fn mend(&self) -> io::Result<()> {
-        self.repairs.iter().try_for_each(carry_out)
+    pub(crate) fn repair(&self) -> io::Result<()> {
+        self.repairs.iter().try_for_each(apply_repair)
     }
 
     /// The repairs that the log needs.
     #[must_use]
-    pub fn repairs(&self) -> &[Repair] {
+    pub fn repairs(&self) -> &[FileRepair] {
         &self.repairs
     }
 
@@ -267,15 +269,15 @@ impl LogFiles {
         let log_dir = dir.log_dir();
         let (left_out, repairs) = find_repairs(dir)?;
         let mut segments = BTreeMap::new();
-        let found = dir.segments().map_err(failed(&log_dir, "list it"))?;
+        let found = dir.segments().map_err(open_error(&log_dir, "list it"))?;
         for segment in found.into_iter().filter(|segment| Some(*segment) != left_out) {
             let path = dir.segment_path(segment);
-            let file = reading::open(&path).map_err(failed(&path, "open it"))?;
+            let file = reading::open(&path).map_err(open_error(&path, "open it"))?;
             if sync {
-                file.sync_data().map_err(failed(&path, "sync it"))?;
+                file.sync_data().map_err(open_error(&path, "sync it"))?;
             }
-            let map = SegmentMap::map(&file).map_err(failed(&path, "map it"))?;
-            map.touch(0, map.len()).map_err(failed(&path, "read all of it"))?;
+            let map = SegmentMap::map(&file).map_err(open_error(&path, "map it"))?;
+            map.touch(0, map.len()).map_err(open_error(&path, "read all of it"))?;
             segments.insert(segment, Arc::new(map));
         }
         Ok(LogFiles { dir: dir.clone(), segments, rounds: read_rounds(dir, sync)?, repairs })
@@ -286,12 +288,12 @@ fn read_rounds(dir: &DataDirView, sync: bool) -> Result<Vec<u8>, LogOpenError> {
     let path = dir.rounds_path();
     let mut file = match reading::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        opened => opened.map_err(failed(&path, "open it"))?,
+        opened => opened.map_err(open_error(&path, "open it"))?,
     };
     if sync {
-        file.sync_data().map_err(failed(&path, "sync it"))?;
+        file.sync_data().map_err(open_error(&path, "sync it"))?;
     }
     let mut bytes = Vec::with_capacity(ROUNDS_BYTES);
-    io::Read::read_to_end(&mut file, &mut bytes).map_err(failed(&path, "read it"))?;
-    Ok(of_their_length(bytes))
+    io::Read::read_to_end(&mut file, &mut bytes).map_err(open_error(&path, "read it"))?;
+    Ok(pad_rounds(bytes))
 }

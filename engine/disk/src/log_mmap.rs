@@ -38,33 +38,33 @@ const AHEAD_BYTES: usize = 256 << 10;
 /// Maximum bytes that the kernel reads ahead in one call.
 const READ_AHEAD_BYTES: usize = 128 << 10;
 
-pub(crate) struct Mapped {
+pub(crate) struct MmapWriter {
     dir: DataDirView,
     segments: RefCell<BTreeMap<SegmentId, Arc<WritableMap>>>,
     rounds: RefCell<Option<Arc<WritableMap>>>,
-    segment_jobs: SyncSender<Job>,
-    rounds_jobs: SyncSender<Job>,
+    segment_jobs: SyncSender<FlushJob>,
+    rounds_jobs: SyncSender<FlushJob>,
 }
 
 /// Offset and bytes of each write to one file.
-type Writes = Vec<(u32, Vec<u8>)>;
+type FileWrites = Vec<(u32, Vec<u8>)>;
 
 /// Writes to some files and how to tell that they are durable.
-struct Job {
-    files: Vec<(Arc<WritableMap>, Writes)>,
+struct FlushJob {
+    files: Vec<(Arc<WritableMap>, FileWrites)>,
     after: Option<Receiver<()>>, // wait for this before storing
     stored: Option<Sender<()>>,  // notified when all is stored
     done: SharedSender<io::Result<()>>,
 }
 
-impl Mapped {
-    pub(crate) fn start(dir: DataDirView) -> io::Result<Mapped> {
-        let thread = |name: &str| -> io::Result<SyncSender<Job>> {
+impl MmapWriter {
+    pub(crate) fn start(dir: DataDirView) -> io::Result<MmapWriter> {
+        let thread = |name: &str| -> io::Result<SyncSender<FlushJob>> {
             let (jobs, queue) = sync_channel(JOBS_MAX);
             thread::Builder::new().name(name.to_owned()).spawn(move || work(&queue))?;
             Ok(jobs)
         };
-        Ok(Mapped {
+        Ok(MmapWriter {
             dir,
             segments: RefCell::new(BTreeMap::new()),
             rounds: RefCell::new(None),
@@ -83,8 +83,8 @@ impl Mapped {
     }
 
     pub(crate) async fn flush(&self, writes: Vec<LogWrite>) -> io::Result<()> {
-        let mut segments: BTreeMap<SegmentId, Writes> = BTreeMap::new();
-        let mut rounds = Writes::new();
+        let mut segments: BTreeMap<SegmentId, FileWrites> = BTreeMap::new();
+        let mut rounds = FileWrites::new();
         for write in writes {
             match write.file {
                 LogFile::Segment(segment) => segments.entry(segment).or_default().push((write.offset, write.bytes)),
@@ -98,8 +98,8 @@ impl Mapped {
             for (segment, writes) in segments {
                 files.push((self.segment(segment).await?, writes));
             }
-            let (stored, told) = channel();
-            entries_stored = Some(told);
+            let (stored, receiver) = channel();
+            entries_stored = Some(receiver);
             pending.push(submit(&self.segment_jobs, files, None, Some(stored))?);
         }
         if !rounds.is_empty() {
@@ -158,14 +158,14 @@ impl Mapped {
 }
 
 fn submit(
-    jobs: &SyncSender<Job>,
-    files: Vec<(Arc<WritableMap>, Writes)>,
+    jobs: &SyncSender<FlushJob>,
+    files: Vec<(Arc<WritableMap>, FileWrites)>,
     after: Option<Receiver<()>>,
     stored: Option<Sender<()>>,
 ) -> io::Result<SharedReceiver<io::Result<()>>> {
     let (done, receiver) = shared();
     // Never waits: the queue has room for the one flush that is under way.
-    jobs.try_send(Job { files, after, stored, done }).map_err(|_| thread_is_gone())?;
+    jobs.try_send(FlushJob { files, after, stored, done }).map_err(|_| thread_is_gone())?;
     Ok(receiver)
 }
 
@@ -173,8 +173,8 @@ fn thread_is_gone() -> io::Error {
     io::Error::other("a log thread has ended")
 }
 
-fn work(queue: &Receiver<Job>) {
-    while let Ok(Job { files, after, stored, done }) = queue.recv() {
+fn work(queue: &Receiver<FlushJob>) {
+    while let Ok(FlushJob { files, after, stored, done }) = queue.recv() {
         if let Some(after) = after
             && after.recv().is_err()
         {

@@ -20,8 +20,8 @@ pub struct SegmentTail {
     path: PathBuf,
     file: File,
     is_direct: bool,
-    room: Vec<u8>, // never grows: its address stays
-    begin: usize,  // of the segment in `room`, aligned
+    buffer: Vec<u8>, // never grows: its address stays
+    begin: usize,    // of the segment in `buffer`, aligned
     length: usize,
 }
 
@@ -36,15 +36,15 @@ impl SegmentTail {
                 Err(error) => return Err(error),
             };
         let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
-        let room = vec![0; length.next_multiple_of(ALIGN_BYTES) + ALIGN_BYTES];
-        let begin = room.as_ptr().align_offset(ALIGN_BYTES);
-        Ok(SegmentTail { path: path.to_owned(), file, is_direct, room, begin, length })
+        let buffer = vec![0; length.next_multiple_of(ALIGN_BYTES) + ALIGN_BYTES];
+        let begin = buffer.as_ptr().align_offset(ALIGN_BYTES);
+        Ok(SegmentTail { path: path.to_owned(), file, is_direct, buffer, begin, length })
     }
 
     /// The whole segment; zeros where nothing was read yet.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
-        &self.room[self.begin..self.begin + self.length]
+        &self.buffer[self.begin..self.begin + self.length]
     }
 
     /// Reads this range, even if it was read before. Past the end there is nothing to read. Blocking.
@@ -53,7 +53,7 @@ impl SegmentTail {
         let end = offset.saturating_add(length).min(self.length).next_multiple_of(ALIGN_BYTES);
         let mut at = start;
         while at < end {
-            let target = &mut self.room[self.begin + at..self.begin + end];
+            let target = &mut self.buffer[self.begin + at..self.begin + end];
             match self.file.read_at(target, at as u64) {
                 // The end of a file whose length is not aligned, or that was cut off.
                 Ok(0) => break,

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use proto::limits::BLOCK_BYTES;
 
-use executor::{MEMLOCK_BYTES_MIN, StartError};
+use executor::{ExecutorError, MEMLOCK_BYTES_MIN};
 
 use crate::descriptors;
 use crate::dir::DataDirView;
 use crate::error::is_no_space;
-pub use crate::finding::{Finding, Severity};
+pub use crate::finding::{MachineIssue, Severity};
 
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
 pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
@@ -22,13 +22,13 @@ pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
 /// Checks what a node needs beside CPUs: io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
 /// filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can start.
 #[must_use]
-pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Vec<Finding> {
+pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Vec<MachineIssue> {
     let view = DataDirView::open(data_dir).ok();
-    let mut findings: Vec<Finding> = check_memlock(cores).into_iter().collect();
+    let mut findings: Vec<MachineIssue> = check_memlock(cores).into_iter().collect();
     findings.extend(check_descriptors(cores, clients));
     if let Err(error) = probe_submitting().and_then(|()| executor::probe()) {
         // Its text names the remedy.
-        findings.push(Finding { severity: Severity::Refusal, text: error.to_string() });
+        findings.push(MachineIssue { severity: Severity::Refusal, text: error.to_string() });
     }
     findings.extend(check_filesystem(data_dir, bytes_needed, view.is_some()));
     findings
@@ -36,49 +36,49 @@ pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Ve
 
 /// A seccomp filter may allow rings, and deny their use. An executor would start then, and panic.
 #[allow(unsafe_code)]
-fn probe_submitting() -> Result<(), StartError> {
+fn probe_submitting() -> Result<(), ExecutorError> {
     // SAFETY: the call names no ring and no memory, so it can only fail.
     unsafe { libc::syscall(libc::SYS_io_uring_enter, -1, 0, 0, 0, 0_usize, 0_usize) };
     let error = io::Error::last_os_error();
     match error.raw_os_error() {
-        Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => Err(StartError::of_system(error)),
+        Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => Err(ExecutorError::from_io(error)),
         _ => Ok(()),
     }
 }
 
 /// Warns if `cpus` are too few. Such a node still starts: tests need that, and a directory cannot change its number of cores.
 #[must_use]
-pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
+pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<MachineIssue> {
     if usize::from(cores) <= cpus {
         return None;
     }
     let allowed = format!("this process may use {cpus} (CPUs, or what taskset and the container leave of them)");
     if is_made {
         let remedy = "allow the process more CPUs; a data directory cannot go back to fewer cores";
-        return Some(Finding::warning(format!("{cores} cores wait for each other, {allowed}"), remedy));
+        return Some(MachineIssue::warning(format!("{cores} cores wait for each other, {allowed}"), remedy));
     }
     let remedy = format!("a data directory cannot go back to fewer cores, so make a new one with --cores {cpus}");
-    Some(Finding::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
+    Some(MachineIssue::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
 }
 
-fn check_descriptors(cores: u16, clients: u32) -> Option<Finding> {
+fn check_descriptors(cores: u16, clients: u32) -> Option<MachineIssue> {
     match descriptors::limit() {
-        Ok(limit) => descriptors::judge(limit, cores, clients),
+        Ok(limit) => descriptors::check_limit(limit, cores, clients),
         Err(error) => {
             let what = format!("the limit of open files cannot be read: {error}");
-            Some(Finding::warning(what, "check that `ulimit -n` says at least 1024"))
+            Some(MachineIssue::warning(what, "check that `ulimit -n` says at least 1024"))
         }
     }
 }
 
 /// Warns if the limit of locked memory may be too low for so many cores.
 #[must_use]
-pub fn check_memlock(cores: u16) -> Option<Finding> {
+pub fn check_memlock(cores: u16) -> Option<MachineIssue> {
     let limit = match memlock_limit() {
         Ok(limit) => limit,
         Err(error) => {
             let what = format!("the limit of locked memory cannot be read: {error}");
-            return Some(Finding::warning(what, "check that `ulimit -l` says at least 8192"));
+            return Some(MachineIssue::warning(what, "check that `ulimit -l` says at least 8192"));
         }
     };
     let wanted = MEMLOCK_BYTES_MIN.max(u64::from(cores) * MEMLOCK_PER_CORE_BYTES);
@@ -91,14 +91,14 @@ pub fn check_memlock(cores: u16) -> Option<Finding> {
     );
     let kib = wanted.div_ceil(1024);
     let remedy = format!("raise it with `ulimit -l {kib}` or `LimitMEMLOCK={kib}K`");
-    Some(Finding::warning(what, format!("{remedy}; for a container, with `--ulimit memlock={wanted}`")))
+    Some(MachineIssue::warning(what, format!("{remedy}; for a container, with `--ulimit memlock={wanted}`")))
 }
 
 /// Checks that a directory for chunk files has O_DIRECT and `bytes_needed` free. It need not exist, unless a node has made it.
 #[must_use]
-pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<Finding> {
+pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Vec<MachineIssue> {
     let Some(base) = data_dir.ancestors().find(|ancestor| ancestor.is_dir()).map(existing) else {
-        return vec![Finding::refusal(
+        return vec![MachineIssue::refusal(
             format!("{}: no part of this path exists", data_dir.display()),
             "correct the path",
         )];
@@ -106,28 +106,28 @@ pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Ve
     let at = base.display();
     let mut findings = Vec::new();
     match free_bytes(&base) {
-        Ok(free) if free < bytes_needed => findings.push(Finding::refusal(
+        Ok(free) if free < bytes_needed => findings.push(MachineIssue::refusal(
             format!("{at}: {free} bytes are free, {bytes_needed} are needed to start"),
             "free some space or name another directory",
         )),
         Ok(_) => {}
         Err(error) => {
             let what = format!("{at}: free space cannot be read: {error}");
-            findings.push(Finding::refusal(what, "correct its permissions, or name another directory"));
+            findings.push(MachineIssue::refusal(what, "correct its permissions, or name another directory"));
         }
     }
     match filesystem_of(&base) {
-        Ok(Filesystem::Memory) => findings.push(Finding::warning(
+        Ok(FilesystemKind::Memory) => findings.push(MachineIssue::warning(
             format!("{at}: is in memory (tmpfs), nothing there survives a power cut"),
             "use a directory on a disk",
         )),
         Ok(filesystem) => {
             findings.extend(probe_direct(&base, is_made));
-            findings.extend(caution(filesystem, &base));
+            findings.extend(filesystem_warning(filesystem, &base));
         }
         Err(error) => {
             let what = format!("{at}: cannot tell which filesystem this is: {error}");
-            findings.push(Finding::warning(what, "use a directory on ext4 or xfs"));
+            findings.push(MachineIssue::warning(what, "use a directory on ext4 or xfs"));
         }
     }
     findings
@@ -139,21 +139,21 @@ pub fn check_filesystem(data_dir: &Path, bytes_needed: u64, is_made: bool) -> Ve
 pub fn volatile_filesystem(directory: &Path) -> Option<&'static str> {
     let directory = std::path::absolute(directory).ok()?;
     match filesystem_of(directory.ancestors().find(|ancestor| ancestor.is_dir())?).ok()? {
-        Filesystem::Memory => Some("tmpfs"),
-        Filesystem::Overlay => Some("overlayfs"),
-        Filesystem::Btrfs | Filesystem::Other => None,
+        FilesystemKind::Memory => Some("tmpfs"),
+        FilesystemKind::Overlay => Some("overlayfs"),
+        FilesystemKind::Btrfs | FilesystemKind::Other => None,
     }
 }
 
 /// What an operator must know about a filesystem on which a node works.
-fn caution(filesystem: Filesystem, base: &Path) -> Option<Finding> {
+fn filesystem_warning(filesystem: FilesystemKind, base: &Path) -> Option<MachineIssue> {
     let at = base.display();
     match filesystem {
-        Filesystem::Btrfs if !is_overwritten_in_place(base) => Some(Finding::warning(
+        FilesystemKind::Btrfs if !is_overwritten_in_place(base) => Some(MachineIssue::warning(
             format!("{at}: is on btrfs with copy on write, so even reserved space can run out, which ends the node"),
             "run `chattr +C` on the directory before the first start, or use ext4 or xfs",
         )),
-        Filesystem::Overlay => Some(Finding::warning(
+        FilesystemKind::Overlay => Some(MachineIssue::warning(
             format!(
                 "{at}: is on overlayfs, which a container loses when it is removed, and which ignores syncs if it is `volatile`"
             ),
@@ -170,12 +170,12 @@ fn existing(ancestor: &Path) -> PathBuf {
 
 /// Allocates a small file and writes one block with O_DIRECT, as a node would. A full disk is only a warning for an existing
 /// directory: its node must start to free space.
-fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
+fn probe_direct(base: &Path, is_made: bool) -> Option<MachineIssue> {
     let error = try_direct(base).err()?;
     let at = base.display();
     if is_made && is_no_space(&error) {
         let what = format!("{at}: is full, so stored images are delivered, but no new ones are accepted");
-        return Some(Finding::warning(what, "free some space"));
+        return Some(MachineIssue::warning(what, "free some space"));
     }
     let (what, remedy) = match error.raw_os_error() {
         Some(libc::EINVAL) => (
@@ -194,7 +194,7 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
         _ if is_no_space(&error) => ("is full".to_owned(), "free some space or name another directory"),
         _ => (format!("a test file cannot be written: {error}"), "check the disk, or name another directory"),
     };
-    Some(Finding::refusal(format!("{at}: {what}"), remedy))
+    Some(MachineIssue::refusal(format!("{at}: {what}"), remedy))
 }
 
 pub(crate) fn try_direct(base: &Path) -> io::Result<()> {
@@ -292,7 +292,7 @@ fn is_overwritten_in_place(directory: &Path) -> bool {
 
 /// The filesystems that need a word to the operator.
 #[derive(Clone, Copy)]
-enum Filesystem {
+enum FilesystemKind {
     Memory,
     Btrfs,
     Overlay,
@@ -300,7 +300,7 @@ enum Filesystem {
 }
 
 #[allow(unsafe_code)]
-fn filesystem_of(path: &Path) -> io::Result<Filesystem> {
+fn filesystem_of(path: &Path) -> io::Result<FilesystemKind> {
     let path = std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
     // SAFETY: all zeros is a valid value of this plain struct.
     let mut stat: libc::statfs = unsafe { std::mem::zeroed() };
@@ -309,10 +309,10 @@ fn filesystem_of(path: &Path) -> io::Result<Filesystem> {
         return Err(io::Error::last_os_error());
     }
     Ok(match stat.f_type {
-        libc::TMPFS_MAGIC => Filesystem::Memory,
-        libc::BTRFS_SUPER_MAGIC => Filesystem::Btrfs,
-        libc::OVERLAYFS_SUPER_MAGIC => Filesystem::Overlay,
-        _ => Filesystem::Other,
+        libc::TMPFS_MAGIC => FilesystemKind::Memory,
+        libc::BTRFS_SUPER_MAGIC => FilesystemKind::Btrfs,
+        libc::OVERLAYFS_SUPER_MAGIC => FilesystemKind::Overlay,
+        _ => FilesystemKind::Other,
     })
 }
 
@@ -322,7 +322,7 @@ mod tests {
     use crate::test_dir::test_dir;
 
     fn refusals(dir: &Path, bytes: u64) -> Vec<String> {
-        let refused = |finding: &Finding| finding.severity == Severity::Refusal;
+        let refused = |finding: &MachineIssue| finding.severity == Severity::Refusal;
         check(dir, 1, bytes, 1).into_iter().filter(refused).map(|finding| finding.text).collect()
     }
 
@@ -333,7 +333,7 @@ mod tests {
         assert_eq!(std::fs::read_dir(dir.path()).map(Iterator::count).ok(), Some(0));
     }
 
-    fn check_finding(found: Option<Finding>, expected: Option<(Severity, &str)>) {
+    fn check_finding(found: Option<MachineIssue>, expected: Option<(Severity, &str)>) {
         match (&found, expected) {
             (None, None) => {}
             (Some(found), Some((severity, part))) => {
@@ -356,13 +356,13 @@ mod tests {
 
     #[test]
     fn descriptors_are_counted_for_the_cores() {
-        let judge = |limit, cores| descriptors::judge(limit, cores, 100);
+        let judge = |limit, cores| descriptors::check_limit(limit, cores, 100);
         check_finding(judge(1024, 4), None);
         check_finding(judge(39, 4), Some((Severity::Refusal, "need 40")));
         check_finding(judge(551, 4), Some((Severity::Warning, "need 40")));
         check_finding(judge(1024, 170), Some((Severity::Refusal, "need 1036")));
         check_finding(
-            descriptors::judge(1024, 4, 4096),
+            descriptors::check_limit(1024, 4, 4096),
             Some((Severity::Warning, "256 clients may connect at a time, not 4096")),
         );
         let connections = |limit| {

@@ -28,7 +28,7 @@ const SLOW_PAUSE: Duration = Duration::from_millis(10);
 
 /// What a new file looks like.
 #[derive(Clone, Copy)]
-pub(crate) struct NewFile<'a> {
+pub(crate) struct FileSpec<'a> {
     /// Its length. All of it is allocated, and reads as zeros after the header.
     pub(crate) bytes: u64,
     /// Bytes from the beginning that are written with zeros and not only allocated.
@@ -42,7 +42,7 @@ pub(crate) struct NewFile<'a> {
 }
 
 /// Creates a file, which must not exist yet. After an error no partial file is left.
-pub(crate) async fn make(path: &Path, file: NewFile<'_>) -> io::Result<()> {
+pub(crate) async fn create(path: &Path, file: FileSpec<'_>) -> io::Result<()> {
     let target = path.to_owned();
     let new = path.with_extension("new");
     let (target_seen, new_old, spare) = (target.clone(), new.clone(), file.spare.map(Path::to_owned));
@@ -55,7 +55,7 @@ pub(crate) async fn make(path: &Path, file: NewFile<'_>) -> io::Result<()> {
         let Some(spare) = spare else { return Ok(false) };
         match fs::metadata(&spare) {
             Ok(found) if found.len() == file.bytes => {
-                allocation::complete(&allocation::open(&spare)?, file.bytes)?;
+                allocation::allocate(&allocation::open(&spare)?, file.bytes)?;
                 fs::rename(&spare, &new_old).map(|()| true)
             }
             Ok(_) => fs::remove_file(&spare).map(|()| false),
@@ -82,7 +82,7 @@ pub(crate) async fn make(path: &Path, file: NewFile<'_>) -> io::Result<()> {
     result
 }
 
-async fn fill(new: &Path, wanted: NewFile<'_>, is_recycled: bool) -> io::Result<()> {
+async fn fill(new: &Path, wanted: FileSpec<'_>, is_recycled: bool) -> io::Result<()> {
     let file = if is_recycled { direct_io::open(new, 0).await? } else { direct_io::create(new).await? };
     let filled = fill_open(&file, wanted, is_recycled).await;
     // Closed also after a failure, and before the name is removed: an open file keeps its space.
@@ -90,8 +90,8 @@ async fn fill(new: &Path, wanted: NewFile<'_>, is_recycled: bool) -> io::Result<
     filled.and(closed)
 }
 
-async fn fill_open(file: &DmaFile, wanted: NewFile<'_>, is_allocated: bool) -> io::Result<()> {
-    let NewFile { bytes, zeroed_bytes, header, has_time, .. } = wanted;
+async fn fill_open(file: &DmaFile, wanted: FileSpec<'_>, is_allocated: bool) -> io::Result<()> {
+    let FileSpec { bytes, zeroed_bytes, header, has_time, .. } = wanted;
     assert!(zeroed_bytes >= BLOCK_BYTES as u64 && zeroed_bytes <= bytes, "{zeroed_bytes} of {bytes}");
     if !is_allocated {
         file.pre_allocate(bytes, false).await.map_err(from_glommio)?;

@@ -52,7 +52,7 @@ impl PageSource for PageFolder {
     fn read(&self, file: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
         match read_part(&self.path_of(file), offset, length) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            read => read.map_err(|error| reading::failure(&error)),
+            read => read.map_err(|error| reading::classify_error(&error)),
         }
     }
 }

@@ -35,11 +35,11 @@ pub fn is_refused(path: &Path, writes: bool) -> bool {
 }
 
 /// Classifies a read error while the node runs: a temporary refusal of the system, or unreadable bytes.
-pub(crate) fn failure(error: &io::Error) -> DiskError {
-    const PASSING: [i32; 8] =
+pub(crate) fn classify_error(error: &io::Error) -> DiskError {
+    const TRANSIENT: [i32; 8] =
         [libc::EACCES, libc::EPERM, libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ENOBUFS, libc::EAGAIN, libc::EINTR];
     match error.raw_os_error() {
-        Some(number) if PASSING.contains(&number) => DiskError::Refused,
+        Some(number) if TRANSIENT.contains(&number) => DiskError::Refused,
         _ => DiskError::Unreadable,
     }
 }
@@ -67,11 +67,16 @@ mod tests {
 
     #[test]
     fn shortages_of_the_system_are_not_blamed_on_the_drive() {
-        let of = io::Error::from_raw_os_error;
-        assert_eq!(failure(&of(libc::ENOMEM)), DiskError::Refused);
-        assert_eq!(failure(&of(libc::EMFILE)), DiskError::Refused);
-        for lost in [of(libc::EIO), of(libc::ETIMEDOUT), of(libc::ENOENT), io::ErrorKind::UnexpectedEof.into()] {
-            assert_eq!(failure(&lost), DiskError::Unreadable, "{lost}");
+        let os_error = io::Error::from_raw_os_error;
+        assert_eq!(classify_error(&os_error(libc::ENOMEM)), DiskError::Refused);
+        assert_eq!(classify_error(&os_error(libc::EMFILE)), DiskError::Refused);
+        for lost in [
+            os_error(libc::EIO),
+            os_error(libc::ETIMEDOUT),
+            os_error(libc::ENOENT),
+            io::ErrorKind::UnexpectedEof.into(),
+        ] {
+            assert_eq!(classify_error(&lost), DiskError::Unreadable, "{lost}");
         }
     }
 }

@@ -19,14 +19,14 @@ use crate::error::from_glommio;
 
 /// Free blocks of one file that have, or may have, other bytes than zeros.
 #[derive(Debug)]
-pub struct Remains {
+pub struct DirtyBlocks {
     file: DmaFile,
     extents: Vec<Extent>,
 }
 
-impl Remains {
+impl DirtyBlocks {
     /// Reads extents of the chunk file at `path`. Changes nothing. What cannot be read counts as remains.
-    pub async fn find(path: &Path, extents: &[Extent]) -> io::Result<Remains> {
+    pub async fn find(path: &Path, extents: &[Extent]) -> io::Result<DirtyBlocks> {
         let file = direct_io::open(path, libc::O_DSYNC).await?;
         let found = RefCell::new(Vec::new());
         let read = async |&extent: &Extent| {
@@ -37,7 +37,7 @@ impl Remains {
             Ok(())
         };
         join_all(extents.iter().map(read).collect()).await?;
-        Ok(Remains { file, extents: found.into_inner() })
+        Ok(DirtyBlocks { file, extents: found.into_inner() })
     }
 
     /// Whether all is zeros already.
@@ -100,9 +100,9 @@ mod tests {
         file.write_all_at(&[7; BLOCK_BYTES], offset_of(extent(200, 1))).unwrap();
         file.sync_all().unwrap();
         executor::run("remains", async {
-            let remains = Remains::find(&path, &[extent(1, 199)]).await.unwrap();
-            assert_eq!(remains.extents, [extent(1, 2), extent(99, 1)]);
-            remains.overwrite().await.unwrap();
+            let dirty = DirtyBlocks::find(&path, &[extent(1, 199)]).await.unwrap();
+            assert_eq!(dirty.extents, [extent(1, 2), extent(99, 1)]);
+            dirty.overwrite().await.unwrap();
         })
         .unwrap();
         let bytes = fs::read(&path).unwrap();

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 /// One file to repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Repair {
+pub enum FileRepair {
     /// The last log segment was prepared and never used, and is damaged: it would block the next one.
     UnusedSegment {
         /// The segment.
@@ -48,28 +48,28 @@ pub enum Repair {
     },
 }
 
-impl fmt::Display for Repair {
+impl fmt::Display for FileRepair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Repair::UnusedSegment { path } => {
+            FileRepair::UnusedSegment { path } => {
                 write!(f, "{}: a log segment that was never used is damaged: it is removed", path.display())
             }
-            Repair::SegmentLength { path, found, .. } => {
+            FileRepair::SegmentLength { path, found, .. } => {
                 write!(f, "{}: the log segment was cut off at {found} bytes: its length is repaired", path.display())
             }
-            Repair::RoundsLength { path, found: 0 } => {
+            FileRepair::RoundsLength { path, found: 0 } => {
                 write!(f, "{}: the ring of round identifiers is empty: it is made again", path.display())
             }
-            Repair::RoundsLength { path, found } => {
+            FileRepair::RoundsLength { path, found } => {
                 write!(f, "{}: the ring of round identifiers has {found} bytes: its length is repaired", path.display())
             }
-            Repair::ChunkFileLength { path, found } => write!(
+            FileRepair::ChunkFileLength { path, found } => write!(
                 f,
                 "{}: the chunk file was cut off at {found} bytes: its length is repaired; missing bytes of images \
                  are fetched from other nodes",
                 path.display()
             ),
-            Repair::ChunkFileHeader { path } => write!(
+            FileRepair::ChunkFileHeader { path } => write!(
                 f,
                 "{}: the header of the chunk file is damaged: it is written anew; the images in it are not affected",
                 path.display()

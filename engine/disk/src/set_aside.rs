@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use proto::ids::CoreId;
 
-use crate::dir::{CORE, DataDir, DirError, INVENTORY, SET_ASIDE, core_dir_in, make_part, sync_dir, system};
+use crate::dir::{CORE, DataDir, DirError, INVENTORY, SET_ASIDE, core_dir_in, make_part, sync_dir, system_error};
 
 impl DataDir {
     /// Moves everything that the node wrote into a new folder in the data directory, durably, and creates the parts of
@@ -30,7 +30,7 @@ impl DataDir {
         // It has no images, and the new directory must not miss those of the old one.
         let inventory = view.path().join(INVENTORY);
         if inventory.exists() {
-            fs::remove_dir_all(&inventory).map_err(system(&inventory, "remove it"))?;
+            fs::remove_dir_all(&inventory).map_err(system_error(&inventory, "remove it"))?;
         }
         let parts: Vec<PathBuf> = (0..view.cores())
             .map(|core| view.core_dir(CoreId(core)))
@@ -39,7 +39,7 @@ impl DataDir {
         let files = [view.vote_path(), view.identity_path()];
         let mut is_empty = !files.iter().any(|file| file.exists());
         for part in &parts {
-            is_empty &= !holds(part)?;
+            is_empty &= !has_entries(part)?;
         }
         let folder = (!is_empty).then(|| make_folder(view.path())).transpose()?;
         for part in &parts {
@@ -61,9 +61,9 @@ impl DataDir {
 /// Moves the directories of all cores on a further drive into a new folder there, durably, unless they are empty. Returns the folder.
 pub(crate) fn chunk_files(drive: &Path) -> Result<Option<PathBuf>, DirError> {
     let mut parts = Vec::new();
-    for entry in fs::read_dir(drive).map_err(system(drive, "list it"))? {
-        let entry = entry.map_err(system(drive, "list it"))?;
-        if entry.file_name().to_string_lossy().starts_with(CORE) && holds(&entry.path())? {
+    for entry in fs::read_dir(drive).map_err(system_error(drive, "list it"))? {
+        let entry = entry.map_err(system_error(drive, "list it"))?;
+        if entry.file_name().to_string_lossy().starts_with(CORE) && has_entries(&entry.path())? {
             parts.push(entry.path());
         }
     }
@@ -77,11 +77,11 @@ pub(crate) fn chunk_files(drive: &Path) -> Result<Option<PathBuf>, DirError> {
 }
 
 /// Whether a directory exists and is not empty.
-pub(crate) fn holds(path: &Path) -> Result<bool, DirError> {
+pub(crate) fn has_entries(path: &Path) -> Result<bool, DirError> {
     match fs::read_dir(path) {
         Ok(mut entries) => Ok(entries.next().is_some()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(system(path, "list it")(error)),
+        Err(error) => Err(system_error(path, "list it")(error)),
     }
 }
 
@@ -92,19 +92,19 @@ fn make_folder(dir: &Path) -> Result<PathBuf, DirError> {
         match fs::create_dir(&folder) {
             Ok(()) => return Ok(folder),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
-            Err(error) => return Err(system(&folder, "create it")(error)),
+            Err(error) => return Err(system_error(&folder, "create it")(error)),
         }
     }
 }
 
 fn move_into(folder: &Path, path: &Path) -> Result<(), DirError> {
     let name = path.file_name().expect("a part of the directory has a name");
-    fs::rename(path, folder.join(name)).map_err(system(path, "move it"))
+    fs::rename(path, folder.join(name)).map_err(system_error(path, "move it"))
 }
 
 fn sync_both(dir: &Path, folder: &Path) -> Result<(), DirError> {
     for path in [folder, dir] {
-        sync_dir(path).map_err(system(path, "sync it"))?;
+        sync_dir(path).map_err(system_error(path, "sync it"))?;
     }
     Ok(())
 }

@@ -15,10 +15,10 @@ use logic::seam::io::{DiskError, SnapshotFile};
 use proto::ids::LogIndex;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
-use crate::allocation::{allocated_bytes, complete};
+use crate::allocation::{allocate, allocated_bytes};
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::direct_io;
-use crate::error::{Outcome, from_glommio, is_device_fault, is_no_space, outcome};
+use crate::error::{DiskOutcome, from_glommio, is_device_fault, is_no_space, outcome};
 use crate::log_files::SegmentMap;
 use crate::machine::free_bytes;
 use crate::new_file::blocking;
@@ -100,14 +100,14 @@ pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>
 pub struct SnapshotFiles {
     dir: DataDirView,
     // Unfinished snapshots.
-    open: RefCell<BTreeMap<SnapshotFile, Unfinished>>,
+    open: RefCell<BTreeMap<SnapshotFile, UnfinishedSnapshot>>,
     ballast_bytes: Cell<Option<u64>>,
 }
 
 /// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what the last
 /// one left in its last block, and `finish` cuts the padding off.
 #[derive(Debug)]
-struct Unfinished {
+struct UnfinishedSnapshot {
     file: Rc<DmaFile>,
     length: u64,
     // The last `length % BLOCK_BYTES` bytes.
@@ -122,7 +122,7 @@ impl SnapshotFiles {
     }
 
     /// Appends whole sectors. The write at offset 0 begins a new file. Nothing is durable before `finish`.
-    pub async fn write(&self, which: SnapshotFile, offset: u64, bytes: Vec<u8>) -> Outcome<()> {
+    pub async fn write(&self, which: SnapshotFile, offset: u64, bytes: Vec<u8>) -> DiskOutcome<()> {
         assert!(bytes.len().is_multiple_of(SECTOR_BYTES), "{} bytes are not whole sectors", bytes.len());
         let result = match self.try_write(which, offset, &bytes).await {
             // A write that fits in part is short.
@@ -143,10 +143,12 @@ impl SnapshotFiles {
         if offset == 0 {
             self.abandon(which).await?;
             let file = direct_io::create(&self.dir.snapshot_file_path(which).with_extension("new")).await?;
-            self.open.borrow_mut().insert(which, Unfinished { file: Rc::new(file), length: 0, tail: Vec::new() });
+            self.open
+                .borrow_mut()
+                .insert(which, UnfinishedSnapshot { file: Rc::new(file), length: 0, tail: Vec::new() });
         }
         let (file, start, mut joined) = match self.open.borrow().get(&which) {
-            Some(Unfinished { file, length, tail }) => {
+            Some(UnfinishedSnapshot { file, length, tail }) => {
                 assert_eq!(offset, *length, "the parts of a snapshot are written in order");
                 (file.clone(), offset - tail.len() as u64, [tail, bytes].concat())
             }
@@ -161,7 +163,7 @@ impl SnapshotFiles {
     }
 
     /// Makes the snapshot durable and gives it its final name.
-    pub async fn finish(&self, which: SnapshotFile) -> Outcome<()> {
+    pub async fn finish(&self, which: SnapshotFile) -> DiskOutcome<()> {
         outcome(self.try_finish(which).await)
     }
 
@@ -248,7 +250,7 @@ fn size_ballast(dir: &DataDirView, wanted: Option<u64>) {
         let length = if allocated_bytes(&found) == found.len() { found.len() } else { file.set_len(0).map(|()| 0)? };
         // The log needs what is free, too.
         let bytes = wanted.unwrap_or(length).min(length + free_bytes(dir.path())? / 2).max(least);
-        if bytes < length { file.set_len(bytes) } else { complete(&file, bytes) }
+        if bytes < length { file.set_len(bytes) } else { allocate(&file, bytes) }
     };
     let file = File::options().create(true).truncate(false).write(true).open(dir.ballast_path());
     if let Err(error) = file.and_then(size) {

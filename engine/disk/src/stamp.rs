@@ -23,7 +23,7 @@ const WRITING_SECONDS_MAX: i64 = 2;
 
 /// What the files of a data directory are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Provenance {
     /// Those that the node wrote last.
     Original,
     /// Another program has touched them, and may have restored them.
@@ -32,11 +32,11 @@ pub(crate) enum Verdict {
 }
 
 /// Call it before the node writes to its log.
-pub(crate) fn judge(dir: &DataDirView) -> Verdict {
+pub(crate) fn provenance(dir: &DataDirView) -> Provenance {
     match reading::open(&path(dir)) {
-        Ok(stamp) => judge_stamp(dir, &stamp).unwrap_or(Verdict::Doubtful),
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_log_touched(dir) => Verdict::Original,
-        Err(_) => Verdict::Doubtful,
+        Ok(stamp) => provenance_of_stamp(dir, &stamp).unwrap_or(Provenance::Doubtful),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_log_touched(dir) => Provenance::Original,
+        Err(_) => Provenance::Doubtful,
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn renew(dir: &DataDirView) -> io::Result<()> {
 }
 
 /// `None` if it is damaged.
-fn judge_stamp(dir: &DataDirView, stamp: &File) -> Option<Verdict> {
+fn provenance_of_stamp(dir: &DataDirView, stamp: &File) -> Option<Provenance> {
     let mut text = String::new();
     stamp.take(TEXT_BYTES_MAX).read_to_string(&mut text).ok()?;
     let mut words = text.strip_suffix('\n')?.split(' ');
@@ -66,16 +66,16 @@ fn judge_stamp(dir: &DataDirView, stamp: &File) -> Option<Verdict> {
     let votes: u64 = words.next()?.parse().ok()?;
     // The backup of an older version has no stamp, and leaves this one in place.
     if small_files::peek_vote_counter(dir).is_some_and(|found| found < votes) {
-        return Some(Verdict::Copy);
+        return Some(Provenance::Copy);
     }
     let metadata = stamp.metadata().ok()?;
     let is_untouched = metadata.ctime() <= created.saturating_add(WRITING_SECONDS_MAX);
     Some(match unique_identity(stamp, &metadata) {
-        Some(identity) if identity == named => Verdict::Original,
-        Some(_) => Verdict::Copy,
+        Some(identity) if identity == named => Provenance::Original,
+        Some(_) => Provenance::Copy,
         // The number of an inode is soon given to another file.
-        None if metadata.ino().to_string() == named && is_untouched => Verdict::Original,
-        None => Verdict::Doubtful,
+        None if metadata.ino().to_string() == named && is_untouched => Provenance::Original,
+        None => Provenance::Doubtful,
     })
 }
 

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
-use crate::budget::{Budget, Permit};
+use crate::budget::{FairSemaphore, Permit};
 
 /// Enough for a hard disk to sort its queue, and half of the silence after which a node counts as down.
 const WRITE_TIME_MAX: Duration = Duration::from_millis(300);
@@ -17,13 +17,13 @@ const DEPTH_FIRST: u64 = 4;
 #[derive(Debug)]
 pub(crate) struct WriteDepth {
     depth_max: u64,
-    units: Budget,
+    units: FairSemaphore,
     withheld: RefCell<Vec<Permit>>, // fewer than `depth_max`
 }
 
 /// The permission for one write.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct WritePermit {
     unit: Permit,
     under_way: u64, // when it began, including itself
     begun: Instant,
@@ -31,24 +31,24 @@ pub(crate) struct Admission {
 
 impl WriteDepth {
     pub(crate) fn new(depth_max: u64) -> WriteDepth {
-        let units = Budget::new(depth_max);
+        let units = FairSemaphore::new(depth_max);
         let withheld = (DEPTH_FIRST..depth_max).filter_map(|_| units.try_acquire(1)).collect();
         WriteDepth { depth_max, units, withheld: RefCell::new(withheld) }
     }
 
     /// Waits, in order, until another write may begin.
-    pub(crate) async fn admit(&self) -> Admission {
+    pub(crate) async fn admit(&self) -> WritePermit {
         let unit = self.units.acquire(1).await;
-        Admission { unit, under_way: self.depth() - self.units.free(), begun: Instant::now() }
+        WritePermit { unit, under_way: self.depth() - self.units.free(), begun: Instant::now() }
     }
 
     /// Moves the depth one step towards the number of writes that the drive finishes in time. It grows only while it is used
     /// up, since a drive that was quick with few writes may be slow with many.
-    pub(crate) fn on_written(&self, admission: Admission, now: Instant) {
-        let took = now - admission.begun;
-        let in_time = (admission.under_way as f64 * WRITE_TIME_MAX.div_duration_f64(took)) as u64;
+    pub(crate) fn on_written(&self, permit: WritePermit, now: Instant) {
+        let took = now - permit.begun;
+        let in_time = (permit.under_way as f64 * WRITE_TIME_MAX.div_duration_f64(took)) as u64;
         if took > WRITE_TIME_MAX && self.depth() > in_time.max(1) {
-            self.withheld.borrow_mut().push(admission.unit);
+            self.withheld.borrow_mut().push(permit.unit);
         } else if self.depth() < in_time && self.units.free() == 0 {
             let unit = self.withheld.borrow_mut().pop();
             drop(unit); // Outside the borrow: it wakes a waiter.

@@ -15,11 +15,11 @@ const QUIET: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct ZeroingPace {
     first: Cell<Option<SegmentId>>, // that this process has written to
-    last: Cell<Option<Write>>,
+    last: Cell<Option<LastFlush>>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Write {
+struct LastFlush {
     segment: SegmentId,
     end: u64,
     at: Instant,
@@ -29,7 +29,7 @@ impl ZeroingPace {
     /// A flush writes up to that byte of a segment.
     pub(crate) fn on_write(&self, segment: SegmentId, end: u64, now: Instant) {
         self.first.set(self.first.get().or(Some(segment)));
-        self.last.set(Some(Write { segment, end, at: now }));
+        self.last.set(Some(LastFlush { segment, end, at: now }));
     }
 
     /// Zeroing stays twice as far as the active segment is filled, so it is done when that is half full. After a start it

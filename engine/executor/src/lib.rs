@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement, ReactorErrorKind};
 
-use crate::restrictions::{POLICY_REMEDY, Restrictions, SECCOMP_REMEDY};
+use crate::restrictions::{POLICY_REMEDY, SECCOMP_REMEDY, UringRestrictions};
 
 /// Longer than any process is stopped or waits for a CPU, so that it never fires.
 const PREEMPT_TIMER: Duration = Duration::from_secs(3600);
@@ -47,7 +47,7 @@ pub const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
 
 /// Why no executor could be started. The text names the remedy.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum ExecutorError {
     /// RLIMIT_MEMLOCK is too low.
     #[error("the limit of locked memory is {limit} bytes, io_uring needs at least {needed}: {MEMLOCK_REMEDY}")]
     MemlockTooLow {
@@ -85,28 +85,28 @@ pub enum StartError {
     Other(#[source] io::Error),
 }
 
-impl StartError {
-    fn of(error: GlommioError<()>) -> StartError {
+impl ExecutorError {
+    fn from_glommio(error: GlommioError<()>) -> ExecutorError {
         if let GlommioError::ReactorError(ReactorErrorKind::MemLockLimit(limit, needed)) = error {
-            return StartError::MemlockTooLow { limit, needed };
+            return ExecutorError::MemlockTooLow { limit, needed };
         }
-        StartError::of_system(error.into())
+        ExecutorError::from_io(error.into())
     }
 
     /// Explains why a system call of io_uring failed.
     #[must_use]
-    pub fn of_system(error: io::Error) -> StartError {
-        let restrictions = Restrictions::of_process();
+    pub fn from_io(error: io::Error) -> ExecutorError {
+        let restrictions = UringRestrictions::detect();
         match (error_number(&error), error.kind()) {
-            (Some(ENOMEM), _) | (_, io::ErrorKind::OutOfMemory) => StartError::MemlockUsedUp,
-            (Some(EPERM), _) => StartError::IoUringForbidden { advice: restrictions.advice() },
-            (Some(EACCES), _) => StartError::IoUringForbidden { advice: POLICY_REMEDY.to_owned() },
-            (Some(EMFILE | ENFILE), _) => StartError::NoDescriptor,
-            (Some(ENOSYS), _) if restrictions.has_seccomp => StartError::IoUringHidden,
-            (Some(ENOSYS | EINVAL), _) | (_, io::ErrorKind::Unsupported) => StartError::IoUringMissing,
+            (Some(ENOMEM), _) | (_, io::ErrorKind::OutOfMemory) => ExecutorError::MemlockUsedUp,
+            (Some(EPERM), _) => ExecutorError::IoUringForbidden { advice: restrictions.advice() },
+            (Some(EACCES), _) => ExecutorError::IoUringForbidden { advice: POLICY_REMEDY.to_owned() },
+            (Some(EMFILE | ENFILE), _) => ExecutorError::NoDescriptor,
+            (Some(ENOSYS), _) if restrictions.has_seccomp => ExecutorError::IoUringHidden,
+            (Some(ENOSYS | EINVAL), _) | (_, io::ErrorKind::Unsupported) => ExecutorError::IoUringMissing,
             // glommio turns its own error into one of the system.
-            _ if error.to_string().contains("MemLockLimit") => StartError::MemlockUsedUp,
-            _ => StartError::Other(error),
+            _ if error.to_string().contains("MemLockLimit") => ExecutorError::MemlockUsedUp,
+            _ => ExecutorError::Other(error),
         }
     }
 }
@@ -127,7 +127,7 @@ const ENOSYS: i32 = 38;
 
 /// A CPU that an executor has to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnCpu {
+pub struct PinnedCpu {
     /// Its number.
     pub cpu: usize,
     /// The executor polls for work instead of sleeping. One of its tasks must then yield the thread often, for the kernel's workers.
@@ -164,7 +164,7 @@ impl<T> JoinHandle<T> {
 /// Starts an executor on its own thread, and runs the future that `make` returns there.
 ///
 /// Returns once the executor runs or has failed to start. A panic in any task ends the executor.
-pub fn spawn<G, F, T>(name: &str, make: G) -> Result<JoinHandle<T>, StartError>
+pub fn spawn<G, F, T>(name: &str, make: G) -> Result<JoinHandle<T>, ExecutorError>
 where
     G: FnOnce() -> F + Send + 'static,
     F: Future<Output = T> + 'static,
@@ -174,7 +174,7 @@ where
 }
 
 /// Like `spawn`, and pins the executor if it has a CPU. Its blocking threads stay on the CPUs of the caller.
-pub fn spawn_on<G, F, T>(name: &str, own: Option<OwnCpu>, make: G) -> Result<JoinHandle<T>, StartError>
+pub fn spawn_on<G, F, T>(name: &str, pinned: Option<PinnedCpu>, make: G) -> Result<JoinHandle<T>, ExecutorError>
 where
     G: FnOnce() -> F + Send + 'static,
     F: Future<Output = T> + 'static,
@@ -186,7 +186,7 @@ where
         .name(name.to_owned())
         .stack_size(STACK_BYTES)
         .spawn(move || {
-            let executor = match make_executor(&executor_name, own) {
+            let executor = match make_executor(&executor_name, pinned) {
                 Ok(executor) => executor,
                 Err(error) => {
                     // The receiver waits below. If it is gone, nobody needs the error.
@@ -197,21 +197,21 @@ where
             let _ = started_sender.send(Ok(()));
             Some(executor.run(Box::pin(async move { make().await })))
         })
-        .map_err(StartError::Other)?;
+        .map_err(ExecutorError::Other)?;
     match started.recv() {
         Ok(Ok(())) => Ok(JoinHandle { thread }),
         Ok(Err(error)) => Err(error),
-        Err(mpsc::RecvError) => Err(StartError::Other(io::Error::other("the thread ended before its executor ran"))),
+        Err(mpsc::RecvError) => Err(ExecutorError::Other(io::Error::other("the thread ended before its executor ran"))),
     }
 }
 
 /// Runs a future to its end on an executor of this thread.
-pub fn run<T>(name: &str, future: impl Future<Output = T>) -> Result<T, StartError> {
+pub fn run<T>(name: &str, future: impl Future<Output = T>) -> Result<T, ExecutorError> {
     Ok(make_executor(name, None)?.run(future))
 }
 
 /// Tests whether executors can run here: makes one and drops it.
-pub fn probe() -> Result<(), StartError> {
+pub fn probe() -> Result<(), ExecutorError> {
     run("probe", async {})
 }
 
@@ -221,16 +221,16 @@ thread_local! {
 }
 
 /// Counts one piece of blocking work until it is dropped.
-struct UnderWay;
+struct BlockingGuard;
 
-impl UnderWay {
-    fn begin() -> UnderWay {
+impl BlockingGuard {
+    fn begin() -> BlockingGuard {
         BLOCKING.set(BLOCKING.get() + 1);
-        UnderWay
+        BlockingGuard
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for BlockingGuard {
     fn drop(&mut self) {
         BLOCKING.set(BLOCKING.get() - 1);
     }
@@ -239,7 +239,7 @@ impl Drop for UnderWay {
 /// Runs work that may block on a thread of this executor's pool. The work is finished even if the returned future is
 /// dropped; `blocking_under_way` counts it until then.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let under_way = UnderWay::begin();
+    let under_way = BlockingGuard::begin();
     // In its own task, so that the place for the thread's result still exists if the caller drops this future.
     let task = glommio::spawn_local(async move {
         let result = glommio::executor().spawn_blocking(work).await;
@@ -264,26 +264,26 @@ pub fn blocking_under_way() -> usize {
     BLOCKING.get()
 }
 
-fn make_executor(name: &str, own: Option<OwnCpu>) -> Result<LocalExecutor, StartError> {
+fn make_executor(name: &str, pinned: Option<PinnedCpu>) -> Result<LocalExecutor, ExecutorError> {
     let deadline = Instant::now() + MEMLOCK_WAIT;
     loop {
-        match try_executor(name, own) {
-            Err(StartError::MemlockUsedUp) if Instant::now() < deadline => thread::sleep(MEMLOCK_PAUSE),
+        match try_executor(name, pinned) {
+            Err(ExecutorError::MemlockUsedUp) if Instant::now() < deadline => thread::sleep(MEMLOCK_PAUSE),
             made => return made,
         }
     }
 }
 
-fn try_executor(name: &str, own: Option<OwnCpu>) -> Result<LocalExecutor, StartError> {
-    let spin = if own.is_some_and(|own| own.polls) { Duration::MAX } else { Duration::ZERO };
-    LocalExecutorBuilder::new(own.map_or(Placement::Unbound, |own| Placement::Fixed(own.cpu)))
+fn try_executor(name: &str, pinned: Option<PinnedCpu>) -> Result<LocalExecutor, ExecutorError> {
+    let spin = if pinned.is_some_and(|pinned| pinned.polls) { Duration::MAX } else { Duration::ZERO };
+    LocalExecutorBuilder::new(pinned.map_or(Placement::Unbound, |pinned| Placement::Fixed(pinned.cpu)))
         .spin_before_park(spin)
         .name(name)
         .preempt_timer(PREEMPT_TIMER)
         .io_memory(IO_MEMORY_BYTES)
         .blocking_thread_pool_placement(PoolPlacement::Unbound(BLOCKING_THREADS))
         .make()
-        .map_err(StartError::of)
+        .map_err(ExecutorError::from_glommio)
 }
 
 #[cfg(test)]

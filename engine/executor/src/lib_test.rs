@@ -86,7 +86,7 @@ fn errors_of_glommio_are_reported_with_a_remedy() {
         (system(EMFILE), "ulimit -n"),
         (system(5), "Input/output error"),
     ] {
-        let text = StartError::of(error).to_string();
+        let text = ExecutorError::from_glommio(error).to_string();
         assert!(text.contains(remedy), "{text}");
     }
 }
@@ -105,7 +105,7 @@ const STOPPED: Duration = Duration::from_millis(150);
 /// A child prints a line after this many rounds: every few milliseconds.
 const ROUNDS_PER_LINE: u64 = 50;
 /// An executor hangs if no line comes for this long.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn stopping_and_continuing_does_not_hang_an_executor() {
@@ -154,7 +154,7 @@ impl StoppableChild {
         while self.lines.try_recv().is_ok() {}
         // Lines from before the stop may still be in the pipe, but the last of three more lines is a new one.
         for _ in 0..3 {
-            self.lines.recv_timeout(PATIENCE).unwrap_or_else(|_| panic!("an executor hangs {when}"));
+            self.lines.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("an executor hangs {when}"));
         }
     }
 }

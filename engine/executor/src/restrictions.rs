@@ -11,23 +11,23 @@ pub(crate) const POLICY_REMEDY: &str =
     "allow io_uring in this program's SELinux or AppArmor policy; the audit log names the rule that denies it";
 
 /// What restricts this process.
-pub(crate) struct Restrictions {
+pub(crate) struct UringRestrictions {
     /// `kernel.io_uring_disabled`. Linux has it from 6.6 on.
     disabled: u8,
     pub has_seccomp: bool,
 }
 
-impl Restrictions {
-    pub fn of_process() -> Restrictions {
+impl UringRestrictions {
+    pub fn detect() -> UringRestrictions {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
-        Restrictions::parse(&read("/proc/sys/kernel/io_uring_disabled"), &read("/proc/self/status"))
+        UringRestrictions::parse(&read("/proc/sys/kernel/io_uring_disabled"), &read("/proc/self/status"))
     }
 
-    fn parse(setting: &str, status: &str) -> Restrictions {
+    fn parse(setting: &str, status: &str) -> UringRestrictions {
         let mode = status.lines().find_map(|line| line.strip_prefix("Seccomp:"));
         // Without /proc, a filter is the likeliest cause.
         let has_seccomp = mode.is_none_or(|mode| mode.trim() != "0");
-        Restrictions { disabled: setting.trim().parse().unwrap_or(0), has_seccomp }
+        UringRestrictions { disabled: setting.trim().parse().unwrap_or(0), has_seccomp }
     }
 
     /// The cause of EPERM, and its remedy.
@@ -67,7 +67,7 @@ mod tests {
             ("", 2, "seccomp.json"),
             ("0\n", 0, "SELinux"),
         ] {
-            let advice = Restrictions::parse(setting, &format!("Name:\thelio\nSeccomp:\t{seccomp}\n")).advice();
+            let advice = UringRestrictions::parse(setting, &format!("Name:\thelio\nSeccomp:\t{seccomp}\n")).advice();
             let named: Vec<&str> = remedies.into_iter().filter(|remedy| advice.contains(remedy)).collect();
             assert_eq!(named.join(" "), expected, "{advice}");
         }

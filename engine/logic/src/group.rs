@@ -36,45 +36,45 @@ pub mod state;
 use std::sync::Arc;
 
 use proto::client::NodeStatus;
-use proto::condition::Condition;
-use proto::discards::Discard;
+use proto::condition::NodeCondition;
+use proto::discards::DiscardReason;
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, PeerMessage};
 use proto::reasons::Reason;
 use proto::ring::Member;
-use proto::versions::{Span, Version};
+use proto::versions::{Version, VersionRange};
 
-use self::histories::{Source, TEXT_OF_CONTRADICTED};
-use self::membership::catching_up::CatchingUp;
+use self::histories::{MessageSource, TEXT_OF_DIVERGED};
+use self::membership::catching_up::CatchUp;
 use self::membership::gate::text_of_outdated;
-use self::membership::heard::Heard;
-use self::membership::paths::Paths;
-use self::membership::rejoin::{Rejoining, TEXT_OF_REMOVED, text_of_replaced};
-use self::queries::status::Reports;
-use self::recovery::FOR_GOOD;
-use self::running::Running;
-use crate::group::consensus::{RaftManager, Request, group_address};
+use self::membership::heard::LastHeard;
+use self::membership::paths::PathMonitor;
+use self::membership::rejoin::{JoinRequester, TEXT_OF_REMOVED, text_of_replaced};
+use self::queries::status::CoreReports;
+use self::recovery::TEXT_OF_REMEDY;
+use self::running::GroupMember;
+use crate::group::consensus::{RaftManager, RoutedRequest, group_address};
 use crate::group::leader::answers::refuse_all;
-use crate::group::leader::joining::Cluster;
+use crate::group::leader::joining::JoinContext;
 use crate::group::log::vote::Vote;
-use crate::group::membership::bootstrap::Bootstrap;
-use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
-use crate::group::snapshot::Preloaded;
+use crate::group::membership::bootstrap::Bootstrapper;
+use crate::group::membership::identity::{IdentityError, IdentityState, MemberIdentity, Membership, NodeIdentity};
+use crate::group::snapshot::LoadedSnapshot;
 use crate::group::state::State;
-use crate::seam::bookmark::Progress;
+use crate::seam::bookmark::ScrubProgress;
 use crate::seam::context::Context;
 use crate::seam::io::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
-use crate::seam::limits::{EXPIRY_AGAIN_US, EXPIRY_US, FAREWELL_US, GREETING_US};
-use crate::seam::load::Load;
+use crate::seam::limits::{BOOTSTRAP_RETRY_US, EXPIRY_CONTINUE_US, EXPIRY_INTERVAL_US, SHUTDOWN_TRANSFER_TIMEOUT_US};
+use crate::seam::load::ShardUsage;
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::Answer;
-use crate::seam::start::{Beginning, GroupStart, InitialMember, ShardConfig, StartError};
+use crate::seam::requests::RequestOutcome;
+use crate::seam::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
 use crate::seam::view::View;
 
 /// For a node whose data directory does not belong to the existing cluster.
-const STRANGER: &str = "the cluster exists, but this node's data directory does not belong to it: it was emptied or \
+const TEXT_OF_FOREIGN_DIRECTORY: &str = "the cluster exists, but this node's data directory does not belong to it: it was emptied or \
                         is new. If the node lost its directory for good, start it with --rejoin to add it to the \
                         cluster again. If it never was a member, start it with --join instead of a list of members";
 
@@ -83,83 +83,85 @@ type VoteSector = Box<[u8; SECTOR_BYTES]>;
 /// This node's part of the Raft group, from bootstrap to running member.
 pub(crate) struct Group {
     config: ShardConfig,
-    identity: Identity,
-    phase: Phase,
-    raising: Option<(Ticket, Version)>, // a higher floor that is not durable yet
-    view: Arc<View>,                    // as last told to the cores
-    reports: Reports,
-    heard: Heard,
-    pub paths: Paths,
+    identity: NodeIdentity,
+    phase: GroupPhase,
+    pending_min_version: Option<(Ticket, Version)>, // a higher floor that is not durable yet
+    view: Arc<View>,                                // as last told to the cores
+    reports: CoreReports,
+    last_heard: LastHeard,
+    pub path_monitor: PathMonitor,
     pub faults: MachineFaults,
-    greeting_us: u64,    // when the next greeting, or request to return, is due
-    expiry_us: u64,      // when the next look for ended sessions is due
-    end_us: Option<u64>, // this node is to end, at this time at the latest
+    handshake_due_us: u64,             // when the next greeting, or request to return, is due
+    session_expiry_due_us: u64,        // when the next look for ended sessions is due
+    shutdown_deadline_us: Option<u64>, // this node is to end, at this time at the latest
 }
 
-enum Phase {
+enum GroupPhase {
     /// The nonce is not durable yet. The vote is left from an admission that was interrupted, if there is one.
-    Naming(Ticket, Option<Vote>),
+    WritingNonce(Ticket, Option<Vote>),
     /// Waits for all initial members.
-    Bootstrapping(Bootstrap),
+    Bootstrapping(Bootstrapper),
     /// Asks the leader to admit this node.
-    Rejoining(Rejoining),
+    Rejoining(JoinRequester),
     /// Admitted. The vote is not durable yet.
-    Voting(Ticket, Box<(Membership, VoteSector)>),
+    WritingVote(Ticket, Box<(Membership, VoteSector)>),
     /// The membership is not durable yet. The vote is the one to begin with, if there is one.
-    Joining(Ticket, Box<(Membership, Option<VoteSector>)>),
+    WritingMembership(Ticket, Box<(Membership, Option<VoteSector>)>),
     /// A member of the cluster.
-    Running(Box<Running>),
+    Running(Box<GroupMember>),
     /// A majority has another history. The node does nothing more, and ends when its identity says so durably.
-    Contradicted(Ticket),
+    Diverged(Ticket),
 }
 
 impl Group {
     /// Begins with what is on disk. A directory without an identity begins its bootstrap.
     pub fn new(
         config: ShardConfig,
-        start: &GroupStart<'_>,
-        newest: Option<Preloaded>,
+        start: &GroupOnDisk<'_>,
+        newest: Option<LoadedSnapshot>,
         now: Now,
         first_ticket: Ticket,
         out: &mut Vec<Effect>,
-    ) -> Result<Group, StartError> {
-        let identity = identity_of(&config, start)?;
+    ) -> Result<Group, ShardStartError> {
+        let identity = load_identity(&config, start)?;
         for member in &config.members {
             out.push(Effect::PeerAddress { node: member.node, address: member.peer_address.clone() });
         }
         let phase = match &identity.state {
             IdentityState::Member(membership) => {
-                Phase::Running(Box::new(Running::begin(&config, &identity, membership, start, newest, out)?))
+                GroupPhase::Running(Box::new(GroupMember::recover(&config, &identity, membership, start, newest, out)?))
             }
             IdentityState::Empty => {
                 out.push(Effect::IdentityWrite { ticket: first_ticket, bytes: identity.encode() });
                 let vote = start.vote.as_ref().and_then(|[one, other]| Vote::choose([one, other]).ok().flatten());
-                Phase::Naming(first_ticket, vote)
+                GroupPhase::WritingNonce(first_ticket, vote)
             }
         };
         let reports = match &phase {
-            Phase::Running(running) => Reports::new(config.address.node, config.cores, &running.manager.ahead()),
-            _ => Reports::new(config.address.node, config.cores, &[]),
+            GroupPhase::Running(running) => {
+                CoreReports::new(config.address.node, config.cores, &running.manager.unapplied_entries())
+            }
+            _ => CoreReports::new(config.address.node, config.cores, &[]),
         };
         Ok(Group {
-            paths: Paths::new(config.cores),
+            path_monitor: PathMonitor::new(config.cores),
             config,
             identity,
             phase,
-            raising: None,
+            pending_min_version: None,
             view: Arc::default(),
             reports,
-            heard: Heard::new(now),
+            last_heard: LastHeard::new(now),
             faults: MachineFaults::default(),
-            greeting_us: 0,
-            expiry_us: now.mono_us + EXPIRY_US,
-            end_us: None,
+            handshake_due_us: 0,
+            session_expiry_due_us: now.mono_us + EXPIRY_INTERVAL_US,
+            shutdown_deadline_us: None,
         })
     }
 
     /// Adds the figures of the leader.
-    pub fn load(&self, load: Load) -> Load {
-        self.running().map_or(load, |running| running.duties.admission.load(load))
+    pub fn load(&self, load: ShardUsage) -> ShardUsage {
+        self.running().map_or(load, |running| running.duties.proposer.load(load))
     }
 
     /// Leader election and log replication, if they run.
@@ -173,31 +175,31 @@ impl Group {
     }
 
     /// This node's cluster and incarnation, and the members that its log names. `None` until it is a member.
-    pub fn belonging(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
+    pub fn membership_info(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
         let running = self.running()?;
         Some((running.membership.cluster, running.membership.incarnation, running.recorded_members()))
     }
 
     /// See `View::shut_out`.
-    pub fn shut_out_because(&self) -> Option<&str> {
-        self.view.shut_out.as_deref()
+    pub fn shut_out_reason(&self) -> Option<&str> {
+        self.view.excluded_because.as_deref()
     }
 
     /// How far the scrub of log and snapshots has come.
-    pub fn scrub_progress(&self) -> Option<Progress<LogIndex>> {
+    pub fn scrub_progress(&self) -> Option<ScrubProgress<LogIndex>> {
         self.running()?.snapshots.scrub_progress()
     }
 
     /// Continues that of an earlier process.
-    pub fn resume_scrub(&mut self, progress: Progress<LogIndex>, now: Now) {
-        if let Phase::Running(running) = &mut self.phase {
+    pub fn resume_scrub(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
+        if let GroupPhase::Running(running) = &mut self.phase {
             running.snapshots.resume_scrub(progress, now);
         }
     }
 
-    fn running(&self) -> Option<&Running> {
+    fn running(&self) -> Option<&GroupMember> {
         match &self.phase {
-            Phase::Running(running) => Some(running),
+            GroupPhase::Running(running) => Some(running),
             _ => None,
         }
     }
@@ -207,55 +209,60 @@ impl Group {
     pub fn on_peer(
         &mut self,
         cx: &mut Context<'_>,
-        (from, incarnation): (Address, Incarnation),
-        link: u64,
+        (from, incarnation): (CoreAddress, Incarnation),
+        connection: u64,
         message: PeerMessage,
     ) {
-        let source = Source { address: from, incarnation, link };
+        let source = MessageSource { address: from, incarnation, connection };
         // A greeting does not show that a node is up: a node that lost its directory sends them for ever, and must not
         // stay a home.
         if from.node != cx.me.node && !matches!(message, PeerMessage::Bootstrap(_)) {
-            if let Phase::Running(running) = &self.phase
+            if let GroupPhase::Running(running) = &self.phase
                 && running.is_of_former_incarnation(from.node, incarnation, &message)
             {
-                cx.discard(Discard::Outdated);
-                return running.tell_replaced(cx, from.node);
+                cx.discard(DiscardReason::Outdated);
+                return running.notify_replaced(cx, from.node);
             }
-            if self.view.shut_out.is_some() && matches!(message, PeerMessage::Raft(_)) {
-                return cx.discard(Discard::NotMember); // For the directory that replaced this one.
+            if self.view.excluded_because.is_some() && matches!(message, PeerMessage::Raft(_)) {
+                return cx.discard(DiscardReason::NotMember); // For the directory that replaced this one.
             }
             let is_comparison = matches!(message, PeerMessage::Compare(_));
-            if !is_comparison && self.running().is_some_and(|running| running.histories.is_ignored(source)) {
-                return cx.discard(Discard::Invalid);
+            if !is_comparison && self.running().is_some_and(|running| running.divergence.is_ignored(source)) {
+                return cx.discard(DiscardReason::Invalid);
             }
             // These come from a node that neither leads nor follows, too.
             if !is_comparison && !matches!(message, PeerMessage::Ping { .. } | PeerMessage::Pong { .. }) {
-                self.heard.on_message(from.node, cx.now);
+                self.last_heard.on_message(from.node, cx.now);
             }
         }
         match (&mut self.phase, message) {
             (_, PeerMessage::Bootstrap(message)) => self.on_bootstrap(cx, from, message),
-            (Phase::Running(running), message) => running.on_peer(cx, source, message),
+            (GroupPhase::Running(running), message) => running.on_peer(cx, source, message),
             (_, PeerMessage::Request { origin, request, hops, is_repeat, body, by }) => {
-                let request = Request { origin, request, hops, is_repeat, body, by };
+                let request = RoutedRequest { origin, request, hops, is_repeat, body, by };
                 refuse_all(cx.out, &request, Refusal::NotReady, "the cluster is being formed");
             }
-            _ => cx.discard(Discard::NotMember),
+            _ => cx.discard(DiscardReason::NotMember),
         }
     }
 
     /// A message about who belongs to the cluster.
-    fn on_bootstrap(&mut self, cx: &mut Context<'_>, from: Address, message: peer::Bootstrap) {
+    fn on_bootstrap(&mut self, cx: &mut Context<'_>, from: CoreAddress, message: peer::BootstrapMessage) {
         match (&mut self.phase, message) {
-            (Phase::Running(running), peer::Bootstrap::Empty { .. }) => {
+            (GroupPhase::Running(running), peer::BootstrapMessage::Empty { .. }) => {
                 let (cluster, members) = (running.membership.cluster, running.membership.founders());
-                cx.send(from, PeerMessage::Bootstrap(peer::Bootstrap::Minted { cluster, members }));
+                cx.send(from, PeerMessage::Bootstrap(peer::BootstrapMessage::Formed { cluster, members }));
             }
-            (Phase::Running(running), question @ peer::Bootstrap::Rejoin { .. }) => {
-                let Running { duties, state, manager, membership, .. } = &mut **running;
-                duties.on_rejoin(cx, &Cluster { state, manager, membership, heard: &self.heard }, from, question);
+            (GroupPhase::Running(running), request @ peer::BootstrapMessage::Rejoin { .. }) => {
+                let GroupMember { duties, state, manager, membership, .. } = &mut **running;
+                duties.on_rejoin(
+                    cx,
+                    &JoinContext { state, manager, membership, last_heard: &self.last_heard },
+                    from,
+                    request,
+                );
             }
-            (Phase::Running(_), peer::Bootstrap::Deferred { incarnation, text, .. }) => {
+            (GroupPhase::Running(_), peer::BootstrapMessage::Deferred { incarnation, text, .. }) => {
                 let own = self.identity.incarnation();
                 let replaced = || text_of_replaced(self.identity.node, incarnation, own);
                 if incarnation > own {
@@ -264,15 +271,15 @@ impl Group {
                 }
             }
             // One write of the identity at a time. The question is repeated.
-            (Phase::Rejoining(_), _) if self.raising.is_some() => cx.discard(Discard::NotMember),
-            (Phase::Rejoining(_), peer::Bootstrap::Deferred { enabled, .. })
-                if enabled > self.identity.floor && enabled <= self.config.version =>
+            (GroupPhase::Rejoining(_), _) if self.pending_min_version.is_some() => cx.discard(DiscardReason::NotMember),
+            (GroupPhase::Rejoining(_), peer::BootstrapMessage::Deferred { enabled, .. })
+                if enabled > self.identity.min_version && enabled <= self.config.version =>
             {
-                self.raise_floor(cx, enabled);
+                self.raise_min_version(cx, enabled);
             }
-            (Phase::Rejoining(rejoining), message) => {
+            (GroupPhase::Rejoining(rejoining), message) => {
                 if let Some((membership, vote)) = rejoining.on_message(cx, from.node, message) {
-                    if self.config.beginning == Beginning::AsksToRejoin {
+                    if self.config.start_mode == StartMode::RequestRejoin {
                         let text = "the leader has admitted this node".to_owned();
                         return cx.out.push(Effect::End { is_removed: false, text });
                     }
@@ -280,66 +287,78 @@ impl Group {
                     tracing::info!(%cluster, %incarnation, "joined the cluster; recovering the log from peers");
                     let (ticket, sector) = (cx.tickets.next(), vote.encode());
                     cx.out.push(Effect::VoteWrite { ticket, sector: sector.clone() });
-                    self.phase = Phase::Voting(ticket, Box::new((membership, sector)));
+                    self.phase = GroupPhase::WritingVote(ticket, Box::new((membership, sector)));
                 }
             }
-            (Phase::Bootstrapping(bootstrap), message) => {
+            (GroupPhase::Bootstrapping(bootstrap), message) => {
                 if let Some(minted) = bootstrap.on_message(from.node, &message) {
                     self.view = Arc::default();
                     self.write_membership(cx, minted.membership(Incarnation(1)), None);
-                } else if bootstrap.is_stranger() {
-                    self.shut_out(cx, STRANGER);
+                } else if bootstrap.is_foreign() {
+                    self.shut_out(cx, TEXT_OF_FOREIGN_DIRECTORY);
                 }
             }
             // Late answers to what this node asked before it was a member.
-            (Phase::Running(_), peer::Bootstrap::Minted { .. } | peer::Bootstrap::Admitted { .. }) => {
-                cx.discard(Discard::Outdated)
-            }
+            (
+                GroupPhase::Running(_),
+                peer::BootstrapMessage::Formed { .. } | peer::BootstrapMessage::Admitted { .. },
+            ) => cx.discard(DiscardReason::Outdated),
             // This node waits for its disk. All these messages are repeated.
-            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..) | Phase::Contradicted(_), _) => {
-                cx.discard(Discard::NotMember)
-            }
+            (
+                GroupPhase::WritingNonce(..)
+                | GroupPhase::WritingVote(..)
+                | GroupPhase::WritingMembership(..)
+                | GroupPhase::Diverged(_),
+                _,
+            ) => cx.discard(DiscardReason::NotMember),
         }
     }
 
     /// Makes older programs refuse the data directory. Others hear of it only when that is durable.
-    fn raise_floor(&mut self, cx: &mut Context<'_>, floor: Version) {
-        if floor > self.identity.floor && self.raising.is_none() {
+    fn raise_min_version(&mut self, cx: &mut Context<'_>, min_version: Version) {
+        if min_version > self.identity.min_version && self.pending_min_version.is_none() {
             let ticket = cx.tickets.next();
-            cx.out.push(Effect::IdentityWrite { ticket, bytes: Identity { floor, ..self.identity.clone() }.encode() });
-            self.raising = Some((ticket, floor));
+            cx.out.push(Effect::IdentityWrite {
+                ticket,
+                bytes: NodeIdentity { min_version, ..self.identity.clone() }.encode(),
+            });
+            self.pending_min_version = Some((ticket, min_version));
         }
     }
 
     /// Stops for good if a majority has another history. After many more terms nobody could tell any more, so the directory
     /// remembers it.
-    fn end_if_contradicted(&mut self, cx: &mut Context<'_>) {
-        let is_outvoted = self.running().is_some_and(|running| running.histories.is_outvoted(running.manager.voters()));
-        if !is_outvoted || self.raising.is_some() {
+    fn stop_if_diverged(&mut self, cx: &mut Context<'_>) {
+        let is_outvoted =
+            self.running().is_some_and(|running| running.divergence.is_outvoted(running.manager.voters()));
+        if !is_outvoted || self.pending_min_version.is_some() {
             return;
         }
-        self.identity.is_contradicted = true;
+        self.identity.has_diverged = true;
         let ticket = cx.tickets.next();
         cx.out.push(Effect::IdentityWrite { ticket, bytes: self.identity.encode() });
-        self.phase = Phase::Contradicted(ticket);
-        self.tell(cx, View { contact: false, shut_out: Some(TEXT_OF_CONTRADICTED.into()), ..(*self.view).clone() });
+        self.phase = GroupPhase::Diverged(ticket);
+        self.publish_view(
+            cx,
+            View { has_leader: false, excluded_because: Some(TEXT_OF_DIVERGED.into()), ..(*self.view).clone() },
+        );
     }
 
     /// From now on this node refuses clients and tells them why. The process continues: no message of another node may
     /// end it.
     fn shut_out(&mut self, cx: &mut Context<'_>, why: &str) {
-        if self.view.shut_out.is_none() {
+        if self.view.excluded_because.is_none() {
             tracing::error!("{why}");
-            self.tell(cx, View { shut_out: Some(why.into()), ..(*self.view).clone() });
+            self.publish_view(cx, View { excluded_because: Some(why.into()), ..(*self.view).clone() });
         }
     }
 
     /// Tells every core the new view.
-    fn tell(&mut self, cx: &mut Context<'_>, view: View) {
+    fn publish_view(&mut self, cx: &mut Context<'_>, view: View) {
         let before = std::mem::replace(&mut self.view, Arc::new(view));
         if before.ring.epoch() != self.view.ring.epoch() {
             if before.ring.members().is_empty() {
-                tell_other_options(&self.config, &self.view);
+                warn_about_ignored_options(&self.config, &self.view);
             }
             let changed = self.view.ring.changed_since(&before.ring);
             for member in changed.filter(|member| member.node != cx.me.node) {
@@ -347,46 +366,46 @@ impl Group {
             }
         }
         for core in 0..self.config.cores {
-            cx.tell(CoreId(core), CoreNote::View(Arc::clone(&self.view)));
+            cx.notify(CoreId(core), CoreNote::View(Arc::clone(&self.view)));
         }
     }
 
     /// Tells the cores if the view has changed.
-    fn tell_news(&mut self, cx: &mut Context<'_>) {
-        let Phase::Running(running) = &self.phase else { return };
-        if let Some(view) = running.news(cx, &self.config, &self.heard, &self.view) {
-            self.tell(cx, view);
+    fn publish_view_if_changed(&mut self, cx: &mut Context<'_>) {
+        let GroupPhase::Running(running) = &self.phase else { return };
+        if let Some(view) = running.changed_view(cx, &self.config, &self.last_heard, &self.view) {
+            self.publish_view(cx, view);
         }
     }
 
     /// A node cannot be reached.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        if let Phase::Running(running) = &mut self.phase {
+        if let GroupPhase::Running(running) = &mut self.phase {
             running.on_unreachable(node, cx.now);
         }
     }
 
     /// See `Queries::on_barrier`.
-    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &Answer) {
-        if let Phase::Running(running) = &mut self.phase {
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &RequestOutcome) {
+        if let GroupPhase::Running(running) = &mut self.phase {
             running.queries.on_barrier(cx, answer);
         }
     }
 
-    /// See `CatchingUp::on_answer`.
-    pub fn on_catch_up(&mut self, cx: &mut Context<'_>, answer: &Answer) {
-        if let Phase::Running(running) = &mut self.phase {
-            running.catching_up.on_answer(answer, cx.now);
+    /// See `CatchUp::on_answer`.
+    pub fn on_catch_up(&mut self, cx: &mut Context<'_>, answer: &RequestOutcome) {
+        if let GroupPhase::Running(running) = &mut self.phase {
+            running.catch_up.on_answer(answer, cx.now);
         }
     }
 
     /// Messages for another core queue up, and arrive. Pings wait behind them, so this is its answer.
-    pub fn on_pulse(&mut self, at: Address) {
-        if let Phase::Running(running) = &mut self.phase
+    pub fn on_keepalive(&mut self, at: CoreAddress) {
+        if let GroupPhase::Running(running) = &mut self.phase
             && at.core == CoreId(0)
-            && !Mutant::ThinLineLooksCut.is_planted()
+            && !Mutant::LowBandwidthLooksCut.is_planted()
         {
-            running.reach.on_answer(at.node);
+            running.reachability.on_answer(at.node);
         }
     }
 
@@ -394,31 +413,33 @@ impl Group {
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {
             (phase, Input::IdentityWritten { ticket })
-                if let Some((_, floor)) = self.raising.filter(|(waits, _)| *waits == ticket) =>
+                if let Some((_, min_version)) = self.pending_min_version.filter(|(awaited, _)| *awaited == ticket) =>
             {
-                tracing::info!(version = %floor, "older versions cannot use this data directory any more");
-                (self.identity.floor, self.raising) = (floor, None);
-                if let Phase::Running(running) = phase {
-                    running.gate.on_floor(floor);
+                tracing::info!(version = %min_version, "older versions cannot use this data directory any more");
+                (self.identity.min_version, self.pending_min_version) = (min_version, None);
+                if let GroupPhase::Running(running) = phase {
+                    running.gate.on_min_version_durable(min_version);
                 }
             }
-            (Phase::Naming(waits, vote), Input::IdentityWritten { ticket }) if *waits == ticket => {
+            (GroupPhase::WritingNonce(awaited, vote), Input::IdentityWritten { ticket }) if *awaited == ticket => {
                 let vote = *vote;
                 self.start_bootstrap(cx, vote);
             }
-            (Phase::Voting(waits, begun), Input::VoteWritten { ticket }) if *waits == ticket => {
-                let (membership, sector) = (**begun).clone();
+            (GroupPhase::WritingVote(awaited, pending), Input::VoteWritten { ticket }) if *awaited == ticket => {
+                let (membership, sector) = (**pending).clone();
                 self.write_membership(cx, membership, Some(sector));
             }
-            (Phase::Joining(waits, begun), Input::IdentityWritten { ticket }) if *waits == ticket => {
-                let (membership, vote) = (**begun).clone();
+            (GroupPhase::WritingMembership(awaited, pending), Input::IdentityWritten { ticket })
+                if *awaited == ticket =>
+            {
+                let (membership, vote) = (**pending).clone();
                 self.start_running(cx, &membership, vote);
             }
-            (Phase::Contradicted(waits), Input::IdentityWritten { ticket }) if *waits == ticket => {
-                cx.out.push(Effect::Fatal { text: TEXT_OF_CONTRADICTED.to_owned() });
+            (GroupPhase::Diverged(awaited), Input::IdentityWritten { ticket }) if *awaited == ticket => {
+                cx.out.push(Effect::Fatal { text: TEXT_OF_DIVERGED.to_owned() });
             }
-            (Phase::Contradicted(_), _) => {} // Of the log or a snapshot.
-            (Phase::Running(running), input) => running.on_completion(cx, input),
+            (GroupPhase::Diverged(_), _) => {} // Of the log or a snapshot.
+            (GroupPhase::Running(running), input) => running.on_completion(cx, input),
             (_, other) => panic!("a completion that nobody waits for: {other:?}"),
         }
     }
@@ -427,144 +448,147 @@ impl Group {
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
             (phase, CoreNote::Report(report)) => {
-                if let Phase::Running(running) = phase
-                    && self.reports.names_another_retired_drive(&report)
+                if let GroupPhase::Running(running) = phase
+                    && self.reports.has_newly_retired_drive(&report)
                 {
                     running.claims.walk_again(cx, &running.state);
                 }
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
-                    Phase::Running(running) => {
+                    GroupPhase::Running(running) => {
                         let mut condition = running.condition();
-                        condition.small_packets = self.paths.small();
+                        condition.small_packets = self.path_monitor.small_packet_nodes();
                         condition.shortages.clone_from(&self.faults.shortages);
                         condition.missing_files.clone_from(&self.faults.missing_files);
                         (with_own_addresses(running.status(now), &self.config), condition)
                     }
                     _ => (
                         NodeStatus { node, version: self.config.version, ..NodeStatus::default() },
-                        Condition::default(),
+                        NodeCondition::default(),
                     ),
                 };
-                let state = if let Phase::Running(running) = &phase { Some(&running.state) } else { None };
+                let state = if let GroupPhase::Running(running) = &phase { Some(&running.state) } else { None };
                 self.reports.on_report(cx, *report, state, &self.faults.failed_reads, status);
             }
-            (Phase::Running(running), CoreNote::Sampled { has_read }) => {
+            (GroupPhase::Running(running), CoreNote::Sampled { has_read }) => {
                 running
-                    .sampling
+                    .copy_sampler
                     .on_sampled(cx, has_read, || self.reports.reads_all(&running.state, self.identity.node));
             }
-            (_, CoreNote::StatusAsk { conn, request }) => {
-                if let Some(standing) = self.consensus().map(RaftManager::state) {
-                    self.reports.on_applied(standing.applied, standing.last);
+            (_, CoreNote::StatusQuery { conn, request }) => {
+                if let Some(raft_status) = self.consensus().map(RaftManager::status) {
+                    self.reports.on_applied(raft_status.applied, raft_status.last);
                 }
                 let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
-                self.reports.ask(cx, (from, conn, request), is_walking);
+                self.reports.on_status_query(cx, (from, conn, request), is_walking);
             }
-            (_, CoreNote::Stalled(node)) => self.paths.on_stalled(cx, node),
-            (Phase::Running(running), note) => running.on_note(cx, from, note),
+            (_, CoreNote::Stalled(node)) => self.path_monitor.on_stalled(cx, node),
+            (GroupPhase::Running(running), note) => running.on_note(cx, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
-                cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
+                cx.notify(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
             // No client is welcomed yet, and the cores ask about their images again.
             (_, CoreNote::Lag(_) | CoreNote::Traffic(_) | CoreNote::Awaited(_)) => {} // There is no leader to tell.
-            _ => cx.discard(Discard::NotMember),
+            _ => cx.discard(DiscardReason::NotMember),
         }
     }
 
     /// Another node says that it is still loading its state.
     pub fn on_loading(&mut self, node: NodeId, now: Now) {
-        if let Phase::Running(running) = &mut self.phase {
+        if let GroupPhase::Running(running) = &mut self.phase {
             running.duties.on_loading(node, now);
         }
     }
 
     /// The operator wants this node to end.
-    pub fn on_end(&mut self, cx: &mut Context<'_>) {
-        let end_us = *self.end_us.get_or_insert(cx.now.mono_us + FAREWELL_US);
-        let leads = if let Phase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
-        if !leads || cx.now.mono_us >= end_us {
+    pub fn on_shutdown(&mut self, cx: &mut Context<'_>) {
+        let shutdown_deadline_us =
+            *self.shutdown_deadline_us.get_or_insert(cx.now.mono_us + SHUTDOWN_TRANSFER_TIMEOUT_US);
+        let leads = if let GroupPhase::Running(running) = &mut self.phase { running.manager.resign() } else { false };
+        if !leads || cx.now.mono_us >= shutdown_deadline_us {
             cx.out.push(Effect::End { is_removed: false, text: "this node ends, as it was asked to".to_owned() });
         }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
-        if self.end_us.is_some() {
-            self.on_end(cx);
+        if self.shutdown_deadline_us.is_some() {
+            self.on_shutdown(cx);
         }
-        self.heard.on_tick(cx.now);
-        self.paths.on_tick(cx);
-        let is_due = cx.now.mono_us >= self.greeting_us;
+        self.last_heard.on_tick(cx.now);
+        self.path_monitor.on_tick(cx);
+        let is_due = cx.now.mono_us >= self.handshake_due_us;
         if is_due {
-            self.greeting_us = cx.now.mono_us + GREETING_US;
+            self.handshake_due_us = cx.now.mono_us + BOOTSTRAP_RETRY_US;
         }
         match &mut self.phase {
-            Phase::Bootstrapping(bootstrap) if is_due => {
-                let (greeting, others) = bootstrap.greeting();
+            GroupPhase::Bootstrapping(bootstrap) if is_due => {
+                let (handshake, others) = bootstrap.handshake();
                 for node in others {
-                    cx.send(group_address(node), PeerMessage::Bootstrap(greeting.clone()));
+                    cx.send(group_address(node), PeerMessage::Bootstrap(handshake.clone()));
                 }
             }
-            Phase::Rejoining(rejoining) if is_due => {
-                rejoining.ask(cx, &self.config, Span { floor: self.identity.floor, runs: self.config.version })
-            }
-            Phase::Running(running) => {
-                running.on_tick(cx, &self.heard);
-                self.reports.tell_pace(cx, &running.state, running.accepted_us);
+            GroupPhase::Rejoining(rejoining) if is_due => rejoining.ask(
+                cx,
+                &self.config,
+                VersionRange { min_version: self.identity.min_version, running: self.config.version },
+            ),
+            GroupPhase::Running(running) => {
+                running.on_tick(cx, &self.last_heard);
+                self.reports.broadcast_pace(cx, &running.state, running.last_accepted_us);
                 self.reports.on_tick(cx, &running.state);
-                let drives = self.reports.room().filter(|_| !running.claims.is_walking());
-                running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
+                let drives = self.reports.disk_usage().filter(|_| !running.claims.is_walking());
+                running.capacity_reporter.on_tick(cx, &running.state, self.config.memory_bytes, drives);
                 if !running.claims.is_walking() {
-                    running.sampling.on_tick(cx, running.state.applied(), self.config.cores);
+                    running.copy_sampler.on_tick(cx, running.state.applied(), self.config.cores);
                 }
                 if is_due {
-                    running.ask_to_return(cx, &self.config);
+                    running.request_return(cx, &self.config);
                 }
-                if cx.now.mono_us >= self.expiry_us {
-                    self.expiry_us = cx.now.mono_us + EXPIRY_US;
+                if cx.now.mono_us >= self.session_expiry_due_us {
+                    self.session_expiry_due_us = cx.now.mono_us + EXPIRY_INTERVAL_US;
                     if leader::may_propose(&running.state, &running.manager)
-                        && running.duties.expire(&running.state, cx.now, self.config.session_idle_ms)
+                        && running.duties.expire_sessions(&running.state, cx.now, self.config.session_idle_ms)
                     {
-                        self.expiry_us = cx.now.mono_us + EXPIRY_AGAIN_US;
+                        self.session_expiry_due_us = cx.now.mono_us + EXPIRY_CONTINUE_US;
                     }
                 }
-                let floor = running.gate.floor_due(&running.state);
-                self.raise_floor(cx, floor);
+                let min_version = running.gate.due_min_version(&running.state);
+                self.raise_min_version(cx, min_version);
             }
-            Phase::Naming(..)
-            | Phase::Bootstrapping(_)
-            | Phase::Rejoining(_)
-            | Phase::Voting(..)
-            | Phase::Joining(..)
-            | Phase::Contradicted(_) => {}
+            GroupPhase::WritingNonce(..)
+            | GroupPhase::Bootstrapping(_)
+            | GroupPhase::Rejoining(_)
+            | GroupPhase::WritingVote(..)
+            | GroupPhase::WritingMembership(..)
+            | GroupPhase::Diverged(_) => {}
         }
-        self.end_if_contradicted(cx);
-        self.tell_news(cx);
+        self.stop_if_diverged(cx);
+        self.publish_view_if_changed(cx);
     }
 
     /// All pending inputs were given: proposes, lets raft work, applies.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        if let Phase::Running(running) = &mut self.phase
+        if let GroupPhase::Running(running) = &mut self.phase
             && running.turn(cx, &self.config)
         {
-            self.tell_news(cx);
+            self.publish_view_if_changed(cx);
         }
     }
 
     fn start_bootstrap(&mut self, cx: &mut Context<'_>, vote: Option<Vote>) {
-        if self.config.beginning != Beginning::Forms {
-            self.phase = Phase::Rejoining(Rejoining::new(self.identity.nonce, vote));
+        if self.config.start_mode != StartMode::Bootstrap {
+            self.phase = GroupPhase::Rejoining(JoinRequester::new(self.identity.nonce, vote));
             return;
         }
         let me = MemberIdentity { node: self.identity.node, nonce: self.identity.nonce, cores: self.identity.cores };
         let members = self.config.members.iter().map(|member| member.node).collect();
-        let bootstrap = Bootstrap::new(me, members);
-        match bootstrap.mint() {
+        let bootstrap = Bootstrapper::new(me, members);
+        match bootstrap.try_form() {
             Some(minted) => self.write_membership(cx, minted.membership(Incarnation(1)), None), // A cluster of one.
             None => {
                 tracing::info!("this node is new: waiting for all initial members to form a cluster");
-                self.phase = Phase::Bootstrapping(bootstrap);
+                self.phase = GroupPhase::Bootstrapping(bootstrap);
             }
         }
     }
@@ -573,12 +597,12 @@ impl Group {
         self.identity.state = IdentityState::Member(membership.clone());
         let ticket = cx.tickets.next();
         cx.out.push(Effect::IdentityWrite { ticket, bytes: self.identity.encode() });
-        self.phase = Phase::Joining(ticket, Box::new((membership, vote)));
+        self.phase = GroupPhase::WritingMembership(ticket, Box::new((membership, vote)));
     }
 
     fn start_running(&mut self, cx: &mut Context<'_>, membership: &Membership, vote: Option<VoteSector>) {
         let vote = vote.map(|sector| [sector.clone(), sector]);
-        let start = GroupStart {
+        let start = GroupOnDisk {
             identity: None,
             vote,
             segments: Vec::new(),
@@ -586,16 +610,16 @@ impl Group {
             snapshots: Vec::new(),
             pages: &crate::seam::start::NO_PAGES,
         };
-        match Running::begin(&self.config, &self.identity, membership, &start, None, cx.out) {
+        match GroupMember::recover(&self.config, &self.identity, membership, &start, None, cx.out) {
             Ok(mut running) => {
-                if self.config.beginning == Beginning::Forms {
-                    running.catching_up = CatchingUp::Done; // A new cluster has no past.
+                if self.config.start_mode == StartMode::Bootstrap {
+                    running.catch_up = CatchUp::Done; // A new cluster has no past.
                 }
-                self.phase = Phase::Running(Box::new(running));
+                self.phase = GroupPhase::Running(Box::new(running));
             }
             Err(error) => return cx.out.push(Effect::Fatal { text: error.text }),
         }
-        if self.config.beginning == Beginning::Forms {
+        if self.config.start_mode == StartMode::Bootstrap {
             let members: Vec<String> = membership.members.iter().map(|member| member.node.to_string()).collect();
             tracing::info!(cluster = %membership.cluster, members = members.join(" "), "formed a new cluster");
         }
@@ -603,37 +627,37 @@ impl Group {
 }
 
 /// The identity of this node, from its files or new. An error if the files belong to another node, or lost something.
-fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity, StartError> {
+fn load_identity(config: &ShardConfig, start: &GroupOnDisk<'_>) -> Result<NodeIdentity, ShardStartError> {
     let identity = match &start.identity {
-        Some(bytes) => Identity::decode(bytes).map_err(|error| match error {
-            IdentityError::Version { .. } => StartError::new(error),
-            _ => StartError::amnesia(error),
+        Some(bytes) => NodeIdentity::decode(bytes).map_err(|error| match error {
+            IdentityError::Version { .. } => ShardStartError::new(error),
+            _ => ShardStartError::amnesia(error),
         })?,
         None if !start.segments.is_empty() || start.vote.is_some() => {
-            let text = format!("the data directory has a log but no identity file; {FOR_GOOD}");
-            return Err(StartError::amnesia(text));
+            let text = format!("the data directory has a log but no identity file; {TEXT_OF_REMEDY}");
+            return Err(ShardStartError::amnesia(text));
         }
-        None => Identity {
+        None => NodeIdentity {
             node: config.address.node,
             cores: config.cores,
             nonce: u128::from(config.entropy[0]) << 64 | u128::from(config.entropy[1]),
             state: IdentityState::Empty,
-            floor: Version::BASE,
-            is_contradicted: false,
+            min_version: Version::BASE,
+            has_diverged: false,
         },
     };
-    if identity.floor > config.version {
-        return Err(StartError::new(text_of_outdated(config.version, identity.floor)));
+    if identity.min_version > config.version {
+        return Err(ShardStartError::new(text_of_outdated(config.version, identity.min_version)));
     }
     if identity.node != config.address.node || identity.cores > config.cores {
         let text = format!(
             "the data directory belongs to node {} with {} cores, but the configuration says node {} with {}",
             identity.node.0, identity.cores, config.address.node.0, config.cores
         );
-        return Err(StartError::new(text));
+        return Err(ShardStartError::new(text));
     }
-    if identity.is_contradicted {
-        return Err(StartError::amnesia(TEXT_OF_CONTRADICTED));
+    if identity.has_diverged {
+        return Err(ShardStartError::amnesia(TEXT_OF_DIVERGED));
     }
     // The ring of round identifiers is created before a process writes its identity. If it is missing together with all
     // segments, the log was emptied. If only one of the two is missing, the log can heal.
@@ -641,9 +665,9 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
     if start.identity.is_some() && is_emptied && !Mutant::EmptiedVotes.is_planted() {
         let text = "the data directory has an identity but nothing in log: is the log's filesystem mounted? With an empty \
             log the node could lose what it acknowledged";
-        return Err(StartError::amnesia(format!("{text}; {FOR_GOOD}")));
+        return Err(ShardStartError::amnesia(format!("{text}; {TEXT_OF_REMEDY}")));
     }
-    Ok(Identity { cores: config.cores, ..identity })
+    Ok(NodeIdentity { cores: config.cores, ..identity })
 }
 
 /// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it ask for them.
@@ -662,8 +686,8 @@ fn with_own_addresses(status: NodeStatus, config: &ShardConfig) -> NodeStatus {
 }
 
 /// Some options count only when the cluster forms. Warns if they were configured differently later.
-fn tell_other_options(config: &ShardConfig, view: &View) {
-    let tell = |option: &str, configured: u64, cluster: u64| {
+fn warn_about_ignored_options(config: &ShardConfig, view: &View) {
+    let warn_if_different = |option: &str, configured: u64, cluster: u64| {
         if configured != cluster {
             tracing::warn!(
                 option,
@@ -676,10 +700,10 @@ fn tell_other_options(config: &ShardConfig, view: &View) {
     if config.copies != 0 {
         // Fewer nodes cannot store more copies.
         let possible = (config.copies as usize).min(view.ring.members().len());
-        tell("copies", possible as u64, view.copies.into());
+        warn_if_different("copies", possible as u64, view.copies.into());
     }
-    tell("image_bytes_max", config.image_bytes_max, view.image_bytes_max);
-    if config.beginning == Beginning::Forms && config.members.len() > 1 && view.ring.members().len() == 1 {
+    warn_if_different("image_bytes_max", config.image_bytes_max, view.image_bytes_max);
+    if config.start_mode == StartMode::Bootstrap && config.members.len() > 1 && view.ring.members().len() == 1 {
         tracing::warn!(
             "the list of members is ignored, since this node already has a cluster of its own: start the others with --join"
         );

@@ -5,65 +5,67 @@ use std::sync::Arc;
 
 use proto::class::RequestKind;
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
-use proto::counts::Counts;
-use proto::discards::{Discard, Discards};
+use proto::counts::NodeCounters;
+use proto::discards::{DiscardReason, Discards};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
-use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
+use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 
 use crate::group::Group;
-use crate::group::consensus::{RaftManager, Standing};
-use crate::group::forecast::Forecast;
-use crate::group::snapshot::Preloaded;
-use crate::image::clients::Clients;
-use crate::image::delivery::Delivery;
-use crate::image::holder::{Holder, is_of_repair};
-use crate::image::ingest::{Ingest, Told};
-use crate::image::relays::Relays;
-use crate::image::store::chunks::{Chunks, ReadPurpose};
+use crate::group::consensus::{RaftManager, RaftStatus};
+use crate::group::forecast::StartForecast;
+use crate::group::snapshot::LoadedSnapshot;
+use crate::image::clients::ClientStage;
+use crate::image::delivery::DeliveryStage;
+use crate::image::holder::{HolderStage, is_repair_request};
+use crate::image::ingest::{IngestStage, StoreProgress};
+use crate::image::relays::RelayStage;
+use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::image::store::drives::Drives;
 use crate::seam::bookmark::Bookmark;
 use crate::seam::context::{Context, Tickets};
 use crate::seam::io::{
     Body, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
 };
-use crate::seam::lag::Lag;
+use crate::seam::lag::LagMeter;
 use crate::seam::lanes::{Lanes, Suspicion};
-use crate::seam::limits::REPORT_US;
-use crate::seam::load::Load;
+use crate::seam::limits::REPORT_INTERVAL_US;
+use crate::seam::load::ShardUsage;
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Answer, Purpose, Requests};
-use crate::seam::start::{ChunkFileStart, DriveStart, GroupStart, InitialMember, ShardConfig, ShardStart, StartError};
-use crate::seam::traffic::Traffic;
+use crate::seam::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
+use crate::seam::start::{
+    ChunkFileIndex, DriveInfo, GroupOnDisk, InitialMember, ShardConfig, ShardOnDisk, ShardStartError,
+};
+use crate::seam::traffic::CoreTraffic;
 
 /// One core's logic.
 pub struct Shard {
-    me: Address,
+    me: CoreAddress,
     view: Arc<View>,
     lanes: Lanes,
-    requests: Requests,
+    requests: LeaderRequests,
     tickets: Tickets,
-    counts: Counts,
+    counts: NodeCounters,
     discards: Discards,
-    stages: Stages,
+    stages: ShardStages,
 }
 
 /// The store of a core, recovered from its chunk files. Can be recovered on another thread than the group.
 pub struct RecoveredStore {
-    holder: Holder,
+    holder: HolderStage,
 }
 
 impl RecoveredStore {
     /// Recovers the store from the `files` on the `drives`. Both are ascending.
     pub fn new(
         config: &ShardConfig,
-        files: impl IntoIterator<Item = ChunkFileStart>,
-        drives: Vec<DriveStart>,
+        files: impl IntoIterator<Item = ChunkFileIndex>,
+        drives: Vec<DriveInfo>,
         now: Now,
     ) -> RecoveredStore {
-        let chunks = Chunks::new(Drives::new(drives, config.reserve_bytes, config.drives_only), config.cache_bytes);
-        let mut holder = Holder::new(chunks, config, now);
+        let chunks = ChunkStore::new(Drives::new(drives, config.reserve_bytes, config.drives_only), config.cache_bytes);
+        let mut holder = HolderStage::new(chunks, config, now);
         files.into_iter().for_each(|found| holder.on_file_found(found, now));
         RecoveredStore { holder }
     }
@@ -79,11 +81,11 @@ impl RecoveredGroup {
     /// Recovers the group. The caller must carry out `effects` as soon as the shard exists.
     pub fn new(
         config: &ShardConfig,
-        start: &GroupStart<'_>,
-        newest: Option<Preloaded>,
+        start: &GroupOnDisk<'_>,
+        newest: Option<LoadedSnapshot>,
         now: Now,
         effects: &mut Vec<Effect>,
-    ) -> Result<RecoveredGroup, StartError> {
+    ) -> Result<RecoveredGroup, ShardStartError> {
         let mut tickets = Tickets::default();
         let group = Group::new(config.clone(), start, newest, now, tickets.next(), effects)?;
         Ok(RecoveredGroup { group, tickets })
@@ -94,24 +96,25 @@ impl Shard {
     /// Recovers from what is on disk. The caller must carry out `effects` at once.
     pub fn new(
         config: ShardConfig,
-        start: ShardStart<'_>,
+        start: ShardOnDisk<'_>,
         now: Now,
         effects: &mut Vec<Effect>,
-    ) -> Result<Shard, StartError> {
+    ) -> Result<Shard, ShardStartError> {
         let group = match &start.group {
             Some(group) => {
-                let newest = Preloaded::new(group.snapshots.last().map(|(_, bytes)| bytes), group.pages);
+                let newest = LoadedSnapshot::new(group.snapshots.last().map(|(_, bytes)| bytes), group.pages);
                 Some(RecoveredGroup::new(&config, group, newest, now, effects)?)
             }
             None => None,
         };
-        let drive = DriveStart { drive: DriveId(0), path: String::new(), id: String::new(), room: start.room };
+        let drive =
+            DriveInfo { drive: DriveId(0), path: String::new(), id: String::new(), free_space: start.free_space };
         let store = RecoveredStore::new(&config, start.files, vec![drive], now);
-        Ok(Shard::of(&config, store, group))
+        Ok(Shard::from_parts(&config, store, group))
     }
 
     /// Joins the parts that were recovered separately.
-    pub fn of(config: &ShardConfig, store: RecoveredStore, group: Option<RecoveredGroup>) -> Shard {
+    pub fn from_parts(config: &ShardConfig, store: RecoveredStore, group: Option<RecoveredGroup>) -> Shard {
         let me = config.address;
         assert_eq!(me.core == CoreId(0), group.is_some(), "core 0, and no other, has the group");
         let first = if Mutant::RequestIdAgain.is_planted() { 0 } else { config.entropy[3] };
@@ -119,16 +122,16 @@ impl Shard {
             Some(RecoveredGroup { group, tickets }) => (Some(group), tickets),
             None => (None, Tickets::default()),
         };
-        let stages = Stages {
-            clients: Clients::default(),
-            ingest: Ingest::default(),
+        let stages = ShardStages {
+            clients: ClientStage::default(),
+            ingest: IngestStage::default(),
             holder: store.holder,
-            delivery: Delivery::new(first),
-            relays: Relays::default(),
+            delivery: DeliveryStage::new(first),
+            relays: RelayStage::default(),
             group,
-            lag: Lag::default(),
-            traffic: Traffic::default(),
-            report_us: 0,
+            lag: LagMeter::default(),
+            traffic: CoreTraffic::default(),
+            next_report_us: 0,
             cores: config.cores,
             bookmark: Bookmark::default(),
             shell_discards: Discards::default(),
@@ -138,9 +141,9 @@ impl Shard {
             me,
             view: Arc::default(),
             lanes: Lanes::default(),
-            requests: Requests::new(first),
+            requests: LeaderRequests::new(first),
             tickets,
-            counts: Counts::default(),
+            counts: NodeCounters::default(),
             discards: Discards::default(),
             stages,
         }
@@ -152,14 +155,14 @@ impl Shard {
     }
 
     /// What this core holds. For the simulator, which checks every bound.
-    pub fn load(&self) -> Load {
-        let (receiving, _, image_bytes) = self.stages.holder.counts();
+    pub fn usage(&self) -> ShardUsage {
+        let (partial_images, _, image_bytes) = self.stages.holder.counts();
         let unexpected = self.discards.iter().filter(|(reason, _)| reason.is_unexpected());
-        let load = Load {
+        let usage = ShardUsage {
             connections: self.stages.clients.count(),
             requests: self.requests.count(),
             ingest_uploads: self.stages.ingest.count(),
-            receiving,
+            partial_images,
             image_bytes,
             cache_bytes: self.stages.holder.chunks.cache_bytes(),
             waiting_chunks: self.stages.holder.chunks.waiting(),
@@ -167,11 +170,11 @@ impl Shard {
             repairs: self.stages.holder.repairs(),
             stalled: self.stages.ingest.stalled() + self.stages.delivery.stalled(),
             unexpected_discards: unexpected.map(|(_, messages)| messages).sum(),
-            ..Load::default()
+            ..ShardUsage::default()
         };
         match &self.stages.group {
-            Some(group) => group.load(load),
-            None => load,
+            Some(group) => group.load(usage),
+            None => usage,
         }
     }
 
@@ -181,13 +184,13 @@ impl Shard {
     }
 
     /// The state of `consensus`.
-    pub fn standing(&self) -> Option<Standing> {
-        self.consensus().map(RaftManager::state)
+    pub fn raft_status(&self) -> Option<RaftStatus> {
+        self.consensus().map(RaftManager::status)
     }
 
     /// Why this node refuses clients for good, on core 0: it is no member any more. For the simulator.
-    pub fn shut_out(&self) -> Option<&str> {
-        self.stages.group.as_ref()?.shut_out_because()
+    pub fn excluded_because(&self) -> Option<&str> {
+        self.stages.group.as_ref()?.shut_out_reason()
     }
 
     /// The last applied record, and the digest of the replicated state after it (`State::digest`). For the simulator.
@@ -195,14 +198,14 @@ impl Shard {
         self.stages.group.as_ref()?.state().map(|state| (state.applied(), state.digest()))
     }
 
-    /// See `Group::belonging`. Only on core 0.
-    pub fn belonging(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
-        self.stages.group.as_ref()?.belonging()
+    /// See `Group::membership`. Only on core 0.
+    pub fn membership(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
+        self.stages.group.as_ref()?.membership_info()
     }
 
     /// What was found at start, and what the node will do about it. Only on core 0, before the first step.
-    pub fn forecast(&self) -> Option<Forecast> {
-        self.stages.group.as_ref().map(Forecast::of)
+    pub fn forecast(&self) -> Option<StartForecast> {
+        self.stages.group.as_ref().map(StartForecast::from_group)
     }
 
     /// Takes one input. Never waits, never fails; appends to `effects`.
@@ -227,13 +230,13 @@ impl Shard {
             counts: &mut self.counts,
             discards: &mut self.discards,
             out: effects,
-            dismissed: Vec::new(),
+            disconnected: Vec::new(),
         };
         match older {
             Some(older) => self.stages.on_view(&mut cx, &older),
             None => self.stages.step(&mut cx, input),
         }
-        while let Some(conn) = cx.dismissed.pop() {
+        while let Some(conn) = cx.disconnected.pop() {
             self.stages.on_client_closed(&mut cx, conn);
         }
         for effect in &effects[before..] {
@@ -247,14 +250,14 @@ impl Shard {
 }
 
 /// Counts what the leader answered after `waited_us`.
-fn count(counts: &mut Counts, (asked, answer): (&LeaderRequest, &LeaderAnswer), waited_us: u64) {
+fn count_reply(counts: &mut NodeCounters, (asked, answer): (&LeaderRequest, &LeaderReply), waited_us: u64) {
     match (asked, answer) {
-        (LeaderRequest::Intent(intent), LeaderAnswer::Ready { .. }) => {
+        (LeaderRequest::Intent(intent), LeaderReply::Ready { .. }) => {
             counts.accepted_images += 1;
             counts.accepted_bytes += intent.fingerprint.length;
             counts.acceptance.add(waited_us);
         }
-        (LeaderRequest::Intent(_), _) | (_, LeaderAnswer::Refused { .. }) => {}
+        (LeaderRequest::Intent(_), _) | (_, LeaderReply::Refused { .. }) => {}
         _ => counts.commit.add(waited_us),
     }
 }
@@ -265,7 +268,7 @@ impl fmt::Debug for Shard {
         f.debug_struct("Shard")
             .field("me", &self.me)
             .field("leader", &self.view.leader)
-            .field("contact", &self.view.contact)
+            .field("contact", &self.view.has_leader)
             .field("requests", &self.requests)
             .field("ingest", &self.stages.ingest)
             .field("holder", &self.stages.holder)
@@ -275,23 +278,23 @@ impl fmt::Debug for Shard {
 }
 
 /// The stages of the walk, as far as this core takes part in them.
-struct Stages {
-    clients: Clients,
-    ingest: Ingest,
-    holder: Holder,
-    delivery: Delivery,
-    relays: Relays,
+struct ShardStages {
+    clients: ClientStage,
+    ingest: IngestStage,
+    holder: HolderStage,
+    delivery: DeliveryStage,
+    relays: RelayStage,
     group: Option<Group>, // core 0 only
-    lag: Lag,
-    traffic: Traffic,
-    report_us: u64, // when the next report to core 0 is due
+    lag: LagMeter,
+    traffic: CoreTraffic,
+    next_report_us: u64, // when the next report to core 0 is due
     cores: u16,
     bookmark: Bookmark, // as last written
     shell_discards: Discards,
     frames: u64, // to and from other nodes
 }
 
-impl Stages {
+impl ShardStages {
     /// Gives an input to the stage that it concerns.
     fn step(&mut self, cx: &mut Context<'_>, input: Input) {
         self.lag.on_input(&input, cx.now);
@@ -299,42 +302,48 @@ impl Stages {
             Input::ClientOpened { conn, hello, caller } => self.clients.on_opened(cx, conn, &hello, caller),
             Input::Client { conn, message, body } => self.on_client(cx, conn, message, body),
             Input::ClientClosed { conn } => self.on_client_closed(cx, conn),
-            Input::ClientPulse { conn } if self.clients.knows(conn) => self.ingest.on_pulse(conn, cx.now),
-            Input::ClientPulse { .. } => {}
-            Input::PeerPulse { at, lane: Lane::Control } => self.group.iter_mut().for_each(|group| group.on_pulse(at)),
-            Input::PeerPulse { at, lane } => {
-                cx.lanes.on_pulse(at, lane, cx.now);
+            Input::ClientKeepalive { conn } if self.clients.is_connected(conn) => {
+                self.ingest.on_keepalive(conn, cx.now)
+            }
+            Input::ClientKeepalive { .. } => {}
+            Input::PeerKeepalive { at, lane: Lane::Control } => {
+                self.group.iter_mut().for_each(|group| group.on_keepalive(at))
+            }
+            Input::PeerKeepalive { at, lane } => {
+                cx.lanes.on_keepalive(at, lane, cx.now);
                 self.traffic.queued.extend((lane == Lane::Store).then_some(at.node));
             }
             Input::StoreQueued { from } => _ = self.traffic.queued.insert(from.node),
-            Input::Carried(carried) => self.traffic.carried += carried,
-            Input::PeerStalled { node } => cx.tell(CoreId(0), CoreNote::Stalled(node)),
-            Input::PacketsTested { node, passing } => {
-                self.group.as_mut().expect("only core 0 tests them").paths.on_tested(cx, node, passing);
+            Input::Transferred(carried) => self.traffic.bytes += carried,
+            Input::PeerStalled { node } => cx.notify(CoreId(0), CoreNote::Stalled(node)),
+            Input::PacketsTested { node, result } => {
+                self.group.as_mut().expect("only core 0 tests them").path_monitor.on_tested(cx, node, result);
             }
-            Input::Peer { from, incarnation, link, message, body } => {
-                self.on_peer(cx, (from, incarnation), link, message, body);
+            Input::Peer { from, incarnation, connection, message, body } => {
+                self.on_peer(cx, (from, incarnation), connection, message, body);
             }
             Input::PeerUnreachable { node } => self.on_unreachable(cx, node),
             Input::PeerLoading { node } => self.group.iter_mut().for_each(|group| group.on_loading(node, cx.now)),
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
             Input::Overwritten { file, result } => {
-                self.holder.chunks.space.on_overwritten(file, result.is_ok(), cx.now.mono_us);
+                self.holder.chunks.drives.on_overwritten(file, result.is_ok(), cx.now.mono_us);
             }
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
-            Input::FileCreated { file, result } => self.holder.chunks.space.on_file_created(file, result),
-            Input::FileOpened { file } => self.holder.chunks.space.on_file_opened(file),
-            Input::FileForbidden { file } => self.holder.chunks.space.on_file_forbidden(file),
-            Input::FileUnallocated { file } => self.holder.chunks.space.on_file_unallocated(file),
-            Input::FileClosed { file } => self.holder.chunks.space.on_file_closed(file),
-            Input::Space { drive, room } => self.holder.chunks.space.on_room(drive, room),
+            Input::FileCreated { file, result } => self.holder.chunks.drives.on_file_created(file, result),
+            Input::FileOpened { file } => self.holder.chunks.drives.on_file_opened(file),
+            Input::FileForbidden { file } => self.holder.chunks.drives.on_file_forbidden(file),
+            Input::FileUnallocated { file } => self.holder.chunks.drives.on_file_unallocated(file),
+            Input::FileClosed { file } => self.holder.chunks.drives.on_file_closed(file),
+            Input::FreeSpaceMeasured { drive, free_space } => {
+                self.holder.chunks.drives.on_free_space(drive, free_space)
+            }
             Input::DriveFailed { drive } => {
                 self.holder.on_drive_failed(cx, drive).into_iter().for_each(|write| self.lag.forget(write));
             }
             Input::FileFound(found) => self.holder.on_file_found(found, cx.now),
-            Input::FileRemoved { file } => self.holder.chunks.space.on_file_removed(file),
-            Input::DriveScanned { drive, scanned } => self.holder.on_scanned(cx, drive, scanned),
+            Input::FileRemoved { file } => self.holder.chunks.drives.on_file_removed(file),
+            Input::DriveScanned { drive, result } => self.holder.on_scanned(cx, drive, result),
             Input::BookmarkFound(bytes) => self.resume(cx, &bytes),
             Input::LogFlushed { .. }
             | Input::SegmentPrepared { .. }
@@ -347,15 +356,15 @@ impl Stages {
                 self.group.as_mut().expect("only core 0 has a log").on_completion(cx, input);
             }
             Input::Relay { status, is_stuck } => self.relays.on_status(cx, status, is_stuck),
-            Input::FullThere { receivers } if cx.view.leader != NodeId(0) => {
-                let leader = Address { node: cx.view.leader, core: CoreId(0) };
-                cx.send(leader, PeerMessage::FullThere { receivers });
+            Input::RemoteInboxesFull { receivers } if cx.view.leader != NodeId(0) => {
+                let leader = CoreAddress { node: cx.view.leader, core: CoreId(0) };
+                cx.send(leader, PeerMessage::RemoteInboxesFull { receivers });
             }
-            Input::FullThere { .. } => {}
+            Input::RemoteInboxesFull { .. } => {}
             Input::Discarded(discards) => self.shell_discards = discards,
             Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono_us, refusal, times),
             Input::MachineFaults(faults) => self.group.as_mut().expect("only core 0 is told").faults = faults,
-            Input::End => self.group.as_mut().expect("only core 0 is asked").on_end(cx),
+            Input::End => self.group.as_mut().expect("only core 0 is asked").on_shutdown(cx),
             Input::Tick => self.on_tick(cx),
             Input::Turn => {
                 let before = cx.out.len();
@@ -380,59 +389,64 @@ impl Stages {
     }
 
     fn on_client(&mut self, cx: &mut Context<'_>, conn: ConnId, message: ClientRequest, body: Option<Body>) {
-        if !self.clients.greet(cx, conn) {
+        if !self.clients.on_message(cx, conn) {
             // The client sent this before it noticed that the connection was closed.
-            cx.discard(Discard::ClientGone);
+            cx.discard(DiscardReason::ClientGone);
             if let Some(body) = body {
                 cx.release(body.buf);
             }
             return;
         }
         let kind = message.class().kind;
-        let fault = self.clients.fault(cx, conn, &message);
+        let fault = self.clients.authorize(cx, conn, &message);
         let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
-            _ if let Some((refusal, why)) = self.clients.why_elsewhere(cx, conn, &message, kind) => {
-                cx.dismiss(conn, refusal, why);
+            _ if let Some((refusal, why)) = self.clients.redirect_reason(cx, conn, &message, kind) => {
+                cx.disconnect(conn, refusal, why);
             }
             ClientRequest::Begin(begin) if !must_wait => {
-                let payer = self.clients.payer(conn);
+                let quota_owner = self.clients.quota_owner(conn);
                 self.clients.on_image(cx, conn);
-                self.ingest.on_begin(cx, (conn, payer), begin, fault, &mut self.clients.shares);
+                self.ingest.on_begin(cx, (conn, quota_owner), begin, fault, &mut self.clients.quotas);
             }
             _ if let Some((refusal, why)) = fault => {
                 body.into_iter().for_each(|body| cx.release(body.buf));
                 self.clients.refuse(cx, conn, &message, (refusal, &why));
-                let payer = self.clients.payer(conn);
-                if self.clients.shares.on_refused(payer, cx.now.mono_us) {
-                    cx.out.push(Effect::ClientRest { conn });
+                let quota_owner = self.clients.quota_owner(conn);
+                if self.clients.quotas.on_refused(quota_owner, cx.now.mono_us) {
+                    cx.out.push(Effect::ThrottleClient { conn });
                 }
             }
             ClientRequest::Begin(_) => unreachable!("one that must wait has a fault"),
-            ClientRequest::Hello { .. } => cx.dismiss(conn, Refusal::BadRequest, "a connection has one hello"),
+            ClientRequest::Hello { .. } => cx.disconnect(conn, Refusal::BadRequest, "a connection has one hello"),
             ClientRequest::Register { request, name, seal } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Register { name, seal });
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Register { name, seal });
             }
             ClientRequest::OpenSession { request, sender, key, is_temporary } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::OpenSession { sender, key, is_temporary });
+                self.clients.forward_to_leader(
+                    cx,
+                    conn,
+                    request,
+                    LeaderRequest::OpenSession { sender, key, is_temporary },
+                );
             }
-            ClientRequest::EndSession { session, key } if cx.requests.has_room() => {
+            ClientRequest::EndSession { session, key } if cx.requests.has_capacity() => {
                 let body = LeaderRequest::EndSession { session, key };
-                cx.requests.ask(cx.me, cx.now, Purpose::EndSession, body, cx.out);
+                cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::EndSession, body, cx.out);
             }
-            ClientRequest::EndSession { .. } => cx.discard(Discard::QueueFull), // It ends by itself later.
+            ClientRequest::EndSession { .. } => cx.discard(DiscardReason::QueueFull), // It ends by itself later.
             ClientRequest::Probe { request, payload } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Probe { payload });
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Probe { payload });
             }
-            ClientRequest::Status { request } => cx.tell(CoreId(0), CoreNote::StatusAsk { conn, request }),
+            ClientRequest::Status { request } => cx.notify(CoreId(0), CoreNote::StatusQuery { conn, request }),
             ClientRequest::GiveUp { request, node } if node != cx.me.node => {
                 let text = format!("this is node {}: only node {} can give up its copies", cx.me.node.0, node.0);
                 cx.fail(conn, request, Refusal::BadRequest, &text);
             }
             ClientRequest::GiveUp { request, .. } => {
                 tracing::warn!("giving up the copies that cannot be read now, on an operator's order");
-                (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::GiveUp));
-                cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) });
+                (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::GiveUp));
+                cx.reply(conn, ClientReply::Done { request, index: LogIndex(0) });
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
                 let objects = self.holder.stranded_after(cx, after);
@@ -443,7 +457,7 @@ impl Stages {
             ClientRequest::TakeBack { request, image, fingerprint, offset, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
                 match self.holder.take_back(cx, ObjectId { image, fingerprint }, offset, body) {
-                    Ok(()) => cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) }),
+                    Ok(()) => cx.reply(conn, ClientReply::Done { request, index: LogIndex(0) }),
                     Err((refusal, text)) => {
                         cx.release(body.buf);
                         cx.fail(conn, request, refusal, &text);
@@ -454,7 +468,7 @@ impl Stages {
                 self.clients.refusals.add(cx.now.mono_us, refusal, times.into())
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
-            ClientRequest::Find { name } => self.clients.find(cx, conn, name),
+            ClientRequest::Locate { name } => self.clients.on_find(cx, conn, name),
             ClientRequest::Chunk(head) => {
                 let body = body.expect("the shell gives a chunk its body");
                 self.ingest.on_chunk(cx, conn, head, body);
@@ -464,41 +478,41 @@ impl Stages {
             }
             ClientRequest::InboxCredit { credit } => self.delivery.on_credit(cx, &mut self.holder, conn, credit),
             ClientRequest::Ack { inbox, upto } => self.delivery.on_ack(cx, &mut self.holder, conn, inbox, upto),
-            ClientRequest::InboxEnd { request } => self.delivery.on_end_ask(cx, conn, request),
-            ClientRequest::Drop { request, drop, witness } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Drop(drop, witness));
+            ClientRequest::InboxEnd { request } => self.delivery.on_end_query(cx, conn, request),
+            ClientRequest::Drop { request, drop, proof: receipt } => {
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Drop(drop, receipt));
             }
             ClientRequest::ChangeInbox { request, change, worker } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change, worker));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::ChangeInbox(change, worker));
             }
             ClientRequest::ChangeHistory { request, change } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeHistory(change));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::ChangeHistory(change));
             }
             ClientRequest::ChangeRoute { request, change } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeRoute(change));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::ChangeRoute(change));
             }
             ClientRequest::Forward { request, mut forwarding } => {
-                forwarding.is_guest |= self.clients.grant(conn).is_some_and(|grant| !grant.administer);
-                self.clients.ask(cx, conn, request, LeaderRequest::Forward(forwarding));
+                forwarding.is_send_only |= self.clients.grant(conn).is_some_and(|grant| !grant.administer);
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Forward(forwarding));
             }
             ClientRequest::RepairRate { request, bytes_per_second } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::RepairRate { bytes_per_second });
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::RepairRate { bytes_per_second });
             }
             ClientRequest::Activity { request, name, first } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Activity { name, first });
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Activity { name, first });
             }
             ClientRequest::Postpone { request, postponement } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Postpone(postponement));
             }
             ClientRequest::Restrict { request, grant } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::Restrict(grant));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::Restrict(grant));
             }
             ClientRequest::SignIn { request, step, secret } => self.clients.sign_in(cx, conn, request, step, secret),
             ClientRequest::ChangeLink { request, change } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeLink(change));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::ChangeLink(change));
             }
             ClientRequest::ChangeCluster { request, change } => {
-                self.clients.ask(cx, conn, request, LeaderRequest::ChangeCluster(change));
+                self.clients.forward_to_leader(cx, conn, request, LeaderRequest::ChangeCluster(change));
             }
             message => {
                 let RequestKind::Query(freshness) = kind else { unreachable!("no stage takes {message:?}") };
@@ -508,14 +522,14 @@ impl Stages {
                     ClientRequest::Inboxes { .. } | ClientRequest::Histories { .. } | ClientRequest::Routes { .. }
                 ) && self.clients.is_node(conn);
                 let grant = self.clients.grant(conn).filter(|_| !sees_all);
-                cx.tell(CoreId(0), CoreNote::ClientAsk { conn, message, freshness, grant });
+                cx.notify(CoreId(0), CoreNote::ClientQuery { conn, message, freshness, grant });
             }
         }
     }
 
     fn on_client_closed(&mut self, cx: &mut Context<'_>, conn: ConnId) {
         self.clients.on_closed(conn);
-        self.ingest.on_client_closed(cx, conn, &mut self.clients.shares);
+        self.ingest.on_client_closed(cx, conn, &mut self.clients.quotas);
         self.delivery.on_client_closed(cx, conn);
         cx.requests.forget_client(conn);
     }
@@ -523,61 +537,68 @@ impl Stages {
     fn on_peer(
         &mut self,
         cx: &mut Context<'_>,
-        (from, incarnation): (Address, Incarnation),
-        link: u64,
+        (from, incarnation): (CoreAddress, Incarnation),
+        connection: u64,
         message: PeerMessage,
         body: Option<Body>,
     ) {
-        cx.lanes.on_heard(from.node);
-        let Stages { ingest, holder, delivery, relays, group, .. } = self;
+        cx.lanes.on_message(from.node);
+        let ShardStages { ingest, holder, delivery, relays, group, .. } = self;
         match message {
             PeerMessage::Bootstrap(_)
             | PeerMessage::Raft(_)
-            | PeerMessage::Beat { .. }
-            | PeerMessage::Follow { .. }
-            | PeerMessage::Passed { .. }
+            | PeerMessage::Heartbeat { .. }
+            | PeerMessage::FollowLog { .. }
+            | PeerMessage::LogEntries { .. }
             | PeerMessage::Request { .. }
             | PeerMessage::Stored { .. }
-            | PeerMessage::FullThere { .. }
+            | PeerMessage::RemoteInboxesFull { .. }
             | PeerMessage::Receiving { .. }
-            | PeerMessage::CopiesAsk { .. }
-            | PeerMessage::CopiesTold { .. }
+            | PeerMessage::CopiesQuery { .. }
+            | PeerMessage::CopiesReply { .. }
             | PeerMessage::Listening { .. }
             | PeerMessage::Lag { .. }
             | PeerMessage::Compare(_)
             | PeerMessage::Ping { .. }
             | PeerMessage::Pong { .. }
-            | PeerMessage::HealAsk { .. }
-            | PeerMessage::HealAnswer { .. }
+            | PeerMessage::LogRepairQuery { .. }
+            | PeerMessage::LogRepairReply { .. }
             | PeerMessage::Capacity { .. }
-            | PeerMessage::PageAsk { .. }
+            | PeerMessage::PageFetch { .. }
             | PeerMessage::Page { .. }
-            | PeerMessage::DescriptionsAsk { .. }
+            | PeerMessage::DescriptionsFetch { .. }
             | PeerMessage::Descriptions { .. }
             | PeerMessage::SnapshotOffer { .. }
-            | PeerMessage::SnapshotAsk { .. }
+            | PeerMessage::SnapshotFetch { .. }
             | PeerMessage::SnapshotPart { .. }
             | PeerMessage::SnapshotGone { .. } => match group {
-                Some(group) => group.on_peer(cx, (from, incarnation), link, message),
-                None => cx.discard(Discard::Misrouted),
+                Some(group) => group.on_peer(cx, (from, incarnation), connection, message),
+                None => cx.discard(DiscardReason::Misrouted),
             },
-            PeerMessage::Answer { request, body } => self.on_answer(cx, request, body),
-            PeerMessage::Accepted(accepted) => {
+            PeerMessage::Reply { request, body } => self.on_answer(cx, request, body),
+            PeerMessage::AcceptedBatch(accepted) => {
                 for (request, index, holders) in accepted.iter() {
                     let (holders, timeline) = (holders.to_vec(), accepted.timeline);
-                    self.on_answer(cx, request, LeaderAnswer::Ready { index, holders, full: Vec::new(), timeline });
+                    self.on_answer(cx, request, LeaderReply::Ready { index, holders, full: Vec::new(), timeline });
                 }
             }
-            PeerMessage::Whole { objects, incarnation } => {
-                ingest.on_whole(cx, proto::ids::Holder { address: from, incarnation }, &objects);
+            PeerMessage::StoredBatch { objects, incarnation } => {
+                ingest.on_complete(cx, proto::ids::Holder { address: from, incarnation }, &objects);
             }
-            PeerMessage::Store { image, fingerprint, offset, leaves, is_batched, .. } => {
+            PeerMessage::Store { image, fingerprint, offset, is_outbound, is_batched, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
-                holder.on_store(cx, from, (ObjectId { image, fingerprint }, leaves, is_batched), offset, body);
+                holder.on_store(cx, from, (ObjectId { image, fingerprint }, is_outbound, is_batched), offset, body);
             }
-            PeerMessage::StoreAsk { image, fingerprint } => holder.on_ask(cx, from, ObjectId { image, fingerprint }),
-            PeerMessage::StoreTold { image, fingerprint, stored_end, is_whole, first_ingest } => {
-                ingest.on_told(cx, from, ObjectId { image, fingerprint }, Told { stored_end, is_whole, first_ingest });
+            PeerMessage::StoreQuery { image, fingerprint } => {
+                holder.on_store_query(cx, from, ObjectId { image, fingerprint })
+            }
+            PeerMessage::StoreProgress { image, fingerprint, stored_end, is_complete, first_ingest } => {
+                ingest.on_store_progress(
+                    cx,
+                    from,
+                    ObjectId { image, fingerprint },
+                    StoreProgress { stored_end, is_whole: is_complete, first_ingest },
+                );
             }
             PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core } => {
                 ingest.on_refused(cx, from, ObjectId { image, fingerprint }, (refusal, text), other_core);
@@ -587,14 +608,14 @@ impl Stages {
             }
             PeerMessage::Fetched { request, offset, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
-                if is_of_repair(request) {
+                if is_repair_request(request) {
                     holder.on_repair_fetched(cx, (request, offset), body);
                 } else {
                     delivery.on_fetched(cx, holder, request, body);
                 }
             }
             PeerMessage::Relay { outbox } => relays.on_help(cx, outbox),
-            PeerMessage::FetchFailed { request, refusal, .. } if is_of_repair(request) => {
+            PeerMessage::FetchFailed { request, refusal, .. } if is_repair_request(request) => {
                 holder.on_repair_failed(cx, request, refusal);
             }
             PeerMessage::FetchFailed { request, refusal: Refusal::Busy, .. } => delivery.on_holder_busy(cx, request),
@@ -602,29 +623,33 @@ impl Stages {
         }
     }
 
-    fn on_answer(&mut self, cx: &mut Context<'_>, request: RequestId, body: LeaderAnswer) {
-        let Stages { clients, ingest, holder, delivery, group, .. } = self;
-        let Some((purpose, asked, asked_us)) = cx.requests.take(request) else { return cx.discard(Discard::Outdated) };
-        count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
-        if let (LeaderRequest::OpenSession { .. }, LeaderAnswer::Refused { refusal, .. }) = (&asked, &body) {
+    fn on_answer(&mut self, cx: &mut Context<'_>, request: RequestId, body: LeaderReply) {
+        let ShardStages { clients, ingest, holder, delivery, group, .. } = self;
+        let Some((purpose, asked, opened_us)) = cx.requests.take(request) else {
+            return cx.discard(DiscardReason::Outdated);
+        };
+        count_reply(cx.counts, (&asked, &body), cx.now.mono_us - opened_us);
+        if let (LeaderRequest::OpenSession { .. }, LeaderReply::Refused { refusal, .. }) = (&asked, &body) {
             clients.refusals.on_answer(cx.now.mono_us, *refusal);
         }
-        match (purpose, Answer::of(purpose, &asked, body)) {
-            (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
-            (Purpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.shares),
-            (Purpose::Abandoned(object), Answer::SessionUnknown) => holder.on_session_unknown(cx, object),
-            (Purpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
-            (Purpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
-            (Purpose::CatchUp, answer) => group.iter_mut().for_each(|group| group.on_catch_up(cx, &answer)),
-            (Purpose::Lost, _) => holder.on_lost_answer(),
-            (Purpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
+        match (purpose, RequestOutcome::new(purpose, &asked, body)) {
+            (LeaderCallPurpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
+            (LeaderCallPurpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.quotas),
+            (LeaderCallPurpose::Abandoned(object), RequestOutcome::SessionUnknown) => {
+                holder.on_session_unknown(cx, object)
+            }
+            (LeaderCallPurpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
+            (LeaderCallPurpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
+            (LeaderCallPurpose::CatchUp, answer) => group.iter_mut().for_each(|group| group.on_catch_up(cx, &answer)),
+            (LeaderCallPurpose::Lost, _) => holder.on_lost_answer(),
+            (LeaderCallPurpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
             // Their records tell the result.
-            (Purpose::Abandoned(_) | Purpose::Return | Purpose::EndSession, _) => {}
+            (LeaderCallPurpose::Abandoned(_) | LeaderCallPurpose::MarkUp | LeaderCallPurpose::EndSession, _) => {}
         }
     }
 
     fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        cx.lanes.suspect(node, Suspicion::Absent, cx.now);
+        cx.lanes.suspect(node, Suspicion::Unavailable, cx.now);
         self.ingest.on_unreachable(cx, node);
         self.delivery.on_unreachable(cx, node);
         if let Some(group) = &mut self.group {
@@ -634,35 +659,35 @@ impl Stages {
 
     /// The view has changed.
     fn on_view(&mut self, cx: &mut Context<'_>, older: &View) {
-        self.holder.chunks.space.on_log_growth(cx.view.log_growth_bytes);
+        self.holder.chunks.drives.on_log_growth(cx.view.log_growth_bytes);
         if cx.view.leader != older.leader && cx.view.leader != NodeId(0) {
-            cx.requests.on_leader(cx.me, cx.now, cx.out);
-            self.ingest.on_leader(cx);
-            self.holder.on_leader(cx);
+            cx.requests.on_leader_change(cx.me, cx.now, cx.out);
+            self.ingest.on_leader_change(cx);
+            self.holder.on_leader_change(cx);
         }
         if !Arc::ptr_eq(&cx.view.terms, &older.terms) {
-            cx.out.push(Effect::Terms { terms: Arc::clone(&cx.view.terms) });
+            cx.out.push(Effect::KeyTerms { terms: Arc::clone(&cx.view.terms) });
         }
         if !Arc::ptr_eq(&cx.view.grants, &older.grants) || !Arc::ptr_eq(&cx.view.revoking, &older.revoking) {
-            self.clients.look(cx);
+            self.clients.recheck_grants(cx);
             cx.out.push(Effect::Revoked { keys: cx.view.revoked() });
         }
         if cx.view.ring.epoch() != older.ring.epoch() {
             let changed = cx.view.ring.changed_since(&older.ring);
             let is_down = |member: &&Member| !member.up && member.node != cx.me.node;
             for node in changed.filter(is_down).map(|member| member.node).collect::<Vec<_>>() {
-                cx.out.push(Effect::HangUp { node });
+                cx.out.push(Effect::AbortTransfers { node });
                 self.delivery.on_unreachable(cx, node);
             }
         }
         if !Mutant::KeepSilentConnections.is_planted() {
-            cx.out.extend(cx.view.unreached.difference(&older.unreached).map(|&node| Effect::Renew { node }));
+            cx.out.extend(cx.view.unreachable.difference(&older.unreachable).map(|&node| Effect::Reconnect { node }));
         }
         if cx.view.restored != older.restored {
-            self.clients.dismiss_all(cx);
+            self.clients.disconnect_all(cx);
         }
         self.delivery.on_view(cx);
-        self.relays.look(cx);
+        self.relays.reconcile(cx);
     }
 
     fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
@@ -672,82 +697,84 @@ impl Stages {
             CoreNote::Applied(changes) => {
                 for change in changes {
                     match change {
-                        ClaimChange::Begun(claim) => self.holder.on_claim(cx, claim),
-                        ClaimChange::Freed(image, index) => self.holder.on_free(cx, image, index),
+                        ClaimChange::Added(claim) => self.holder.on_claim(cx, claim),
+                        ClaimChange::Freed(image, index) => self.holder.on_freed(cx, image, index),
                         ClaimChange::Lost(image, index) => self.holder.on_lost(cx, image, index),
                         ClaimChange::Erased(image, index) => self.holder.on_erased(cx, image, index),
                         ClaimChange::Erasure(index) => self.holder.on_erasure(index, cx.now),
-                        ClaimChange::Upto(index) => self.holder.claims_upto = index,
+                        ClaimChange::AppliedUpto(index) => self.holder.claims_upto = index,
                     }
                 }
             }
-            CoreNote::ClaimsAsk => self.holder.on_claims_ask(cx),
+            CoreNote::ClaimsReadyQuery => self.holder.on_claims_ready_query(cx),
             CoreNote::ClaimsComplete => {
                 self.holder.on_claims_complete(cx);
                 let images = self.holder.next_unclaimed();
                 if Mutant::FreeUnclaimed.is_planted() {
                     self.holder.on_finished(cx, &images);
                 }
-                self.ask_finished(cx, images);
+                self.query_unclaimed(cx, images);
             }
             CoreNote::Wanted { objects } => self.holder.on_wanted(cx, &objects),
             CoreNote::Finished { images } => self.holder.on_finished(cx, &images),
-            CoreNote::Holders { image, index, holders } => {
+            CoreNote::HoldersReply { image, index, holders } => {
                 self.holder.on_holders(cx, image, index, holders.as_deref().unwrap_or_default());
                 self.delivery.on_holders(cx, &mut self.holder, index, holders.as_deref());
             }
             CoreNote::InboxSubscribed { conn, result } => self.delivery.on_subscribed(cx, conn, result),
             CoreNote::InboxEntries { conn, entries } => self.delivery.on_entries(cx, &mut self.holder, conn, entries),
-            CoreNote::StatusTold { conn, request, status, condition } => {
+            CoreNote::StatusReply { conn, request, status, condition } => {
                 self.clients.on_status(cx, conn, request, status, condition)
             }
-            CoreNote::GrantsTold { round, grants } => self.clients.on_grants(cx, round, &grants),
+            CoreNote::GrantsReply { round, grants } => self.clients.on_grants(cx, round, &grants),
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
-            CoreNote::ClientTold { conn, .. } | CoreNote::Peek { conn, .. } if !self.clients.knows(conn) => {
-                cx.discard(Discard::ClientGone)
+            CoreNote::ClientQueryReply { conn, .. } | CoreNote::Peek { conn, .. }
+                if !self.clients.is_connected(conn) =>
+            {
+                cx.discard(DiscardReason::ClientGone)
             }
-            CoreNote::ClientTold { conn, message, is_news } => {
-                if is_news {
-                    self.clients.shares.on_transfer(self.clients.payer(conn));
+            CoreNote::ClientQueryReply { conn, message, is_notification } => {
+                if is_notification {
+                    self.clients.quotas.on_transfer(self.clients.quota_owner(conn));
                 }
                 cx.reply(conn, message);
             }
-            CoreNote::Peek { conn, request, piece } => {
-                let payer = self.clients.payer(conn);
-                if self.delivery.on_peek(cx, &mut self.holder, (conn, payer, request), *piece) {
-                    self.clients.shares.on_transfer(payer);
+            CoreNote::Peek { conn, request, chunk } => {
+                let quota_owner = self.clients.quota_owner(conn);
+                if self.delivery.on_peek(cx, &mut self.holder, (conn, quota_owner, request), *chunk) {
+                    self.clients.quotas.on_transfer(quota_owner);
                 }
             }
-            CoreNote::Rooms(rooms) => self.holder.on_rooms(cx.me.core, rooms),
-            CoreNote::Pace(pace) => self.holder.on_pace(pace),
+            CoreNote::CoreSpaces(spaces) => self.holder.on_core_spaces(cx.me.core, spaces),
+            CoreNote::RepairPace(pace) => self.holder.on_pace(pace),
             CoreNote::GiveUp => {
-                self.holder.chunks.space.give_up_unreadable();
+                self.holder.chunks.drives.give_up_unreadable();
                 self.group.iter_mut().for_each(|group| group.on_note(cx, from, CoreNote::GiveUp));
             }
-            CoreNote::LookOn => self.delivery.look(cx),
-            CoreNote::SampleAsk => {
+            CoreNote::RecheckHomes => self.delivery.check_homes(cx),
+            CoreNote::SampleRequest => {
                 self.holder.sample.begin(cx, &mut self.holder.chunks, self.cores);
                 self.report_sample(cx);
             }
-            CoreNote::ReportAsk => self.report(cx),
-            CoreNote::Renew(node) => cx.out.push(Effect::Renew { node }),
+            CoreNote::ReportRequest => self.report(cx),
+            CoreNote::Reconnect(node) => cx.out.push(Effect::Reconnect { node }),
             CoreNote::SmallPackets { node, is_small } => cx.out.push(Effect::SmallPackets { node, is_small }),
             CoreNote::Unclaimed { .. }
             | CoreNote::Sampled { .. }
-            | CoreNote::ClaimsTaken
-            | CoreNote::HoldersAsk { .. }
+            | CoreNote::ClaimsReady
+            | CoreNote::HoldersQuery { .. }
             | CoreNote::InboxSubscribe { .. }
             | CoreNote::InboxPull { .. }
             | CoreNote::InboxUnsubscribe { .. }
-            | CoreNote::InboxEndAsk { .. }
+            | CoreNote::InboxEndQuery { .. }
             | CoreNote::Report(_)
             | CoreNote::Lag(_)
             | CoreNote::Traffic(_)
             | CoreNote::Stalled(_)
             | CoreNote::Awaited(_)
-            | CoreNote::ClientAsk { .. }
-            | CoreNote::GrantsAsk { .. }
-            | CoreNote::StatusAsk { .. } => {
+            | CoreNote::ClientQuery { .. }
+            | CoreNote::GrantsQuery { .. }
+            | CoreNote::StatusQuery { .. } => {
                 self.group.as_mut().expect("sent to core 0 only").on_note(cx, from, note);
             }
         }
@@ -756,14 +783,14 @@ impl Stages {
     fn on_chunk_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Body, DiskError>) {
         let is_refused = matches!(result, Err(DiskError::Refused));
         let (slot, purpose, read) = self.holder.chunks.on_read(cx, ticket, result);
-        self.holder.note_read(cx, slot, read.map(drop));
+        self.holder.on_any_read(cx, slot, read.map(drop));
         match purpose {
             ReadPurpose::Scrub => {
                 self.holder.scrub.on_read(&slot, is_refused);
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
             ReadPurpose::Probe => {
-                self.holder.chunks.space.on_probed(&slot, read.is_ok());
+                self.holder.chunks.drives.on_probed(&slot, read.is_ok());
                 read.into_iter().for_each(|body| cx.release(body.buf));
             }
             ReadPurpose::Spare => read.into_iter().for_each(|body| cx.release(body.buf)),
@@ -790,7 +817,7 @@ impl Stages {
 
     fn on_tick(&mut self, cx: &mut Context<'_>) {
         for (conn, request) in cx.requests.on_tick(cx.me, cx.now, cx.out) {
-            self.clients.on_late(cx, conn, request);
+            self.clients.on_request_timeout(cx, conn, request);
         }
         self.clients.on_tick(cx);
         self.ingest.on_tick(cx, self.holder.upload_idle_us);
@@ -799,16 +826,16 @@ impl Stages {
         if let Some(group) = &mut self.group {
             group.on_tick(cx);
         }
-        if cx.now.mono_us >= self.report_us {
-            self.report_us = cx.now.mono_us + REPORT_US;
-            self.relays.look(cx);
-            self.clients.look(cx);
-            self.clients.shares.on_tick(cx.now.mono_us, REPORT_US, &self.ingest.under_way());
-            cx.tell(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
-            cx.tell(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
-            self.ingest.look_for_stalls(cx);
-            self.delivery.look_for_stalls(cx);
-            self.tell_awaited(cx);
+        if cx.now.mono_us >= self.next_report_us {
+            self.next_report_us = cx.now.mono_us + REPORT_INTERVAL_US;
+            self.relays.reconcile(cx);
+            self.clients.recheck_grants(cx);
+            self.clients.quotas.on_tick(cx.now.mono_us, REPORT_INTERVAL_US, &self.ingest.bytes_in_flight());
+            cx.notify(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
+            cx.notify(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
+            self.ingest.check_stalls(cx);
+            self.delivery.check_stalls(cx);
+            self.report_awaited(cx);
             self.report(cx);
             self.write_bookmark(cx);
         }
@@ -836,20 +863,20 @@ impl Stages {
     }
 
     /// Tells core 0 for which nodes this core waits, so that it tests the connections to them.
-    fn tell_awaited(&self, cx: &mut Context<'_>) {
+    fn report_awaited(&self, cx: &mut Context<'_>) {
         let mut nodes = Vec::from_iter(cx.lanes.avoided(cx.now));
         nodes.extend(self.ingest.awaited().chain(self.delivery.awaited()));
         nodes.sort_unstable();
         nodes.dedup();
         if !nodes.is_empty() {
-            cx.tell(CoreId(0), CoreNote::Awaited(nodes));
+            cx.notify(CoreId(0), CoreNote::Awaited(nodes));
         }
     }
 
     /// Reports this core's status to core 0, and asks about images that no record claims.
     fn report(&mut self, cx: &mut Context<'_>) {
         let (uploads, images, image_bytes) = self.holder.counts();
-        let space = &self.holder.chunks.space;
+        let space = &self.holder.chunks.drives;
         let status = CoreStatus {
             core: cx.me.core,
             connections: self.clients.count(),
@@ -857,15 +884,15 @@ impl Stages {
             images,
             image_bytes,
             chunk_files: space.file_count(),
-            room_bytes: space.room_bytes(),
+            free_bytes: space.available_bytes(),
             repairs: if Mutant::RepairsUntold.is_planted() { 0 } else { self.holder.repairs() },
         };
         let relays = self.relays.statuses();
         let idle = relays.iter().filter(|relay| relay.text.is_empty() && !self.delivery.is_busy(&relay.outbox));
         let mut discards = self.shell_discards;
         discards.merge(cx.discards);
-        let mut refused_lately = self.clients.refusals.lately(cx.now.mono_us);
-        refused_lately.extend(self.ingest.refusals.lately(cx.now.mono_us));
+        let mut recent_refusals = self.clients.refusals.recent(cx.now.mono_us);
+        recent_refusals.extend(self.ingest.refusals.recent(cx.now.mono_us));
         let report = CoreReport {
             status,
             store: self.holder.store_status(),
@@ -873,27 +900,27 @@ impl Stages {
             relays,
             counts: cx.counts.clone(),
             discards,
-            refused_lately,
+            recent_refusals,
             frames: self.frames,
             stalled_uploads: self.ingest.stalled(),
             stalled_by: self.ingest.stalled_by(),
             stalled_deliveries: self.delivery.stalled(),
         };
-        cx.tell(CoreId(0), CoreNote::Report(Box::new(report)));
+        cx.notify(CoreId(0), CoreNote::Report(Box::new(report)));
         let images = self.holder.next_unclaimed();
-        self.ask_finished(cx, images);
+        self.query_unclaimed(cx, images);
     }
 
     fn report_sample(&mut self, cx: &mut Context<'_>) {
         if let Some(has_read) = self.holder.sample.has_read() {
             self.report(cx);
-            cx.tell(CoreId(0), CoreNote::Sampled { has_read });
+            cx.notify(CoreId(0), CoreNote::Sampled { has_read });
         }
     }
 
-    fn ask_finished(&mut self, cx: &mut Context<'_>, images: Vec<proto::ids::ImageId>) {
+    fn query_unclaimed(&mut self, cx: &mut Context<'_>, images: Vec<proto::ids::ImageId>) {
         if !images.is_empty() {
-            cx.tell(CoreId(0), CoreNote::Unclaimed { images });
+            cx.notify(CoreId(0), CoreNote::Unclaimed { images });
         }
     }
 }

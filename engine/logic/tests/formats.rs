@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use logic::group::log::layout::Reader;
-use logic::group::log::vote::{Healing, Vote};
-use logic::group::log::{Judgement, Log, LogConfig, LogFlush, ROUNDS_BYTES, RecoverInput, SnapshotMark, StoreId};
-use logic::group::membership::identity::{Identity, IdentityState, MemberIdentity, Membership};
+use logic::group::log::layout::SegmentReader;
+use logic::group::log::vote::{LogLoss, Vote};
+use logic::group::log::{LogConfig, LogFlush, LogStore, LogVerdict, ROUNDS_BYTES, RecoverInput, SnapshotId, StoreId};
+use logic::group::membership::identity::{IdentityState, MemberIdentity, Membership, NodeIdentity};
 use logic::group::snapshot::layout::put_piece;
-use logic::group::snapshot::{Preloaded, SnapshotHeader, load};
-use logic::group::state::{Outcome, State};
+use logic::group::snapshot::{LoadedSnapshot, SnapshotHeader, load};
+use logic::group::state::{ApplyOutcome, State};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{Extent, FileId, LogFile, SegmentId};
 use logic::seam::start::NO_PAGES;
@@ -24,7 +24,7 @@ use proto::codec::{Encoder, decode_record, encode_piece, encode_record};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, Sequence, SessionId, Term,
 };
 use proto::record::{Ready, Record, RecordBody};
@@ -62,7 +62,7 @@ fn image(index: u64) -> ImageId {
 }
 
 fn holder(node: u64) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
 }
 
 fn member(node: u64) -> Member {
@@ -131,12 +131,12 @@ fn vote() -> Vote {
         voted: NodeId(3),
         cluster: CLUSTER,
         node: NodeId(1),
-        healing: Healing::Whole,
+        log_loss: LogLoss::Nothing,
         others_vote: false,
     }
 }
 
-fn identity() -> Identity {
+fn identity() -> NodeIdentity {
     let members =
         (1..=3).map(|node| MemberIdentity { node: NodeId(node), nonce: NONCE + u128::from(node) - 1, cores: 2 });
     let membership = Membership {
@@ -145,13 +145,13 @@ fn identity() -> Identity {
         members: members.collect(),
         voters: (1..=3).map(NodeId).collect(),
     };
-    Identity {
-        is_contradicted: false,
+    NodeIdentity {
+        has_diverged: false,
         node: NodeId(1),
         cores: 2,
         nonce: NONCE,
         state: IdentityState::Member(membership),
-        floor: Version::FIRST,
+        min_version: Version::FIRST,
     }
 }
 
@@ -167,7 +167,7 @@ fn slot() -> Slot {
     }
 }
 
-fn apply(state: &mut State, index: u64, payload: &[u8]) -> Option<Outcome> {
+fn apply(state: &mut State, index: u64, payload: &[u8]) -> Option<ApplyOutcome> {
     if payload.is_empty() {
         state.apply_empty(LogIndex(index));
         return None;
@@ -198,7 +198,7 @@ fn check_state(state: &State) {
 
 #[test]
 fn identity_vote_and_slot_are_read() {
-    assert_eq!(Identity::decode(&read("identity")).unwrap(), identity());
+    assert_eq!(NodeIdentity::decode(&read("identity")).unwrap(), identity());
     let bytes = read("vote");
     let copy = |at: usize| -> [u8; 512] { bytes[at..at + 512].try_into().unwrap() };
     assert_eq!(Vote::choose([&copy(0), &copy(4096)]), Ok(Some(vote())));
@@ -208,7 +208,7 @@ fn identity_vote_and_slot_are_read() {
 #[test]
 fn log_is_read_entry_by_entry() {
     let (log, content) = recover(&[]);
-    assert_eq!((log.judgement(), content.len() as u64), (Judgement::Clean, ENTRIES));
+    assert_eq!((log.judgement(), content.len() as u64), (LogVerdict::Clean, ENTRIES));
     let mut state = State::default();
     for (index, (term, payload)) in (1..).zip(&content) {
         assert_eq!(*term, if index < TERM_2_FROM { 1 } else { 2 });
@@ -221,9 +221,9 @@ fn log_is_read_entry_by_entry() {
 
 #[test]
 fn snapshot_and_the_log_after_it_give_the_same_state() {
-    let (mark, mut state) = load(&read("snapshot"), CLUSTER, &NO_PAGES).unwrap();
-    assert_eq!(mark, SnapshotMark { index: LogIndex(SNAPSHOT_AT), term: Term(2) });
-    let (_, content) = recover(&[mark]);
+    let (last_entry, mut state) = load(&read("snapshot"), CLUSTER, &NO_PAGES).unwrap();
+    assert_eq!(last_entry, SnapshotId { index: LogIndex(SNAPSHOT_AT), term: Term(2) });
+    let (_, content) = recover(&[last_entry]);
     for (index, (_, payload)) in (SNAPSHOT_AT + 1..).zip(&content) {
         apply(&mut state, index, payload);
     }
@@ -233,11 +233,11 @@ fn snapshot_and_the_log_after_it_give_the_same_state() {
 #[test]
 fn snapshot_that_was_loaded_ahead_counts_only_if_it_is_whole_and_the_right_one() {
     let bytes = read("snapshot");
-    let ahead = |bytes: &[u8]| Preloaded::new(bytes.chunks(600), &NO_PAGES);
-    let digest = |(mark, state): (SnapshotMark, State)| (mark, state.digest());
+    let ahead = |bytes: &[u8]| LoadedSnapshot::new(bytes.chunks(600), &NO_PAGES);
+    let digest = |(last_entry, state): (SnapshotId, State)| (last_entry, state.digest());
     let expected = digest(load(&bytes, CLUSTER, &NO_PAGES).unwrap());
     let loaded = ahead(&bytes).filter(|loaded| loaded.is_of(&bytes, CLUSTER)).unwrap();
-    assert_eq!(digest((loaded.header.mark, loaded.state)), expected);
+    assert_eq!(digest((loaded.header.id, loaded.state)), expected);
     assert!(!ahead(&bytes).unwrap().is_of(&bytes, ClusterId::UNKNOWN), "another cluster");
     assert!(!ahead(&bytes).unwrap().is_of(&[], CLUSTER), "the file became unreadable");
     for at in (0..bytes.len()).step_by(97) {
@@ -250,13 +250,13 @@ fn snapshot_that_was_loaded_ahead_counts_only_if_it_is_whole_and_the_right_one()
 }
 
 /// Terms and payloads of the entries after the snapshot.
-fn recover(snapshots: &[SnapshotMark]) -> (Log, Vec<(u64, Vec<u8>)>) {
+fn recover(snapshots: &[SnapshotId]) -> (LogStore, Vec<(u64, Vec<u8>)>) {
     let files: Vec<(SegmentId, Vec<u8>)> =
         (1..).map_while(|id| Some((SegmentId(id), fs::read(folder().join(format!("{id}.seg"))).ok()?))).collect();
     let segments: Vec<(SegmentId, &[u8])> = files.iter().map(|(id, bytes)| (*id, &bytes[..])).collect();
     let mut rounds = read("rounds");
     rounds.resize(ROUNDS_BYTES as usize, 0);
-    let (config, heals) = (config(), Healing::Whole);
+    let (config, accepted_loss) = (config(), LogLoss::Nothing);
     let input = RecoverInput {
         segments: &segments,
         rounds: &rounds,
@@ -264,10 +264,10 @@ fn recover(snapshots: &[SnapshotMark]) -> (Log, Vec<(u64, Vec<u8>)>) {
         config,
         snapshots,
         covered: LogIndex(0),
-        heals,
+        accepted_loss,
     };
     let mut content = Vec::new();
-    let log = Log::recover(input, |_, term, payload| content.push((term.0, payload.to_vec()))).unwrap();
+    let log = LogStore::recover(input, |_, term, payload| content.push((term.0, payload.to_vec()))).unwrap();
     let (low, high) = (log.commit().0 + 1, log.last_index().unwrap() + 1);
     let above = log.entries(low, high, None, raft::GetEntriesContext::empty(false)).unwrap();
     content.extend(above.into_iter().map(|entry| (entry.term, entry.data.to_vec())));
@@ -309,8 +309,8 @@ fn make() {
     for index in 1..=SNAPSHOT_AT {
         apply(&mut state, index, &record(index).map(|record| encode_record(&record)).unwrap_or_default());
     }
-    let mark = SnapshotMark { index: LogIndex(SNAPSHOT_AT), term: Term(2) };
-    let header = SnapshotHeader { mark, cluster: CLUSTER };
+    let last_entry = SnapshotId { index: LogIndex(SNAPSHOT_AT), term: Term(2) };
+    let header = SnapshotHeader { id: last_entry, cluster: CLUSTER };
     let (mut file, mut encoder, mut number) = (header.encode().to_vec(), Encoder::new(), 0);
     state.freeze();
     while let Some(piece) = state.take_piece() {
@@ -331,9 +331,9 @@ fn written_log() -> (BTreeMap<u64, Vec<u8>>, Vec<u8>) {
         config: config(),
         snapshots: &[],
         covered: LogIndex(0),
-        heals: Healing::Whole,
+        accepted_loss: LogLoss::Nothing,
     };
-    let mut log = Log::recover(empty, |_, _, _| {}).unwrap();
+    let mut log = LogStore::recover(empty, |_, _, _| {}).unwrap();
     for first in (1..=ENTRIES).step_by(2) {
         let entries: Vec<Entry> = (first..first + 2)
             .map(|index| {
@@ -368,8 +368,8 @@ fn written_log() -> (BTreeMap<u64, Vec<u8>>, Vec<u8>) {
 fn files_in_the_first_format_are_refused_by_their_version() {
     let old = |name: &str| fs::read(folder().join("../first_format").join(name)).unwrap();
     for error in [
-        Identity::decode(&old("identity")).unwrap_err().to_string(),
-        Reader::new(&old("1.seg")).map(|_| ()).unwrap_err().to_string(),
+        NodeIdentity::decode(&old("identity")).unwrap_err().to_string(),
+        SegmentReader::new(&old("1.seg")).map(|_| ()).unwrap_err().to_string(),
         load(&old("snapshot"), CLUSTER, &NO_PAGES).map(|_| ()).unwrap_err().to_string(),
     ] {
         assert!(error.contains("format version 1, this program supports 2"), "{error}");

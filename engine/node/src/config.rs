@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use client::text_file;
-use disk::drives::Wanted;
+use disk::drives::DriveOptions;
 use serde::{Deserialize, Serialize};
 use units::SECONDS;
 
@@ -25,7 +25,7 @@ use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, DRIVES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
-pub use self::sizes::Sizes;
+pub use self::sizes::NodeSizes;
 use crate::cpus;
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
@@ -265,7 +265,7 @@ pub struct NodeConfig {
 /// The keys that a file must have.
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "only their presence is checked")]
-struct Required {
+struct RequiredKeys {
     node: u64,
     data: PathBuf,
 }
@@ -407,7 +407,7 @@ impl NodeConfig {
 
     /// Reads TOML; `origin` names it in errors.
     pub fn parse(text: &str, origin: &str) -> Result<NodeConfig, ConfigError> {
-        let config = toml::from_str(text).and_then(|config| toml::from_str(text).map(|_: Required| config));
+        let config = toml::from_str(text).and_then(|config| toml::from_str(text).map(|_: RequiredKeys| config));
         config.map_err(|error| {
             let line = error.span().map_or(1, |span| line_of(text, span.start));
             let message = text.lines().nth(line - 1).and_then(missing_quotes);
@@ -420,18 +420,18 @@ impl NodeConfig {
     pub fn check(&self) -> Result<(), ConfigError> {
         check_node("node", self.node)?;
         if self.data.as_os_str().is_empty() {
-            return Err(value("data", "", "name the directory that holds this node's data"));
+            return Err(invalid_value("data", "", "name the directory that holds this node's data"));
         }
         self.check_drives()?;
         check_address("client", &self.client)?;
         check_address("peer", &self.peer)?;
         if self.client == self.peer && !self.client.ends_with(":0") {
-            return Err(value("peer", &self.peer, "is the client address too; give each its own port"));
+            return Err(invalid_value("peer", &self.peer, "is the client address too; give each its own port"));
         }
         check_advertised("advertise_client", &self.advertise_client)?;
         check_advertised("advertise_peer", &self.advertise_peer)?;
         if !self.advertise_peer.is_empty() && self.advertise_peer == self.advertise_client {
-            return Err(value(
+            return Err(invalid_value(
                 "advertise_peer",
                 &self.advertise_peer,
                 "is advertise_client too; give each its own port",
@@ -444,59 +444,65 @@ impl NodeConfig {
             check_address("http", &self.http)?;
         }
         self.check_members()?;
-        within("cores", u64::from(self.cores), 0, CORES_MAX as u64)?;
+        check_range("cores", u64::from(self.cores), 0, CORES_MAX as u64)?;
         self.check_cpus()?;
-        within("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;
-        within("image_bytes_max", self.image_bytes_max, 1, IMAGE_BYTES_MAX)?;
-        within("segment_bytes", self.segment_bytes.into(), SEGMENT_BYTES_MIN.into(), SEGMENT_BYTES_MAX.into())?;
+        check_range("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;
+        check_range("image_bytes_max", self.image_bytes_max, 1, IMAGE_BYTES_MAX)?;
+        check_range("segment_bytes", self.segment_bytes.into(), SEGMENT_BYTES_MIN.into(), SEGMENT_BYTES_MAX.into())?;
         if !self.segment_bytes.is_multiple_of(SEGMENT_BYTES_MIN) {
-            return Err(value("segment_bytes", self.segment_bytes, "must be a multiple of 1048576 (1 MiB)"));
+            return Err(invalid_value("segment_bytes", self.segment_bytes, "must be a multiple of 1048576 (1 MiB)"));
         }
-        within("cache_bytes", self.cache_bytes, 0, CACHE_BYTES_MAX)?;
-        within("upload_idle_seconds", self.upload_idle_seconds, 1, IDLE_SECONDS_MAX)?;
-        within("session_idle_seconds", self.session_idle_seconds, 1, IDLE_SECONDS_MAX)?;
-        within("scrub_seconds", self.scrub_seconds.unwrap_or(0), 0, IDLE_SECONDS_MAX)?;
+        check_range("cache_bytes", self.cache_bytes, 0, CACHE_BYTES_MAX)?;
+        check_range("upload_idle_seconds", self.upload_idle_seconds, 1, IDLE_SECONDS_MAX)?;
+        check_range("session_idle_seconds", self.session_idle_seconds, 1, IDLE_SECONDS_MAX)?;
+        check_range("scrub_seconds", self.scrub_seconds.unwrap_or(0), 0, IDLE_SECONDS_MAX)?;
         if (1..COPY_BYTES_PER_SECOND_MIN).contains(&self.copy_bytes_per_second) {
             let rule = "must be at least 64K, or 0 for no cap; a plain number counts bytes";
-            return Err(value("copy_bytes_per_second", self.copy_bytes_per_second, rule));
+            return Err(invalid_value("copy_bytes_per_second", self.copy_bytes_per_second, rule));
         }
         if (1..MEMORY_BYTES_MIN).contains(&self.memory_bytes) {
-            return Err(value(
+            return Err(invalid_value(
                 "memory_bytes",
                 self.memory_bytes,
                 "must be at least 64K, or 0 to follow the machine; a plain number counts bytes",
             ));
         }
-        within("client_percent", self.client_percent.into(), 1, 100)?;
+        check_range("client_percent", self.client_percent.into(), 1, 100)?;
         self.check_gateway_sizes()?;
-        within("connections_max", self.connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())
+        check_range("connections_max", self.connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())
     }
 
     fn check_drives(&self) -> Result<(), ConfigError> {
         if self.drives_only && self.drives.is_empty() {
-            return Err(value("drives_only", true, "leaves no place for images; name one with `drives` or --drive"));
+            return Err(invalid_value(
+                "drives_only",
+                true,
+                "leaves no place for images; name one with `drives` or --drive",
+            ));
         }
         if self.drives.len() >= DRIVES_MAX {
             let rule = format!("must be at most {}; join disks with LVM or RAID", DRIVES_MAX - 1);
-            return Err(value("drives", format!("{} directories", self.drives.len()), &rule));
+            return Err(invalid_value("drives", format!("{} directories", self.drives.len()), &rule));
         }
         // The data directory lists them as lines of text.
         let is_text = |path: PathBuf| path.to_str().is_some_and(|text| !text.contains(char::is_control));
         match self.drives.iter().find(|path| !std::path::absolute(path).is_ok_and(is_text)) {
-            Some(path) => {
-                Err(value("drives", format!("{path:?}"), "name a directory, in UTF-8 without control characters"))
-            }
+            Some(path) => Err(invalid_value(
+                "drives",
+                format!("{path:?}"),
+                "name a directory, in UTF-8 without control characters",
+            )),
             None => Ok(()),
         }
     }
 
     fn check_cpus(&self) -> Result<(), ConfigError> {
-        let named = cpus::parse(&self.cpus).map_err(|rule| value("cpus", &self.cpus, &rule))?.len();
+        let named = cpus::parse(&self.cpus).map_err(|rule| invalid_value("cpus", &self.cpus, &rule))?.len();
         if named == 0 && self.poll {
-            return Err(value("poll", true, "needs CPUs that nothing else uses; name them with `cpus`"));
+            return Err(invalid_value("poll", true, "needs CPUs that nothing else uses; name them with `cpus`"));
         }
         if named > CORES_MAX {
-            return Err(value("cpus", &self.cpus, &format!("must name at most {CORES_MAX} CPUs")));
+            return Err(invalid_value("cpus", &self.cpus, &format!("must name at most {CORES_MAX} CPUs")));
         }
         if named > 0 && named != usize::from(self.cores_or_default()) {
             let cores = self.cores_or_default();
@@ -504,7 +510,7 @@ impl NodeConfig {
                 "must name one CPU for each core, and this node has {cores}; a data directory keeps its number \
                  unless `cores` raises it"
             );
-            return Err(value("cpus", &self.cpus, &rule));
+            return Err(invalid_value("cpus", &self.cpus, &rule));
         }
         Ok(())
     }
@@ -513,23 +519,27 @@ impl NodeConfig {
         if self.members.is_empty() {
             return Ok(());
         }
-        within("members", self.members.len() as u64, 1, NODES_MAX as u64)?;
+        check_range("members", self.members.len() as u64, 1, NODES_MAX as u64)?;
         let mut seen: HashSet<&str> = HashSet::new();
         let mut nodes: HashSet<u64> = HashSet::new();
         for member in &self.members {
             check_node("members.node", member.node)?;
             if !nodes.insert(member.node) {
-                return Err(value("members.node", member.node, "appears twice; each node has its own id"));
+                return Err(invalid_value("members.node", member.node, "appears twice; each node has its own id"));
             }
             for (key, address) in [("members.client", &member.client), ("members.peer", &member.peer)] {
                 check_address(key, address)?;
                 if !seen.insert(address) {
-                    return Err(value(key, address, "appears twice; each listener has its own address"));
+                    return Err(invalid_value(key, address, "appears twice; each listener has its own address"));
                 }
             }
         }
         if !nodes.contains(&self.node) && self.join.is_empty() {
-            return Err(value("node", self.node, "is not among the members; add it there, the same on every node"));
+            return Err(invalid_value(
+                "node",
+                self.node,
+                "is not among the members; add it there, the same on every node",
+            ));
         }
         Ok(())
     }
@@ -540,12 +550,17 @@ impl NodeConfig {
     }
 
     /// The further drives that a start asks for.
-    pub(crate) fn wanted_drives(&self) -> Wanted<'_> {
-        Wanted { paths: &self.drives, forget: &self.forget_drive, accept: &self.accept_outdated, rejoins: self.rejoin }
+    pub(crate) fn drive_options(&self) -> DriveOptions<'_> {
+        DriveOptions {
+            paths: &self.drives,
+            forget: &self.forget_drive,
+            accept: &self.accept_outdated,
+            rejoins: self.rejoin,
+        }
     }
 
     /// The CPU of each event loop; none if they are not pinned.
-    pub(crate) fn own_cpus(&self) -> Vec<usize> {
+    pub(crate) fn pinned_cpus(&self) -> Vec<usize> {
         cpus::parse(&self.cpus).unwrap_or_default()
     }
 
@@ -617,27 +632,27 @@ fn line_of(text: &str, position: usize) -> usize {
     1 + text.as_bytes().iter().take(position).filter(|&&byte| byte == b'\n').count()
 }
 
-fn value(key: &'static str, found: impl ToString, rule: &str) -> ConfigError {
+fn invalid_value(key: &'static str, found: impl ToString, rule: &str) -> ConfigError {
     ConfigError::Value { key, found: found.to_string(), rule: rule.to_owned() }
 }
 
-fn within(key: &'static str, found: u64, min: u64, max: u64) -> Result<(), ConfigError> {
+fn check_range(key: &'static str, found: u64, min: u64, max: u64) -> Result<(), ConfigError> {
     if found < min || found > max {
-        return Err(value(key, found, &format!("must be {min} to {max}")));
+        return Err(invalid_value(key, found, &format!("must be {min} to {max}")));
     }
     Ok(())
 }
 
 fn check_node(key: &'static str, node: u64) -> Result<(), ConfigError> {
     if node == 0 {
-        return Err(value(key, node, "must be at least 1"));
+        return Err(invalid_value(key, node, "must be at least 1"));
     }
     Ok(())
 }
 
 fn check_address(key: &'static str, address: &str) -> Result<(), ConfigError> {
     if !is_address(address) {
-        return Err(value(key, address, "must be \"host:port\", for example \"127.0.0.1:7400\""));
+        return Err(invalid_value(key, address, "must be \"host:port\", for example \"127.0.0.1:7400\""));
     }
     Ok(())
 }
@@ -653,7 +668,7 @@ fn check_advertised(key: &'static str, address: &str) -> Result<(), ConfigError>
     }
     check_address(key, address)?;
     if wildcard(address).is_some() || address.ends_with(":0") {
-        return Err(value(
+        return Err(invalid_value(
             key,
             address,
             "nobody can connect there; name the host and the port at which others reach this node",

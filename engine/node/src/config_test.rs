@@ -94,7 +94,7 @@ fn cores_gateway_and_twice_the_state_fit_into_the_machine() {
             NodeConfig { machine_cpus, machine_memory_bytes: mebibytes << 20, ..NodeConfig::new(1, "/tmp/a/b") };
         let sizes = config.sizes(config.cores_or_default());
         let cores_bytes = u64::from(sizes.cores) * sizes.core_bytes;
-        let all_bytes = cores_bytes + config.gateway_bytes(&config.capacity()) + 2 * sizes.memory_bytes;
+        let all_bytes = cores_bytes + config.gateway_bytes(&config.resources()) + 2 * sizes.memory_bytes;
         assert!(all_bytes < mebibytes << 20, "{sizes:?}");
     }
 }

@@ -33,43 +33,43 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
-use link::{Accepted, Keys, MeshSeat, Peers, Tasks};
+use link::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
 
 use logic::seam::io::{CoreNote, DriveId, SnapshotFile, Ticket};
 use logic::seam::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::PeerMessage;
 
 use self::buffers::Buffers;
-use self::clock::Clock;
-use self::dealer::{Assignment, Dealer};
-use self::discards::Discarded;
-use self::drives::Drive;
-use self::ending::Ending;
-use self::hanging::Writes;
-use self::inputs::Inputs;
-use self::new_files::NewFiles;
-use self::parcels::{Parcel, Parcels};
-use self::pools::Pools;
-use self::queue::Queue;
+use self::clock::CoreClock;
+use self::dealer::{Assignment, CoreBalancer};
+use self::discards::DiscardCounter;
+use self::drives::CoreDrive;
+use self::ending::NodeShutdown;
+use self::hanging::WriteWatchdog;
+use self::inputs::InputQueue;
+use self::new_files::FileCreations;
+use self::parcels::{CoreMessage, CoreMessageQueues};
+use self::pools::BufferPools;
+use self::queue::TaskQueue;
 use self::read_faults::ReadFaults;
-use self::relays::Relays;
-use self::replies::Replies;
-use self::shares::Shares;
+use self::relays::RelayRegistry;
+use self::replies::ClientReplies;
+use self::shares::ClientShares;
 use self::slow_chunks::SlowChunks;
-use self::voucher::Voucher;
-use self::waiting::Waiting;
+use self::voucher::ForwardedIdentity;
+use self::waiting::OverflowQueues;
 use crate::error::NodeError;
 
 /// A client's connection on the way to its core.
 pub(crate) struct NewClient {
-    pub(crate) accepted: Accepted,
+    pub(crate) accepted: AcceptedConnection,
     pub(crate) hello: ClientRequest,
     /// Of the node that has passed it on.
-    pub(crate) voucher: Option<Voucher>,
+    pub(crate) forwarded: Option<ForwardedIdentity>,
     pub(crate) assignment: Assignment,
 }
 
@@ -80,11 +80,11 @@ pub(crate) enum MeshItem {
     /// A message on `Lane::Control` from a shard of this node.
     Peer(PeerMessage),
     /// A message on another lane.
-    Parcel(Box<Parcel>),
+    Data(Box<CoreMessage>),
     /// A client that that core is to serve.
     Client(Box<NewClient>),
     /// A peer's connection to that core.
-    Connection(Box<Accepted>),
+    Connection(Box<AcceptedConnection>),
     /// From core 0: the cluster, and this node's incarnation.
     Cluster(ClusterId, Incarnation),
     /// From core 0: the address at which peers reach a node.
@@ -92,15 +92,15 @@ pub(crate) enum MeshItem {
     /// From core 0: the certificates that are not accepted.
     Revoked(Vec<KeyId>),
     /// To core 0, at the start: the client address of a node that knows where the members are.
-    Seek(String),
+    Discover(String),
 }
 
 /// The files of the consensus group, on core 0, and their queued changes, which are made one after the other.
 pub(crate) struct GroupFiles {
     pub(crate) log: LogDevice,
-    pub(crate) small_writes: Queue<SmallWrite>,
+    pub(crate) small_writes: TaskQueue<SmallWrite>,
     pub(crate) snapshots: SnapshotFiles,
-    pub(crate) snapshot_changes: Queue<SnapshotChange>,
+    pub(crate) snapshot_changes: TaskQueue<SnapshotChange>,
     /// The finished files of the snapshots.
     pub(crate) snapshot_paths: RefCell<BTreeSet<PathBuf>>,
 }
@@ -121,63 +121,63 @@ pub(crate) enum SnapshotChange {
 
 /// Who this node is, as needed to check a handshake.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Belonging {
+pub(crate) struct ClusterMembership {
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
 }
 
 /// The other nodes, as this core knows them.
 #[derive(Default)]
-pub(crate) struct Members {
+pub(crate) struct KnownPeers {
     /// Those whose connections are accepted.
     pub(crate) accepted: Vec<NodeId>,
     /// The newest one that logic was told.
     pub(crate) view: Arc<View>,
     /// Whether another node has opened a connection to this core since the start.
-    pub(crate) has_visitor: bool,
+    pub(crate) has_incoming_peer: bool,
 }
 
 /// One core.
 pub(crate) struct Core {
-    pub(crate) me: Address,
+    pub(crate) me: CoreAddress,
     pub(crate) cores: u16,
-    pub(crate) clock: Clock,
-    pub(crate) ticked: link::Event,
-    pub(crate) writes: Writes,
-    pub(crate) new_files: NewFiles,
+    pub(crate) clock: CoreClock,
+    pub(crate) ticked: link::Notify,
+    pub(crate) writes: WriteWatchdog,
+    pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
-    pub(crate) discarded: Discarded,
-    pub(crate) ending: Ending,
-    pub(crate) inputs: Rc<Inputs>,
+    pub(crate) discarded: DiscardCounter,
+    pub(crate) shutdown: NodeShutdown,
+    pub(crate) inputs: Rc<InputQueue>,
     pub(crate) buffers: Buffers,
-    pub(crate) pools: Pools,
-    pub(crate) endpoint: MeshSeat<MeshItem>,
-    pub(crate) parcels: Parcels,
-    pub(crate) replies: Replies,
-    pub(crate) relays: Relays,
-    pub(crate) dealer: Dealer,
+    pub(crate) pools: BufferPools,
+    pub(crate) mesh: MeshEndpoint<MeshItem>,
+    pub(crate) core_messages: CoreMessageQueues,
+    pub(crate) replies: ClientReplies,
+    pub(crate) relays: RelayRegistry,
+    pub(crate) balancer: CoreBalancer,
     pub(crate) peers: Peers,
-    pub(crate) waiting: Rc<Waiting>, // for room in the queues of `peers`
-    pub(crate) members: RefCell<Members>,
-    pub(crate) belonging: Cell<Belonging>,
-    pub(crate) belonging_changed: link::Event,
+    pub(crate) overflow: Rc<OverflowQueues>, // for room in the queues of `peers`
+    pub(crate) members: RefCell<KnownPeers>,
+    pub(crate) membership: Cell<ClusterMembership>,
+    pub(crate) membership_changed: link::Notify,
     pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused connections were reported to the operator
     pub(crate) chunks: ChunkFiles,
     pub(crate) dir: DataDirView,
-    pub(crate) drives: BTreeMap<DriveId, Drive>,
+    pub(crate) drives: BTreeMap<DriveId, CoreDrive>,
     pub(crate) bookmark: Cell<Option<Vec<u8>>>, // the newest one, if it is still to be written
     pub(crate) group: Option<GroupFiles>,
     pub(crate) revoked: RefCell<Vec<KeyId>>, // certificates that are not accepted, ascending
-    pub(crate) shares: Shares,
-    pub(crate) slow: SlowChunks,
+    pub(crate) shares: ClientShares,
+    pub(crate) slow_chunks: SlowChunks,
     /// With keys, all connections are encrypted.
-    pub(crate) keys: Option<Keys>,
+    pub(crate) keys: Option<TlsKeys>,
     /// Connections of clients and peers that came over the mesh.
-    pub(crate) connections: Tasks,
+    pub(crate) connections: TaskSet,
     /// Tasks that run as long as the core does.
-    pub(crate) background: Tasks,
+    pub(crate) background: TaskSet,
     /// Operations whose completion logic waits for.
-    pub(crate) operations: Tasks,
+    pub(crate) operations: TaskSet,
 }
 
 impl Core {
@@ -186,23 +186,23 @@ impl Core {
     }
 
     /// Runs an operation of logic. A panic in it ends the node, since logic waits for its completion.
-    pub(crate) fn operate(self: &Rc<Core>, what: &'static str, operation: impl Future<Output = ()> + 'static) {
-        self.operations.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(operation)));
+    pub(crate) fn spawn_operation(self: &Rc<Core>, what: &'static str, operation: impl Future<Output = ()> + 'static) {
+        self.operations.spawn(what, self.shutdown.clone().fail_on_panic(self.me.core, what, Box::pin(operation)));
     }
 
     /// Runs a task for as long as the core lives. A panic in it ends the node.
-    pub(crate) fn attend(self: &Rc<Core>, what: &'static str, attendance: impl Future<Output = ()> + 'static) {
-        self.background.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(attendance)));
+    pub(crate) fn spawn_background(self: &Rc<Core>, what: &'static str, task: impl Future<Output = ()> + 'static) {
+        self.background.spawn(what, self.shutdown.clone().fail_on_panic(self.me.core, what, Box::pin(task)));
     }
 
     /// Ends the node because it can no longer keep a promise.
     pub(crate) fn fail(&self, text: String) {
-        self.ending.fail(NodeError::Fatal { core: self.me.core.0, text });
+        self.shutdown.fail(NodeError::Fatal { core: self.me.core.0, text });
     }
 
     /// Passes an item that must not be lost to another core.
-    pub(crate) fn hand(&self, to: CoreId, item: MeshItem) {
-        if self.endpoint.send(to, item).is_err() && !self.ending.is_due() {
+    pub(crate) fn send_to_core(&self, to: CoreId, item: MeshItem) {
+        if self.mesh.send(to, item).is_err() && !self.shutdown.is_due() {
             self.fail(format!("core {} no longer accepts messages; start the node again", to.0));
         }
     }
@@ -238,7 +238,7 @@ impl Core {
     /// Connections whose certificate is among these end.
     pub(crate) fn set_revoked(&self, keys: Vec<KeyId>) {
         *self.revoked.borrow_mut() = keys;
-        self.belonging_changed.notify();
+        self.membership_changed.notify();
     }
 
     /// Whether nodes with this certificate are not accepted any more.
@@ -248,13 +248,13 @@ impl Core {
 
     /// The cluster is now known, or the node has a new incarnation: every connection is opened again with it.
     pub(crate) fn set_cluster(&self, cluster: ClusterId, incarnation: Incarnation) {
-        let known = self.belonging.get();
+        let known = self.membership.get();
         if known.cluster == cluster && known.incarnation == incarnation {
             return;
         }
-        self.belonging.set(Belonging { cluster, incarnation });
+        self.membership.set(ClusterMembership { cluster, incarnation });
         self.peers.reset(cluster, incarnation);
-        self.waiting.forget_all();
-        self.belonging_changed.notify();
+        self.overflow.forget_all();
+        self.membership_changed.notify();
     }
 }

@@ -6,8 +6,8 @@ use std::fs;
 use std::io;
 use std::thread;
 
-use disk::machine::{Finding, Severity};
-use link::breathe;
+use disk::machine::{MachineIssue, Severity};
+use link::yield_to_io;
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
 
@@ -62,16 +62,16 @@ pub(crate) fn vacate(loops: &[usize]) -> io::Result<Vec<usize>> {
 
 /// Offers the CPU of a polling loop to other threads, again and again. The kernel finishes a durable write in a worker on the CPU that
 /// began it, and that worker would otherwise wait for the scheduler's next tick: 4 ms for each write.
-pub(crate) async fn give_way() {
+pub(crate) async fn yield_cpu() {
     loop {
-        breathe().await;
+        yield_to_io().await;
         thread::yield_now();
     }
 }
 
 /// Checks that event loops can run on these CPUs. It tries them, since isolated CPUs are usable although a process does not start on them.
-pub(crate) fn check(loops: &[usize], polls: bool) -> Option<Finding> {
-    let finding = |severity, text| Some(Finding { severity, text });
+pub(crate) fn check(loops: &[usize], polls: bool) -> Option<MachineIssue> {
+    let finding = |severity, text| Some(MachineIssue { severity, text });
     let try_all = || loops.iter().find_map(|&cpu| Some((cpu, confine(&[cpu]).err()?)));
     if let Ok(Some((cpu, error))) = thread::scope(|scope| scope.spawn(try_all).join()) {
         let text = format!(

@@ -73,7 +73,7 @@ pub enum NodeError {
 
 /// The causes for which `helio node` has separate exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ErrorKind {
+pub enum NodeErrorKind {
     /// The operator's configuration.
     Config,
     /// The machine.
@@ -90,7 +90,7 @@ pub enum ErrorKind {
 
 impl NodeError {
     /// The error for a data directory that cannot be opened.
-    pub(crate) fn of_dir(error: DirError) -> NodeError {
+    pub(crate) fn from_dir(error: DirError) -> NodeError {
         let text = error.to_string();
         match error {
             DirError::InUse { .. } => NodeError::DataInUse { text },
@@ -99,29 +99,29 @@ impl NodeError {
     }
 
     /// The error for drives that cannot be used.
-    pub(crate) fn of_drive(error: DriveError) -> NodeError {
+    pub(crate) fn from_drive(error: DriveError) -> NodeError {
         match error {
-            DriveError::Dir(error) => NodeError::of_dir(error),
+            DriveError::Dir(error) => NodeError::from_dir(error),
             error => NodeError::Data { text: error.to_string() },
         }
     }
 
     /// The error for threads that cannot be moved.
-    pub(crate) fn of_cpus(error: std::io::Error) -> NodeError {
+    pub(crate) fn from_affinity(error: std::io::Error) -> NodeError {
         NodeError::Machine {
             text: format!("cannot choose the CPUs of this process: {error}; allow that, or remove `cpus`"),
         }
     }
 
     /// The kind of the cause.
-    pub fn kind(&self) -> ErrorKind {
+    pub fn kind(&self) -> NodeErrorKind {
         match self {
-            NodeError::Config(_) | NodeError::Open { .. } => ErrorKind::Config,
-            NodeError::Machine { .. } => ErrorKind::Machine,
-            NodeError::Listen { .. } => ErrorKind::Listen,
-            NodeError::DataInUse { .. } | NodeError::Data { .. } => ErrorKind::Data,
-            NodeError::Recovery { .. } => ErrorKind::Recovery,
-            NodeError::Fatal { .. } | NodeError::Stuck { .. } => ErrorKind::Fatal,
+            NodeError::Config(_) | NodeError::Open { .. } => NodeErrorKind::Config,
+            NodeError::Machine { .. } => NodeErrorKind::Machine,
+            NodeError::Listen { .. } => NodeErrorKind::Listen,
+            NodeError::DataInUse { .. } | NodeError::Data { .. } => NodeErrorKind::Data,
+            NodeError::Recovery { .. } => NodeErrorKind::Recovery,
+            NodeError::Fatal { .. } | NodeError::Stuck { .. } => NodeErrorKind::Fatal,
         }
     }
 }

@@ -7,16 +7,16 @@ use std::time::{Duration, Instant, SystemTime};
 
 use client::health::AUTHORITY_DAYS;
 use client::{Credentials, KeyError, read_key_file};
-use link::{Accepted, KeyPair, Keys, within};
+use link::{AcceptedConnection, TlsConfigs, TlsKeys, with_timeout};
 use ring::digest::{SHA256, digest};
 
 use logic::seam::io::Caller;
 use proto::grants::KeyId;
 use proto::ids::NodeId;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, has_name, name_of_node};
+use proto::tunnel::{ADMINISTRATOR, ANY_NODE, has_name, node_name};
 
 use crate::error::NodeError;
-use crate::limits::{KEY_LOOK, KEY_WARN, KEY_WARN_AGAIN};
+use crate::limits::{KEY_EXPIRY_WARNING, KEY_POLL_INTERVAL, KEY_WARNING_INTERVAL};
 
 /// The key file of a node, and what is in use of it.
 pub(crate) struct KeyFile {
@@ -24,10 +24,10 @@ pub(crate) struct KeyFile {
     path: PathBuf,
     text: String,            // of which the keys in use were made
     refused: Option<String>, // why the file could not be used at the last look
-    looked: Instant,
+    last_polled: Instant,
     until_ms: Option<u64>,
     warned: Option<(Instant, bool)>, // that it expires soon; or, if true, that it has
-    keys: Keys,
+    keys: TlsKeys,
 }
 
 impl KeyFile {
@@ -36,14 +36,14 @@ impl KeyFile {
         let unusable = |text: String| NodeError::Data { text: format!("key = {}: {text}", path.display()) };
         let text = read_key_file(path).map_err(|error| unusable(error.to_string()))?;
         let (pair, until_ms) = parse(node, &text).map_err(unusable)?;
-        let (path, looked, keys) = (path.to_owned(), Instant::now(), Keys::new(pair));
-        let mut file = KeyFile { node, path, text, refused: None, looked, until_ms, warned: None, keys };
+        let (path, last_polled, keys) = (path.to_owned(), Instant::now(), TlsKeys::new(pair));
+        let mut file = KeyFile { node, path, text, refused: None, last_polled, until_ms, warned: None, keys };
         file.warn();
         Ok(file)
     }
 
     /// What connections use, always the newest.
-    pub(crate) fn keys(&self) -> Keys {
+    pub(crate) fn keys(&self) -> TlsKeys {
         self.keys.clone()
     }
 
@@ -54,8 +54,8 @@ impl KeyFile {
             return;
         };
         let is_due =
-            self.warned.is_none_or(|(at, was_over)| at.elapsed() >= KEY_WARN_AGAIN || was_over != left.is_zero());
-        if left >= KEY_WARN || !is_due {
+            self.warned.is_none_or(|(at, was_over)| at.elapsed() >= KEY_WARNING_INTERVAL || was_over != left.is_zero());
+        if left >= KEY_EXPIRY_WARNING || !is_due {
             return;
         }
         self.warned = Some((Instant::now(), left.is_zero()));
@@ -68,11 +68,11 @@ impl KeyFile {
     }
 
     /// Uses the file again if it has changed. Open connections stay open, except as `until_distrusted` says.
-    pub(crate) fn look(&mut self) {
-        if self.looked.elapsed() < KEY_LOOK {
+    pub(crate) fn poll(&mut self) {
+        if self.last_polled.elapsed() < KEY_POLL_INTERVAL {
             return;
         }
-        self.looked = Instant::now();
+        self.last_polled = Instant::now();
         // It may be half written, or become valid later, so every look tries again.
         let refused = self.reload().err();
         if let Some(error) = refused.as_ref().filter(|_| refused != self.refused) {
@@ -108,13 +108,16 @@ impl KeyFile {
 
 /// Ends when the key file drops an authority, if the connection has shown a certificate. The other end then connects
 /// again, which only a valid certificate survives.
-pub(crate) fn until_distrusted(keys: Option<&Keys>, accepted: &Accepted) -> impl Future<Output = ()> + use<> {
+pub(crate) fn until_distrusted(
+    keys: Option<&TlsKeys>,
+    accepted: &AcceptedConnection,
+) -> impl Future<Output = ()> + use<> {
     let watched = accepted.certificate().and(keys).map(|keys| (keys.clone(), keys.distrusted()));
     async move {
         let Some((keys, before)) = watched else { return future::pending().await };
         while keys.distrusted() == before {
             // Unlike a plain timer, this costs nothing when the connection's frames wake the task.
-            within(KEY_LOOK, future::pending::<()>()).await;
+            with_timeout(KEY_POLL_INTERVAL, future::pending::<()>()).await;
         }
     }
 }
@@ -126,7 +129,7 @@ pub fn key_id(secret: &[u8]) -> KeyId {
 }
 
 /// Who has connected.
-pub(crate) fn caller(accepted: &Accepted, has_keys: bool, token: &[u8]) -> Caller {
+pub(crate) fn caller(accepted: &AcceptedConnection, has_keys: bool, token: &[u8]) -> Caller {
     match accepted.certificate() {
         _ if !has_keys => Caller::Anyone,
         Some(certificate) if has_name(certificate, ADMINISTRATOR) => Caller::Administrator(key_id(certificate)),
@@ -146,13 +149,13 @@ fn authorities_in(text: &str) -> Vec<KeyId> {
     credentials.authorities().iter().map(|authority| key_id(authority)).collect()
 }
 
-fn parse(node: NodeId, text: &str) -> Result<(KeyPair, Option<u64>), String> {
+fn parse(node: NodeId, text: &str) -> Result<(TlsConfigs, Option<u64>), String> {
     let credentials = Credentials::parse(text).map_err(|error| error.to_string())?;
-    let pair = || -> Result<KeyPair, KeyError> {
-        Ok(KeyPair { server: credentials.server_config()?, client: credentials.client_config()? })
+    let pair = || -> Result<TlsConfigs, KeyError> {
+        Ok(TlsConfigs { server: credentials.server_config()?, client: credentials.client_config()? })
     };
     let pair = pair().map_err(|error| error.to_string())?;
-    let Some(certificate) = credentials.certificate().filter(|certificate| has_name(certificate, &name_of_node(node)))
+    let Some(certificate) = credentials.certificate().filter(|certificate| has_name(certificate, &node_name(node)))
     else {
         return Err(format!("this key is not of node {0}: make one with `helio keys node {0}`", node.0));
     };
@@ -162,5 +165,5 @@ fn parse(node: NodeId, text: &str) -> Result<(KeyPair, Option<u64>), String> {
     if authority_ms.is_some_and(|until_ms| Duration::from_millis(until_ms) < warn_from) {
         tracing::warn!("the certificate authority expires soon, or has expired: see `helio status`");
     }
-    credentials.fault_of_certificate().map_or(Ok((pair, valid_until_ms(certificate))), Err)
+    credentials.certificate_problem().map_or(Ok((pair, valid_until_ms(certificate))), Err)
 }

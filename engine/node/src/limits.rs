@@ -5,13 +5,13 @@ use std::time::Duration;
 use proto::limits::{CHUNK_BYTES_MAX, DMA_BUFFER_BYTES, LANE_CREDIT_BYTES, UPLOAD_CREDIT_BYTES};
 
 /// How often the node looks whether its key file has changed.
-pub const KEY_LOOK: Duration = Duration::from_secs(1);
+pub const KEY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Nothing is read for so long from a client that is refused again and again.
-pub const CLIENT_REST: Duration = Duration::from_millis(500);
+pub const CLIENT_THROTTLE: Duration = Duration::from_millis(500);
 /// The node warns so long before its key expires.
-pub const KEY_WARN: Duration = Duration::from_secs(30 * 86_400);
+pub const KEY_EXPIRY_WARNING: Duration = Duration::from_secs(30 * 86_400);
 /// It warns so often.
-pub const KEY_WARN_AGAIN: Duration = Duration::from_secs(86_400);
+pub const KEY_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
 /// Inputs passed to logic before its effects are carried out: small enough that a turn takes some 500 us, large enough
 /// that a busy leader gathers many records into one flush.
 pub const TURN_INPUTS_MAX: usize = 256;
@@ -27,13 +27,13 @@ pub const QUEUED_INPUTS_MAX: usize = 2048;
 /// sockets fill up. The credit of one client is smaller.
 pub const CLIENT_BUFFER_BYTES: u64 = 64 << 20;
 /// A client from which fewer bytes arrive between two pulses is told that they do: about 2 MB/s. A faster one hears enough.
-pub const SLOW_PULSE_BYTES: u64 = 512 << 10;
+pub const SLOW_CLIENT_BYTES: u64 = 512 << 10;
 /// Chunks of clients that one core keeps because they arrive slowly or were cut off. They do not count in `CLIENT_BUFFER_BYTES`.
 pub const SLOW_CHUNKS_MAX: usize = 1024;
 /// A chunk that was cut off is kept for this long.
-pub const CUT_CHUNK_US: u64 = 600_000_000;
+pub const PARTIAL_CHUNK_US: u64 = 600_000_000;
 /// Longest wait for an older connection to give up a chunk that its client continues on a new one.
-pub const TAKE_OVER: Duration = Duration::from_secs(1);
+pub const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum bytes of chunks of one lane on one core. At this limit the core stops reading from its connections. The full
 /// credit of two connections fits; further bytes wait in their sockets.
 pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
@@ -41,9 +41,9 @@ pub const LANE_BUFFER_BYTES: u64 = 2 * LANE_CREDIT_BYTES + (2 << 20);
 pub const CORE_BUFFER_BYTES: u64 = CLIENT_BUFFER_BYTES + 3 * LANE_BUFFER_BYTES;
 /// Maximum bytes that wait for room in the queue of one connection. Bytes from clients and peers are already limited by their
 /// buffers; this limits the bytes that logic read from the disk to send them again.
-pub const WAITING_BYTES_MAX: u64 = 256 << 20;
+pub const OVERFLOW_BYTES_MAX: u64 = 256 << 20;
 /// Maximum messages that wait for room in the queue of one link: as many small chunks as fit into the buffers of a lane.
-pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
+pub const OVERFLOW_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
 pub const SPACE_INTERVAL_US: u64 = 1_000_000;
 /// A core that competes with others for the last room of a drive measures it again after this long.
@@ -61,52 +61,52 @@ pub const SCAN_BATCH_BYTES: usize = 1 << 20;
 /// Such batches that it reads ahead.
 pub const SCAN_BATCHES_AHEAD: usize = 8;
 /// Least time between two of them.
-pub const SCAN_REST: Duration = Duration::from_millis(10);
+pub const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// Longest time that a node may take to stop. A node that takes longer reports an error: something in it waits for ever.
 pub const STOP_SECONDS_MAX: u64 = 5;
 /// Time to send the last replies when the node stops.
-pub const FAREWELL: Duration = Duration::from_millis(300);
+pub const REPLY_DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for disk operations to finish when the node stops.
-pub const OPERATIONS_END: Duration = Duration::from_secs(2);
+pub const OPERATIONS_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a core handles its I/O after its last task: once to submit the cancellations, once to see their end, and
 /// one to spare.
 pub const CANCEL_TURNS: usize = 3;
 /// How long to retry a taken port: the kernel releases the sockets of a killed process a little after its end, if
 /// io_uring used them.
-pub const BIND_PATIENCE: Duration = Duration::from_secs(1);
+pub const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two tries to bind.
 pub const BIND_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum connections to this node: each core of every other node may have one for each lane and core.
 pub const PEER_CONNECTIONS_MAX: u64 = 1 << 18;
 /// Maximum nodes whose refused connections are reported as warnings. Others appear only in the debug log.
-pub const REFUSALS_TOLD_MAX: usize = 64;
+pub const REFUSAL_WARNINGS_MAX: usize = 64;
 /// How often logic hears of the clients that the listener and the gateway have refused.
-pub const REFUSALS_LOOK: Duration = Duration::from_secs(1);
+pub const REFUSALS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two looks at a disk that hangs.
-pub const HANG_LOOK: Duration = Duration::from_millis(20);
+pub const HANG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A node that is asked to end does so by itself within this time, unless its core 0 is not up to it.
-pub const END_PATIENCE: Duration = Duration::from_secs(2);
+pub const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the thread that started the cores checks whether one of them has ended.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest time for each step of connecting to another cluster. The relay usually gives up sooner.
-pub const RELAY_CONNECT: Duration = Duration::from_micros(client::limits::CONNECT_SLOW_US_MAX);
+pub const RELAY_CONNECT_TIMEOUT: Duration = Duration::from_micros(client::limits::CONNECT_SLOW_US_MAX);
 /// Shortest and longest time between two looks of a relay.
 pub const RELAY_WAIT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(3600));
 /// A relay reports at most this often.
 pub const RELAY_REPORT_US: u64 = 500_000;
 /// Longest time to reach the home of a receiver whose connection is passed on. The receiver hears nothing meanwhile, and must not give up
 /// on this node.
-pub const PASS_CONNECT: Duration = Duration::from_secs(2);
+pub const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that is passed on ends when one side takes no byte for this long. The home has a shorter limit of its own.
-pub const PASS_STALL: Duration = Duration::from_secs(300);
+pub const PROXY_STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often such a connection checks that the other node is still up and trusted.
-pub const PASS_LOOK: Duration = Duration::from_millis(100);
+pub const PROXY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Other nodes whose names are resolved to learn from which address this machine reaches them.
 pub const NEIGHBOURS_RESOLVED_MAX: usize = 3;
 /// A node without a leader asks the node of its `join` this often where the members are.
-pub const SEEK_INTERVAL: Duration = Duration::from_secs(1);
+pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest time for that question.
-pub const SEEK_PATIENCE: Duration = Duration::from_secs(5);
+pub const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that had no room to replace its identity file tries again after this long.
 pub const IDENTITY_RETRY: Duration = Duration::from_secs(5);
 /// Pieces in which checksums over a chunk are computed, so that no task computes for much longer than 100 us at a time.
@@ -116,4 +116,6 @@ pub const READ_RUN_BLOCKS: u32 = 128;
 const _: () = assert!(TURN_INPUTS_MAX <= QUEUED_INPUTS_MAX);
 const _: () = assert!(CLIENT_BUFFER_BYTES >= UPLOAD_CREDIT_BYTES + DMA_BUFFER_BYTES as u64);
 const _: () = assert!(LANE_BUFFER_BYTES > LANE_CREDIT_BYTES);
-const _: () = assert!(SUM_PIECE_BYTES <= CHUNK_BYTES_MAX && STOP_SECONDS_MAX * 1000 > 10 * FAREWELL.as_millis() as u64);
+const _: () = assert!(
+    SUM_PIECE_BYTES <= CHUNK_BYTES_MAX && STOP_SECONDS_MAX * 1000 > 10 * REPLY_DRAIN_TIMEOUT.as_millis() as u64
+);

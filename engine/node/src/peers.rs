@@ -11,34 +11,34 @@ use std::rc::Rc;
 
 use disk::ChunkBuffer;
 use futures_lite::future::or;
-use link::{Accepted, ConnectionEnd, IncomingLink, LinkError, LinkMessage, ReadError};
+use link::{AcceptedConnection, ConnectionEnd, IncomingMessage, IncomingPeer, ReadError, WelcomeError};
 
 use logic::seam::io::Input;
 use proto::codec::{decode_client_request, decode_peer_hello};
-use proto::discards::Discard;
+use proto::discards::DiscardReason;
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, NodeId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::reasons::Reason;
-use proto::tunnel::{has_name, name_of_node};
+use proto::tunnel::{has_name, node_name};
 use proto::versions::{Version, mismatch};
 
 use crate::clients;
 use crate::core::pools;
 use crate::core::{Core, MeshItem};
 use crate::keys::{key_id, until_distrusted};
-use crate::limits::REFUSALS_TOLD_MAX;
+use crate::limits::REFUSAL_WARNINGS_MAX;
 
 /// On core 0: passes a new connection to the core that it asks for.
-pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
+pub(crate) async fn dispatch(core: Rc<Core>, accepted: AcceptedConnection) {
     if let Ok(hello) = decode_client_request(&accepted.header, &accepted.meta) {
-        return clients::place_passed(core, accepted, hello).await;
+        return clients::dispatch_proxied(core, accepted, hello).await;
     }
     let to = match decode_peer_hello(&accepted.header, &accepted.meta) {
         Ok(hello) => hello.target.core,
         Err(error) => {
-            core.discarded.count(Discard::Invalid);
+            core.discarded.count(DiscardReason::Invalid);
             return tracing::debug!(peer = %accepted.peer, %error, "closed a connection that is not a link");
         }
     };
@@ -46,22 +46,22 @@ pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
     if to == core.me.core || to.0 >= core.cores {
         serve(core, accepted).await;
     } else {
-        core.hand(to, MeshItem::Connection(Box::new(accepted)));
+        core.send_to_core(to, MeshItem::Connection(Box::new(accepted)));
     }
 }
 
 /// Serves a connection on its core until it ends.
-pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
+pub(crate) async fn serve(core: Rc<Core>, accepted: AcceptedConnection) {
     let peer = accepted.peer;
-    let ours = core.belonging.get().cluster;
+    let ours = core.membership.get().cluster;
     let certificate = accepted.certificate().cloned();
     let key = certificate.as_ref().map(|certificate| key_id(certificate));
     let is_revoked = || key.is_some_and(|key| core.is_revoked(&key));
     let distrusted = until_distrusted(core.keys.as_ref(), &accepted);
-    let judged = |hello: &PeerHello| {
-        let name = name_of_node(hello.source.node);
+    let check = |hello: &PeerHello| {
+        let name = node_name(hello.source.node);
         if core.keys.is_some() && !certificate.is_some_and(|certificate| has_name(&certificate, &name)) {
-            return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text: text_of_keyless(hello.source.node) };
+            return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text: missing_key_text(hello.source.node) };
         }
         if is_revoked() {
             let text = format!(
@@ -71,46 +71,46 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text };
         }
         // `clones` asks in this way. Another cluster or incarnation is not the original of whoever asks.
-        let is_other = ours != hello.cluster || core.belonging.get().incarnation != hello.incarnation;
+        let is_other = ours != hello.cluster || core.membership.get().incarnation != hello.incarnation;
         if hello.source == hello.target && hello.target == core.me && is_other {
             return PeerWelcome::Refused { refusal: Refusal::NotMember, text: "this is another node".to_owned() };
         }
-        judge(hello, core.me, (ours, core.view().enabled), core.is_member(hello.source.node))
+        check_hello(hello, core.me, (ours, core.view().enabled), core.is_member(hello.source.node))
     };
-    let link = match IncomingLink::welcome(accepted, judged).await {
+    let incoming = match IncomingPeer::welcome(accepted, check).await {
         Ok(link) => link,
-        Err(error @ LinkError::Refused { source_address, .. }) => {
-            if is_news(&core, source_address.node) {
+        Err(error @ WelcomeError::Refused { source_address, .. }) => {
+            if is_first_refusal(&core, source_address.node) {
                 return tracing::warn!(%peer, %error, "refused a link");
             }
             return tracing::debug!(%peer, %error, "refused a link");
         }
         Err(error) => return tracing::debug!(%peer, %error, "lost a new link"),
     };
-    let hello = link.hello().clone();
-    core.members.borrow_mut().has_visitor = true;
+    let hello = incoming.hello().clone();
+    core.members.borrow_mut().has_incoming_peer = true;
     core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
-    let pool = core.pools.of_lane(hello.lane);
+    let pool = core.pools.for_lane(hello.lane);
     let (inputs, at) = (core.inputs.clone(), hello.source);
-    let link = match hello.lane {
-        Lane::Control if at.core == CoreId(0) => link.with_pulse(|| {}), // Only the dialler waits for these bytes.
-        Lane::Control => link,
-        Lane::Store => link.with_pulse(move || inputs.push(Input::StoreQueued { from: at })),
-        Lane::Fetch => link.with_pulse(move || inputs.push(Input::PeerPulse { at, lane: Lane::Fetch })),
+    let incoming = match hello.lane {
+        Lane::Control if at.core == CoreId(0) => incoming.with_keepalive(|| {}), // Only the dialler waits for these bytes.
+        Lane::Control => incoming,
+        Lane::Store => incoming.with_keepalive(move || inputs.push(Input::StoreQueued { from: at })),
+        Lane::Fetch => incoming.with_keepalive(move || inputs.push(Input::PeerKeepalive { at, lane: Lane::Fetch })),
     };
-    let carried = async {
-        let (end, stats) = link.run(pool, async |message| take(&core, message, only_bootstrap).await).await;
+    let serving = async {
+        let (end, stats) = incoming.run(pool, async |message| on_message(&core, message, only_bootstrap).await).await;
         if let ConnectionEnd::Read(error) = &end
             && !matches!(error, ReadError::Closed | ReadError::Truncated | ReadError::TimedOut(_) | ReadError::Io(_))
         {
-            core.discarded.count(Discard::Invalid);
+            core.discarded.count(DiscardReason::Invalid);
         }
         tracing::debug!(from = %hello.source, lane = ?hello.lane, ?end, ?stats, "a link ended");
     };
     let outdated =
-        core.belonging_changed.until(|| (core.belonging.get().cluster != ours || is_revoked()).then_some(()));
-    or(carried, or(outdated, distrusted)).await;
+        core.membership_changed.until(|| (core.membership.get().cluster != ours || is_revoked()).then_some(()));
+    or(serving, or(outdated, distrusted)).await;
 }
 
 /// Where a node is that names `address` and connects from `peer`. A wildcard or loopback means its own machine.
@@ -125,23 +125,23 @@ fn announced(address: &str, peer: SocketAddr) -> String {
 }
 
 /// Whether this is the first refusal of that node's connection. The node tries again and again, and so may anyone.
-fn is_news(core: &Core, node: NodeId) -> bool {
+fn is_first_refusal(core: &Core, node: NodeId) -> bool {
     let mut refused = core.refused.borrow_mut();
-    let is_news = !refused.contains(&node) && refused.len() < REFUSALS_TOLD_MAX;
-    if is_news {
+    let is_first_refusal = !refused.contains(&node) && refused.len() < REFUSAL_WARNINGS_MAX;
+    if is_first_refusal {
         refused.push(node);
     }
-    is_news
+    is_first_refusal
 }
 
-async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: bool) {
-    let LinkMessage { from, incarnation, link, message, body } = received;
+async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bootstrap: bool) {
+    let IncomingMessage { from, incarnation, connection_number: incoming, message, body } = received;
     // A newcomer may become a member while its connection is open. Or it is one, perhaps even the leader, and this node was away.
-    let is_heard = matches!(message, PeerMessage::Bootstrap(_))
-        || !only_bootstrap && (core.is_member(from.node) || is_of_log(&message));
-    if !is_heard {
+    let is_allowed = matches!(message, PeerMessage::Bootstrap(_))
+        || !only_bootstrap && (core.is_member(from.node) || is_log_message(&message));
+    if !is_allowed {
         let is_in_ring = !only_bootstrap && core.view().ring.member(from.node).is_some();
-        return core.discarded.count(if is_in_ring { Discard::MemberIgnored } else { Discard::NotMember });
+        return core.discarded.count(if is_in_ring { DiscardReason::MemberIgnored } else { DiscardReason::NotMember });
     }
     let body = match (&message, body) {
         (PeerMessage::Store { .. } | PeerMessage::Fetched { .. }, Some(body)) => {
@@ -151,34 +151,39 @@ async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: b
         // The frame's kind tells whether there is a body, and it matches the message.
         _ => None,
     };
-    core.inputs.push_when_room(Input::Peer { from, incarnation, link, message, body }).await;
+    core.inputs.push_bounded(Input::Peer { from, incarnation, connection: incoming, message, body }).await;
 }
 
 /// Whether a message only serves to follow the log, or to elect a leader.
-fn is_of_log(message: &PeerMessage) -> bool {
+fn is_log_message(message: &PeerMessage) -> bool {
     matches!(
         message,
         PeerMessage::Raft(_)
-            | PeerMessage::Beat { .. }
-            | PeerMessage::Follow { .. }
-            | PeerMessage::Passed { .. }
-            | PeerMessage::HealAsk { .. }
-            | PeerMessage::HealAnswer { .. }
+            | PeerMessage::Heartbeat { .. }
+            | PeerMessage::FollowLog { .. }
+            | PeerMessage::LogEntries { .. }
+            | PeerMessage::LogRepairQuery { .. }
+            | PeerMessage::LogRepairReply { .. }
             | PeerMessage::SnapshotOffer { .. }
-            | PeerMessage::SnapshotAsk { .. }
+            | PeerMessage::SnapshotFetch { .. }
             | PeerMessage::SnapshotPart { .. }
             | PeerMessage::SnapshotGone { .. }
     )
 }
 
-fn text_of_keyless(node: NodeId) -> String {
+fn missing_key_text(node: NodeId) -> String {
     format!(
         "the nodes of this cluster have keys: start {node} with --key and the file that `helio keys node {}` makes",
         node.0
     )
 }
 
-fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), is_member: bool) -> PeerWelcome {
+fn check_hello(
+    hello: &PeerHello,
+    me: CoreAddress,
+    (ours, enabled): (ClusterId, Version),
+    is_member: bool,
+) -> PeerWelcome {
     let refused = |refusal, text: String| PeerWelcome::Refused { refusal, text };
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
     if let Some(text) = mismatch(hello.version_min..=hello.version_max, &hello.source.node.to_string()) {
@@ -225,13 +230,13 @@ fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), 
 
 #[cfg(test)]
 mod tests {
-    use super::judge;
-    use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
+    use super::check_hello;
+    use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
     use proto::limits::PROTOCOL_VERSION_MAX;
     use proto::peer::{Lane, PeerHello, PeerWelcome};
     use proto::versions::Version;
 
-    const ME: Address = Address { node: NodeId(1), core: CoreId(0) };
+    const ME: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
     const OURS: ClusterId = ClusterId(7);
 
     fn hello() -> PeerHello {
@@ -239,9 +244,9 @@ mod tests {
             version_min: 1,
             version_max: PROTOCOL_VERSION_MAX,
             cluster: OURS,
-            source: Address { node: NodeId(2), core: CoreId(3) },
+            source: CoreAddress { node: NodeId(2), core: CoreId(3) },
             incarnation: Incarnation(1),
-            start: 5,
+            boot_id: 5,
             target: ME,
             lane: Lane::Store,
             address: String::new(),
@@ -249,7 +254,7 @@ mod tests {
     }
 
     fn check(hello: PeerHello, ours: ClusterId, is_member: bool, expected: &str) {
-        let said = match judge(&hello, ME, (ours, Version::OWN), is_member) {
+        let said = match check_hello(&hello, ME, (ours, Version::CURRENT), is_member) {
             PeerWelcome::Welcome { version, cluster, credit } => {
                 assert_eq!((version, cluster), (PROTOCOL_VERSION_MAX, ours));
                 assert!(credit > 0);
@@ -261,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn link_is_accepted_only_from_a_member_of_the_same_cluster_and_for_this_core() {
+    fn connection_is_accepted_only_from_a_member_of_the_same_cluster_and_for_this_core() {
         check(hello(), OURS, true, "welcome");
         check(hello(), OURS, false, "welcome");
         check(PeerHello { cluster: ClusterId::UNKNOWN, ..hello() }, OURS, false, "NotMember");
@@ -270,10 +275,10 @@ mod tests {
         check(PeerHello { cluster: ClusterId::UNKNOWN, ..hello() }, OURS, true, "welcome");
         check(PeerHello { version_min: PROTOCOL_VERSION_MAX + 1, ..hello() }, OURS, true, "VersionUnsupported");
         check(PeerHello { version_max: Version::BASE.0, ..hello() }, OURS, true, "VersionUnsupported");
-        check(PeerHello { source: Address { core: CoreId(3), ..ME }, ..hello() }, OURS, true, "NotMember");
-        let other_node = Address { node: NodeId(9), ..ME };
+        check(PeerHello { source: CoreAddress { core: CoreId(3), ..ME }, ..hello() }, OURS, true, "NotMember");
+        let other_node = CoreAddress { node: NodeId(9), ..ME };
         check(PeerHello { target: other_node, ..hello() }, OURS, true, "NotMember");
-        let other_core = Address { core: CoreId(9), ..ME };
+        let other_core = CoreAddress { core: CoreId(9), ..ME };
         check(PeerHello { target: other_core, ..hello() }, OURS, true, "NotMember");
     }
 }

@@ -18,54 +18,56 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use disk::descriptors::{self, Connections};
+use disk::descriptors::{self, ConnectionLimits};
 use disk::log_device::FlushMethod;
 use disk::machine::Severity;
 use disk::{DataDir, drives, last_start};
-use executor::{JoinHandle, OwnCpu};
-use link::{Bound, Keys, ListenError};
+use executor::{JoinHandle, PinnedCpu};
+use link::{BoundPort, ListenError, TlsKeys};
 
-use logic::seam::start::{Beginning, InitialMember, ShardConfig};
-use proto::ids::{Address, CoreId, NodeId};
+use logic::seam::start::{InitialMember, ShardConfig, StartMode};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;
 
-use self::generations::Generations;
+use self::generations::GenerationThreads;
 use self::start::{CoreListeners, CoreStart, run_core};
-use crate::clients::guests::Guests;
-use crate::config::{FlushChoice, NodeConfig, Sizes, resolve};
-use crate::core::clock::Clock;
-use crate::core::ending::Ending;
-use crate::core::hanging::Writes;
-use crate::core::new_files::NewFiles;
+use crate::clients::guests::Handover;
+use crate::config::{FlushChoice, NodeConfig, NodeSizes, resolve};
+use crate::core::clock::CoreClock;
+use crate::core::ending::NodeShutdown;
+use crate::core::hanging::WriteWatchdog;
+use crate::core::new_files::FileCreations;
 use crate::core::read_faults::ReadFaults;
 use crate::core::shares::ConnectionCounts;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
+use crate::limits::{
+    BIND_PAUSE, BIND_TIMEOUT, PEER_CONNECTIONS_MAX, SHUTDOWN_TIMEOUT, STOP_SECONDS_MAX, WATCH_INTERVAL,
+};
 use crate::setup::{auto_join, beginning, growth, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
 pub struct Listeners {
-    client: Bound,
-    peer: Bound,
-    guests: Option<Guests>,
+    client: BoundPort,
+    peer: BoundPort,
+    handover: Option<Handover>,
 }
 
 impl Listeners {
     /// Binds both addresses of `config` exclusively: no other process can bind the same port. Port 0 chooses a free
     /// one. If a port is taken, tries again for a moment, since a process that was just killed may still hold it.
     pub fn bind(config: &NodeConfig) -> Result<Listeners, NodeError> {
-        Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, guests: None })
+        Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, handover: None })
     }
 
     /// The same ports, without guests.
     fn try_clone(&self) -> Result<Listeners, NodeError> {
-        let clone = |role, bound: &Bound| {
+        let clone = |role, bound: &BoundPort| {
             bound.try_clone().map_err(|error| NodeError::Listen { role, text: error.to_string() })
         };
-        Ok(Listeners { client: clone("clients", &self.client)?, peer: clone("peers", &self.peer)?, guests: None })
+        Ok(Listeners { client: clone("clients", &self.client)?, peer: clone("peers", &self.peer)?, handover: None })
     }
 
     /// Where clients reach the node.
@@ -86,14 +88,14 @@ impl fmt::Debug for Listeners {
     }
 }
 
-fn bind(role: &'static str, address: &str) -> Result<Bound, NodeError> {
+fn bind(role: &'static str, address: &str) -> Result<BoundPort, NodeError> {
     let unresolved =
         |error: String| NodeError::Listen { role, text: format!("{address}: {error}; correct the host name") };
     let found = resolve(address).map_err(|error| unresolved(error.to_string()))?;
     let socket = found.first().copied().ok_or_else(|| unresolved("the name has no address".to_owned()))?;
-    let deadline = Instant::now() + BIND_PATIENCE;
+    let deadline = Instant::now() + BIND_TIMEOUT;
     loop {
-        match Bound::bind(socket) {
+        match BoundPort::bind(socket) {
             Err(ListenError::PortTaken { .. }) if Instant::now() < deadline => thread::sleep(BIND_PAUSE),
             bound => return bound.map_err(|error| NodeError::Listen { role, text: error.to_string() }),
         }
@@ -105,16 +107,20 @@ fn bind(role: &'static str, address: &str) -> Result<Bound, NodeError> {
 /// Checks configuration, machine and data directory, and binds both ports, before anything starts, so that these errors
 /// are reported at once. On return every thread of the node has ended, and its ports and its data directory are free.
 pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), NodeError> {
-    run_beside(config, stop, None)
+    run_with_handover(config, stop, None)
 }
 
-/// Like `run`, and shares the port for clients with `guests`.
-pub fn run_beside(mut config: NodeConfig, stop: StopHandle, guests: Option<Guests>) -> Result<(), NodeError> {
+/// Like `run`, and shares the port for clients with `handover`.
+pub fn run_with_handover(
+    mut config: NodeConfig,
+    stop: StopHandle,
+    handover: Option<Handover>,
+) -> Result<(), NodeError> {
     config.check()?;
     if !config.join.is_empty() {
         join::find_ports(&mut config);
     }
-    let listeners = Listeners { guests, ..Listeners::bind(&config)? };
+    let listeners = Listeners { handover, ..Listeners::bind(&config)? };
     run_with(config, listeners, stop)
 }
 
@@ -156,13 +162,13 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     if is_new {
         beginning::check(&config)?;
     }
-    drives::check(&config.data, config.node_id(), config.wanted_drives()).map_err(NodeError::of_drive)?;
+    drives::check(&config.data, config.node_id(), config.drive_options()).map_err(NodeError::from_drive)?;
     check_machine(&config, cores, is_new)?;
     let sizes = config.sizes(cores);
     config.memory_bytes = sizes.memory_bytes;
     config.connections_max = sizes.connections_max;
-    let entry = Entry::of(&config, key.as_ref().map(KeyFile::keys))?;
-    let ask = |scratch| ask_to_rejoin(&config, scratch, &listeners, &entry, &stop);
+    let params = NodeStartParams::new(&config, key.as_ref().map(KeyFile::keys))?;
+    let ask = |scratch| ask_to_rejoin(&config, scratch, &listeners, &params, &stop);
     let dir = Arc::new(match config.rejoin {
         true => match rejoin::open(&config, cores, &stop, ask)? {
             Some(dir) => dir,
@@ -174,45 +180,45 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     if !logic::seam::profile::IS_RELEASE_BUILD {
         tracing::warn!("this build is unoptimised, and several times slower: for real use, build with --release");
     }
-    tell_sizes(sizes);
+    log_sizes(sizes);
     if begins {
-        beginning::tell_alone(&config);
-        beginning::tell_owner(&config.data);
+        beginning::warn_if_alone(&config);
+        beginning::warn_if_owned_by_root(&config.data);
     } else if config.new {
         tracing::warn!("--new has no effect, this node is not new: leave it out, so that a missing volume is noticed");
     }
-    let ending = Ending::new(stop);
-    let clock = Clock::start();
-    let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
-    let handles = start_cores(&config, &dir, listeners, &entry, (clock, &writes), &ending)?;
-    last_start::note(dir.view(), config.rejoin);
+    let shutdown = NodeShutdown::new(stop);
+    let clock = CoreClock::start();
+    let writes = WriteWatchdog::new(clock, dir.view().drives().map(|(drive, _)| drive));
+    let handles = start_cores(&config, &dir, listeners, &params, (clock, &writes), &shutdown)?;
+    last_start::record(dir.view(), config.rejoin);
     if config.auto_join && begins && config.join.is_empty() {
-        auto_join::end_if_cluster_exists(config.clone(), ending.clone());
+        auto_join::end_if_cluster_exists(config.clone(), shutdown.clone());
     }
-    let generations = Generations::start(&dir, &writes).map_err(|error| ending.fail(error));
-    let ended = watch(handles, key.as_mut(), &ending);
+    let generations = GenerationThreads::start(&dir, &writes).map_err(|error| shutdown.fail(error));
+    let ended = supervise(handles, key.as_mut(), &shutdown);
     drop(generations);
     tracing::info!(node = config.node, "stopped");
-    ending.take_failure().map_or(ended, Err)
+    shutdown.take_failure().map_or(ended, Err)
 }
 
 /// How a process presents itself to its cluster.
 #[derive(Clone)]
-struct Entry {
-    keys: Option<Keys>,
-    beginning: Beginning,
+struct NodeStartParams {
+    keys: Option<TlsKeys>,
+    beginning: StartMode,
     entropy: [u64; 4], // of core 0; a new data directory takes its nonce from it
 }
 
-impl Entry {
-    fn of(config: &NodeConfig, keys: Option<Keys>) -> Result<Entry, NodeError> {
+impl NodeStartParams {
+    fn new(config: &NodeConfig, keys: Option<TlsKeys>) -> Result<NodeStartParams, NodeError> {
         let beginning = match (config.rejoin, config.join.is_empty()) {
-            (true, _) if config.lose => Beginning::RejoinsAnyway,
-            (true, _) => Beginning::Rejoins,
-            (false, true) => Beginning::Forms,
-            (false, false) => Beginning::Joins,
+            (true, _) if config.lose => StartMode::ForceRejoin,
+            (true, _) => StartMode::Rejoin,
+            (false, true) => StartMode::Bootstrap,
+            (false, false) => StartMode::Join,
         };
-        Ok(Entry { keys, beginning, entropy: draw()? })
+        Ok(NodeStartParams { keys, beginning, entropy: random_seed()? })
     }
 }
 
@@ -221,21 +227,22 @@ fn ask_to_rejoin(
     config: &NodeConfig,
     scratch: DataDir,
     listeners: &Listeners,
-    entry: &Entry,
+    params: &NodeStartParams,
     stop: &StopHandle,
 ) -> Result<(), NodeError> {
     let config = NodeConfig { cpus: Default::default(), ..config.clone() };
-    let entry = Entry { beginning: Beginning::AsksToRejoin, ..entry.clone() };
-    let ending = Ending::new(stop.clone());
-    let clock = Clock::start();
-    let writes = Writes::new(clock, scratch.view().drives().map(|(drive, _)| drive));
-    let threads = start_cores(&config, &Arc::new(scratch), listeners.try_clone()?, &entry, (clock, &writes), &ending)?;
-    let ended = watch(threads, None, &ending);
-    ending.take_failure().map_or(ended, Err)
+    let params = NodeStartParams { beginning: StartMode::RequestRejoin, ..params.clone() };
+    let shutdown = NodeShutdown::new(stop.clone());
+    let clock = CoreClock::start();
+    let writes = WriteWatchdog::new(clock, scratch.view().drives().map(|(drive, _)| drive));
+    let threads =
+        start_cores(&config, &Arc::new(scratch), listeners.try_clone()?, &params, (clock, &writes), &shutdown)?;
+    let ended = supervise(threads, None, &shutdown);
+    shutdown.take_failure().map_or(ended, Err)
 }
 
-fn tell_sizes(sizes: Sizes) {
-    let Sizes { machine_cpus, machine_memory_bytes, cores, core_bytes, memory_bytes, connections_max } = sizes;
+fn log_sizes(sizes: NodeSizes) {
+    let NodeSizes { machine_cpus, machine_memory_bytes, cores, core_bytes, memory_bytes, connections_max } = sizes;
     tracing::info!(
         machine_cpus,
         machine_memory_bytes,
@@ -256,7 +263,7 @@ fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), No
     // A new node needs its first segments of the log; one that was there before must start even if the disk is full, since
     // only then can it free anything.
     let bytes = if is_new { 2 * u64::from(config.segment_bytes) } else { 0 };
-    for finding in obstacles::of_machine(config, cores, bytes) {
+    for finding in obstacles::check_machine(config, cores, bytes) {
         match finding.severity {
             Severity::Refusal => return Err(NodeError::Machine { text: finding.text }),
             Severity::Warning => tracing::warn!("{finding}"),
@@ -266,11 +273,11 @@ fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), No
 }
 
 /// As many connections as configured, limited by the file descriptors.
-fn connections(config: &NodeConfig, dir: &DataDir) -> Result<Connections, NodeError> {
+fn connections(config: &NodeConfig, dir: &DataDir) -> Result<ConnectionLimits, NodeError> {
     let limit = descriptors::limit()
         .map_err(|error| NodeError::Machine { text: format!("the limit of open files cannot be read: {error}") })?;
     let fitting = descriptors::connections(limit, dir.view().cores(), config.connections_max);
-    Ok(Connections { peers: fitting.peers.min(PEER_CONNECTIONS_MAX), ..fitting })
+    Ok(ConnectionLimits { peers: fitting.peers.min(PEER_CONNECTIONS_MAX), ..fitting })
 }
 
 /// A core's thread.
@@ -284,42 +291,43 @@ fn start_cores(
     config: &NodeConfig,
     dir: &Arc<DataDir>,
     listeners: Listeners,
-    entry: &Entry,
-    (clock, writes): (Clock, &Writes),
-    ending: &Ending,
+    params: &NodeStartParams,
+    (clock, writes): (CoreClock, &WriteWatchdog),
+    shutdown: &NodeShutdown,
 ) -> Result<Vec<CoreThread>, NodeError> {
     let cores = dir.view().cores();
-    let start = draw()?[0];
+    let start = random_seed()?[0];
     let directory = last_start::detect_copy(dir.view());
     if directory == 0 {
-        last_start::note_original(dir.view());
+        last_start::record_original(dir.view());
     }
     // Only now, since it changes the times by which a copy is told.
-    disk::allocation::complete_log(dir.view());
+    disk::allocation::allocate_log(dir.view());
     let read_faults = ReadFaults::default();
-    let new_files = NewFiles::new(dir.view().drives().map(|(drive, _)| drive));
+    let new_files = FileCreations::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
-    let of_clients = ConnectionCounts::new(connections_a_client(config, connections.clients));
-    let own_cpus = config.own_cpus();
-    let other_cpus = (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::of_cpus)?;
+    let client_counts = ConnectionCounts::new(connections_per_client(config, connections.clients));
+    let own_cpus = config.pinned_cpus();
+    let other_cpus =
+        (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::from_affinity)?;
     let (ready_sender, ready) = mpsc::channel();
     let mut listeners = Some(CoreListeners {
         client: listeners.client,
         peer: listeners.peer,
-        guests: listeners.guests,
+        handover: listeners.handover,
         own_addresses: own_addresses(config),
         clients_max: usize::try_from(connections.clients).unwrap_or(usize::MAX),
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });
-    let (mut threads, mut goes) = (Vec::new(), Vec::new());
+    let (mut threads, mut go_senders) = (Vec::new(), Vec::new());
     let endpoints = link::mesh(cores);
-    join::seek_later(config, &endpoints[0]);
+    join::schedule_discovery(config, &endpoints[0]);
     for (endpoint, core) in endpoints.into_iter().zip(0..) {
         let (go_sender, go) = mpsc::channel();
-        let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| OwnCpu { cpu, polls: config.poll });
+        let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| PinnedCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
             cpus: own_cpu.zip(other_cpus.clone()),
-            config: shard_config(config, entry, core, cores, directory)?,
+            config: shard_config(config, params, core, cores, directory)?,
             cluster: config.cluster,
             dir: dir.clone(),
             flush: flush_method(config.flush),
@@ -327,15 +335,15 @@ fn start_cores(
             writes: writes.clone(),
             new_files: new_files.clone(),
             read_faults: read_faults.clone(),
-            ending: ending.clone(),
+            shutdown: shutdown.clone(),
             endpoint,
             start,
             listeners: listeners.take(),
-            keys: entry.keys.clone(),
+            keys: params.keys.clone(),
             key_file: config.key_file().map(Path::to_owned),
-            connections: of_clients.clone(),
+            connections: client_counts.clone(),
             client_percent: config.client_percent,
-            refusal_of_peers: obstacles::of_volatile_storage(config).map(|finding| finding.text),
+            volatile_storage_error: obstacles::check_volatile_storage(config).map(|finding| finding.text),
             ready: ready_sender.clone(),
             go,
         };
@@ -343,12 +351,12 @@ fn start_cores(
         match executor::spawn_on(&name, own_cpu, move || run_core(core_start)) {
             Ok(handle) => threads.push(CoreThread { core, handle }),
             Err(error) => {
-                drop(goes);
-                end_early(threads);
+                drop(go_senders);
+                join_cores(threads);
                 return Err(NodeError::Machine { text: error.to_string() });
             }
         }
-        goes.push(go_sender);
+        go_senders.push(go_sender);
     }
     drop(ready_sender);
     for _ in 0..cores {
@@ -356,20 +364,20 @@ fn start_cores(
         let silent =
             || NodeError::Fatal { core: 0, text: "a core ended while it recovered: see the log above".to_owned() };
         if let Err(error) = ready.recv().unwrap_or_else(|_| Err(silent())) {
-            drop(goes);
-            end_early(threads);
+            drop(go_senders);
+            join_cores(threads);
             return Err(error);
         }
     }
-    for go in goes {
-        // `watch` notices a core that has ended.
+    for go in go_senders {
+        // `supervise` notices a core that has ended.
         let _ = go.send(());
     }
     Ok(threads)
 }
 
 /// Waits for cores that were not told to continue. They end by themselves.
-fn end_early(threads: Vec<CoreThread>) {
+fn join_cores(threads: Vec<CoreThread>) {
     for thread in threads {
         // The error that is reported came first.
         let _ = thread.handle.join();
@@ -377,18 +385,22 @@ fn end_early(threads: Vec<CoreThread>) {
 }
 
 /// Waits until the node must end or one of its cores has ended, then ends the others.
-fn watch(threads: Vec<CoreThread>, mut key: Option<&mut KeyFile>, ending: &Ending) -> Result<(), NodeError> {
+fn supervise(
+    threads: Vec<CoreThread>,
+    mut key: Option<&mut KeyFile>,
+    shutdown: &NodeShutdown,
+) -> Result<(), NodeError> {
     let mut asked = None;
-    while !ending.is_due() && !threads.iter().any(|thread| thread.handle.is_finished()) {
-        if ending.is_asked() && asked.get_or_insert_with(Instant::now).elapsed() > END_PATIENCE {
+    while !shutdown.is_due() && !threads.iter().any(|thread| thread.handle.is_finished()) {
+        if shutdown.is_requested() && asked.get_or_insert_with(Instant::now).elapsed() > SHUTDOWN_TIMEOUT {
             break;
         }
         thread::sleep(WATCH_INTERVAL);
         if let Some(key) = &mut key {
-            key.look();
+            key.poll();
         }
     }
-    ending.end();
+    shutdown.begin();
     let deadline = Instant::now() + Duration::from_secs(STOP_SECONDS_MAX);
     for CoreThread { core, handle } in threads {
         while !handle.is_finished() {
@@ -399,19 +411,19 @@ fn watch(threads: Vec<CoreThread>, mut key: Option<&mut KeyFile>, ending: &Endin
         }
         if handle.join().is_err() {
             let text = "it panicked: see the log above. Start the node again; no accepted image is lost".to_owned();
-            ending.fail(NodeError::Fatal { core, text });
+            shutdown.fail(NodeError::Fatal { core, text });
         }
     }
     Ok(())
 }
 
-fn connections_a_client(config: &NodeConfig, clients_max: u64) -> usize {
+fn connections_per_client(config: &NodeConfig, clients_max: u64) -> usize {
     usize::try_from(clients_max * u64::from(config.client_percent) / 100).unwrap_or(usize::MAX)
 }
 
 fn shard_config(
     config: &NodeConfig,
-    entry: &Entry,
+    params: &NodeStartParams,
     core: u16,
     cores: u16,
     directory: u64,
@@ -422,9 +434,9 @@ fn shard_config(
         peer_address: member.peer,
     });
     Ok(ShardConfig {
-        address: Address { node: config.node_id(), core: CoreId(core) },
+        address: CoreAddress { node: config.node_id(), core: CoreId(core) },
         cores,
-        entropy: if core == 0 { entry.entropy } else { draw()? },
+        entropy: if core == 0 { params.entropy } else { random_seed()? },
         directory,
         members: members.collect(),
         copies: config.copies,
@@ -435,17 +447,17 @@ fn shard_config(
         reserve_bytes: config.reserve_bytes,
         upload_idle_us: config.upload_idle_seconds * 1_000_000,
         session_idle_ms: config.session_idle_seconds * 1_000,
-        version: Version::OWN,
+        version: Version::CURRENT,
         scrub_pass_us: config.scrub_seconds.unwrap_or(24 * 3600) * 1_000_000,
         scrub_stretches: config.scrub_seconds.is_none(),
         drives_only: config.drives_only,
         copy_bytes_per_second: config.copy_bytes_per_second,
-        beginning: entry.beginning,
+        start_mode: params.beginning,
     })
 }
 
 /// Four random numbers from the system.
-fn draw() -> Result<[u64; 4], NodeError> {
+fn random_seed() -> Result<[u64; 4], NodeError> {
     let mut drawn = [0; 4];
     for number in &mut drawn {
         *number = getrandom::u64()

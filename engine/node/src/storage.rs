@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use disk::SmallFiles;
 use disk::error::{is_device_fault, is_forbidden, is_no_descriptor, is_no_space};
-use disk::remains::Remains;
+use disk::remains::DirtyBlocks;
 use link::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
@@ -20,8 +20,8 @@ use logic::seam::io::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
-use crate::core::buffers::{BufferUse, Use};
-use crate::core::new_files::NewFile;
+use crate::core::buffers::{BufferPurpose, BufferUse};
+use crate::core::new_files::FileCreation;
 use crate::core::{Core, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL_US};
 
@@ -30,7 +30,7 @@ type Sector = Box<[u8; SECTOR_BYTES]>;
 /// `Effect::ChunkWrite`.
 pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunks: Vec<(BufId, [u8; SLOT_BYTES])>) {
     let own = core.clone();
-    let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, Use::Store)).collect();
+    let used: Vec<_> = chunks.iter().map(|&(buf, _)| own.buffers.use_for(buf, BufferPurpose::Store)).collect();
     let parts = used.iter().zip(chunks).map(|(used, (_, slot))| (used.chunk().clone(), slot)).collect();
     let id = drive_of(extent.file);
     if core.writes.is_retired(id) {
@@ -38,7 +38,7 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
         return used.iter().for_each(BufferUse::set_stored);
     }
     core.drives[&id].writes.borrow_mut().insert(ticket, used);
-    core.operate("chunk write", async move {
+    core.spawn_operation("chunk write", async move {
         let drive = &own.drives[&id];
         let _write = own.writes.begin(id);
         let _operation = drive.writing.begin();
@@ -59,13 +59,13 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
     let own = core.clone();
     let file = extents[0].file;
     let id = drive_of(file);
-    core.operate("overwriting of erased bytes", async move {
-        let overwritten = match find_remains(&own, &extents, reserve_bytes).await {
+    core.spawn_operation("overwriting of erased bytes", async move {
+        let overwritten = match find_dirty_blocks(&own, &extents, reserve_bytes).await {
             // Logic is about to hear of it.
             Ok(_) if own.writes.is_retired(id) => return,
-            Ok(remains) => {
-                let _write = (!remains.is_empty()).then(|| (own.writes.begin(id), own.drives[&id].writing.begin()));
-                match remains.overwrite().await {
+            Ok(dirty) => {
+                let _write = (!dirty.is_empty()).then(|| (own.writes.begin(id), own.drives[&id].writing.begin()));
+                match dirty.overwrite().await {
                     Err(error) if !is_no_space(&error) => {
                         return failed_in(&own, file, "overwrite erased bytes", &error);
                     }
@@ -87,24 +87,24 @@ pub(crate) fn overwrite(core: &Rc<Core>, extents: Vec<Extent>, reserve_bytes: u6
 }
 
 /// Where a file shares its blocks with a copy, zeros need space. They must not take the reserve.
-async fn find_remains(core: &Core, extents: &[Extent], reserve_bytes: u64) -> io::Result<Remains> {
+async fn find_dirty_blocks(core: &Core, extents: &[Extent], reserve_bytes: u64) -> io::Result<DirtyBlocks> {
     let file = extents[0].file;
-    let remains = Remains::find(&core.chunks.path(file), extents).await?;
-    let may_write = remains.is_empty()
-        || core.chunks.room(drive_of(file)).await?.free_bytes > reserve_bytes
+    let dirty = DirtyBlocks::find(&core.chunks.path(file), extents).await?;
+    let may_write = dirty.is_empty()
+        || core.chunks.free_space(drive_of(file)).await?.free_bytes > reserve_bytes
         || core.chunks.allocate(file, reserve_bytes).await?;
-    if may_write { Ok(remains) } else { Err(io::ErrorKind::StorageFull.into()) }
+    if may_write { Ok(dirty) } else { Err(io::ErrorKind::StorageFull.into()) }
 }
 
 /// `Effect::FileCreate`.
 pub(crate) fn file_create(core: &Rc<Core>, file: FileId, reserve_bytes: u64) {
     let own = core.clone();
-    core.operate("chunk file creation", async move {
+    core.spawn_operation("chunk file creation", async move {
         let signature = match getrandom::u64() {
             Ok(signature) => signature,
             Err(error) => return fatal(&own, "draw a random number", &io::Error::other(error)),
         };
-        let Some(_new_file) = claim_room(&own, drive_of(file), reserve_bytes).await else {
+        let Some(_new_file) = reserve_space(&own, drive_of(file), reserve_bytes).await else {
             return own.inputs.push(Input::FileCreated { file, result: Err(DiskError::NoSpace) });
         };
         let _operation = own.drives[&drive_of(file)].writing.begin();
@@ -121,20 +121,20 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId, reserve_bytes: u64) {
 }
 
 /// Waits until a new file is sure to leave the reserve, beside those of other cores. `None` if it would not.
-async fn claim_room(core: &Core, drive: DriveId, reserve_bytes: u64) -> Option<NewFile<'_>> {
+async fn reserve_space(core: &Core, drive: DriveId, reserve_bytes: u64) -> Option<FileCreation<'_>> {
     loop {
         let new_file = core.new_files.begin(drive);
         let measuring = core.drives[&drive].writing.begin();
         // If this fails, the creation tells why.
-        let Ok(room) = core.chunks.room(drive).await else { return Some(new_file) };
+        let Ok(space) = core.chunks.free_space(drive).await else { return Some(new_file) };
         drop(measuring);
-        let files = room.free_bytes.saturating_sub(reserve_bytes) / FILE_BYTES;
+        let files = space.free_bytes.saturating_sub(reserve_bytes) / FILE_BYTES;
         if files > new_file.earlier {
             return Some(new_file);
         }
         if files == 0 {
             // Logic tries again when there is more room than it knows of.
-            core.inputs.push(Input::Space { drive, room });
+            core.inputs.push(Input::FreeSpaceMeasured { drive, free_space: space });
             return None;
         }
         drop(new_file);
@@ -145,7 +145,7 @@ async fn claim_room(core: &Core, drive: DriveId, reserve_bytes: u64) -> Option<N
 /// `Effect::FileOpen`.
 pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64, reserve_bytes: u64) {
     let own = core.clone();
-    core.operate("opening of a chunk file", async move {
+    core.spawn_operation("opening of a chunk file", async move {
         let _operation = own.drives[&drive_of(file)].writing.begin();
         let opened = match own.chunks.allocate(file, reserve_bytes).await {
             Ok(true) => own.chunks.open(file, signature).await,
@@ -167,7 +167,7 @@ pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64, reserve_b
 /// `Effect::FileClose`.
 pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: Vec<u8>, is_list: bool) {
     let own = core.clone();
-    core.operate("closing of a chunk file", async move {
+    core.spawn_operation("closing of a chunk file", async move {
         let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.close_file(file, signature, &table, is_list).await {
             Ok(()) => own.inputs.push(Input::FileClosed { file }),
@@ -179,7 +179,7 @@ pub(crate) fn file_close(core: &Rc<Core>, file: FileId, signature: u64, table: V
 /// `Effect::FileRemove`.
 pub(crate) fn file_remove(core: &Rc<Core>, file: FileId) {
     let own = core.clone();
-    core.operate("removal of a chunk file", async move {
+    core.spawn_operation("removal of a chunk file", async move {
         let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.remove(file).await {
             Ok(()) => own.inputs.push(Input::FileRemoved { file }),
@@ -191,7 +191,7 @@ pub(crate) fn file_remove(core: &Rc<Core>, file: FileId) {
 /// `Effect::LogFlush`.
 pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<SegmentId>, writes: Vec<LogWrite>) {
     let own = core.clone();
-    core.operate("log flush", async move {
+    core.spawn_operation("log flush", async move {
         let _write = own.writes.begin(DriveId(0));
         match own.group_files().log.flush_and_drop(writes, drop_from).await {
             Ok(()) => own.inputs.push(Input::LogFlushed { ticket }),
@@ -203,7 +203,7 @@ pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<Segme
 /// `Effect::SegmentPrepare`.
 pub(crate) fn segment_prepare(core: &Rc<Core>, segment: SegmentId, header: Sector) {
     let own = core.clone();
-    core.operate("segment preparation", async move {
+    core.spawn_operation("segment preparation", async move {
         match own.group_files().log.prepare(segment, header).await {
             Ok(result) => own.inputs.push(Input::SegmentPrepared { segment, result }),
             Err(error) => fatal(&own, "create a log segment", &error),
@@ -214,7 +214,7 @@ pub(crate) fn segment_prepare(core: &Rc<Core>, segment: SegmentId, header: Secto
 /// `Effect::SegmentsRetire`.
 pub(crate) fn segments_retire(core: &Rc<Core>, end: SegmentId) {
     let own = core.clone();
-    core.operate("segment retirement", async move {
+    core.spawn_operation("segment retirement", async move {
         if let Err(error) = own.group_files().log.retire(end).await {
             fatal(&own, "recycle log segments", &error);
         }
@@ -230,9 +230,9 @@ pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
             SmallWrite::Identity(ticket, bytes) => match files.write_identity(bytes.clone()).await {
                 // A member only raises its floor. That can wait, and the node must go on to free space.
-                Err(error) if is_shortage(&error) && core.belonging.get().cluster != ClusterId::UNKNOWN => {
+                Err(error) if is_shortage(&error) && core.membership.get().cluster != ClusterId::UNKNOWN => {
                     tracing::warn!(%error, "cannot note a newer version in the data directory; trying again");
-                    core.attend("identity", write_later(core.clone(), SmallWrite::Identity(ticket, bytes)));
+                    core.spawn_background("identity", write_later(core.clone(), SmallWrite::Identity(ticket, bytes)));
                     continue;
                 }
                 written => (written, Input::IdentityWritten { ticket }),
@@ -279,8 +279,8 @@ pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
         if let Some(path) = core.chunks.missing(drive, &mut next).await {
             return drives::fail(&core, drive, &format!("{} was deleted, moved or unmounted", path.display()));
         }
-        match core.chunks.room(drive).await {
-            Ok(room) => core.inputs.push(Input::Space { drive, room }),
+        match core.chunks.free_space(drive).await {
+            Ok(space) => core.inputs.push(Input::FreeSpaceMeasured { drive, free_space: space }),
             Err(error) if drive != DriveId(0) && is_device_fault(&error) => {
                 drives::fail(&core, drive, &format!("cannot read its free space: {error}"));
             }

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, own_host, shape};
-use node::{ErrorKind, NodeConfig, NodeError, StopHandle, run};
-use proto::client::{ClientRequest, Target};
+use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle, run};
+use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, decode_peer_welcome, encode_client_request, encode_peer_hello, encode_peer_message};
 use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId, RequestId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
-use proto::peer::{Bootstrap, Lane, LeaderRequest, PeerHello, PeerMessage, PeerWelcome};
-use proto::versions::{Span, Version};
+use proto::peer::{BootstrapMessage, Lane, LeaderRequest, PeerHello, PeerMessage, PeerWelcome};
+use proto::versions::{Version, VersionRange};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn config(dir: &tempfile::TempDir) -> NodeConfig {
     let host = own_host();
@@ -35,7 +35,7 @@ fn config(dir: &tempfile::TempDir) -> NodeConfig {
 }
 
 /// Runs a node that must refuse to start. Its error must be one line, have this kind, and contain `part`.
-fn check(config: NodeConfig, kind: ErrorKind, part: &str) -> NodeError {
+fn check(config: NodeConfig, kind: NodeErrorKind, part: &str) -> NodeError {
     let error = run(config, StopHandle::new()).unwrap_err();
     let text = error.to_string();
     assert_eq!(error.kind(), kind, "{text}");
@@ -55,11 +55,15 @@ fn taken_port_is_reported_before_anything_starts() {
     let dir = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
-    check(NodeConfig { client: address.clone(), ..config(&dir) }, ErrorKind::Listen, "another process already listens");
-    check(NodeConfig { peer: address, ..config(&dir) }, ErrorKind::Listen, "cannot listen for peers");
+    check(
+        NodeConfig { client: address.clone(), ..config(&dir) },
+        NodeErrorKind::Listen,
+        "another process already listens",
+    );
+    check(NodeConfig { peer: address, ..config(&dir) }, NodeErrorKind::Listen, "cannot listen for peers");
     check(
         NodeConfig { peer: "192.0.2.1:7500".into(), ..config(&dir) },
-        ErrorKind::Listen,
+        NodeErrorKind::Listen,
         "not an address of this machine",
     );
     assert!(!dir.path().join("data").exists());
@@ -77,18 +81,18 @@ fn directory_in_use_of_another_node_of_other_cores_or_not_ours_is_refused() {
     while !own.data.join("identity").exists() {
         std::thread::yield_now();
     }
-    assert!(matches!(check(config(&dir), ErrorKind::Data, "in use by pid"), NodeError::DataInUse { .. }));
+    assert!(matches!(check(config(&dir), NodeErrorKind::Data, "in use by pid"), NodeError::DataInUse { .. }));
     stop.stop();
     running.join().unwrap().unwrap();
-    check(NodeConfig { node: 2, ..own.clone() }, ErrorKind::Data, "belongs to node 1");
+    check(NodeConfig { node: 2, ..own.clone() }, NodeErrorKind::Data, "belongs to node 1");
     let remedy = format!("start the node with `cores = {}`", own.cores);
-    check(NodeConfig { cores: own.cores - 1, ..own.clone() }, ErrorKind::Data, &remedy);
+    check(NodeConfig { cores: own.cores - 1, ..own.clone() }, NodeErrorKind::Data, &remedy);
     run_once(&own);
 
     let foreign = dir.path().join("foreign");
     fs::create_dir(&foreign).unwrap();
     fs::write(foreign.join("thesis.tex"), "x").unwrap();
-    check(NodeConfig { data: foreign.clone(), ..own }, ErrorKind::Data, "not a data directory");
+    check(NodeConfig { data: foreign.clone(), ..own }, NodeErrorKind::Data, "not a data directory");
     assert_eq!(fs::read_dir(&foreign).unwrap().count(), 1, "nothing was added to it");
 }
 
@@ -96,7 +100,7 @@ fn directory_in_use_of_another_node_of_other_cores_or_not_ours_is_refused() {
 fn configuration_and_lost_identity_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let own = config(&dir);
-    check(NodeConfig { copies: 8, ..own.clone() }, ErrorKind::Config, "copies = 8: must be 0 to 7");
+    check(NodeConfig { copies: 8, ..own.clone() }, NodeErrorKind::Config, "copies = 8: must be 0 to 7");
     let stop = StopHandle::new();
     let running = {
         let (own, stop) = (own.clone(), stop.clone());
@@ -109,14 +113,14 @@ fn configuration_and_lost_identity_are_refused() {
     stop.stop();
     running.join().unwrap().unwrap();
     fs::remove_file(own.data.join("identity")).unwrap();
-    check(own, ErrorKind::Recovery, "no identity file");
+    check(own, NodeErrorKind::Recovery, "no identity file");
 }
 
 #[test]
 fn node_survives_garbage_and_every_truncation_of_valid_frames() {
     let cluster = Cluster::start_for_hostile_peers(1);
     let (client, peer) = (cluster.client_addresses().remove(0), cluster.peer_addresses().remove(0));
-    let options = || Options { deadline: Some(PATIENCE), ..Options::new([client.clone()]) };
+    let options = || Options { deadline: Some(TIMEOUT), ..Options::new([client.clone()]) };
     Client::new(options()).unwrap().register("bob").unwrap();
     for address in [&client, &peer] {
         for seed in 0..4 {
@@ -138,14 +142,14 @@ fn node_survives_garbage_and_every_truncation_of_valid_frames() {
     stream.write_all(&hello).unwrap();
     stream.write_all(&[0x5a; 4096]).unwrap();
     let mut answers = Vec::new();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.read_to_end(&mut answers).unwrap();
     assert!(contains(&answers, b"not a Heliograph frame"), "a failure says why before the end");
 
     let sender = Sender::connect(options(), "alice").unwrap();
     sender.send(Image::from_bytes(image(1, 1 << 20), "x").to(["bob"])).unwrap();
     let mut inbox = Inbox::open(options(), "bob").unwrap();
-    assert!(inbox.receive(PATIENCE).unwrap().unwrap().bytes == image(1, 1 << 20));
+    assert!(inbox.receive(TIMEOUT).unwrap().unwrap().bytes == image(1, 1 << 20));
     cluster.stop();
 }
 
@@ -161,7 +165,7 @@ fn peer_of_another_cluster_is_refused_with_its_request_and_one_of_this_cluster_i
         matches!(leader.0, 1 | 2) && status.iter().all(|node| node.leader == leader)
     });
     // The requests below are sent only once, so the leader must serve already.
-    let options = Options { deadline: Some(PATIENCE), ..Options::new([cluster.client_addresses().remove(0)]) };
+    let options = Options { deadline: Some(TIMEOUT), ..Options::new([cluster.client_addresses().remove(0)]) };
     let mut client = Client::new(options).unwrap();
     client.register("alice").unwrap();
     let status = cluster.status().remove(0);
@@ -184,14 +188,14 @@ fn peer_of_another_cluster_is_refused_with_its_request_and_one_of_this_cluster_i
 
 /// A newcomer's link is there before the node knows it as a member. From then on its messages count.
 #[test]
-fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
+fn messages_of_a_newcomer_count_on_its_open_connection_once_it_is_a_member() {
     let cluster = Cluster::start_for_hostile_peers(1);
     cluster.wait_until("the node leads", |status| status[0].leader == NodeId(1));
     let (at, ours) = (cluster.peer_addresses().remove(0), cluster.status().remove(0).cluster);
     let hello = hello_of(9, ours, NodeId(1));
     let (welcome, mut stream) = register_as_peer(&at, hello.clone(), "mallory");
     assert!(matches!(welcome, PeerWelcome::Welcome { .. }), "{welcome:?}");
-    let question = Bootstrap::Rejoin {
+    let query = BootstrapMessage::Rejoin {
         keeps_last_copies: true,
         node: NodeId(9),
         nonce: 7,
@@ -200,7 +204,7 @@ fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
         client_address: "127.0.0.1:1".to_owned(),
         peer_address: "127.0.0.1:2".to_owned(),
         joins: true,
-        span: Span { floor: Version::OWN, runs: Version::OWN },
+        versions: VersionRange { min_version: Version::CURRENT, running: Version::CURRENT },
     };
     let mut say = |message: PeerMessage| {
         let mut bytes = Vec::new();
@@ -209,7 +213,7 @@ fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
     };
     // A leader that has just been elected may drop the question, so this repeats it, as a real node does.
     cluster.wait_until("node 9 is a member", |status| {
-        say(PeerMessage::Bootstrap(question.clone()));
+        say(PeerMessage::Bootstrap(query.clone()));
         status[0].ring.member(NodeId(9)).is_some()
     });
     let body = LeaderRequest::Register { name: "bob".to_owned(), seal: String::new() };
@@ -233,7 +237,7 @@ fn register_as_peer(at: &str, hello: PeerHello, name: &str) -> (PeerWelcome, Tcp
         PeerMessage::Request { origin: hello.source, request: RequestId(1), hops: 1, is_repeat: false, body, by: None };
     encode_peer_message(&mut Encoder::new(), hello.source, hello.target, &message, 0, &mut bytes);
     let mut stream = TcpStream::connect(at).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(&bytes).unwrap();
     let mut header = [0; FRAME_HEADER_BYTES];
     stream.read_exact(&mut header).unwrap();
@@ -247,14 +251,14 @@ fn register_as_peer(at: &str, hello: PeerHello, name: &str) -> (PeerWelcome, Tcp
 fn client_that_does_not_read_its_answers_is_closed_and_the_others_are_served() {
     let cluster = Cluster::start_for_hostile_peers(1);
     let client = cluster.client_addresses().remove(0);
-    let options = || Options { deadline: Some(PATIENCE), ..Options::new([client.clone()]) };
+    let options = || Options { deadline: Some(TIMEOUT), ..Options::new([client.clone()]) };
     Client::new(options()).unwrap().register("bob").unwrap();
     let mut stream = TcpStream::connect(&client).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(&frames_of_client()).unwrap();
-    let questions = status_frame().repeat(1000);
+    let queries = status_frame().repeat(1000);
     // 100 MB of questions: far more than sockets and queues take.
-    let asked = (0..1000).take_while(|_| stream.write_all(&questions).is_ok()).count();
+    let asked = (0..1000).take_while(|_| stream.write_all(&queries).is_ok()).count();
     assert!(asked < 1000, "still taken after {asked} thousand questions");
     assert!(Client::new(options()).unwrap().status().is_ok());
     cluster.stop();
@@ -269,7 +273,7 @@ fn frames_of_client() -> Vec<u8> {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
+        target: CoreSelector::Any,
         credentials: Vec::new(),
     };
     let mut bytes = Vec::new();
@@ -284,7 +288,7 @@ fn status_frame() -> Vec<u8> {
 }
 
 fn peer_hello() -> Vec<u8> {
-    let target = Address { node: NodeId(1), core: CoreId(shape().cores - 1) };
+    let target = CoreAddress { node: NodeId(1), core: CoreId(shape().cores - 1) };
     hello_bytes(&PeerHello { target, ..hello_of(9, ClusterId(5), NodeId(1)) })
 }
 
@@ -294,10 +298,10 @@ fn hello_of(node: u64, cluster: ClusterId, target: NodeId) -> PeerHello {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         cluster,
-        source: Address { node: NodeId(node), core: CoreId(0) },
+        source: CoreAddress { node: NodeId(node), core: CoreId(0) },
         incarnation: Incarnation(1),
-        start: 1,
-        target: Address { node: target, core: CoreId(0) },
+        boot_id: 1,
+        target: CoreAddress { node: target, core: CoreId(0) },
         lane: Lane::Control,
         address: String::new(),
     }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, shape};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn options(nodes: Vec<String>) -> Options {
-    Options { deadline: Some(PATIENCE), ..Options::new(nodes) }
+    Options { deadline: Some(TIMEOUT), ..Options::new(nodes) }
 }
 
 fn receive(inbox: &mut Inbox) -> client::Delivery {
-    inbox.receive(PATIENCE).unwrap().expect("an image within the time")
+    inbox.receive(TIMEOUT).unwrap().expect("an image within the time")
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledg
         assert!(delivery.bytes == image(seed as u64, bytes), "image {seed} differs");
         inbox.acknowledge(delivery.head.seq).unwrap();
     }
-    assert!(inbox.flush(PATIENCE).unwrap());
+    assert!(inbox.flush(TIMEOUT).unwrap());
     cluster.wait_until("the bytes are freed everywhere", |status| {
         status.iter().all(|node| node.cores.iter().all(|core| core.image_bytes == 0))
     });
@@ -100,7 +100,7 @@ fn stopped_node_has_released_its_ports_and_directory() {
         cluster.stop_node(0);
         // Without the retries of `Listeners::bind`.
         for address in cluster.client_addresses().into_iter().chain(cluster.peer_addresses()) {
-            drop(link::Bound::bind(address.parse().unwrap()).unwrap());
+            drop(link::BoundPort::bind(address.parse().unwrap()).unwrap());
         }
         cluster.start_node(0);
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, UNEXPECTED_DISCARD, image};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CHUNKS: usize = 3;
 
 /// Collects what is traced.
@@ -64,13 +64,13 @@ fn chunk_is_stored_and_sent_from_the_address_it_was_received_at() {
         .init();
     // The bytes must go on to another node.
     let cluster = Cluster::start(3);
-    let options = || Options { deadline: Some(PATIENCE), ..Options::new(cluster.client_addresses()) };
+    let options = || Options { deadline: Some(TIMEOUT), ..Options::new(cluster.client_addresses()) };
     Client::new(options()).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(), "alice").unwrap();
     let bytes = image(3, CHUNKS << 20);
     let receipt = sender.send(Image::from_bytes(bytes.clone(), "x").to(["bob"])).unwrap();
     let mut inbox = Inbox::open(options(), "bob").unwrap();
-    assert!(inbox.receive(PATIENCE).unwrap().unwrap().bytes == bytes);
+    assert!(inbox.receive(TIMEOUT).unwrap().unwrap().bytes == bytes);
     drop((inbox, sender));
     let holders = receipt.holders.len();
     cluster.stop();

@@ -27,7 +27,7 @@ pub fn size<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
             "t" | "tb" | "ti" | "tib" => 40,
             _ => return None,
         };
-        times(number, 1 << shift)
+        scale_decimal(number, 1 << shift)
     });
     let bytes = bytes.ok_or_else(|| format!("{text:?} is not a size: use 1048576, 512K, 64M or 1.5G"))?;
     T::try_from(bytes).map_err(|_| format!("{text} is too large"))
@@ -54,7 +54,7 @@ pub fn duration(text: &str, plain: Duration) -> Result<Duration, String> {
             "y" | "year" | "years" => 365 * DAYS,
             _ => return Err(wrong()),
         };
-        nanos = nanos.saturating_add(times(number, unit.as_nanos()).ok_or_else(wrong)?);
+        nanos = nanos.saturating_add(scale_decimal(number, unit.as_nanos()).ok_or_else(wrong)?);
         if more.is_empty() {
             return u64::try_from(nanos).map(Duration::from_nanos).map_err(|_| too_long());
         }
@@ -94,19 +94,19 @@ pub fn whole<T: TryFrom<u64>>(
 
 /// A size in a file: a number, or text with a unit.
 pub fn size_key<'de, D: Deserializer<'de>, T: TryFrom<u128>>(key: D) -> Result<T, D::Error> {
-    size(&key.deserialize_any(Typed("a size, such as 1048576 or \"64M\""))?).map_err(de::Error::custom)
+    size(&key.deserialize_any(TextVisitor("a size, such as 1048576 or \"64M\""))?).map_err(de::Error::custom)
 }
 
 /// Whole seconds in a file: a number, or text with a unit.
 pub fn seconds_key<'de, D: Deserializer<'de>>(key: D) -> Result<u64, D::Error> {
-    let text = key.deserialize_any(Typed("a duration, such as 3600 or \"1h\""))?;
+    let text = key.deserialize_any(TextVisitor("a duration, such as 3600 or \"1h\""))?;
     whole(SECONDS, 0..=u64::MAX)(&text).map_err(de::Error::custom)
 }
 
 /// Takes a value as it would be typed after a flag. It holds what is expected.
-struct Typed(&'static str);
+struct TextVisitor(&'static str);
 
-impl Visitor<'_> for Typed {
+impl Visitor<'_> for TextVisitor {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -136,7 +136,7 @@ fn split(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// A decimal number of `unit`, rounded up. No floats: they lose the last digits of a large size.
-fn times(number: &str, unit: u128) -> Option<u128> {
+fn scale_decimal(number: &str, unit: u128) -> Option<u128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
     let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;

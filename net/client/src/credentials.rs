@@ -66,7 +66,7 @@ impl KeySource {
 
 impl KeySource {
     /// The key of a client of the same cluster that has this token, 64 hex digits.
-    pub fn of_client(&self, token: &str) -> Result<KeySource, KeyError> {
+    pub fn with_client_token(&self, token: &str) -> Result<KeySource, KeyError> {
         let text = match self {
             KeySource::File(path) => read_key_file(path)?,
             KeySource::Text(text) => text.to_string(),
@@ -198,7 +198,7 @@ impl Credentials {
     }
 
     /// Why those who trust the same authorities would refuse the own certificate now, with the remedy.
-    pub fn fault_of_certificate(&self) -> Option<String> {
+    pub fn certificate_problem(&self) -> Option<String> {
         let (certificate, verifier) = (self.certificate()?, self.verifier());
         let error = match verifier {
             Ok(verifier) => verifier.verify_client_cert(certificate, &[], UnixTime::now()).err()?,

@@ -10,22 +10,22 @@ const USUAL_MODE: u32 = 0o666;
 
 /// The permissions of unfinished and finished files in one folder.
 #[derive(Clone, Debug, Default)]
-pub struct Drafts {
+pub struct DraftPermissions {
     finished: Option<Permissions>, // none if the filesystem cannot change them
 }
 
-impl Drafts {
+impl DraftPermissions {
     /// Learns them from an empty file, which it makes and removes.
-    pub fn in_folder(folder: &Path) -> io::Result<Drafts> {
+    pub fn in_folder(folder: &Path) -> io::Result<DraftPermissions> {
         let mut builder = tempfile::Builder::new();
         builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(USUAL_MODE));
-        Drafts::like(builder.tempfile_in(folder)?.as_file())
+        DraftPermissions::from_probe(builder.tempfile_in(folder)?.as_file())
     }
 
     /// `probe` was just created with `USUAL_MODE`.
-    pub(crate) fn like(probe: &File) -> io::Result<Drafts> {
+    pub(crate) fn from_probe(probe: &File) -> io::Result<DraftPermissions> {
         let usual = probe.metadata()?.permissions();
-        Ok(Drafts { finished: probe.set_permissions(usual.clone()).is_ok().then_some(usual) })
+        Ok(DraftPermissions { finished: probe.set_permissions(usual.clone()).is_ok().then_some(usual) })
     }
 
     /// The mode with which to create a file.

@@ -11,8 +11,8 @@ use proto::reasons::Reason;
 use seal::OpenError;
 
 use crate::credentials::{KeyError, KeySource};
-use crate::session::{SessionFailure, Trouble};
-use crate::troubles::Troubles;
+use crate::session::{AddressError, SessionFailure};
+use crate::troubles::AddressErrors;
 
 /// Why a call of the client failed. `Display` is one line for people, with the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -35,20 +35,20 @@ pub enum ClientError {
         reason: NameError,
     },
     /// The session as a whole ended.
-    #[error("{}", failure_line(.0))]
+    #[error("{}", describe_failure(.0))]
     Session(SessionFailure),
     /// The deadline passed.
-    #[error("{what} timed out after {seconds} s{}", troubles_line(.troubles))]
+    #[error("{what} timed out after {seconds} s{}", describe_address_errors(.last_errors))]
     TimedOut {
         /// What the call was doing.
         what: &'static str,
         /// How long it waited.
         seconds: u64,
         /// The last problem with each node.
-        troubles: Troubles,
+        last_errors: AddressErrors,
     },
     /// A node refused permanently.
-    #[error("{}", refusal_line(*.refusal, .text))]
+    #[error("{}", describe_refusal(*.refusal, .text))]
     Refused {
         /// Why.
         refusal: Refusal,
@@ -72,7 +72,7 @@ pub enum ClientError {
         error: io::Error,
     },
     /// A sealed image cannot be opened. It stays in the inbox.
-    #[error("the image at place {seq} from {sender} cannot be opened: {}", unopened_line(.own, .error))]
+    #[error("the image at place {seq} from {sender} cannot be opened: {}", describe_unopened(.own, .error))]
     Unopened {
         /// Its place in the inbox.
         seq: InboxSeq,
@@ -134,7 +134,7 @@ pub enum ClientError {
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// Refused permanently.
-    #[error("{}", refusal_line(*.refusal, .text))]
+    #[error("{}", describe_refusal(*.refusal, .text))]
     Refused {
         /// Why.
         refusal: Refusal,
@@ -144,7 +144,7 @@ pub enum SendError {
     /// No confirmation until the deadline: if it was begun, it may still be accepted later.
     #[error(
         "not accepted within {seconds} s{}{}",
-        troubles_line(.troubles),
+        describe_address_errors(.last_errors),
         if *.begun { "; it may still become accepted" } else { "" }
     )]
     Unconfirmed {
@@ -153,7 +153,7 @@ pub enum SendError {
         /// How long it waited without progress.
         seconds: u64,
         /// The last problem with each node.
-        troubles: Troubles,
+        last_errors: AddressErrors,
     },
     /// The bytes could not be read.
     #[error("{name}: {error}")]
@@ -211,14 +211,14 @@ pub enum SendError {
 impl ClientError {
     /// A finer code for some refusals.
     pub fn reason(&self) -> Option<Reason> {
-        if let ClientError::Refused { refusal, text } = self { Reason::of(*refusal, text) } else { None }
+        if let ClientError::Refused { refusal, text } = self { Reason::from_refusal(*refusal, text) } else { None }
     }
 }
 
 impl SendError {
     /// A finer code for some refusals.
     pub fn reason(&self) -> Option<Reason> {
-        if let SendError::Refused { refusal, text } = self { Reason::of(*refusal, text) } else { None }
+        if let SendError::Refused { refusal, text } = self { Reason::from_refusal(*refusal, text) } else { None }
     }
 
     /// Reading the image failed.
@@ -231,46 +231,46 @@ impl SendError {
 }
 
 /// As part of an error: the likely cause after a colon, or nothing.
-impl fmt::Display for Troubles {
+impl fmt::Display for AddressErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&troubles_line(self))
+        f.write_str(&describe_address_errors(self))
     }
 }
 
 /// The likely cause with its remedy, then what each node said.
-fn troubles_line(troubles: &Troubles) -> String {
-    let list = troubles.list();
-    let cause = match (troubles.cause(), list) {
+fn describe_address_errors(last_errors: &AddressErrors) -> String {
+    let list = last_errors.list();
+    let cause = match (last_errors.cause(), list) {
         (_, []) => return String::new(),
-        (None, [Trouble { address, text, .. }]) => {
-            return format!(": {address}: {} (is the node running, and is this its client address?)", plain(text));
+        (None, [AddressError { address, text, .. }]) => {
+            return format!(": {address}: {} (is the node running, and is this its client address?)", sanitize(text));
         }
-        (Some(refusal), [Trouble { refusal: Some(said), text, .. }]) if refusal == *said => {
-            return format!(": {}", refusal_line(refusal, text));
+        (Some(refusal), [AddressError { refusal: Some(said), text, .. }]) if refusal == *said => {
+            return format!(": {}", describe_refusal(refusal, text));
         }
-        (Some(refusal), _) => refusal_line(refusal, ""),
+        (Some(refusal), _) => describe_refusal(refusal, ""),
         (None, _) => "no node answers: are they running, and are these their client addresses?".to_owned(),
     };
-    let mut told: Vec<String> = list.iter().take(TROUBLES_SHOWN_MAX).map(trouble_words).collect();
-    told.sort_unstable();
-    let more = list.len() - told.len();
+    let mut details: Vec<String> = list.iter().take(ADDRESS_ERRORS_SHOWN_MAX).map(describe_address_error).collect();
+    details.sort_unstable();
+    let more = list.len() - details.len();
     let more = if more > 0 { format!(", and {more} more") } else { String::new() };
-    format!(": {cause} [{}{more}]", told.join(", "))
+    format!(": {cause} [{}{more}]", details.join(", "))
 }
 
 /// What one node said, or why it could not be reached.
-fn trouble_words(trouble: &Trouble) -> String {
-    let said = match trouble.refusal {
-        Some(refusal) if trouble.text.is_empty() => refusal_words(refusal).0.to_owned(),
-        _ => plain(&trouble.text),
+fn describe_address_error(last_error: &AddressError) -> String {
+    let said = match last_error.refusal {
+        Some(refusal) if last_error.text.is_empty() => meaning_and_remedy(refusal).0.to_owned(),
+        _ => sanitize(&last_error.text),
     };
-    format!("{}: {said}", trouble.address)
+    format!("{}: {said}", last_error.address)
 }
 
 /// What a refusal means for people, the node's own words, and what to do.
-pub(crate) fn refusal_line(refusal: Refusal, text: &str) -> String {
-    let (meaning, remedy) = refusal_words(refusal);
-    let text = plain(text);
+pub(crate) fn describe_refusal(refusal: Refusal, text: &str) -> String {
+    let (meaning, remedy) = meaning_and_remedy(refusal);
+    let text = sanitize(text);
     match text.as_str() {
         "" => format!("{meaning}: {remedy}"),
         // These have many causes, so only the text knows the remedy.
@@ -283,12 +283,12 @@ pub(crate) fn refusal_line(refusal: Refusal, text: &str) -> String {
 }
 
 /// Makes text from the network safe for a terminal: one line, no control characters.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(TEXT_CHARACTERS_MAX).collect()
 }
 
 /// What a refusal means, and what to do.
-fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
+fn meaning_and_remedy(refusal: Refusal) -> (&'static str, &'static str) {
     match refusal {
         Refusal::UnknownReceiver => ("unknown receiver", "register it first, or look for the name in `helio list`"),
         Refusal::ImageTooLarge => {
@@ -326,7 +326,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
     }
 }
 
-fn unopened_line(own: &Option<PathBuf>, error: &Option<OpenError>) -> String {
+fn describe_unopened(own: &Option<PathBuf>, error: &Option<OpenError>) -> String {
     let file = own.as_ref().map_or_else(|| "the key file".to_owned(), |path| path.display().to_string());
     let remedy = "or store it as it is with `helio inbox --keep-sealed`";
     match error {
@@ -338,19 +338,19 @@ fn unopened_line(own: &Option<PathBuf>, error: &Option<OpenError>) -> String {
     }
 }
 
-fn failure_line(failure: &SessionFailure) -> String {
+fn describe_failure(failure: &SessionFailure) -> String {
     match failure {
         SessionFailure::WrongCluster { address, text } => {
             format!(
                 "{address}: {}; if the cluster was re-created, start again",
-                refusal_line(Refusal::WrongCluster, text)
+                describe_refusal(Refusal::WrongCluster, text)
             )
         }
         SessionFailure::VersionUnsupported { address, text } => {
-            format!("{address}: {}", refusal_line(Refusal::VersionUnsupported, text))
+            format!("{address}: {}", describe_refusal(Refusal::VersionUnsupported, text))
         }
-        SessionFailure::SessionUnknown { text } => refusal_line(Refusal::SessionUnknown, text),
-        SessionFailure::Superseded { text } => refusal_line(Refusal::Superseded, text),
+        SessionFailure::SessionUnknown { text } => describe_refusal(Refusal::SessionUnknown, text),
+        SessionFailure::Superseded { text } => describe_refusal(Refusal::Superseded, text),
         SessionFailure::UnknownReceiver { name } => {
             format!("no client {name:?} is registered: register it first, unless it is a route")
         }
@@ -358,12 +358,12 @@ fn failure_line(failure: &SessionFailure) -> String {
             "the name has a new inbox ({found}, it was {expected}): start the receiver again, with a new \
              directory if it writes files"
         ),
-        SessionFailure::Refused { refusal, text, .. } => refusal_line(*refusal, text),
+        SessionFailure::Refused { refusal, text, .. } => describe_refusal(*refusal, text),
     }
 }
 
 /// Nodes that one error line lists.
-const TROUBLES_SHOWN_MAX: usize = 7;
+const ADDRESS_ERRORS_SHOWN_MAX: usize = 7;
 /// Characters of a node's text that are shown.
 const TEXT_CHARACTERS_MAX: usize = 300;
 
@@ -372,7 +372,7 @@ mod tests {
     use proto::error::Refusal;
 
     use super::{ClientError, SendError};
-    use crate::session::{SessionFailure, Trouble};
+    use crate::session::{AddressError, SessionFailure};
 
     fn check(error: impl std::fmt::Display, expected: &str) {
         assert_eq!(error.to_string(), expected);
@@ -385,16 +385,24 @@ mod tests {
             SendError::Refused { refusal: Refusal::UnknownReceiver, text: "\"nobody\"\n\x1b[2J".to_owned() },
             "unknown receiver (\"nobody\"  [2J): register it first, or look for the name in `helio list`",
         );
-        let trouble =
-            |refusal, text: &str| Trouble { address: "127.0.0.1:9".to_owned(), refusal, text: text.to_owned() };
-        let only = |refusal, text: &str| [trouble(refusal, text)].into_iter().collect();
+        let last_error =
+            |refusal, text: &str| AddressError { address: "127.0.0.1:9".to_owned(), refusal, text: text.to_owned() };
+        let only = |refusal, text: &str| [last_error(refusal, text)].into_iter().collect();
         check(
-            SendError::Unconfirmed { begun: true, seconds: 60, troubles: only(Some(Refusal::NoLeader), "1 of 3 up") },
+            SendError::Unconfirmed {
+                begun: true,
+                seconds: 60,
+                last_errors: only(Some(Refusal::NoLeader), "1 of 3 up"),
+            },
             "not accepted within 60 s: no majority of the nodes is reachable (1 of 3 up): start the nodes that are down; \
              it may still become accepted",
         );
         check(
-            ClientError::TimedOut { what: "opening a session", seconds: 5, troubles: only(None, "connection refused") },
+            ClientError::TimedOut {
+                what: "opening a session",
+                seconds: 5,
+                last_errors: only(None, "connection refused"),
+            },
             "opening a session timed out after 5 s: 127.0.0.1:9: connection refused (is the node running, and is \
              this its client address?)",
         );
@@ -417,18 +425,18 @@ mod tests {
 
     #[test]
     fn cause_is_followed_by_what_each_node_said() {
-        let trouble = |address: &str, refusal, text: &str| Trouble {
+        let last_error = |address: &str, refusal, text: &str| AddressError {
             address: address.to_owned(),
             refusal,
             text: text.to_owned(),
         };
-        let timed_out = |list: &[Trouble]| ClientError::TimedOut {
+        let timed_out = |list: &[AddressError]| ClientError::TimedOut {
             what: "opening a session",
             seconds: 5,
-            troubles: list.iter().rev().cloned().collect(),
+            last_errors: list.iter().rev().cloned().collect(),
         };
-        let (down, busy) = (trouble("a:1", None, "refused"), trouble("b:1", Some(Refusal::Busy), ""));
-        let silent = trouble("c:1", Some(Refusal::NoLeader), "no\tanswer");
+        let (down, busy) = (last_error("a:1", None, "refused"), last_error("b:1", Some(Refusal::Busy), ""));
+        let silent = last_error("c:1", Some(Refusal::NoLeader), "no\tanswer");
         check(
             timed_out(&[down.clone(), busy, silent.clone()]),
             "opening a session timed out after 5 s: the cluster is busy: try again later [a:1: refused, b:1: the \
@@ -439,7 +447,7 @@ mod tests {
             "opening a session timed out after 5 s: no majority of the nodes is reachable: start the nodes that are \
              down [a:1: refused, c:1: no answer]",
         );
-        let many: Vec<Trouble> = (0..9).map(|number| trouble(&format!("n{number}"), None, "refused")).collect();
+        let many: Vec<AddressError> = (0..9).map(|number| last_error(&format!("n{number}"), None, "refused")).collect();
         check(
             timed_out(&many),
             "opening a session timed out after 5 s: no node answers: are they running, and are these their client \
@@ -452,7 +460,7 @@ mod tests {
     #[test]
     fn every_refusal_has_a_line_of_its_own() {
         let lines: std::collections::BTreeSet<String> =
-            Refusal::ALL.iter().map(|refusal| super::refusal_line(*refusal, "")).collect();
+            Refusal::ALL.iter().map(|refusal| super::describe_refusal(*refusal, "")).collect();
         assert_eq!(lines.len(), Refusal::ALL.len());
     }
 }

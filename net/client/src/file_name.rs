@@ -41,11 +41,11 @@ pub fn name_as_text(name: &OsStr) -> String {
 /// such as `\u001b`. JSON has the same escapes, so a line of JSON keeps its meaning.
 pub fn printable(text: &str) -> Cow<'_, str> {
     // Persian, Indic scripts and emoji are spelled with the two joiners.
-    let is_obeyed = |c: char| c.is_control() || hides_or_turns(c) && !matches!(c, '\u{200c}' | '\u{200d}');
-    if !text.contains(is_obeyed) {
+    let needs_escape = |c: char| c.is_control() || is_invisible_or_bidi(c) && !matches!(c, '\u{200c}' | '\u{200d}');
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
-    text.chars().map(|c| if is_obeyed(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
+    text.chars().map(|c| if needs_escape(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
 }
 
 /// As `printable`, for a local path. Bytes that are not UTF-8 become escapes such as `\xfc`.
@@ -84,25 +84,25 @@ pub(crate) fn portable_name(name: &str) -> String {
 
 fn is_safe(c: char) -> bool {
     let is_refused = matches!(c, '/' | '\\' | ':' | '*' | '?' | '"' | '<' | '>' | '|' | '\u{fffc}' | '\u{fffd}');
-    !c.is_control() && !hides_or_turns(c) && !is_refused
+    !c.is_control() && !is_invisible_or_bidi(c) && !is_refused
 }
 
-fn hides_or_turns(c: char) -> bool {
+fn is_invisible_or_bidi(c: char) -> bool {
     matches!(c,
         '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}')
 }
 
 /// Cuts `name` to `bytes_max` bytes, between two characters, and keeps a short extension.
 fn shorten(name: &str, bytes_max: usize) -> String {
-    with_mark(name, "", bytes_max)
+    with_suffix(name, "", bytes_max)
 }
 
-/// Puts `mark` before the extension of `name`, and cuts what comes before it until all fits into `bytes_max` bytes.
-pub(crate) fn with_mark(name: &str, mark: &str, bytes_max: usize) -> String {
+/// Puts `suffix` before the extension of `name`, and cuts what comes before it until all fits into `bytes_max` bytes.
+pub(crate) fn with_suffix(name: &str, suffix: &str, bytes_max: usize) -> String {
     let dot = name.rfind('.').filter(|&dot| dot > 0 && name.len() - dot <= EXTENSION_BYTES_MAX);
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let end = stem.floor_char_boundary(bytes_max - mark.len() - extension.len());
-    format!("{}{mark}{extension}", &stem[..end])
+    let end = stem.floor_char_boundary(bytes_max - suffix.len() - extension.len());
+    format!("{}{suffix}{extension}", &stem[..end])
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Notices when another folder has taken the place of the one that a path used to lead to.
 //!
-//! While a program runs, a [`Folder`] is the directory that it holds open. Between runs, a folder is its [`Location`], which
+//! While a program runs, a [`OpenFolder`] is the directory that it holds open. Between runs, a folder is its [`Location`], which
 //! [`KnownFolders`] remembers elsewhere: a drive that is not mounted cannot say that it is missing. Nothing is written into the
 //! folder, so it may be read-only.
 
@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
-pub use self::location::Location;
-use self::notes::{Note, Subject};
+pub use self::location::FolderLocation;
+use self::notes::{LocationFile, LocationKind};
 use crate::file_name::printable_path;
 
 /// Remembers where paths led, and where drives were mounted. Any number of processes may share it.
@@ -30,7 +30,7 @@ pub struct KnownFolders {
 
 impl KnownFolders {
     /// Keeps its notes in `$HELIO_KNOWN_FOLDERS`, or else in `heliograph/folders` of `$XDG_STATE_HOME` or `~/.local/state`.
-    pub fn of_user() -> KnownFolders {
+    pub fn for_user() -> KnownFolders {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let state = variable("XDG_STATE_HOME").filter(|path| path.is_absolute());
         let state = state.or_else(|| Some(variable("HOME")?.join(".local/state")));
@@ -45,19 +45,19 @@ impl KnownFolders {
     /// Fails with [`Replaced`] if the path leads elsewhere than it did, or into the bare mount point of a known drive. The folder need
     /// not exist.
     pub fn check(&self, path: &Path) -> io::Result<()> {
-        self.compare(&absolute(path)?, &Location::of(path)?)
+        self.compare(&absolute(path)?, &FolderLocation::from_path(path)?)
     }
 
     /// Opens a folder that passes `check`, and remembers it.
-    pub fn open(&self, path: &Path) -> io::Result<Folder> {
+    pub fn open(&self, path: &Path) -> io::Result<OpenFolder> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let handle = match rustix::fs::open(path, flags, Mode::empty()) {
             Ok(handle) => File::from(handle),
             Err(error) => return self.check(path).and(Err(error.into())),
         };
-        let folder = Folder { given: path.to_owned(), absolute: absolute(path)?, handle };
+        let folder = OpenFolder { given: path.to_owned(), absolute: absolute(path)?, handle };
         folder.check()?;
-        let location = Location::of_open(&folder.handle, path)?;
+        let location = FolderLocation::from_handle(&folder.handle, path)?;
         self.compare(&folder.absolute, &location)?;
         if let Err(error) = self.remember(&folder.absolute, &location)
             && location.drive().is_some()
@@ -69,16 +69,17 @@ impl KnownFolders {
     }
 
     /// As `open`, but creates a missing folder. Nothing is created if `check` fails.
-    pub fn create(&self, path: &Path) -> io::Result<Folder> {
+    pub fn create(&self, path: &Path) -> io::Result<OpenFolder> {
         self.check(path)?;
         fs::create_dir_all(path)?;
         self.open(path)
     }
 
-    fn compare(&self, path: &Path, now: &Location) -> io::Result<()> {
+    fn compare(&self, path: &Path, now: &FolderLocation) -> io::Result<()> {
         let Some(directory) = &self.directory else { return Ok(()) };
-        let own = (Note::new(directory, Subject::Folder, path), now.clone());
-        let drives = now.up_to_mount().map(|above| (Note::new(directory, Subject::Drive, above.real()), above));
+        let own = (LocationFile::new(directory, LocationKind::Folder, path), now.clone());
+        let drives =
+            now.up_to_mount().map(|above| (LocationFile::new(directory, LocationKind::Drive, above.real()), above));
         let mut reason = None;
         let mut notes = Vec::new();
         for (note, now) in drives.chain([own]) {
@@ -95,24 +96,24 @@ impl KnownFolders {
         reason.map_or(Ok(()), |reason| Err(io::Error::other(Replaced { reason, notes })))
     }
 
-    fn remember(&self, path: &Path, location: &Location) -> io::Result<()> {
+    fn remember(&self, path: &Path, location: &FolderLocation) -> io::Result<()> {
         let directory = self.directory.as_ref().ok_or_else(|| io::Error::other("HOME is not set"))?;
         if let Some(drive) = location.drive() {
-            Note::new(directory, Subject::Drive, drive.real()).write(&drive)?;
+            LocationFile::new(directory, LocationKind::Drive, drive.real()).write(&drive)?;
         }
-        Note::new(directory, Subject::Folder, path).write(location)
+        LocationFile::new(directory, LocationKind::Folder, path).write(location)
     }
 }
 
 /// An open folder. It stays the same wherever its path leads later, and keeps its drive busy.
 #[derive(Debug)]
-pub struct Folder {
+pub struct OpenFolder {
     given: PathBuf,
     absolute: PathBuf,
     handle: File, // While it is open, no other folder can get its device and inode numbers.
 }
 
-impl Folder {
+impl OpenFolder {
     /// The directory, for calls such as `openat`.
     pub fn handle(&self) -> &File {
         &self.handle
@@ -136,7 +137,7 @@ impl Folder {
 
 /// The refusal of a folder that is not the known one. It comes inside an `io::Error`, and its text has the remedy.
 #[derive(Debug, thiserror::Error)]
-#[error("{reason}. If the change is intended, run this and start again: rm {}", shell_words(.notes))]
+#[error("{reason}. If the change is intended, run this and start again: rm {}", shell_quote(.notes))]
 pub struct Replaced {
     reason: String,
     notes: Vec<PathBuf>,
@@ -144,7 +145,7 @@ pub struct Replaced {
 
 impl Replaced {
     /// The refusal in this error, if it is one.
-    pub fn of(error: &io::Error) -> Option<&Replaced> {
+    pub fn from_error(error: &io::Error) -> Option<&Replaced> {
         error.get_ref()?.downcast_ref()
     }
 
@@ -164,7 +165,7 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
 
 /// The paths as arguments of a shell command.
 #[doc(hidden)]
-pub fn shell_words(paths: &[PathBuf]) -> String {
+pub fn shell_quote(paths: &[PathBuf]) -> String {
     let quoted = paths.iter().map(|path| format!("'{}'", printable_path(path).replace('\'', r"'\''")));
     quoted.collect::<Vec<_>>().join(" ")
 }

@@ -11,12 +11,12 @@ mod verdict;
 mod words;
 
 use proto::client::NodeStatus;
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 
-pub use self::findings::Findings;
-pub use self::margin::{Obstacle, Survives};
-pub use self::refused::Refused;
-pub use self::trouble::{Slowness, State, Trouble};
+pub use self::findings::Observations;
+pub use self::margin::{FaultTolerance, StopBlocker};
+pub use self::refused::RefusalCount;
+pub use self::trouble::{HealthIssue, HealthState, SlowCause};
 pub use self::verdict::AUTHORITY_DAYS;
 
 /// The verdict on a cluster.
@@ -24,34 +24,39 @@ pub use self::verdict::AUTHORITY_DAYS;
 #[non_exhaustive]
 pub struct Health {
     /// That of the worst trouble.
-    pub state: State,
+    pub state: HealthState,
     /// The worst first.
-    pub troubles: Vec<Trouble>,
+    pub troubles: Vec<HealthIssue>,
     /// Which further losses it would survive.
-    pub survives: Survives,
+    pub survives: FaultTolerance,
     /// Why senders were refused lately, the most frequent reason first. It has no part in `state`: any client can
     /// cause it, and must not hold up those who wait for a healthy cluster.
-    pub refused: Vec<Refused>,
+    pub refused: Vec<RefusalCount>,
 }
 
 impl Health {
     /// Judges the answers of the nodes. All members were asked, so those that are missing count as silent.
-    pub fn of(answers: &[(NodeStatus, Condition)]) -> Health {
-        Health::judge(&Findings::new(answers.iter().map(|(status, condition)| (status, condition))))
+    pub fn from_reports(answers: &[(NodeStatus, NodeCondition)]) -> Health {
+        Health::from_observations(&Observations::new(answers.iter().map(|(status, condition)| (status, condition))))
     }
 
     /// Judges the answers together with what else the asker has found out.
-    pub fn judge(findings: &Findings<'_>) -> Health {
-        let troubles = verdict::troubles(findings);
-        let state = troubles.first().map_or(State::Healthy, Trouble::state);
-        Health { state, troubles, survives: Survives::of(findings), refused: Refused::all_of(findings) }
+    pub fn from_observations(observations: &Observations<'_>) -> Health {
+        let issues = verdict::issues(observations);
+        let state = issues.first().map_or(HealthState::Healthy, HealthIssue::state);
+        Health {
+            state,
+            troubles: issues,
+            survives: FaultTolerance::from_observations(observations),
+            refused: RefusalCount::collect(observations),
+        }
     }
 }
 
 /// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
 /// If it loses large packets with several nodes, it probably loses those of clients, too.
 #[doc(hidden)]
-pub fn is_fit(status: &NodeStatus, condition: &Condition) -> bool {
+pub fn is_ready_for_clients(status: &NodeStatus, condition: &NodeCondition) -> bool {
     status.ring.member(status.node).is_none_or(|member| member.up)
         && !status.slow.contains(&status.node)
         && !condition.is_catching_up

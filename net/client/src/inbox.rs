@@ -30,43 +30,43 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq};
 use proto::name::{NameError, check_name};
 
-use self::end::End;
+use self::end::EndQuery;
 pub use self::words::{InboxEvent, InboxInput};
 use crate::limits::{
-    ACK_GAP_US, HOME_LOOK_US_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
+    ACK_GAP_US, HOME_POLL_US_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
     REQUEST_AGAIN_US, UNKNOWN_RECEIVER_GRACE_US,
 };
-use crate::line::{Line, LineEvent};
+use crate::line::{ConnectorEvent, NodeConnector};
 use crate::replies::replies_of;
-use crate::session::{Action, BodyFacts, SessionFailure, SessionOptions};
-use crate::troubles::Troubles;
+use crate::session::{BodyFacts, SessionAction, SessionFailure, SessionOptions};
+use crate::troubles::AddressErrors;
 
 /// The pure session of a receiver.
 #[derive(Debug)]
 pub struct InboxSession {
-    line: Line,
+    connector: NodeConnector,
     name: String,
-    phase: Phase,
-    inbox: Option<InboxId>,           // none: accept whichever the name has
-    taken: BTreeMap<InboxSeq, Taken>, // given out whole: all after acked_upto, and the last ones up to it
-    stored_upto: InboxSeq,            // everything up to here is durable
-    partial: Option<Partial>,         // given out in part; may outlive its link
-    told_upto: InboxSeq,              // the last acknowledgement sent on this link; < next_seq
-    told_at: u64,
+    phase: InboxPhase,
+    inbox: Option<InboxId>,                       // none: accept whichever the name has
+    delivered: BTreeMap<InboxSeq, ReceivedImage>, // given out whole: all after acked_upto, and the last ones up to it
+    stored_upto: InboxSeq,                        // everything up to here is durable
+    partial: Option<PartialImage>,                // given out in part; may outlive its link
+    ack_sent_upto: InboxSeq,                      // the last acknowledgement sent on this link; < next_seq
+    ack_sent_at: u64,
     acked_upto: InboxSeq, // committed, as far as the home of this link knows
-    incoming: Option<Incoming>,
+    incoming: Option<IncomingImage>,
     next_seq: InboxSeq, // the next Head on this link
     credit: u64,        // permitted on this link
     received: u64,      // body bytes on this link; <= credit
     unknown_since: Option<u64>,
-    astray: u32, // answers of "not home" in a row
-    end: End,
-    only_claims: bool, // it gives no credit
+    not_home_replies: u32, // answers of "not home" in a row
+    end: EndQuery,
+    is_claim_only: bool, // it gives no credit
 }
 
 /// How far the connection to the home is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum InboxPhase {
     /// Before `Start`.
     Idle,
     /// No inbox open on a link.
@@ -81,21 +81,21 @@ enum Phase {
 
 /// An image that the user has whole.
 #[derive(Clone, Copy, Debug)]
-struct Taken {
+struct ReceivedImage {
     image: ImageId,
     fingerprint: Fingerprint,
     is_stored: bool, // as the user reported
 }
 
-impl Taken {
-    fn new(head: &ImageHead) -> Taken {
-        Taken { image: head.image, fingerprint: head.fingerprint, is_stored: false }
+impl ReceivedImage {
+    fn new(head: &ImageHead) -> ReceivedImage {
+        ReceivedImage { image: head.image, fingerprint: head.fingerprint, is_stored: false }
     }
 }
 
 /// An image of which the user has the bytes below `end`.
 #[derive(Debug)]
-struct Partial {
+struct PartialImage {
     head: Box<ImageHead>,
     end: u64,
     crc64: u64, // of the bytes below `end`
@@ -103,7 +103,7 @@ struct Partial {
 
 /// The image whose chunks come on this link.
 #[derive(Clone, Copy, Debug)]
-struct Incoming {
+struct IncomingImage {
     seq: InboxSeq,
     length: u64,
     end: u64,    // of the bytes that came on this link; 0 before the first chunk
@@ -111,7 +111,7 @@ struct Incoming {
     skip: bool,  // the user has it already
 }
 
-type Actions = Vec<Action<InboxEvent>>;
+type Actions = Vec<SessionAction<InboxEvent>>;
 
 impl InboxSession {
     /// A session of the receiver `name`, not yet started. If `inbox` is given and the name has another one, the session
@@ -119,76 +119,78 @@ impl InboxSession {
     pub fn new(options: SessionOptions, name: &str, inbox: Option<InboxId>) -> Result<InboxSession, NameError> {
         check_name(name)?;
         Ok(InboxSession {
-            line: Line::new(&options, true),
+            connector: NodeConnector::new(&options, true),
             name: name.to_owned(),
-            phase: Phase::Idle,
+            phase: InboxPhase::Idle,
             inbox,
-            taken: BTreeMap::new(),
+            delivered: BTreeMap::new(),
             stored_upto: InboxSeq(0),
             partial: None,
-            told_upto: InboxSeq(0),
-            told_at: 0,
+            ack_sent_upto: InboxSeq(0),
+            ack_sent_at: 0,
             acked_upto: InboxSeq(0),
             incoming: None,
             next_seq: InboxSeq(0),
             credit: 0,
             received: 0,
             unknown_since: None,
-            astray: 0,
-            end: End::new(),
-            only_claims: false,
+            not_home_replies: 0,
+            end: EndQuery::new(),
+            is_claim_only: false,
         })
     }
 
     /// The same session, but it takes no images. It still ends the receiver before it, and a newer one ends it.
     pub(crate) fn without_images(self) -> InboxSession {
-        InboxSession { only_claims: true, ..self }
+        InboxSession { is_claim_only: true, ..self }
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: InboxInput, actions: &mut Vec<Action<InboxEvent>>) {
+    pub fn step(&mut self, now_us: u64, input: InboxInput, actions: &mut Vec<SessionAction<InboxEvent>>) {
         match input {
-            InboxInput::Start if self.phase == Phase::Idle => self.phase = Phase::Closed,
+            InboxInput::Start if self.phase == InboxPhase::Idle => self.phase = InboxPhase::Closed,
             InboxInput::Start | InboxInput::Tick => {}
             InboxInput::Stored(seq) => self.on_stored(seq),
-            InboxInput::Had(seq) => self.on_had(seq),
+            InboxInput::AlreadyStored(seq) => self.on_had(seq),
             InboxInput::Lost(seq) => self.on_lost(now_us, seq, actions),
             InboxInput::AskCaughtUp => self.end.want(),
             InboxInput::Reopen => self.reopen(now_us, actions),
-            InboxInput::Link(input) => {
-                let event = self.line.on_input(now_us, input, actions);
-                self.on_line(now_us, event, actions);
+            InboxInput::Connection(input) => {
+                let event = self.connector.on_input(now_us, input, actions);
+                self.on_connector_event(now_us, event, actions);
             }
         }
-        if matches!(self.phase, Phase::Idle | Phase::Failed) {
+        if matches!(self.phase, InboxPhase::Idle | InboxPhase::Failed) {
             return;
         }
-        if let Phase::Asked { at } = self.phase
-            && now_us >= self.line.due_at(at, REQUEST_AGAIN_US)
+        if let InboxPhase::Asked { at } = self.phase
+            && now_us >= self.connector.due_at(at, REQUEST_AGAIN_US)
         {
-            self.line.note_refusal(Refusal::NotReady, "the node does not open the inbox");
-            self.leave(now_us, actions);
+            self.connector.note_refusal(Refusal::NotReady, "the node does not open the inbox");
+            self.fail_over(now_us, actions);
         }
         self.acknowledge(now_us, actions);
-        self.end.on_done(self.told_upto.max(self.acked_upto));
-        self.permit(actions);
+        self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
+        self.grant_credit(actions);
         self.ask_end(now_us, actions);
         let name = self.name.clone();
-        let event = self.line.advance(now_us, Some(&name), actions);
-        self.on_line(now_us, event, actions);
+        let event = self.connector.advance(now_us, Some(&name), actions);
+        self.on_connector_event(now_us, event, actions);
     }
 
     /// When `InboxInput::Tick` is due, if at all.
     pub fn wake_at(&self) -> Option<u64> {
-        let mut line = self.line.wake_at();
-        if self.phase == Phase::Open {
-            line = line.min(self.end.wake_at().unwrap_or(u64::MAX));
+        let mut connector = self.connector.wake_at();
+        if self.phase == InboxPhase::Open {
+            connector = connector.min(self.end.wake_at().unwrap_or(u64::MAX));
         }
         match self.phase {
-            Phase::Idle | Phase::Failed => None,
-            Phase::Asked { at } => Some(line.min(self.line.due_at(at, REQUEST_AGAIN_US))),
-            Phase::Open if self.ready_upto() > self.told_upto => Some(line.min(self.told_at + ACK_GAP_US)),
-            _ => Some(line),
+            InboxPhase::Idle | InboxPhase::Failed => None,
+            InboxPhase::Asked { at } => Some(connector.min(self.connector.due_at(at, REQUEST_AGAIN_US))),
+            InboxPhase::Open if self.ready_upto() > self.ack_sent_upto => {
+                Some(connector.min(self.ack_sent_at + ACK_GAP_US))
+            }
+            _ => Some(connector),
         }
     }
 
@@ -209,11 +211,11 @@ impl InboxSession {
 
     /// Whether the inbox is open at its home.
     pub fn is_open(&self) -> bool {
-        self.phase == Phase::Open
+        self.phase == InboxPhase::Open
     }
 
     /// Whether `reply` brings nothing new: it is no delivery, or delivers an image that the user has.
-    pub fn gives_nothing(&self, reply: &ClientReply) -> bool {
+    pub fn is_redundant(&self, reply: &ClientReply) -> bool {
         match reply {
             ClientReply::Head(head) => self.has(head),
             ClientReply::Chunk { .. } => self.incoming.is_some_and(|incoming| incoming.skip),
@@ -229,45 +231,45 @@ impl InboxSession {
     }
 
     /// The last problem with each node.
-    pub fn troubles(&self) -> Troubles {
-        self.line.troubles()
+    pub fn last_errors(&self) -> AddressErrors {
+        self.connector.last_errors()
     }
 
-    fn on_line(&mut self, now_us: u64, event: LineEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
         match event {
-            LineEvent::Nothing => {}
-            LineEvent::Up(_) => self.on_up(now_us, actions),
-            LineEvent::Down => self.on_down(),
-            LineEvent::Reply(reply, body) => self.on_reply(now_us, reply, body, actions),
-            LineEvent::Fatal(failure) => self.fail(failure, actions),
+            ConnectorEvent::Nothing => {}
+            ConnectorEvent::Established(_) => self.on_up(now_us, actions),
+            ConnectorEvent::Down => self.on_down(),
+            ConnectorEvent::Reply(reply, body) => self.on_reply(now_us, reply, body, actions),
+            ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
         }
     }
 
     fn on_up(&mut self, now_us: u64, actions: &mut Actions) {
-        if self.line.is_astray(now_us, &self.name) {
-            self.line.move_on(now_us, actions);
+        if self.connector.is_away_from_home(now_us, &self.name) {
+            self.connector.switch_node(now_us, actions);
             return;
         }
-        let link = self.line.up().expect("the line just came up").link;
-        (self.credit, self.received) = (if self.only_claims { 0 } else { INBOX_CREDIT_BYTES }, 0);
-        self.phase = Phase::Asked { at: now_us };
+        let connection = self.connector.up().expect("the line just came up").connection;
+        (self.credit, self.received) = (if self.is_claim_only { 0 } else { INBOX_CREDIT_BYTES }, 0);
+        self.phase = InboxPhase::Asked { at: now_us };
         let (resume_seq, resume_from) =
             self.partial.as_ref().map_or((InboxSeq(0), 0), |partial| (partial.head.seq, partial.end));
         let name = self.name.clone();
         let request = ClientRequest::OpenInbox { name, credit: self.credit, resume_seq, resume_from };
-        actions.push(Action::Send { link, request });
+        actions.push(SessionAction::Send { connection, request });
     }
 
     fn on_down(&mut self) {
         self.incoming = None;
-        self.phase = Phase::Closed;
+        self.phase = InboxPhase::Closed;
         self.end.on_down();
     }
 
     fn on_reply(&mut self, now_us: u64, reply: ClientReply, body: Option<BodyFacts>, actions: &mut Actions) {
-        let open = self.phase == Phase::Open;
+        let open = self.phase == InboxPhase::Open;
         let verdict = match reply {
-            ClientReply::InboxOpened { inbox, acked_upto } if matches!(self.phase, Phase::Asked { .. }) => {
+            ClientReply::InboxOpened { inbox, acked_upto } if matches!(self.phase, InboxPhase::Asked { .. }) => {
                 self.on_opened(inbox, acked_upto, actions);
                 Ok(())
             }
@@ -278,7 +280,7 @@ impl InboxSession {
             ClientReply::Acked { inbox, upto } if open && Some(inbox) == self.inbox => {
                 if upto > self.acked_upto && upto <= self.stored_upto {
                     self.acked_upto = upto;
-                    actions.push(Action::Event(InboxEvent::Acked { upto }));
+                    actions.push(SessionAction::Event(InboxEvent::Acked { upto }));
                 }
                 Ok(())
             }
@@ -289,7 +291,7 @@ impl InboxSession {
             ClientReply::Failure { request, refusal, text } => {
                 match request {
                     Some(request) if self.end.on_refused(now_us, request) => {
-                        self.line.note_refusal(refusal, &text);
+                        self.connector.note_refusal(refusal, &text);
                     }
                     _ => self.on_failure(now_us, refusal, text, actions),
                 }
@@ -301,8 +303,8 @@ impl InboxSession {
             replies_of!(line, sender, questions) => Ok(()),
         };
         if let Err(text) = verdict {
-            self.line.note_refusal(Refusal::BadRequest, text);
-            self.leave(now_us, actions);
+            self.connector.note_refusal(Refusal::BadRequest, text);
+            self.fail_over(now_us, actions);
         }
     }
 
@@ -313,17 +315,17 @@ impl InboxSession {
             return;
         }
         self.next_seq = InboxSeq(acked_upto.0 + 1);
-        (self.told_upto, self.acked_upto) = (acked_upto, acked_upto);
+        (self.ack_sent_upto, self.acked_upto) = (acked_upto, acked_upto);
         // The home delivers nothing that is acknowledged, whoever stored it.
         self.stored_upto = self.stored_upto.max(acked_upto);
-        self.close_ranks();
+        self.advance_stored();
         if self.partial.as_ref().is_some_and(|partial| partial.head.seq <= acked_upto) {
             self.abort(actions);
         }
-        self.phase = Phase::Open;
-        (self.unknown_since, self.astray) = (None, 0);
-        self.line.on_success();
-        actions.push(Action::Event(InboxEvent::Opened { inbox, acked_upto }));
+        self.phase = InboxPhase::Open;
+        (self.unknown_since, self.not_home_replies) = (None, 0);
+        self.connector.on_success();
+        actions.push(SessionAction::Event(InboxEvent::Opened { inbox, acked_upto }));
     }
 
     fn on_head(&mut self, head: ImageHead, actions: &mut Actions) -> Result<(), &'static str> {
@@ -352,30 +354,30 @@ impl InboxSession {
         if head.is_damaged {
             if !skip {
                 self.abort(actions);
-                self.taken.insert(head.seq, Taken::new(&head));
-                actions.push(Action::Event(InboxEvent::Damaged { head: Box::new(head) }));
+                self.delivered.insert(head.seq, ReceivedImage::new(&head));
+                actions.push(SessionAction::Event(InboxEvent::Damaged { head: Box::new(head) }));
             }
             return Ok(());
         }
         let (seq, length) = (head.seq, head.fingerprint.length);
-        self.incoming = Some(Incoming { seq, length, end: 0, begun: false, skip });
+        self.incoming = Some(IncomingImage { seq, length, end: 0, begun: false, skip });
         if skip || self.partial.as_ref().is_some_and(|partial| *partial.head == head) {
             return Ok(());
         }
         self.abort(actions);
         let head = Box::new(head);
-        actions.push(Action::Event(InboxEvent::Begin { head: head.clone() }));
-        self.partial = Some(Partial { head, end: 0, crc64: CRC64_EMPTY });
+        actions.push(SessionAction::Event(InboxEvent::Begin { head: head.clone() }));
+        self.partial = Some(PartialImage { head, end: 0, crc64: CRC64_EMPTY });
         Ok(())
     }
 
     /// Forgets what the user had at a place that now has another image: the cluster was restored from an older copy.
     fn forget(&mut self, seq: InboxSeq) -> Result<(), &'static str> {
-        if self.taken.get(&seq).is_some_and(|taken| !taken.is_stored) {
+        if self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored) {
             // When the user reports the old image as stored, that would count for the new one.
             return Err("another image at a place that is not acknowledged yet");
         }
-        self.taken.remove(&seq);
+        self.delivered.remove(&seq);
         self.stored_upto = self.stored_upto.min(InboxSeq(seq.0 - 1));
         self.acked_upto = self.acked_upto.min(self.stored_upto);
         Ok(())
@@ -423,7 +425,7 @@ impl InboxSession {
         }
         partial.crc64 = crc64_combine(partial.crc64, body.crc64, body.length);
         partial.end += body.length;
-        actions.push(Action::Event(InboxEvent::Write { seq, offset }));
+        actions.push(SessionAction::Event(InboxEvent::Write { seq, offset }));
         if whole {
             self.on_whole(now_us, actions);
         }
@@ -436,19 +438,19 @@ impl InboxSession {
         let (seq, expected, found) = (partial.head.seq, partial.head.fingerprint.checksum, partial.crc64);
         assert_eq!(partial.end, partial.head.fingerprint.length, "the last byte of {seq} was written");
         if expected == found {
-            self.taken.insert(seq, Taken::new(&partial.head));
-            actions.push(Action::Event(InboxEvent::Finish { seq }));
+            self.delivered.insert(seq, ReceivedImage::new(&partial.head));
+            actions.push(SessionAction::Event(InboxEvent::Finish { seq }));
             return;
         }
-        actions.push(Action::Event(InboxEvent::Corrupt { seq, expected, found }));
-        actions.push(Action::Event(InboxEvent::Abort { seq }));
-        self.line.note_refusal(Refusal::NotHeld, "the image arrived with a wrong checksum");
-        self.leave(now_us, actions);
+        actions.push(SessionAction::Event(InboxEvent::Corrupt { seq, expected, found }));
+        actions.push(SessionAction::Event(InboxEvent::Abort { seq }));
+        self.connector.note_refusal(Refusal::NotHeld, "the image arrived with a wrong checksum");
+        self.fail_over(now_us, actions);
     }
 
     fn on_had(&mut self, seq: InboxSeq) {
         if let Some(partial) = self.partial.take_if(|partial| partial.head.seq == seq) {
-            self.taken.insert(seq, Taken::new(&partial.head));
+            self.delivered.insert(seq, ReceivedImage::new(&partial.head));
             if let Some(incoming) = self.incoming.as_mut().filter(|incoming| incoming.seq == seq) {
                 incoming.skip = true;
             }
@@ -457,37 +459,38 @@ impl InboxSession {
     }
 
     fn on_stored(&mut self, seq: InboxSeq) {
-        if let Some(taken) = self.taken.get_mut(&seq) {
-            taken.is_stored = true;
-            self.close_ranks();
+        if let Some(delivered) = self.delivered.get_mut(&seq) {
+            delivered.is_stored = true;
+            self.advance_stored();
         }
     }
 
     /// Reconnects, since the home delivers an image again only on a new connection.
     fn on_lost(&mut self, now_us: u64, seq: InboxSeq, actions: &mut Actions) {
         let partly = self.partial.take_if(|partial| partial.head.seq == seq).is_some();
-        let wholly = self.taken.get(&seq).is_some_and(|taken| !taken.is_stored) && self.taken.remove(&seq).is_some();
+        let wholly = self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored)
+            && self.delivered.remove(&seq).is_some();
         if partly || wholly {
             self.reopen(now_us, actions);
         }
     }
 
     fn reopen(&mut self, now_us: u64, actions: &mut Actions) {
-        if self.line.up().is_some() {
-            self.line.move_on(now_us, actions);
+        if self.connector.up().is_some() {
+            self.connector.switch_node(now_us, actions);
             self.on_down();
         }
     }
 
     fn on_failure(&mut self, now_us: u64, refusal: Refusal, text: String, actions: &mut Actions) {
-        if refusal == Refusal::NotHome && self.line.is_at_home(&self.name) {
+        if refusal == Refusal::NotHome && self.connector.is_at_home(&self.name) {
             // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only other nodes can
             // know whether it was replaced.
-            self.line.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
-            self.leave(now_us, actions);
+            self.connector.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
+            self.fail_over(now_us, actions);
             return;
         }
-        self.line.note_refusal(refusal, &text);
+        self.connector.note_refusal(refusal, &text);
         match refusal {
             Refusal::Superseded => self.fail(SessionFailure::Superseded { text }, actions),
             Refusal::UnknownReceiver => {
@@ -495,30 +498,30 @@ impl InboxSession {
                 if now_us.saturating_sub(since) >= UNKNOWN_RECEIVER_GRACE_US {
                     self.fail(SessionFailure::UnknownReceiver { name: self.name.clone() }, actions);
                 } else {
-                    self.leave(now_us, actions);
+                    self.fail_over(now_us, actions);
                 }
             }
             _ if refusal.is_transient() => {
                 let name = self.name.clone();
                 // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring changes.
-                if self.line.is_astray(now_us, &name) {
-                    self.line.move_on(now_us, actions);
+                if self.connector.is_away_from_home(now_us, &name) {
+                    self.connector.switch_node(now_us, actions);
                     self.on_down();
                 } else if refusal == Refusal::NotHome {
                     // It is not this node's fault that the home does not answer.
-                    self.astray = self.astray.saturating_add(1);
-                    if self.astray > 1 {
-                        self.line.on_not_passed();
+                    self.not_home_replies = self.not_home_replies.saturating_add(1);
+                    if self.not_home_replies > 1 {
+                        self.connector.on_not_passed();
                     }
-                    let wait_us = self.line.wait_us(self.astray).min(HOME_LOOK_US_MAX);
-                    self.line.pause(now_us, wait_us, actions);
+                    let wait_us = self.connector.wait_us(self.not_home_replies).min(HOME_POLL_US_MAX);
+                    self.connector.pause(now_us, wait_us, actions);
                     self.on_down();
                 } else {
-                    self.leave(now_us, actions);
+                    self.fail_over(now_us, actions);
                 }
             }
             _ => {
-                let address = self.line.up().map(|up| up.address.clone()).unwrap_or_default();
+                let address = self.connector.up().map(|up| up.address.clone()).unwrap_or_default();
                 self.fail(SessionFailure::Refused { address, refusal, text }, actions);
             }
         }
@@ -526,18 +529,18 @@ impl InboxSession {
 
     /// Acknowledges what became durable, at most once in `ACK_GAP_US`.
     fn acknowledge(&mut self, now_us: u64, actions: &mut Actions) {
-        let (Phase::Open, Some(up), Some(inbox)) = (self.phase, self.line.up(), self.inbox) else { return };
+        let (InboxPhase::Open, Some(up), Some(inbox)) = (self.phase, self.connector.up(), self.inbox) else { return };
         let upto = self.ready_upto();
-        if upto <= self.told_upto || now_us < self.told_at.saturating_add(ACK_GAP_US) {
+        if upto <= self.ack_sent_upto || now_us < self.ack_sent_at.saturating_add(ACK_GAP_US) {
             return;
         }
-        actions.push(Action::Send { link: up.link, request: ClientRequest::Ack { inbox, upto } });
-        (self.told_upto, self.told_at) = (upto, now_us);
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ack { inbox, upto } });
+        (self.ack_sent_upto, self.ack_sent_at) = (upto, now_us);
     }
 
     fn ask_end(&mut self, now_us: u64, actions: &mut Actions) {
-        let (Phase::Open, Some(up)) = (self.phase, self.line.up()) else { return };
-        actions.extend(self.end.ask(now_us).map(|request| Action::Send { link: up.link, request }));
+        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
+        actions.extend(self.end.ask(now_us).map(|request| SessionAction::Send { connection: up.connection, request }));
     }
 
     /// Everything up to here is stored, and this link's `Head`s named the same images.
@@ -548,59 +551,59 @@ impl InboxSession {
     /// Whether chunks of an image are still due. The home need not send the rest of an image that was stored before and
     /// is acknowledged on this link.
     fn is_incoming(&self) -> bool {
-        self.incoming.is_some_and(|incoming| !incoming.skip || incoming.seq > self.told_upto)
+        self.incoming.is_some_and(|incoming| !incoming.skip || incoming.seq > self.ack_sent_upto)
     }
 
     /// Raises the credit in steps, unless too many images wait to be stored.
-    fn permit(&mut self, actions: &mut Actions) {
-        let (Phase::Open, Some(up)) = (self.phase, self.line.up()) else { return };
+    fn grant_credit(&mut self, actions: &mut Actions) {
+        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
         let credit = self.received.saturating_add(INBOX_CREDIT_BYTES);
-        if self.only_claims || credit < self.credit + INBOX_CREDIT_STEP_BYTES {
+        if self.is_claim_only || credit < self.credit + INBOX_CREDIT_STEP_BYTES {
             return;
         }
-        let beyond = self.taken.range(InboxSeq(self.stored_upto.0 + 1)..);
-        if beyond.filter(|(_, taken)| !taken.is_stored).count() >= INBOX_UNSTORED_MAX {
+        let beyond = self.delivered.range(InboxSeq(self.stored_upto.0 + 1)..);
+        if beyond.filter(|(_, delivered)| !delivered.is_stored).count() >= INBOX_UNSTORED_MAX {
             return;
         }
         self.credit = credit;
-        actions.push(Action::Send { link: up.link, request: ClientRequest::InboxCredit { credit } });
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::InboxCredit { credit } });
     }
 
-    fn leave(&mut self, now_us: u64, actions: &mut Actions) {
-        self.line.leave(now_us, actions);
+    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
+        self.connector.fail_over(now_us, actions);
         self.on_down();
     }
 
     fn fail(&mut self, failure: SessionFailure, actions: &mut Actions) {
         self.abort(actions);
-        self.line.stop(actions);
+        self.connector.stop(actions);
         self.on_down();
-        self.phase = Phase::Failed;
-        actions.push(Action::Event(InboxEvent::Failed(failure)));
+        self.phase = InboxPhase::Failed;
+        actions.push(SessionAction::Event(InboxEvent::Failed(failure)));
     }
 
     fn abort(&mut self, actions: &mut Actions) {
         if let Some(partial) = self.partial.take() {
-            actions.push(Action::Event(InboxEvent::Abort { seq: partial.head.seq }));
+            actions.push(SessionAction::Event(InboxEvent::Abort { seq: partial.head.seq }));
         }
     }
 
     /// Whether the user has exactly this image.
     fn has(&self, head: &ImageHead) -> bool {
-        let taken = self.taken.get(&head.seq);
-        taken.is_some_and(|taken| (taken.image, taken.fingerprint) == (head.image, head.fingerprint))
+        let delivered = self.delivered.get(&head.seq);
+        delivered.is_some_and(|delivered| (delivered.image, delivered.fingerprint) == (head.image, head.fingerprint))
     }
 
     /// Advances `stored_upto` to the last durable image before a gap, and forgets images that will hardly come again.
-    fn close_ranks(&mut self) {
-        while self.taken.get(&InboxSeq(self.stored_upto.0 + 1)).is_some_and(|taken| taken.is_stored) {
+    fn advance_stored(&mut self) {
+        while self.delivered.get(&InboxSeq(self.stored_upto.0 + 1)).is_some_and(|delivered| delivered.is_stored) {
             self.stored_upto = InboxSeq(self.stored_upto.0 + 1);
         }
         assert!(self.acked_upto <= self.stored_upto, "acked {} stored {}", self.acked_upto, self.stored_upto);
-        while self.taken.len() as u64 > INBOX_RECORD_PLACES
-            && self.taken.first_key_value().is_some_and(|(seq, _)| *seq <= self.acked_upto)
+        while self.delivered.len() as u64 > INBOX_RECORD_PLACES
+            && self.delivered.first_key_value().is_some_and(|(seq, _)| *seq <= self.acked_upto)
         {
-            self.taken.pop_first();
+            self.delivered.pop_first();
         }
     }
 }

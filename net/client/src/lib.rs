@@ -89,14 +89,14 @@ pub use proto::rules::Rules;
 pub use session::Routing;
 #[doc(hidden)]
 pub use shell::administration::choice::choose_cluster;
-pub use shell::administration::erasure::{Erasure, Reach, order_of};
+pub use shell::administration::erasure::{Erasure, ErasureScope, describe_query};
 pub use shell::administration::history::inbox_address_id;
 pub use shell::administration::keys::{KnownKey, SignInKey};
 pub use shell::administration::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
 pub use shell::administration::overturned::Overturned;
 pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::administration::replay::{Forward, Replay};
-pub use shell::administration::taking_back::TakingBack;
+pub use shell::administration::taking_back::TakeBackClient;
 pub use shell::claim::InboxClaim;
 pub use shell::client::{Client, Settled, status_of};
 pub use shell::directory_inbox::DirectoryInbox;
@@ -116,7 +116,7 @@ pub use shell::sender::{
 pub use shell::sending::image::Image;
 pub use shell::source::{FileSource, ImageSource, MemorySource};
 pub use shell::store::StoredFile;
-pub use shell::worker::{Batching, Ending, Fault, Job, Outcome, Output, Shift, Worker};
+pub use shell::worker::{Batching, Ending, Fault, Job, JobGuard, Outcome, Output, Worker};
 #[cfg(feature = "tokio")]
 pub use shell::{
     claim::AsyncInboxClaim,
@@ -125,5 +125,5 @@ pub use shell::{
     sender::AsyncSender,
     worker::AsyncWorker,
 };
-pub use troubles::Troubles;
-pub use worker::job::Taken;
+pub use troubles::AddressErrors;
+pub use worker::job::LeaseGrant;

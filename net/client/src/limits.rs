@@ -22,7 +22,7 @@ pub(crate) const BATCH_IMAGES_MAX: usize = 128;
 /// No further image joins them once they have this many bytes.
 pub(crate) const BATCH_BYTES_MAX: u64 = 32 << 20;
 /// How long they wait for the next one.
-pub(crate) const BATCH_PATIENCE: Duration = Duration::from_millis(2);
+pub(crate) const BATCH_LINGER: Duration = Duration::from_millis(2);
 /// After this long, a call begins no further batch.
 pub(crate) const BATCHES_TIME_MAX: Duration = Duration::from_millis(250);
 /// From so many files on, their whole filesystem is synced instead.
@@ -46,11 +46,11 @@ pub const SILENCE_MAX_US: u64 = 6_000_000;
 /// After so long without such a silence, the first one counts as such again.
 pub const SILENCE_FORGOTTEN_US: u64 = 600_000_000;
 /// Each wait for a node is longer by so many round trips: a lost packet takes several to be repeated.
-pub const PATIENCE_ROUND_TRIPS: u64 = 12;
+pub const TIMEOUT_ROUND_TRIPS: u64 = 12;
 /// It is longer by at most this.
-pub const PATIENCE_ADDED_US_MAX: u64 = 20_000_000;
+pub const TIMEOUT_ADDED_US_MAX: u64 = 20_000_000;
 /// An upload counts as slow if the node's last pulse came at most so long before its last message.
-pub const PULSE_RECENT_US: u64 = 3_000_000;
+pub const KEEPALIVE_RECENT_US: u64 = 3_000_000;
 /// A shell reports at most this often that bytes move.
 pub const PROGRESS_GAP_US: u64 = 50_000;
 /// A step of an attempt to connect is given up after this time.
@@ -72,13 +72,13 @@ pub(crate) const OTHER_CLUSTER_DEADLINE: Duration = Duration::from_secs(10);
 /// A sender whose receivers no cluster knows looks for them again after this time.
 pub(crate) const CHOOSE_AGAIN: Duration = Duration::from_secs(2);
 /// A process warns of the same stranger again after this time.
-pub(crate) const STRANGER_WARNS_AGAIN: Duration = Duration::from_secs(600);
+pub(crate) const FOREIGN_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub const ASK_AFTER_US: u64 = 6_000_000;
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
 /// Sessions for keys that it opens at a time, unless its window is wider.
-pub(crate) const OPENINGS_FIRST: usize = 32;
+pub(crate) const SESSION_OPENS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.
 pub(crate) const QUEUED_US: u64 = 1_000_000;
 /// The quickest one counts with at most this.
@@ -92,7 +92,7 @@ pub const REQUEST_AGAIN_US: u64 = 7_000_000;
 /// After this many transient refusals in a row, without a success between, another node is tried.
 pub const REFUSALS_PER_NODE_MAX: u32 = 3;
 /// A receiver whose home does not answer asks another node at least this often which node is the home now.
-pub const HOME_LOOK_US_MAX: u64 = 100_000;
+pub const HOME_POLL_US_MAX: u64 = 100_000;
 /// A client believes an older ring than it knows once nodes have shown it nothing else for this long.
 pub const GUIDE_UNCONFIRMED_US_MAX: u64 = 2_000_000;
 /// A sender whose receivers change connects to the next one's home only for an image of this size. Any node takes smaller ones.
@@ -116,7 +116,7 @@ pub const IMAGES_SUBMITTED_MAX: usize = 65_536;
 /// Requests given to a request session and not answered.
 pub const REQUESTS_MAX: usize = 4_096;
 /// Images given to the blocking sender and not finished; beyond it `submit` waits.
-pub const SHELL_IMAGES_MAX: usize = 4_096;
+pub const PENDING_IMAGES_MAX: usize = 4_096;
 /// Body bytes that a relay has under way without being accepted, unless a single image is larger: if its cluster
 /// disappears, the other one keeps them.
 pub const RELAY_UNACCEPTED_BYTES_MAX: u64 = 64 << 20;
@@ -127,7 +127,7 @@ pub const RELAY_STUCK_US: u64 = 10_000_000;
 /// Requests and replies that a shared connection handles before it sends what they caused.
 pub const COMMANDS_MAX: usize = 64;
 /// Commands and replies that a sender handles before it sends what they caused.
-pub const SENDER_TURN_INPUTS_MAX: usize = 64;
+pub const SENDER_INPUTS_PER_FLUSH_MAX: usize = 64;
 /// A receiver that has waited this long for its acknowledgements, while an image crawls in, opens its inbox again.
 pub const FLUSH_REOPEN_AFTER: Duration = Duration::from_secs(3);
 /// Delivery frames put aside while a receiver waits for its acknowledgements only.
@@ -141,7 +141,7 @@ pub const BODY_COPIED_BYTES_MAX: usize = 16 << 10;
 /// Bytes gathered before a write of small frames.
 pub const WRITE_BUFFER_BYTES: usize = 64 << 10;
 /// Bytes of an image that are read at once for its checksums.
-pub const SUM_PIECE_BYTES: usize = 64 << 10;
+pub const CHECKSUM_PIECE_BYTES: usize = 64 << 10;
 /// Bytes that are decrypted at once.
 pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 /// Bytes that are encrypted before they are sent. Larger pieces save no more time. It is a little over a quarter of a
@@ -152,15 +152,15 @@ pub const READ_BUFFER_BYTES: usize = 64 << 10;
 /// The same until a read has filled the buffer. Many connections only ever get a few bytes at once.
 pub(crate) const READ_BUFFER_BYTES_FIRST: usize = 1 << 10;
 /// An async sender computes the checksum of a larger image on another thread.
-pub(crate) const SUM_INLINE_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const CHECKSUM_INLINE_BYTES_MAX: u64 = 256 << 10;
 /// A sealed image up to this size waits in memory.
 pub const SEALED_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// Lists of receivers whose public keys a sender remembers.
 pub const SEALS_KNOWN_MAX: usize = 256;
 /// What was sent under an idempotency key is remembered for this long: longer than clusters do by default.
-pub const REPEAT_KEPT: Duration = Duration::from_secs(30 * 86_400);
+pub const SEALED_CACHE_TTL: Duration = Duration::from_secs(30 * 86_400);
 /// Addresses whose last problem an error reports.
-pub const TROUBLES_MAX: usize = 16;
+pub const ADDRESS_ERRORS_MAX: usize = 16;
 /// Default time without progress after which an image or a request is given up.
 pub const DEADLINE_DEFAULT_US: u64 = 60_000_000;
 /// A probe without answer for this long ends its load.
@@ -177,7 +177,7 @@ const _: () = assert!(BACKOFF_FIRST_US <= BACKOFF_MAX_US && PING_AFTER_US < SILE
 const _: () = assert!((RECEIVED_WAIT_MS_MAX as u64 + 1000) * 1000 < REQUEST_AGAIN_US);
 
 /// How often a worker looks whether its lease must be renewed. The shortest lease lasts a second.
-pub const RENEWAL_LOOK: Duration = Duration::from_millis(200);
+pub const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long one request for a lease waits at the leader.
 pub const LEASE_WAIT: Duration = Duration::from_secs(1);
@@ -189,17 +189,17 @@ pub(crate) const WORKER_PAUSE: Duration = RESULT_PAUSE;
 /// After so long without an answer, a worker that retries for ever checks whether it should stop. A node gives up on its leader sooner.
 pub(crate) const WORKER_DEADLINE: Duration = Duration::from_secs(6);
 /// How often a worker repeats what it waits for.
-pub(crate) const WORKER_WARNS_AGAIN: Duration = Duration::from_secs(60);
+pub(crate) const WORKER_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Time for a program to end a job in overtime by itself, with a better reason.
 pub(crate) const HUNG_GRACE: Duration = Duration::from_millis(500);
 /// How long a suspect image waits for other jobs, and then how long they wait for it.
-pub(crate) const ALONE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A worker slows down when so many images in a row have failed.
-pub(crate) const TRICKLE_AFTER: u32 = 8;
+pub(crate) const SLOWDOWN_AFTER_FAILURES: u32 = 8;
 /// Its first pause; each further one is twice as long.
-pub(crate) const TRICKLE_PAUSE_FIRST: Duration = Duration::from_millis(500);
+pub(crate) const SLOWDOWN_PAUSE_FIRST: Duration = Duration::from_millis(500);
 /// Its longest pause.
-pub(crate) const TRICKLE_PAUSE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const SLOWDOWN_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The lowest limit of a sender's rate, in bytes a second. Below it, a node would take the sender for dead.
 pub const RATE_MIN: u64 = 8 << 10;
@@ -215,12 +215,12 @@ pub(crate) const STORED_BATCH_TIME: Duration = Duration::from_millis(500);
 /// Bytes that a worker fetches ahead.
 pub(crate) const PREFETCH_BYTES_MAX: u64 = 8 << 20;
 /// Images that wait behind a job go back to the pool once that has taken so long.
-pub(crate) const HOARD_MAX: Duration = Duration::from_secs(1);
+pub(crate) const PREFETCH_HOLD_MAX: Duration = Duration::from_secs(1);
 /// Jobs of a worker whose end is not committed yet.
-pub(crate) const BEHIND_MAX: usize = 128;
+pub(crate) const DEFERRED_JOBS_MAX: usize = 128;
 /// Bytes of their results.
-pub(crate) const BEHIND_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const DEFERRED_BYTES_MAX: u64 = 16 << 20;
 /// How long an image that is done waits for others to share its record.
 pub(crate) const DONE_DELAY: Duration = Duration::from_millis(50);
 /// How often a worker asks for more images while its batch is not full.
-pub(crate) const BATCH_LOOK: Duration = Duration::from_millis(10);
+pub(crate) const BATCH_POLL_INTERVAL: Duration = Duration::from_millis(10);

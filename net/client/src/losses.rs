@@ -4,29 +4,29 @@
 use std::collections::BTreeMap;
 
 use proto::client::NodeStatus;
-use proto::condition::Condition;
-use proto::ids::{Address, CoreId, NodeId, ObjectId};
+use proto::condition::NodeCondition;
+use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId};
 use proto::ring::Ring;
 
 /// The missing images, each with the core on which it is stranded. Damaged ones have none.
-pub type Missing = BTreeMap<ObjectId, Option<Address>>;
+pub type MissingImages = BTreeMap<ObjectId, Option<CoreAddress>>;
 
-/// Sends `ClientRequest::Missing`, which is about a core's own copies if `is_stranded`, and else about the cluster.
-pub trait Cores {
+/// Sends `ClientRequest::MissingImages`, which is about a core's own copies if `is_stranded`, and else about the cluster.
+pub trait CoreQueries {
     type Error;
 
-    fn list(&mut self, at: Address, is_stranded: bool) -> Result<Vec<ObjectId>, Self::Error>;
+    fn list(&mut self, at: CoreAddress, is_stranded: bool) -> Result<Vec<ObjectId>, Self::Error>;
 
     /// How many images may yet join that list.
-    fn count_unconfirmed(&mut self, at: Address, is_stranded: bool) -> Result<u64, Self::Error>;
+    fn count_unconfirmed(&mut self, at: CoreAddress, is_stranded: bool) -> Result<u64, Self::Error>;
 }
 
 /// What the nodes have just said of themselves.
-pub struct Inquiry<'a> {
+pub struct LossSurvey<'a> {
     pub ring: &'a Ring,
     /// Those that are `is_up`; at least one.
     pub nodes: &'a [NodeStatus],
-    pub conditions: &'a BTreeMap<NodeId, Condition>,
+    pub conditions: &'a BTreeMap<NodeId, NodeCondition>,
 }
 
 /// Whether the cluster counts on this node, with its present data directory.
@@ -34,16 +34,16 @@ pub fn is_up(ring: &Ring, status: &NodeStatus) -> bool {
     ring.member(status.node).is_some_and(|member| member.up && member.incarnation == status.incarnation)
 }
 
-impl Inquiry<'_> {
+impl LossSurvey<'_> {
     /// What is missing, and of how many copies nobody knows it yet. The list is complete only if that number is 0.
-    pub fn take_stock<C: Cores>(&self, cores: &mut C) -> Result<(Missing, u64), C::Error> {
+    pub fn survey<C: CoreQueries>(&self, cores: &mut C) -> Result<(MissingImages, u64), C::Error> {
         // In this order, or an image that is decided in between would be in neither.
         let undecided = self.undecided(cores)?;
         Ok((self.missing(cores)?, undecided))
     }
 
-    pub fn missing<C: Cores>(&self, cores: &mut C) -> Result<Missing, C::Error> {
-        let mut missing = Missing::new();
+    pub fn missing<C: CoreQueries>(&self, cores: &mut C) -> Result<MissingImages, C::Error> {
+        let mut missing = MissingImages::new();
         for at in self.repairing_cores() {
             missing.extend(cores.list(at, true)?.into_iter().map(|object| (object, Some(at))));
         }
@@ -57,7 +57,7 @@ impl Inquiry<'_> {
         members.filter(|node| self.nodes.iter().all(|status| status.node != *node)).collect()
     }
 
-    fn undecided<C: Cores>(&self, cores: &mut C) -> Result<u64, C::Error> {
+    fn undecided<C: CoreQueries>(&self, cores: &mut C) -> Result<u64, C::Error> {
         let mut images = self.only_on_absent();
         for at in self.repairing_cores() {
             if at.core == CoreId(0) {
@@ -78,12 +78,12 @@ impl Inquiry<'_> {
     }
 
     /// The cores that may have repairs. A node that has just started counts them all on its first core.
-    fn repairing_cores(&self) -> impl Iterator<Item = Address> {
+    fn repairing_cores(&self) -> impl Iterator<Item = CoreAddress> {
         let nodes = self.nodes.iter().filter(|status| status.cores.iter().any(|core| core.repairs > 0));
-        nodes.flat_map(|status| status.cores.iter().map(|core| Address { node: status.node, core: core.core }))
+        nodes.flat_map(|status| status.cores.iter().map(|core| CoreAddress { node: status.node, core: core.core }))
     }
 
-    fn any_core(&self) -> Address {
-        Address { node: self.nodes[0].node, core: CoreId(0) }
+    fn any_core(&self) -> CoreAddress {
+        CoreAddress { node: self.nodes[0].node, core: CoreId(0) }
     }
 }

@@ -24,17 +24,17 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::links::{Relay, session_sender};
+use proto::links::{RelayTask, session_sender};
 use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
 
-use crate::error::refusal_line;
+use crate::error::describe_refusal;
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
-use crate::line::{Line, LineEvent};
+use crate::line::{ConnectorEvent, NodeConnector};
 use crate::replies::replies_of;
-use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions, Trouble};
-use crate::set_aside::{Refused, SettingAside};
-use crate::window::Window;
+use crate::session::{AddressError, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions};
+use crate::set_aside::{RefusedImages, SettingAside};
+use crate::window::SendWindow;
 
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,11 +42,11 @@ pub enum RelayInput {
     /// Time passes.
     Tick,
     /// Its own node says something on the connection that `RelayEvent::Open` asked for.
-    Home(ClientReply),
+    HomeConnection(ClientReply),
     /// That connection is gone, not by `RelayEvent::Close`.
     HomeClosed,
     /// Something about the connection to the other cluster.
-    Link(LinkInput),
+    Connection(ConnectionInput),
 }
 
 /// What a relay asks for, besides its connection to the other cluster.
@@ -59,7 +59,7 @@ pub enum RelayEvent {
     /// Tell the own node.
     Ask(ClientRequest),
     /// Send the bytes of the chunk that came with the present input to the other cluster.
-    Forward(LinkId, ChunkHead),
+    Forward(ConnectionId, ChunkHead),
     /// The other cluster cannot be reached for long: another node should try.
     Stuck,
     /// Too much waits there for these clients, as the own cluster calls them.
@@ -68,7 +68,7 @@ pub enum RelayEvent {
 
 /// The connection to the own node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Home {
+enum HomeConnection {
     Closed { open_at: u64 },
     Opening,
     Open(InboxId),
@@ -76,7 +76,7 @@ enum Home {
 
 /// The session at the other cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum RemotePhase {
     Closed,
     Asked(RequestId),
     Open(SessionId),
@@ -84,7 +84,7 @@ enum Phase {
 
 /// An image on its way.
 #[derive(Debug)]
-struct Passing {
+struct RelayedImage {
     head: Box<ImageHead>,
     sent: u64,    // bytes sent to the other cluster, in this attempt
     sent_at: u64, // the last of them, or else its head
@@ -94,45 +94,45 @@ struct Passing {
 
 /// The image whose chunks come from the own node.
 #[derive(Clone, Copy, Debug)]
-struct Incoming {
+struct IncomingChunks {
     seq: InboxSeq,
     length: u64,
     end: u64,  // of the bytes that came
     from: u64, // the other cluster has those below
 }
 
-type Actions = Vec<Action<RelayEvent>>;
+type Actions = Vec<SessionAction<RelayEvent>>;
 
 /// Forwards the images of an outbox to another cluster. It does no I/O.
 #[derive(Debug)]
 pub struct RelaySession {
-    relay: Relay,
-    line: Line,
-    home: Home,
-    phase: Phase,
+    relay: RelayTask,
+    connector: NodeConnector,
+    home: HomeConnection,
+    phase: RemotePhase,
     requests: u64,
-    mark: InboxSeq,             // committed acknowledgements
-    skips: Option<InboxSeq>,    // a damaged image: later ones wait until the mark has passed it
-    images: VecDeque<Passing>,  // announced by the own node and not acknowledged
-    incoming: Option<Incoming>, // the last of them, unless it is complete
-    is_streaming: bool,         // the first image's answer came
-    received: u64,              // body bytes from the own node
-    told: u64,                  // body bytes permitted to it
-    credit: u64,                // body bytes permitted by the other cluster
-    spent: u64,                 // body bytes sent to it
-    window: Window,             // body bytes that may be under way without being accepted
-    failures: u32,              // refusals in a row without an acceptance
-    home_failures: u32,         // connections in a row that the own node closed
-    news_at: u64,               // when something last moved
-    unreached_at: Option<u64>,  // since when the other cluster cannot be reached although images wait
-    is_overtaken: bool,         // the outbox has moved on since the last image came, so no trouble is current
+    acked_upto: InboxSeq,             // committed acknowledgements
+    skips: Option<InboxSeq>,          // a damaged image: later ones wait until the mark has passed it
+    images: VecDeque<RelayedImage>,   // announced by the own node and not acknowledged
+    incoming: Option<IncomingChunks>, // the last of them, unless it is complete
+    is_streaming: bool,               // the first image's answer came
+    received: u64,                    // body bytes from the own node
+    credit_granted: u64,              // body bytes permitted to it
+    credit: u64,                      // body bytes permitted by the other cluster
+    spent: u64,                       // body bytes sent to it
+    window: SendWindow,               // body bytes that may be under way without being accepted
+    failures: u32,                    // refusals in a row without an acceptance
+    home_failures: u32,               // connections in a row that the own node closed
+    last_activity: u64,               // when something last moved
+    unreached_at: Option<u64>,        // since when the other cluster cannot be reached although images wait
+    is_overtaken: bool,               // the outbox has moved on since the last image came, so no trouble is current
     aside: Option<SettingAside>,
     status: RelayStatus,
 }
 
 impl RelaySession {
     /// A relay that begins at once.
-    pub fn new(relay: Relay, seed: u64) -> RelaySession {
+    pub fn new(relay: RelayTask, seed: u64) -> RelaySession {
         let options = SessionOptions {
             nodes: relay.link.addresses.clone(),
             cluster: relay.link.cluster,
@@ -145,23 +145,23 @@ impl RelaySession {
         let status = RelayStatus { outbox: relay.outbox.clone(), ..RelayStatus::default() };
         RelaySession {
             relay,
-            line: Line::new(&options, false).with_first_given().for_images(),
-            home: Home::Closed { open_at: 0 },
-            phase: Phase::Closed,
+            connector: NodeConnector::new(&options, false).with_first_given().for_images(),
+            home: HomeConnection::Closed { open_at: 0 },
+            phase: RemotePhase::Closed,
             requests: 0,
-            mark: InboxSeq(0),
+            acked_upto: InboxSeq(0),
             skips: None,
             images: VecDeque::new(),
             incoming: None,
             is_streaming: false,
             received: 0,
-            told: 0,
+            credit_granted: 0,
             credit: 0,
             spent: 0,
-            window: Window::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX),
+            window: SendWindow::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX),
             failures: 0,
             home_failures: 0,
-            news_at: 0,
+            last_activity: 0,
             unreached_at: None,
             is_overtaken: false,
             aside: None,
@@ -170,48 +170,49 @@ impl RelaySession {
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: RelayInput, actions: &mut Vec<Action<RelayEvent>>) {
+    pub fn step(&mut self, now_us: u64, input: RelayInput, actions: &mut Vec<SessionAction<RelayEvent>>) {
         match input {
             RelayInput::Tick => {}
-            RelayInput::Home(reply) => self.on_home(now_us, reply, actions),
+            RelayInput::HomeConnection(reply) => self.on_home(now_us, reply, actions),
             RelayInput::HomeClosed => {
                 self.home_failures = self.home_failures.saturating_add(1);
-                self.home = Home::Closed { open_at: now_us + self.line.wait_us(self.home_failures) };
+                self.home = HomeConnection::Closed { open_at: now_us + self.connector.wait_us(self.home_failures) };
                 self.start_over(now_us, "", actions);
             }
-            RelayInput::Link(input) => {
-                let event = self.line.on_input(now_us, input, actions);
-                self.on_line(now_us, event, actions);
+            RelayInput::Connection(input) => {
+                let event = self.connector.on_input(now_us, input, actions);
+                self.on_connector_event(now_us, event, actions);
             }
         }
-        if let Home::Closed { open_at } = self.home
+        if let HomeConnection::Closed { open_at } = self.home
             && open_at <= now_us
         {
-            self.home = Home::Opening;
-            actions.push(Action::Event(RelayEvent::Open));
+            self.home = HomeConnection::Opening;
+            actions.push(SessionAction::Event(RelayEvent::Open));
         }
-        if self.is_owed() && now_us >= self.line.due_at(self.news_at, REQUEST_AGAIN_US) {
+        if self.awaits_reply() && now_us >= self.connector.due_at(self.last_activity, REQUEST_AGAIN_US) {
             self.start_over(now_us, "the other cluster does not answer", actions);
         }
-        self.reach(now_us, actions);
+        self.connect_if_needed(now_us, actions);
         self.open_session(now_us, actions);
-        self.permit(actions);
+        self.grant_credit(actions);
         self.begin_setting_aside(actions);
     }
 
     /// When `RelayInput::Tick` is due; `u64::MAX` for never.
     pub fn wake_at(&self) -> u64 {
-        let home = if let Home::Closed { open_at } = self.home { open_at } else { u64::MAX };
-        let is_idle = self.images.is_empty() && self.line.up().is_none();
-        let line = if is_idle { u64::MAX } else { self.line.wake_at() };
-        let answer = if self.is_owed() { self.line.due_at(self.news_at, REQUEST_AGAIN_US) } else { u64::MAX };
-        home.min(line).min(answer)
+        let home = if let HomeConnection::Closed { open_at } = self.home { open_at } else { u64::MAX };
+        let is_idle = self.images.is_empty() && self.connector.up().is_none();
+        let connector = if is_idle { u64::MAX } else { self.connector.wake_at() };
+        let answer =
+            if self.awaits_reply() { self.connector.due_at(self.last_activity, REQUEST_AGAIN_US) } else { u64::MAX };
+        home.min(connector).min(answer)
     }
 
     /// Whether the other cluster owes an answer. Otherwise the own node owes bytes.
-    fn is_owed(&self) -> bool {
+    fn awaits_reply(&self) -> bool {
         let has_sent = !self.is_streaming || self.incoming.is_none() || self.images.len() > 1;
-        self.line.up().is_some() && !self.images.is_empty() && has_sent
+        self.connector.up().is_some() && !self.images.is_empty() && has_sent
     }
 
     /// Whether images are on their way.
@@ -221,14 +222,14 @@ impl RelaySession {
 
     /// How it gets on.
     pub fn status(&self) -> RelayStatus {
-        let troubles = self.line.troubles();
-        let text = match troubles.last() {
+        let last_errors = self.connector.last_errors();
+        let text = match last_errors.last() {
             _ if self.is_overtaken || self.failures == 0 && self.unreached_at.is_none() => String::new(),
             // An older node's own words do not name the remedy.
-            Some(Trouble { address, refusal: Some(refusal @ Refusal::VersionUnsupported), text }) => {
-                format!("{address}: {}", refusal_line(*refusal, text))
+            Some(AddressError { address, refusal: Some(refusal @ Refusal::VersionUnsupported), text }) => {
+                format!("{address}: {}", describe_refusal(*refusal, text))
             }
-            Some(trouble) if self.status.text.is_empty() => format!("{}: {}", trouble.address, trouble.text),
+            Some(last_error) if self.status.text.is_empty() => format!("{}: {}", last_error.address, last_error.text),
             _ => self.status.text.clone(),
         };
         RelayStatus { up: text.is_empty(), text, ..self.status.clone() }
@@ -239,23 +240,23 @@ impl RelaySession {
             ClientReply::Welcome { .. } => {
                 let name = self.relay.outbox.clone();
                 let open = ClientRequest::OpenInbox { name, credit: 0, resume_seq: InboxSeq(0), resume_from: 0 };
-                actions.push(Action::Event(RelayEvent::Ask(open)));
+                actions.push(SessionAction::Event(RelayEvent::Ask(open)));
             }
             ClientReply::InboxOpened { inbox, acked_upto } => {
-                (self.home, self.home_failures) = (Home::Open(inbox), 0);
-                self.is_overtaken |= acked_upto > self.mark;
-                self.mark = acked_upto;
+                (self.home, self.home_failures) = (HomeConnection::Open(inbox), 0);
+                self.is_overtaken |= acked_upto > self.acked_upto;
+                self.acked_upto = acked_upto;
             }
             ClientReply::Head(head) if self.skips.is_none() => self.on_head(now_us, head, actions),
             ClientReply::Chunk { seq, offset, crc32, .. } => self.on_chunk(now_us, (seq, offset, crc32), actions),
             ClientReply::Acked { upto, .. } => {
-                self.mark = self.mark.max(upto);
-                if self.skips.is_some_and(|skipped| skipped <= self.mark) {
+                self.acked_upto = self.acked_upto.max(upto);
+                if self.skips.is_some_and(|skipped| skipped <= self.acked_upto) {
                     self.close_home(now_us, actions);
                     self.start_over(now_us, "", actions);
                 }
             }
-            ClientReply::Failure { .. } if self.aside.as_ref().is_some_and(SettingAside::bears_refusal) => {
+            ClientReply::Failure { .. } if self.aside.as_ref().is_some_and(SettingAside::tolerates_refusal) => {
                 self.set_aside(now_us, reply, actions);
             }
             ClientReply::Failure { request: Some(_), text, .. } if self.aside.is_some() => {
@@ -272,7 +273,7 @@ impl RelaySession {
             }
             // A head comes again after the skip. A failure closes the connection, and that is an input of its own.
             ClientReply::Head(_) | ClientReply::Failure { .. } => {}
-            ClientReply::Guide(_)
+            ClientReply::HomeInfo(_)
             | ClientReply::Pong
             | ClientReply::InboxEnd { .. }
             | replies_of!(sender, questions) => {}
@@ -287,19 +288,25 @@ impl RelaySession {
             return self.start_over(now_us, "", actions);
         }
         if self.images.is_empty() {
-            self.news_at = now_us;
+            self.last_activity = now_us;
         }
         // An image may turn out to be damaged while its chunks come.
         if self.images.back().is_some_and(|last| last.head.seq == seq) {
             self.images.pop_back();
         }
-        self.incoming = (!head.is_damaged).then_some(Incoming { seq, length, end: 0, from: 0 });
+        self.incoming = (!head.is_damaged).then_some(IncomingChunks { seq, length, end: 0, from: 0 });
         self.skips = head.is_damaged.then_some(seq);
         let is_done = head.is_damaged;
-        self.images.push_back(Passing { head: Box::new(head), sent: 0, sent_at: now_us, is_done, is_plain: false });
+        self.images.push_back(RelayedImage {
+            head: Box::new(head),
+            sent: 0,
+            sent_at: now_us,
+            is_done,
+            is_plain: false,
+        });
         if self.skips.is_some() {
             self.acknowledge(actions);
-        } else if let Phase::Open(session) = self.phase
+        } else if let RemotePhase::Open(session) = self.phase
             && (self.is_streaming || self.images.len() == 1)
         {
             self.begin(session, !self.is_streaming, actions);
@@ -308,12 +315,12 @@ impl RelaySession {
 
     /// Announces the last image.
     fn begin(&self, session: SessionId, resumes: bool, actions: &mut Actions) {
-        let (Some(up), Some(Passing { head, .. })) = (self.line.up(), self.images.back()) else { return };
+        let (Some(up), Some(RelayedImage { head, .. })) = (self.connector.up(), self.images.back()) else { return };
         let begin = Begin {
             key: self.relay.session_key(),
-            cluster: self.line.cluster(),
+            cluster: self.connector.cluster(),
             image: ImageId { session, sequence: Sequence(head.seq.0) },
-            low_water: Sequence(self.mark.0 + 1),
+            low_water: Sequence(self.acked_upto.0 + 1),
             sender: head.sender.clone(),
             receivers: head.receivers.clone(),
             fingerprint: head.fingerprint,
@@ -323,11 +330,11 @@ impl RelaySession {
             seals: 0, // It was judged in the own cluster.
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         };
-        actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Begin(begin) });
     }
 
     fn on_chunk(&mut self, now_us: u64, (seq, offset, crc32): (InboxSeq, u64, u32), actions: &mut Actions) {
@@ -339,34 +346,34 @@ impl RelaySession {
         if incoming.end == incoming.length {
             self.incoming = None;
         }
-        let (Some(up), Phase::Open(session), true) = (self.line.up(), self.phase, is_needed) else { return };
-        let Some(passing) = self.images.back_mut().filter(|passing| passing.head.seq == seq) else { return };
-        passing.sent += length;
-        passing.sent_at = now_us;
-        (self.spent, self.news_at) = (self.spent + length, now_us);
+        let (Some(up), RemotePhase::Open(session), true) = (self.connector.up(), self.phase, is_needed) else { return };
+        let Some(relayed) = self.images.back_mut().filter(|relayed| relayed.head.seq == seq) else { return };
+        relayed.sent += length;
+        relayed.sent_at = now_us;
+        (self.spent, self.last_activity) = (self.spent + length, now_us);
         let image = ImageId { session, sequence: Sequence(seq.0) };
-        actions.push(Action::Event(RelayEvent::Forward(up.link, ChunkHead { image, offset, crc32 })));
+        actions.push(SessionAction::Event(RelayEvent::Forward(up.connection, ChunkHead { image, offset, crc32 })));
     }
 
-    fn on_line(&mut self, now_us: u64, event: LineEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
         match event {
-            LineEvent::Nothing => {}
-            LineEvent::Up(welcome) => {
-                (self.credit, self.spent, self.news_at) = (welcome.credit, 0, now_us);
+            ConnectorEvent::Nothing => {}
+            ConnectorEvent::Established(welcome) => {
+                (self.credit, self.spent, self.last_activity) = (welcome.credit, 0, now_us);
                 self.unreached_at = None;
             }
-            LineEvent::Down => self.start_over(now_us, "", actions),
-            LineEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
+            ConnectorEvent::Down => self.start_over(now_us, "", actions),
+            ConnectorEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
             // It may come back at this address. Until then, no image leaves.
-            LineEvent::Fatal(_) => self.start_over(now_us, "", actions),
+            ConnectorEvent::Fatal(_) => self.start_over(now_us, "", actions),
         }
     }
 
     fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
         match reply {
-            ClientReply::SessionOpened { request, session, .. } if self.phase == Phase::Asked(request) => {
-                (self.phase, self.news_at) = (Phase::Open(session), now_us);
-                self.line.on_success();
+            ClientReply::SessionOpened { request, session, .. } if self.phase == RemotePhase::Asked(request) => {
+                (self.phase, self.last_activity) = (RemotePhase::Open(session), now_us);
+                self.connector.on_success();
                 if self.skips.is_none() {
                     self.begin(session, true, actions);
                 }
@@ -375,14 +382,14 @@ impl RelaySession {
             // A node also repeats this for images that only wait behind others.
             ClientReply::Progress { image, durable_end } => {
                 let is_first = self.images.front().is_some_and(|first| first.head.seq.0 == image.sequence.0);
-                if is_first || self.find(image).is_some_and(|passing| (1..passing.sent).contains(&durable_end)) {
-                    self.news_at = now_us;
+                if is_first || self.find(image).is_some_and(|relayed| (1..relayed.sent).contains(&durable_end)) {
+                    self.last_activity = now_us;
                 }
             }
-            ClientReply::BeginAnswer { image, resume_from } => {
-                self.news_at = now_us;
-                let Some(passing) = self.find(image) else { return };
-                let is_first = passing.sent == 0;
+            ClientReply::BeginReply { image, resume_from } => {
+                self.last_activity = now_us;
+                let Some(relayed) = self.find(image) else { return };
+                let is_first = relayed.sent == 0;
                 if !self.is_streaming && is_first {
                     self.is_streaming = true;
                     self.incoming.iter_mut().for_each(|incoming| incoming.from = resume_from);
@@ -404,7 +411,7 @@ impl RelaySession {
                 if refusal == Refusal::UnknownReceiver {
                     self.register_again(image, actions);
                 }
-                self.line.note_refusal(refusal, &text);
+                self.connector.note_refusal(refusal, &text);
                 let remedy = match refusal {
                     Refusal::AlreadyFinished | Refusal::DifferentBytes => format!(
                         "; one of the two clusters was restored from an old copy: see `{} --help`",
@@ -415,7 +422,7 @@ impl RelaySession {
                 self.start_over(now_us, &format!("{text}{remedy}"), actions);
             }
             ClientReply::Failure { refusal, text, .. } => {
-                self.line.note_refusal(refusal, &text);
+                self.connector.note_refusal(refusal, &text);
                 self.start_over(now_us, &text, actions);
             }
             ClientReply::SessionOpened { .. } => {} // Of an earlier request.
@@ -426,26 +433,26 @@ impl RelaySession {
     /// Whether bytes of the image that were sent must be sent again.
     fn lacks(&mut self, image: ImageId, resume_from: u64) -> bool {
         let from = self.incoming.filter(|incoming| incoming.seq.0 == image.sequence.0).map(|incoming| incoming.end);
-        self.find(image).is_some_and(|passing| resume_from < from.unwrap_or(passing.head.fingerprint.length))
+        self.find(image).is_some_and(|relayed| resume_from < from.unwrap_or(relayed.head.fingerprint.length))
     }
 
     fn on_full(&mut self, image: ImageId, full: &[String], actions: &mut Actions) {
-        let Some(passing) = self.find(image) else { return };
-        let named: Vec<String> = passing.head.receivers.iter().filter(|name| full.contains(name)).cloned().collect();
+        let Some(relayed) = self.find(image) else { return };
+        let named: Vec<String> = relayed.head.receivers.iter().filter(|name| full.contains(name)).cloned().collect();
         let ours: Vec<String> = named.iter().map(|name| format!("{name}@{}", self.relay.link.name)).collect();
         if !ours.is_empty() {
-            actions.push(Action::Event(RelayEvent::FullThere(ours)));
+            actions.push(SessionAction::Event(RelayEvent::FullThere(ours)));
         }
     }
 
     fn on_accepted(&mut self, now_us: u64, image: ImageId, actions: &mut Actions) {
-        let Some(passing) = self.find(image) else { return };
-        passing.is_done = true;
-        let took_us = now_us.saturating_sub(passing.sent_at);
-        let length = passing.head.fingerprint.length;
+        let Some(relayed) = self.find(image) else { return };
+        relayed.is_done = true;
+        let took_us = now_us.saturating_sub(relayed.sent_at);
+        let length = relayed.head.fingerprint.length;
         self.status.images += 1;
         self.status.bytes += length;
-        (self.failures, self.news_at, self.is_streaming) = (0, now_us, true);
+        (self.failures, self.last_activity, self.is_streaming) = (0, now_us, true);
         self.status.text.clear();
         // The own node sends only a few hundred images ahead, which fill no window if they are small.
         self.window.on_accepted(length, self.window.size(), took_us);
@@ -460,120 +467,122 @@ impl RelaySession {
     }
 
     fn on_plain(&mut self, now_us: u64, image: ImageId) {
-        let Some(passing) = self.find(image) else { return };
-        passing.is_plain = true;
-        self.news_at = now_us;
+        let Some(relayed) = self.find(image) else { return };
+        relayed.is_plain = true;
+        self.last_activity = now_us;
         self.skip_rest_of(image);
     }
 
     /// `None` until the acknowledgements of all earlier images are committed.
-    fn refused(&self) -> Option<Refused> {
-        let first = self.images.front().filter(|first| first.is_plain && first.head.seq.0 == self.mark.0 + 1)?;
-        let Home::Open(outbox) = self.home else { return None };
+    fn refused(&self) -> Option<RefusedImages> {
+        let first = self.images.front().filter(|first| first.is_plain && first.head.seq.0 == self.acked_upto.0 + 1)?;
+        let HomeConnection::Open(outbox) = self.home else { return None };
         let receivers = first.head.receivers.clone();
         let alike = self.images.iter().take_while(|next| next.is_plain && next.head.receivers == receivers);
-        Some(Refused { outbox, places: alike.take(PLACES_MAX).map(|next| next.head.seq).collect(), receivers })
+        Some(RefusedImages { outbox, places: alike.take(PLACES_MAX).map(|next| next.head.seq).collect(), receivers })
     }
 
     fn begin_setting_aside(&mut self, actions: &mut Actions) {
         if self.aside.is_none()
-            && let (Some(refused), Some(up)) = (self.refused(), self.line.up())
+            && let (Some(refused), Some(up)) = (self.refused(), self.connector.up())
         {
             let (aside, request) = SettingAside::begin(refused);
-            actions.push(Action::Send { link: up.link, request });
+            actions.push(SessionAction::Send { connection: up.connection, request });
             self.aside = Some(aside);
         }
     }
 
     /// Later images wait for these in the other cluster, so they are sent again with a new mark.
     fn set_aside(&mut self, now_us: u64, answer: ClientReply, actions: &mut Actions) {
-        self.news_at = now_us;
+        self.last_activity = now_us;
         let step = self.refused().zip(self.aside.as_mut());
         match step.and_then(|(refused, aside)| aside.on_answer(&self.relay, &refused, answer)) {
-            Some(request) => actions.push(Action::Event(RelayEvent::Ask(request))),
+            Some(request) => actions.push(SessionAction::Event(RelayEvent::Ask(request))),
             None => self.start_over(now_us, "", actions),
         }
     }
 
-    fn find(&mut self, image: ImageId) -> Option<&mut Passing> {
+    fn find(&mut self, image: ImageId) -> Option<&mut RelayedImage> {
         let first = self.images.front()?.head.seq.0;
         let at = usize::try_from(image.sequence.0.checked_sub(first)?).ok()?;
-        self.images.get_mut(at).filter(|_| self.phase == Phase::Open(image.session))
+        self.images.get_mut(at).filter(|_| self.phase == RemotePhase::Open(image.session))
     }
 
     /// Acknowledges the images that are done, up to the first one that is not.
     fn acknowledge(&mut self, actions: &mut Actions) {
         let mut upto = None;
-        while self.images.front().is_some_and(|passing| passing.is_done) {
-            upto = self.images.pop_front().map(|passing| passing.head.seq);
+        while self.images.front().is_some_and(|relayed| relayed.is_done) {
+            upto = self.images.pop_front().map(|relayed| relayed.head.seq);
         }
-        if let (Some(upto), Home::Open(inbox)) = (upto, self.home) {
-            actions.push(Action::Event(RelayEvent::Ask(ClientRequest::Ack { inbox, upto })));
+        if let (Some(upto), HomeConnection::Open(inbox)) = (upto, self.home) {
+            actions.push(SessionAction::Event(RelayEvent::Ask(ClientRequest::Ack { inbox, upto })));
         }
     }
 
     /// A cluster that was restored from an old copy may lack receivers that were registered since.
     fn register_again(&mut self, image: ImageId, actions: &mut Actions) {
-        let names = self.find(image).map(|passing| passing.head.receivers.clone()).unwrap_or_default();
-        let Some(link) = self.line.up().map(|up| up.link) else { return };
+        let names = self.find(image).map(|relayed| relayed.head.receivers.clone()).unwrap_or_default();
+        let Some(connection) = self.connector.up().map(|up| up.connection) else { return };
         for name in names {
             self.requests += 1;
             let request = ClientRequest::Register { request: RequestId(self.requests), name, seal: String::new() };
-            actions.push(Action::Send { link, request });
+            actions.push(SessionAction::Send { connection, request });
         }
     }
 
     /// Connects to the other cluster while images wait, and says so if that fails for long.
-    fn reach(&mut self, now_us: u64, actions: &mut Actions) {
-        let receiver = self.images.front().and_then(|passing| passing.head.receivers.first()).cloned();
-        if receiver.is_none() && self.line.up().is_none() {
+    fn connect_if_needed(&mut self, now_us: u64, actions: &mut Actions) {
+        let receiver = self.images.front().and_then(|relayed| relayed.head.receivers.first()).cloned();
+        if receiver.is_none() && self.connector.up().is_none() {
             return;
         }
-        let event = self.line.advance(now_us, receiver.as_deref(), actions);
-        self.on_line(now_us, event, actions);
-        if self.line.up().is_none() && self.is_busy() {
+        let event = self.connector.advance(now_us, receiver.as_deref(), actions);
+        self.on_connector_event(now_us, event, actions);
+        if self.connector.up().is_none() && self.is_busy() {
             let since = self.unreached_at.get_or_insert(now_us);
             if now_us.saturating_sub(*since) >= RELAY_STUCK_US {
                 *since = now_us;
-                actions.push(Action::Event(RelayEvent::Stuck));
+                actions.push(SessionAction::Event(RelayEvent::Stuck));
             }
         }
     }
 
     fn open_session(&mut self, now_us: u64, actions: &mut Actions) {
-        let (Phase::Closed, Some(up), false) = (self.phase, self.line.up(), self.images.is_empty()) else { return };
+        let (RemotePhase::Closed, Some(up), false) = (self.phase, self.connector.up(), self.images.is_empty()) else {
+            return;
+        };
         self.requests += 1;
         let request = RequestId(self.requests);
-        (self.phase, self.news_at) = (Phase::Asked(request), now_us);
+        (self.phase, self.last_activity) = (RemotePhase::Asked(request), now_us);
         let (sender, key) = (session_sender(self.relay.source), self.relay.session_key());
         let request = ClientRequest::OpenSession { request, sender, key, is_temporary: false };
-        actions.push(Action::Send { link: up.link, request });
+        actions.push(SessionAction::Send { connection: up.connection, request });
     }
 
     /// Permits the own node as many bytes as the other cluster takes, and those that are thrown away.
-    fn permit(&mut self, actions: &mut Actions) {
-        if !self.is_streaming || self.skips.is_some() || !matches!(self.home, Home::Open(_)) {
+    fn grant_credit(&mut self, actions: &mut Actions) {
+        if !self.is_streaming || self.skips.is_some() || !matches!(self.home, HomeConnection::Open(_)) {
             return;
         }
         let rest = self.incoming.map_or(0, |incoming| incoming.length - incoming.end);
         let waste = self.incoming.map_or(0, |incoming| incoming.from.saturating_sub(incoming.end));
-        let sent: u64 = self.images.iter().map(|passing| passing.sent).sum();
+        let sent: u64 = self.images.iter().map(|relayed| relayed.sent).sum();
         // A single image may be larger than the window.
         let is_alone = self.images.len() == 1 && self.incoming.is_some();
         let window =
             if is_alone { self.window.size().max(rest - waste) } else { self.window.size().saturating_sub(sent) };
         let credit = self.received + waste + window.min(self.credit - self.spent);
-        let is_short = self.told < self.received + waste + CHUNK_BYTES_MAX as u64;
-        if credit >= self.told + CREDIT_STEP_BYTES || credit > self.told && is_short {
-            self.told = credit;
-            actions.push(Action::Event(RelayEvent::Ask(ClientRequest::InboxCredit { credit })));
+        let is_short = self.credit_granted < self.received + waste + CHUNK_BYTES_MAX as u64;
+        if credit >= self.credit_granted + CREDIT_STEP_BYTES || credit > self.credit_granted && is_short {
+            self.credit_granted = credit;
+            actions.push(SessionAction::Event(RelayEvent::Ask(ClientRequest::InboxCredit { credit })));
         }
     }
 
     fn close_home(&mut self, now_us: u64, actions: &mut Actions) {
-        if !matches!(self.home, Home::Closed { .. }) {
-            self.home = Home::Closed { open_at: now_us };
-            actions.push(Action::Event(RelayEvent::Close));
+        if !matches!(self.home, HomeConnection::Closed { .. }) {
+            self.home = HomeConnection::Closed { open_at: now_us };
+            actions.push(SessionAction::Event(RelayEvent::Close));
         }
     }
 
@@ -584,22 +593,26 @@ impl RelaySession {
             self.failures = self.failures.saturating_add(1);
             why.clone_into(&mut self.status.text);
         }
-        if let Home::Closed { open_at } = &mut self.home
+        if let HomeConnection::Closed { open_at } = &mut self.home
             && self.failures > 0
         {
             // An attempt costs both clusters more than a usual retry, so the waits grow further.
-            let wait_us = self.line.wait_us(self.failures) * u64::from(self.failures);
+            let wait_us = self.connector.wait_us(self.failures) * u64::from(self.failures);
             *open_at = (*open_at).max(now_us + wait_us.min(RELAY_WAIT_US_MAX));
         }
-        if self.line.up().is_some() {
-            if why.is_empty() { self.line.move_on(now_us, actions) } else { self.line.leave(now_us, actions) }
+        if self.connector.up().is_some() {
+            if why.is_empty() {
+                self.connector.switch_node(now_us, actions)
+            } else {
+                self.connector.fail_over(now_us, actions)
+            }
         }
-        self.phase = Phase::Closed;
+        self.phase = RemotePhase::Closed;
         self.images.clear();
         self.aside = None;
         (self.incoming, self.skips, self.is_streaming) = (None, None, false);
-        (self.received, self.told) = (0, 0);
-        self.window = Window::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX);
+        (self.received, self.credit_granted) = (0, 0);
+        self.window = SendWindow::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX);
     }
 }
 

@@ -1,11 +1,11 @@
 use proto::client::{ClientReply, ClientRequest, ImageHead};
 use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
-use proto::links::{Link, Relay};
+use proto::links::{Link, RelayTask};
 use proto::versions::Version;
 
 use crate::relay::{RelayEvent, RelayInput, RelaySession};
-use crate::scripted::{CLUSTER, Links, bytes, compare, number, refusal, welcome};
-use crate::session::{Action, LinkInput};
+use crate::scripted::{CLUSTER, ScriptedConnections, bytes, compare, number, refusal, welcome};
+use crate::session::{ConnectionInput, SessionAction};
 
 const INBOX: InboxId = InboxId(5);
 const SESSION: SessionId = SessionId(9);
@@ -16,10 +16,11 @@ const SESSION: SessionId = SessionId(9);
 /// From the other cluster, besides those of `Links`: `session`, `from PLACE BYTES`, `accepted PLACE [FULL...]`,
 /// `refused PLACE REASON`. The line `status` asks whether it gets through.
 fn play(script: &str) -> String {
-    let link = Link { name: "c".into(), addresses: vec!["a".into()], cluster: CLUSTER, key: 1, ..Link::default() };
-    let relay = Relay { outbox: "@c/3".to_owned(), link, source: ClusterId(7) };
-    let (mut relay, mut links, mut now_us, mut said) =
-        (RelaySession::new(relay, 1), Links::default(), 0, String::new());
+    let connection =
+        Link { name: "c".into(), addresses: vec!["a".into()], cluster: CLUSTER, key: 1, ..Link::default() };
+    let relay = RelayTask { outbox: "@c/3".to_owned(), link: connection, source: ClusterId(7) };
+    let (mut relay, mut connections, mut now_us, mut said) =
+        (RelaySession::new(relay, 1), ScriptedConnections::default(), 0, String::new());
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
         if words == ["status"] {
@@ -31,23 +32,30 @@ fn play(script: &str) -> String {
             continue;
         }
         let image = |place: &str| ImageId { session: SESSION, sequence: Sequence(number(place)) };
-        let there = |reply| RelayInput::Link(LinkInput::Reply { link: links.link(), reply, body: None });
+        let there = |reply| {
+            RelayInput::Connection(ConnectionInput::Reply { connection: connections.connection(), reply, body: None })
+        };
         let input = match words[..] {
             ["wait", us] => {
                 now_us += number(us);
                 RelayInput::Tick
             }
-            ["welcome"] => RelayInput::Home(welcome_of_home()),
-            ["opened", upto] => {
-                RelayInput::Home(ClientReply::InboxOpened { inbox: INBOX, acked_upto: InboxSeq(number(upto)) })
+            ["welcome"] => RelayInput::HomeConnection(welcome_of_home()),
+            ["opened", upto] => RelayInput::HomeConnection(ClientReply::InboxOpened {
+                inbox: INBOX,
+                acked_upto: InboxSeq(number(upto)),
+            }),
+            ["head", place, length] => {
+                RelayInput::HomeConnection(ClientReply::Head(head(number(place), number(length), false)))
             }
-            ["head", place, length] => RelayInput::Home(ClientReply::Head(head(number(place), number(length), false))),
-            ["damaged", place] => RelayInput::Home(ClientReply::Head(head(number(place), 10, true))),
+            ["damaged", place] => RelayInput::HomeConnection(ClientReply::Head(head(number(place), 10, true))),
             ["chunk", place, offset] => {
                 let (seq, offset) = (InboxSeq(number(place)), number(offset));
-                RelayInput::Home(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
+                RelayInput::HomeConnection(ClientReply::Chunk { inbox: INBOX, seq, offset, crc32: 0 })
             }
-            ["acked", upto] => RelayInput::Home(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) }),
+            ["acked", upto] => {
+                RelayInput::HomeConnection(ClientReply::Acked { inbox: INBOX, upto: InboxSeq(number(upto)) })
+            }
             ["closed"] => RelayInput::HomeClosed,
             ["session"] => {
                 let request = proto::ids::RequestId(links_requests(&said));
@@ -59,7 +67,7 @@ fn play(script: &str) -> String {
                 })
             }
             ["from", place, offset] => {
-                there(ClientReply::BeginAnswer { image: image(place), resume_from: number(offset) })
+                there(ClientReply::BeginReply { image: image(place), resume_from: number(offset) })
             }
             ["accepted", place, ref names @ ..] => {
                 let full = names.iter().map(|&name| name.to_owned()).collect();
@@ -69,21 +77,21 @@ fn play(script: &str) -> String {
             ["refused", place, reason] => {
                 there(ClientReply::Refused { image: image(place), refusal: refusal(reason), text: "no".to_owned() })
             }
-            _ => RelayInput::Link(links.input(&words).unwrap_or_else(|| panic!("{line}"))),
+            _ => RelayInput::Connection(connections.input(&words).unwrap_or_else(|| panic!("{line}"))),
         };
         said += &format!("{line}\n");
         let mut actions = Vec::new();
         relay.step(now_us, input, &mut actions);
         for action in actions {
-            let text = links.text(&action).unwrap_or_else(|| match &action {
-                Action::Event(RelayEvent::Forward(_, chunk)) => {
+            let text = connections.text(&action).unwrap_or_else(|| match &action {
+                SessionAction::Event(RelayEvent::Forward(_, chunk)) => {
                     format!("forward {} from {}", chunk.image.sequence, bytes(chunk.offset))
                 }
-                Action::Event(RelayEvent::Ask(ClientRequest::Ack { upto, .. })) => format!("ack {upto}"),
-                Action::Event(RelayEvent::Ask(ClientRequest::InboxCredit { credit })) => {
+                SessionAction::Event(RelayEvent::Ask(ClientRequest::Ack { upto, .. })) => format!("ack {upto}"),
+                SessionAction::Event(RelayEvent::Ask(ClientRequest::InboxCredit { credit })) => {
                     format!("permit {}", bytes(*credit))
                 }
-                Action::Event(RelayEvent::Ask(ClientRequest::OpenInbox { name, .. })) => format!("open {name}"),
+                SessionAction::Event(RelayEvent::Ask(ClientRequest::OpenInbox { name, .. })) => format!("open {name}"),
                 other => format!("{other:?}"),
             });
             said += &format!("> {text}\n");
@@ -105,10 +113,10 @@ fn welcome_of_home() -> ClientReply {
         cluster: ClusterId(7),
         node: welcome.node,
         core: CoreId(0),
-        guide: welcome.guide,
+        home_info: welcome.guide,
         image_bytes_max: 1,
         credit: 1,
-        enabled: Version::OWN,
+        enabled: Version::CURRENT,
         restored: 0,
     }
 }
@@ -201,7 +209,7 @@ fn refusal_means_not_yet() {
 }
 
 #[test]
-fn later_images_wait_until_the_mark_has_passed_a_damaged_one() {
+fn later_images_wait_until_a_damaged_one_is_acknowledged() {
     check_after_begin(
         "10",
         "from 7 0
@@ -255,14 +263,14 @@ fn relay_starts_over_when_its_node_leaves_out_the_rest_of_an_acknowledged_image(
 const FIRST_IMAGE: &str = "wait 1\nwelcome\nopened 6\nhead 7 10\nup 1\nsession";
 
 #[test]
-fn empty_outbox_has_no_trouble_when_the_other_cluster_falls_silent() {
+fn empty_outbox_reports_no_error_when_the_other_cluster_falls_silent() {
     let silence = "wait 1000000\n".repeat(60);
     let said = play(&format!("{FIRST_IMAGE}\naccepted 7\nacked 7\n{silence}status"));
     assert!(said.contains("> close") && said.ends_with("> works\n"), "{said}");
 }
 
 #[test]
-fn trouble_ends_when_another_node_has_emptied_the_outbox() {
+fn error_ends_when_another_node_has_emptied_the_outbox() {
     for (upto, verdict) in [(6, "> fails\n"), (7, "> works\n")] {
         let said = play(&format!("{FIRST_IMAGE}\nrefused 7 NoSpace\nwait 90000\nwelcome\nopened {upto}\nstatus"));
         assert!(said.ends_with(verdict), "{said}");

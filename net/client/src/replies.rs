@@ -5,16 +5,16 @@
 /// The replies that belong to `line`, to a `sender`, to a `receiver`, or to `questions`.
 macro_rules! replies_of {
     (line) => {
-        ClientReply::Welcome { .. } | ClientReply::Guide(_) | ClientReply::Pong
+        ClientReply::Welcome { .. } | ClientReply::HomeInfo(_) | ClientReply::Pong
     };
     (sender) => {
-        ClientReply::SessionOpened { .. } | ClientReply::BeginAnswer { .. } | ClientReply::Progress { .. } | ClientReply::Accepted { .. } | ClientReply::Refused { .. } | ClientReply::Credit { .. }
+        ClientReply::SessionOpened { .. } | ClientReply::BeginReply { .. } | ClientReply::Progress { .. } | ClientReply::Accepted { .. } | ClientReply::Refused { .. } | ClientReply::Credit { .. }
     };
     (receiver) => {
         ClientReply::InboxOpened { .. } | ClientReply::Head(_) | ClientReply::Chunk { .. } | ClientReply::Acked { .. } | ClientReply::InboxEnd { .. }
     };
     (questions) => {
-        ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::ProbeDone { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::Slip { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
+        ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::Done { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::DedupRecord { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
             | ClientReply::Findings { .. } | ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Routes { .. } | ClientReply::Leased { .. }
             | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. } | ClientReply::Activity { .. }
     };

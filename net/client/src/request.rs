@@ -11,37 +11,39 @@ use std::collections::BTreeMap;
 
 use proto::activity::ActivityPage;
 use proto::audit::AuditPage;
-use proto::batches::Leases;
+use proto::batches::BatchLeases;
 use proto::check::CheckError;
 use proto::client::{ClientReply, ClientRequest, NodeStatus};
 use proto::error::Refusal;
 use proto::finding::{Findings, Query};
 use proto::grants::{Grant, GrantPage, KeyId};
-use proto::history::{Forwarded, Forwarding, Histories, HistoryChange, HistoryLimit};
+use proto::history::{ForwardRequest, Forwarded, Histories, HistoryChange, HistoryLimit};
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
 use proto::links::{Link, LinkChange};
 use proto::members::ClusterChange;
-use proto::name::{NameError, check_inner_name, check_name, check_prefix, check_receiver};
+use proto::name::{NameError, check_internal_name, check_name, check_prefix, check_receiver};
 use proto::pools::{InboxChange, InboxChanged};
-use proto::postponing::{PostponedPage, Postponement, Tally};
+use proto::postponing::{DeletionPreview, PostponedPage, Postponement};
 use proto::routes::{RouteChange, RoutePage};
 use proto::rules::Rules;
-use proto::search::{Found, Search};
-use proto::terms::{Secret, SignInStep, Terms};
+use proto::search::{InboxSearch, SearchPage};
+use proto::terms::{KeyRestrictions, Secret, SignInStep};
 use proto::timelines::Timelines;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
-use crate::line::{Line, LineEvent};
+use crate::line::{ConnectorEvent, NodeConnector};
 use crate::replies::replies_of;
-use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure, SessionOptions, Trouble};
-use crate::troubles::Troubles;
+use crate::session::{
+    AddressError, ConnectionId, ConnectionInput, RequestKey, SessionAction, SessionFailure, SessionOptions,
+};
+use crate::troubles::AddressErrors;
 
 /// A question. Each may be repeated without harm, and is, until it is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Rpc {
     /// Registers this name, with this public key if it is not empty.
     Register(String, String),
     /// The public keys of these receivers.
@@ -65,7 +67,7 @@ pub enum Question {
     /// What keys allow: those after this one, with their terms.
     Keys(Option<KeyId>),
     /// Grants a restricted key.
-    Restrict(Grant),
+    GrantRestricted(Grant),
     /// A step of signing in.
     SignIn(SignInStep, Secret),
     /// Changes a link.
@@ -77,15 +79,15 @@ pub enum Question {
     /// Changes the rules of an inbox, or works on a pool.
     ChangeInbox(InboxChange),
     /// The same, by a worker that says who it is.
-    Work(InboxChange, Box<WorkerFacts>),
+    Work(InboxChange, Box<WorkerInfo>),
     /// The slip for a sender, a receiver and a path.
-    Slip(String, String, String),
+    DedupRecord(String, String, String),
     /// Searches an inbox.
-    Search(Search),
+    Search(InboxSearch),
     /// Goes on counting what this change of a receiver's limits would delete.
-    Preview(String, Rules, Tally),
+    Preview(String, Rules, DeletionPreview),
     /// The same for its retained images.
-    PreviewHistory(String, HistoryLimit, Tally),
+    PreviewHistory(String, HistoryLimit, DeletionPreview),
     /// The events of the audit trail after this one.
     Audit(LogIndex),
     /// Changes limits later.
@@ -101,7 +103,7 @@ pub enum Question {
     /// Changes what is retained.
     ChangeHistory(HistoryChange),
     /// Forwards images.
-    Forward(Forwarding),
+    Forward(ForwardRequest),
     /// As `Peek`, of an image that waits or is retained.
     PeekHistory(String, InboxSeq, u64),
     /// The routes from this name on, and whether the answer must be fresh.
@@ -118,26 +120,26 @@ pub enum Question {
     Activity(String, InboxId),
 }
 
-impl Question {
+impl Rpc {
     /// The receiver that a cluster must know to answer it.
     pub(crate) fn receiver(&self) -> Option<&String> {
         match self {
-            Question::Drop(InboxDrop { name, .. })
-            | Question::DropSeen(InboxDrop { name, .. }, _)
-            | Question::ChangeInbox(InboxChange { name, .. })
-            | Question::Work(InboxChange { name, .. }, _)
-            | Question::ChangeHistory(HistoryChange { name, .. })
-            | Question::Postpone(Postponement { name, .. })
-            | Question::Search(Search { name, .. })
-            | Question::Waiting(name, ..)
-            | Question::Watch(name, ..)
-            | Question::Peek(name, ..)
-            | Question::PeekHistory(name, ..)
-            | Question::Preview(name, ..)
-            | Question::PreviewHistory(name, ..)
-            | Question::Slip(_, name, _) => Some(name),
-            Question::Query(query) if !query.name.is_empty() => Some(&query.name),
-            Question::Activity(name, _) if !name.is_empty() => Some(name),
+            Rpc::Drop(InboxDrop { name, .. })
+            | Rpc::DropSeen(InboxDrop { name, .. }, _)
+            | Rpc::ChangeInbox(InboxChange { name, .. })
+            | Rpc::Work(InboxChange { name, .. }, _)
+            | Rpc::ChangeHistory(HistoryChange { name, .. })
+            | Rpc::Postpone(Postponement { name, .. })
+            | Rpc::Search(InboxSearch { name, .. })
+            | Rpc::Waiting(name, ..)
+            | Rpc::Watch(name, ..)
+            | Rpc::Peek(name, ..)
+            | Rpc::PeekHistory(name, ..)
+            | Rpc::Preview(name, ..)
+            | Rpc::PreviewHistory(name, ..)
+            | Rpc::DedupRecord(_, name, _) => Some(name),
+            Rpc::Query(query) if !query.name.is_empty() => Some(&query.name),
+            Rpc::Activity(name, _) if !name.is_empty() => Some(name),
             _ => None,
         }
     }
@@ -145,7 +147,7 @@ impl Question {
 
 /// The answer to a question.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum RpcReply {
     /// To `Register`.
     Registered(InboxId),
     /// To `Status`.
@@ -155,8 +157,8 @@ pub enum Answer {
     /// To `Links`.
     Links(Vec<Link>),
     /// To `Keys`.
-    Keys(GrantPage, Vec<Terms>),
-    /// To `Probe`, `ChangeLink`, `ChangeCluster`, `Restrict` and `SignIn`.
+    Keys(GrantPage, Vec<KeyRestrictions>),
+    /// To `Probe`, `ChangeLink`, `ChangeCluster`, `GrantRestricted` and `SignIn`.
     Probed(LogIndex),
     /// To `Inboxes`.
     Inboxes(InboxPage),
@@ -172,12 +174,12 @@ pub enum Answer {
     Deleted(u32, u32),
     /// To `ChangeInbox`, `ChangeHistory` and `Postpone`.
     InboxChanged(InboxChanged),
-    /// To `Slip`.
-    Slip(Option<proto::slips::Slip>),
+    /// To `DedupRecord`.
+    DedupRecord(Option<proto::slips::DedupRecord>),
     /// To `Search`.
-    Found(Found),
+    Found(SearchPage),
     /// To `Preview` and `PreviewHistory`.
-    Previewed(Tally),
+    Previewed(DeletionPreview),
     /// To `Postponed`.
     Postponed(PostponedPage),
     /// To `Query`.
@@ -189,7 +191,7 @@ pub enum Answer {
     /// To `Routes`.
     Routes(RoutePage),
     /// To `Work` that asks for a batch.
-    Leased(Leases),
+    Leased(BatchLeases),
     /// To `Audit`.
     Audit(AuditPage),
     /// To `Timelines` and `Timeline`.
@@ -204,13 +206,13 @@ pub enum RequestInput {
     /// Connect.
     Start,
     /// About the connection.
-    Link(LinkInput),
+    Connection(ConnectionInput),
     /// Ask this.
     Ask {
         /// The user's name for it.
-        key: Key,
+        key: RequestKey,
         /// What to ask.
-        question: Question,
+        rpc: Rpc,
     },
     /// Time passed; due at `wake_at`.
     Tick,
@@ -222,14 +224,14 @@ pub enum RequestEvent {
     /// Answered.
     Answered {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// The answer.
-        answer: Answer,
+        answer: RpcReply,
     },
     /// Refused permanently.
     Refused {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Why.
         refusal: Refusal,
         /// For people.
@@ -238,9 +240,9 @@ pub enum RequestEvent {
     /// No answer until the deadline.
     GaveUp {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// The last problem with each node.
-        troubles: Troubles,
+        last_errors: AddressErrors,
     },
     /// The session ended. Every open question was reported before.
     Failed(SessionFailure),
@@ -249,16 +251,16 @@ pub enum RequestEvent {
 /// The pure session for questions with one answer.
 #[derive(Debug)]
 pub struct RequestSession {
-    line: Line,
+    connector: NodeConnector,
     pub(crate) deadline_us: Option<u64>,
     pub(crate) fails_back: bool, // between questions
-    phase: Phase,
-    open: BTreeMap<RequestId, Open>,
+    phase: RequestPhase,
+    open: BTreeMap<RequestId, OpenRequest>,
     request_last: RequestId,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum RequestPhase {
     Idle,
     Running,
     Failed,
@@ -266,130 +268,129 @@ enum Phase {
 
 /// A question that is not answered.
 #[derive(Debug)]
-struct Open {
-    key: Key,
-    question: Question,
+struct OpenRequest {
+    key: RequestKey,
+    rpc: Rpc,
     since: u64,
-    ask_at: u64,           // when it is sent next, or was sent
-    asked: Option<LinkId>, // sent on this link, not yet answered
+    ask_at: u64,                 // when it is sent next, or was sent
+    asked: Option<ConnectionId>, // sent on this link, not yet answered
     refusals: u32,
 }
 
-type Actions = Vec<Action<RequestEvent>>;
+type Actions = Vec<SessionAction<RequestEvent>>;
 
 impl RequestSession {
     /// A session, not yet started.
     pub fn new(options: SessionOptions) -> RequestSession {
         RequestSession {
-            line: Line::new(&options, false),
+            connector: NodeConnector::new(&options, false),
             deadline_us: options.deadline_us,
             fails_back: false,
-            phase: Phase::Idle,
+            phase: RequestPhase::Idle,
             open: BTreeMap::new(),
             request_last: RequestId(0),
         }
     }
 
     /// Takes one input, and appends any number of actions in the order in which they must be carried out.
-    pub fn step(&mut self, now_us: u64, input: RequestInput, actions: &mut Vec<Action<RequestEvent>>) {
+    pub fn step(&mut self, now_us: u64, input: RequestInput, actions: &mut Vec<SessionAction<RequestEvent>>) {
         match input {
-            RequestInput::Start if self.phase == Phase::Idle => self.phase = Phase::Running,
+            RequestInput::Start if self.phase == RequestPhase::Idle => self.phase = RequestPhase::Running,
             RequestInput::Start | RequestInput::Tick => {}
-            RequestInput::Ask { key, question } => self.on_ask(now_us, key, question, actions),
-            RequestInput::Link(input) => {
-                let event = self.line.on_input(now_us, input, actions);
-                self.on_line(now_us, event, actions);
+            RequestInput::Ask { key, rpc } => self.on_ask(now_us, key, rpc, actions),
+            RequestInput::Connection(input) => {
+                let event = self.connector.on_input(now_us, input, actions);
+                self.on_connector_event(now_us, event, actions);
             }
         }
-        if self.phase != Phase::Running {
+        if self.phase != RequestPhase::Running {
             return;
         }
         self.give_up(now_us, actions);
         self.ask_again(now_us, actions);
         let is_between = || !self.open.is_empty() && self.open.values().all(|open| open.asked.is_none());
-        if self.fails_back && self.line.is_due_back(now_us) && is_between() {
-            self.line.fail_back(now_us, actions);
+        if self.fails_back && self.connector.is_failback_due(now_us) && is_between() {
+            self.connector.fail_back(now_us, actions);
         }
         self.ask(now_us, actions);
-        let event = self.line.advance(now_us, None, actions);
-        self.on_line(now_us, event, actions);
+        let event = self.connector.advance(now_us, None, actions);
+        self.on_connector_event(now_us, event, actions);
     }
 
     /// When `RequestInput::Tick` is due, if at all.
     pub fn wake_at(&self) -> Option<u64> {
-        if self.phase != Phase::Running {
+        if self.phase != RequestPhase::Running {
             return None;
         }
         let deadline_us = self.deadline_us.unwrap_or(u64::MAX);
-        let up = self.line.up().is_some();
-        let due = |open: &Open| {
-            let next = if open.asked.is_some() { self.line.due_at(open.ask_at, REQUEST_AGAIN_US) } else { open.ask_at };
+        let up = self.connector.up().is_some();
+        let due = |open: &OpenRequest| {
+            let next =
+                if open.asked.is_some() { self.connector.due_at(open.ask_at, REQUEST_AGAIN_US) } else { open.ask_at };
             // While the line is down nothing is sent: only the deadline counts.
-            open.since.max(self.line.moved_at()).saturating_add(deadline_us).min(if up { next } else { u64::MAX })
+            open.since.max(self.connector.moved_at()).saturating_add(deadline_us).min(if up { next } else { u64::MAX })
         };
-        Some(self.open.values().map(due).min().unwrap_or(u64::MAX).min(self.line.wake_at()))
+        Some(self.open.values().map(due).min().unwrap_or(u64::MAX).min(self.connector.wake_at()))
     }
 
     /// The cluster; unknown until it has answered.
     pub fn cluster(&self) -> ClusterId {
-        self.line.cluster()
+        self.connector.cluster()
     }
 
     /// The last problem with each node.
-    pub fn troubles(&self) -> Troubles {
-        self.line.troubles()
+    pub fn last_errors(&self) -> AddressErrors {
+        self.connector.last_errors()
     }
 
     /// All questions go to this cluster from now on.
     pub(crate) fn move_to(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Actions) {
-        self.line.move_to(now_us, cluster, actions);
+        self.connector.move_to(now_us, cluster, actions);
         self.on_down(now_us);
     }
 
     /// Nobody waits for these any more: they are neither repeated nor reported.
-    pub(crate) fn forget(&mut self, is_unwanted: impl Fn(Key) -> bool) {
+    pub(crate) fn forget(&mut self, is_unwanted: impl Fn(RequestKey) -> bool) {
         self.open.retain(|_, open| !is_unwanted(open.key));
     }
 
-    fn on_ask(&mut self, now_us: u64, key: Key, question: Question, actions: &mut Actions) {
+    fn on_ask(&mut self, now_us: u64, key: RequestKey, rpc: Rpc, actions: &mut Actions) {
         let invalid = |error: NameError| (Refusal::NameInvalid, error.to_string());
         let bad = |error: CheckError| (Refusal::BadRequest, error.to_string());
-        let refusal = match (&question, self.phase) {
-            (_, Phase::Failed) => Some((Refusal::NotReady, "the session has ended".to_owned())),
-            (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
+        let refusal = match (&rpc, self.phase) {
+            (_, RequestPhase::Failed) => Some((Refusal::NotReady, "the session has ended".to_owned())),
+            (Rpc::Register(name, _), _) => check_receiver(name).err().map(invalid),
             (
-                Question::Drop(InboxDrop { name, .. })
-                | Question::DropSeen(InboxDrop { name, .. }, _)
-                | Question::ChangeInbox(InboxChange { name, .. })
-                | Question::Work(InboxChange { name, .. }, _)
-                | Question::Waiting(name, ..)
-                | Question::Watch(name, ..)
-                | Question::Slip(_, name, _)
-                | Question::Peek(name, ..)
-                | Question::PeekHistory(name, ..),
+                Rpc::Drop(InboxDrop { name, .. })
+                | Rpc::DropSeen(InboxDrop { name, .. }, _)
+                | Rpc::ChangeInbox(InboxChange { name, .. })
+                | Rpc::Work(InboxChange { name, .. }, _)
+                | Rpc::Waiting(name, ..)
+                | Rpc::Watch(name, ..)
+                | Rpc::DedupRecord(_, name, _)
+                | Rpc::Peek(name, ..)
+                | Rpc::PeekHistory(name, ..),
                 _,
-            ) => check_inner_name(name).err().map(invalid),
-            (Question::Preview(name, ..) | Question::PreviewHistory(name, ..), _) => {
-                check_name(name).err().map(invalid)
-            }
-            (Question::Query(query), _) => query.check().err().map(bad),
-            (Question::ChangeHistory(change), _) => change.check().err().map(bad),
-            (Question::ChangeRoute(change), _) => change.route.check().err().map(bad),
-            (Question::Forward(forwarding), _) => forwarding.check().err().map(bad),
-            (Question::Search(search), _) => search.check().err().map(bad),
-            (Question::ChangeCluster(change), _) => {
+            ) => check_internal_name(name).err().map(invalid),
+            (Rpc::Preview(name, ..) | Rpc::PreviewHistory(name, ..), _) => check_name(name).err().map(invalid),
+            (Rpc::Query(query), _) => query.check().err().map(bad),
+            (Rpc::ChangeHistory(change), _) => change.check().err().map(bad),
+            (Rpc::ChangeRoute(change), _) => change.route.check().err().map(bad),
+            (Rpc::Forward(forwarding), _) => forwarding.check().err().map(bad),
+            (Rpc::Search(search), _) => search.check().err().map(bad),
+            (Rpc::ChangeCluster(change), _) => {
                 let request = ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() };
                 request.check().err().map(bad)
             }
-            (Question::Seals(names), _) => {
+            (Rpc::Seals(names), _) => {
                 let request = ClientRequest::Seals { request: RequestId(1), names: names.clone() };
                 request.check().err().map(|error| (Refusal::NameInvalid, error.to_string()))
             }
-            (Question::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
-            (Question::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
+            (Rpc::Inboxes(prefix, after), _) => check_prefix(prefix).and(check_prefix(after)).err().map(invalid),
+            (Rpc::Received(records, _), _) if records.is_empty() || records.len() > RECEIVERS_MAX => {
                 Some((Refusal::BadRequest, format!("an image has 1 to {RECEIVERS_MAX} records")))
             }
-            (Question::Probe(payload), _) if payload.len() > PROBE_BYTES_MAX => {
+            (Rpc::Probe(payload), _) if payload.len() > PROBE_BYTES_MAX => {
                 let text = format!("a probe has at most {PROBE_BYTES_MAX} bytes");
                 Some((Refusal::BadRequest, text))
             }
@@ -397,21 +398,21 @@ impl RequestSession {
             _ => None,
         };
         if let Some((refusal, text)) = refusal {
-            actions.push(Action::Event(RequestEvent::Refused { key, refusal, text }));
+            actions.push(SessionAction::Event(RequestEvent::Refused { key, refusal, text }));
             return;
         }
         self.request_last = RequestId(self.request_last.0 + 1);
-        let open = Open { key, question, since: now_us, ask_at: now_us, asked: None, refusals: 0 };
+        let open = OpenRequest { key, rpc, since: now_us, ask_at: now_us, asked: None, refusals: 0 };
         self.open.insert(self.request_last, open);
     }
 
-    fn on_line(&mut self, now_us: u64, event: LineEvent, actions: &mut Actions) {
+    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
         match event {
-            LineEvent::Nothing => {}
-            LineEvent::Up(_) => self.ask(now_us, actions),
-            LineEvent::Down => self.on_down(now_us),
-            LineEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
-            LineEvent::Fatal(failure) => self.fail(failure, actions),
+            ConnectorEvent::Nothing => {}
+            ConnectorEvent::Established(_) => self.ask(now_us, actions),
+            ConnectorEvent::Down => self.on_down(now_us),
+            ConnectorEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
+            ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
         }
     }
 
@@ -424,230 +425,238 @@ impl RequestSession {
 
     fn on_reply(&mut self, now_us: u64, reply: ClientReply, actions: &mut Actions) {
         match reply {
-            ClientReply::Registered { request, inbox } => self.on_answer(request, Answer::Registered(inbox), actions),
-            ClientReply::Status { request, status, .. } => self.on_answer(request, Answer::Status(status), actions),
-            ClientReply::ProbeDone { request, index } => self.on_answer(request, Answer::Probed(index), actions),
-            ClientReply::Inboxes { request, page } => self.on_answer(request, Answer::Inboxes(page), actions),
-            ClientReply::Waiting { request, page } => self.on_answer(request, Answer::Waiting(page), actions),
-            ClientReply::Peeked { request, .. } => self.on_answer(request, Answer::Peeked, actions),
-            ClientReply::Dropped { request, dropped } => self.on_answer(request, Answer::Dropped(dropped), actions),
-            ClientReply::Grants { request, page, terms } => self.on_answer(request, Answer::Keys(page, terms), actions),
-            ClientReply::Missing { .. } => {} // Only `TakingBack` asks, on a connection of its own.
-            ClientReply::Activity { request, page } => self.on_answer(request, Answer::Activity(page), actions),
-            ClientReply::Audit { request, page } => self.on_answer(request, Answer::Audit(page), actions),
+            ClientReply::Registered { request, inbox } => self.on_answer(request, RpcReply::Registered(inbox), actions),
+            ClientReply::Status { request, status, .. } => self.on_answer(request, RpcReply::Status(status), actions),
+            ClientReply::Done { request, index } => self.on_answer(request, RpcReply::Probed(index), actions),
+            ClientReply::Inboxes { request, page } => self.on_answer(request, RpcReply::Inboxes(page), actions),
+            ClientReply::Waiting { request, page } => self.on_answer(request, RpcReply::Waiting(page), actions),
+            ClientReply::Peeked { request, .. } => self.on_answer(request, RpcReply::Peeked, actions),
+            ClientReply::Dropped { request, dropped } => self.on_answer(request, RpcReply::Dropped(dropped), actions),
+            ClientReply::Grants { request, page, restrictions } => {
+                self.on_answer(request, RpcReply::Keys(page, restrictions), actions)
+            }
+            ClientReply::Missing { .. } => {} // Only `TakeBackClient` asks, on a connection of its own.
+            ClientReply::Activity { request, page } => self.on_answer(request, RpcReply::Activity(page), actions),
+            ClientReply::Audit { request, page } => self.on_answer(request, RpcReply::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {
-                self.on_answer(request, Answer::Timelines(Timelines::new(timelines, applied)), actions);
+                self.on_answer(request, RpcReply::Timelines(Timelines::new(timelines, applied)), actions);
             }
-            ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
-            ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
-            ClientReply::Findings { request, findings } => self.on_answer(request, Answer::Findings(findings), actions),
+            ClientReply::Seals { request, seals } => self.on_answer(request, RpcReply::Seals(seals), actions),
+            ClientReply::DedupRecord { request, dedup_record: record } => {
+                self.on_answer(request, RpcReply::DedupRecord(record), actions)
+            }
+            ClientReply::Findings { request, findings } => {
+                self.on_answer(request, RpcReply::Findings(findings), actions)
+            }
             ClientReply::Histories { request, histories, next } => {
-                self.on_answer(request, Answer::Histories(histories, next), actions)
+                self.on_answer(request, RpcReply::Histories(histories, next), actions)
             }
-            ClientReply::Leased { request, leases } => self.on_answer(request, Answer::Leased(leases), actions),
-            ClientReply::Routes { request, page } => self.on_answer(request, Answer::Routes(page), actions),
+            ClientReply::Leased { request, leases } => self.on_answer(request, RpcReply::Leased(leases), actions),
+            ClientReply::Routes { request, page } => self.on_answer(request, RpcReply::Routes(page), actions),
             ClientReply::Forwarded { request, forwarded } => {
-                self.on_answer(request, Answer::Forwarded(forwarded), actions)
+                self.on_answer(request, RpcReply::Forwarded(forwarded), actions)
             }
-            ClientReply::Found { request, found } => self.on_answer(request, Answer::Found(found), actions),
-            ClientReply::Previewed { request, tally } => self.on_answer(request, Answer::Previewed(tally), actions),
-            ClientReply::Postponed { request, page } => self.on_answer(request, Answer::Postponed(page), actions),
-            ClientReply::Links { request, links } => self.on_answer(request, Answer::Links(links), actions),
+            ClientReply::Found { request, found } => self.on_answer(request, RpcReply::Found(found), actions),
+            ClientReply::Previewed { request, tally } => self.on_answer(request, RpcReply::Previewed(tally), actions),
+            ClientReply::Postponed { request, page } => self.on_answer(request, RpcReply::Postponed(page), actions),
+            ClientReply::Links { request, links } => self.on_answer(request, RpcReply::Links(links), actions),
             ClientReply::Received { request, missing, deleted } => {
-                let answer = if deleted == 0 { Answer::Received(missing) } else { Answer::Deleted(missing, deleted) };
+                let answer =
+                    if deleted == 0 { RpcReply::Received(missing) } else { RpcReply::Deleted(missing, deleted) };
                 self.on_answer(request, answer, actions);
             }
             ClientReply::InboxChanged { request, changed } => {
-                self.on_answer(request, Answer::InboxChanged(changed), actions)
+                self.on_answer(request, RpcReply::InboxChanged(changed), actions)
             }
             ClientReply::Failure { request, refusal, text } => {
-                let trouble = self.line.note_refusal(refusal, &text);
+                let last_error = self.connector.note_refusal(refusal, &text);
                 match request {
-                    None => self.leave(now_us, actions), // The connection ends.
-                    Some(request) => self.on_failure(now_us, request, trouble, actions),
+                    None => self.fail_over(now_us, actions), // The connection ends.
+                    Some(request) => self.on_failure(now_us, request, last_error, actions),
                 }
             }
             replies_of!(line, sender, receiver) => {}
         }
     }
 
-    fn on_answer(&mut self, request: RequestId, answer: Answer, actions: &mut Actions) {
-        let fits = |open: &Open| {
+    fn on_answer(&mut self, request: RequestId, answer: RpcReply, actions: &mut Actions) {
+        let fits = |open: &OpenRequest| {
             matches!(
-                (&open.question, &answer),
-                (Question::Register(..), Answer::Registered(_))
-                    | (Question::Seals(_), Answer::Seals(_))
-                    | (Question::Status, Answer::Status(_))
-                    | (Question::Probe(_) | Question::ChangeLink(_) | Question::ChangeCluster(_), Answer::Probed(_))
-                    | (Question::Links(_), Answer::Links(_))
-                    | (Question::Keys(_), Answer::Keys(..))
-                    | (Question::Restrict(_) | Question::SignIn(..) | Question::RepairRate(_), Answer::Probed(_))
-                    | (Question::Inboxes(..), Answer::Inboxes(_))
-                    | (Question::Drop(_) | Question::DropSeen(..), Answer::Dropped(_))
-                    | (Question::Timelines | Question::Timeline, Answer::Timelines(_))
-                    | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
-                    | (Question::Peek(..) | Question::PeekHistory(..), Answer::Peeked)
-                    | (Question::Query(_), Answer::Findings(_))
-                    | (Question::Histories(_), Answer::Histories(..))
-                    | (Question::Work(..), Answer::Leased(_))
-                    | (Question::Routes(..), Answer::Routes(_))
-                    | (Question::ChangeHistory(_) | Question::ChangeRoute(_), Answer::InboxChanged(_))
-                    | (Question::Forward(_), Answer::Forwarded(_))
-                    | (Question::Slip(..), Answer::Slip(_))
-                    | (Question::Search(_), Answer::Found(_))
-                    | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
-                    | (Question::ChangeInbox(_) | Question::Work(..) | Question::Postpone(_), Answer::InboxChanged(_))
-                    | (Question::Preview(..) | Question::PreviewHistory(..), Answer::Previewed(_))
-                    | (Question::Postponed(_), Answer::Postponed(_))
-                    | (Question::Audit(_), Answer::Audit(_))
-                    | (Question::Activity(..), Answer::Activity(_))
+                (&open.rpc, &answer),
+                (Rpc::Register(..), RpcReply::Registered(_))
+                    | (Rpc::Seals(_), RpcReply::Seals(_))
+                    | (Rpc::Status, RpcReply::Status(_))
+                    | (Rpc::Probe(_) | Rpc::ChangeLink(_) | Rpc::ChangeCluster(_), RpcReply::Probed(_))
+                    | (Rpc::Links(_), RpcReply::Links(_))
+                    | (Rpc::Keys(_), RpcReply::Keys(..))
+                    | (Rpc::GrantRestricted(_) | Rpc::SignIn(..) | Rpc::RepairRate(_), RpcReply::Probed(_))
+                    | (Rpc::Inboxes(..), RpcReply::Inboxes(_))
+                    | (Rpc::Drop(_) | Rpc::DropSeen(..), RpcReply::Dropped(_))
+                    | (Rpc::Timelines | Rpc::Timeline, RpcReply::Timelines(_))
+                    | (Rpc::Waiting(..) | Rpc::Watch(..), RpcReply::Waiting(_))
+                    | (Rpc::Peek(..) | Rpc::PeekHistory(..), RpcReply::Peeked)
+                    | (Rpc::Query(_), RpcReply::Findings(_))
+                    | (Rpc::Histories(_), RpcReply::Histories(..))
+                    | (Rpc::Work(..), RpcReply::Leased(_))
+                    | (Rpc::Routes(..), RpcReply::Routes(_))
+                    | (Rpc::ChangeHistory(_) | Rpc::ChangeRoute(_), RpcReply::InboxChanged(_))
+                    | (Rpc::Forward(_), RpcReply::Forwarded(_))
+                    | (Rpc::DedupRecord(..), RpcReply::DedupRecord(_))
+                    | (Rpc::Search(_), RpcReply::Found(_))
+                    | (Rpc::Received(..), RpcReply::Received(_) | RpcReply::Deleted(..))
+                    | (Rpc::ChangeInbox(_) | Rpc::Work(..) | Rpc::Postpone(_), RpcReply::InboxChanged(_))
+                    | (Rpc::Preview(..) | Rpc::PreviewHistory(..), RpcReply::Previewed(_))
+                    | (Rpc::Postponed(_), RpcReply::Postponed(_))
+                    | (Rpc::Audit(_), RpcReply::Audit(_))
+                    | (Rpc::Activity(..), RpcReply::Activity(_))
             )
         };
         if !self.open.get(&request).is_some_and(fits) {
             return;
         }
         let key = self.open.remove(&request).expect("it was there a moment ago").key;
-        self.line.on_success();
-        actions.push(Action::Event(RequestEvent::Answered { key, answer }));
+        self.connector.on_success();
+        actions.push(SessionAction::Event(RequestEvent::Answered { key, answer }));
     }
 
-    fn on_failure(&mut self, now_us: u64, request: RequestId, trouble: Trouble, actions: &mut Actions) {
+    fn on_failure(&mut self, now_us: u64, request: RequestId, last_error: AddressError, actions: &mut Actions) {
         let Some(open) = self.open.get_mut(&request) else { return };
-        let refusal = trouble.refusal.expect("made from a refusal");
+        let refusal = last_error.refusal.expect("made from a refusal");
         if !refusal.is_transient() {
             let key = self.open.remove(&request).expect("it was there a moment ago").key;
-            actions.push(Action::Event(RequestEvent::Refused { key, refusal, text: trouble.text }));
+            actions.push(SessionAction::Event(RequestEvent::Refused { key, refusal, text: last_error.text }));
             return;
         }
         open.refusals = open.refusals.saturating_add(1);
         open.asked = None;
         let refusals = open.refusals;
-        open.ask_at = now_us + self.line.wait_us(refusals);
-        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.line.has_other(now_us) {
-            self.leave(now_us, actions);
+        open.ask_at = now_us + self.connector.wait_us(refusals);
+        if refusals.is_multiple_of(REFUSALS_PER_NODE_MAX) && self.connector.has_other(now_us) {
+            self.fail_over(now_us, actions);
         }
     }
 
     fn give_up(&mut self, now_us: u64, actions: &mut Actions) {
         let Some(deadline_us) = self.deadline_us else { return };
-        let late = |open: &Open| now_us.saturating_sub(open.since.max(self.line.moved_at())) >= deadline_us;
+        let late = |open: &OpenRequest| now_us.saturating_sub(open.since.max(self.connector.moved_at())) >= deadline_us;
         let requests: Vec<RequestId> =
             self.open.iter().filter(|(_, open)| late(open)).map(|(request, _)| *request).collect();
         for request in requests {
             let open = self.open.remove(&request).expect("it was found a moment ago");
-            let troubles = self.line.troubles();
-            actions.push(Action::Event(RequestEvent::GaveUp { key: open.key, troubles }));
+            let last_errors = self.connector.last_errors();
+            actions.push(SessionAction::Event(RequestEvent::GaveUp { key: open.key, last_errors }));
         }
     }
 
     /// Leaves a node that has not answered a question for too long. The next node gets all open questions.
     fn ask_again(&mut self, now_us: u64, actions: &mut Actions) {
-        let silent = |open: &Open| open.asked.is_some() && now_us >= self.line.due_at(open.ask_at, REQUEST_AGAIN_US);
-        if self.line.up().is_some() && self.open.values().any(silent) {
-            self.line.note_refusal(Refusal::NotReady, "the node does not answer");
-            self.leave(now_us, actions);
+        let silent =
+            |open: &OpenRequest| open.asked.is_some() && now_us >= self.connector.due_at(open.ask_at, REQUEST_AGAIN_US);
+        if self.connector.up().is_some() && self.open.values().any(silent) {
+            self.connector.note_refusal(Refusal::NotReady, "the node does not answer");
+            self.fail_over(now_us, actions);
         }
     }
 
     fn ask(&mut self, now_us: u64, actions: &mut Actions) {
-        let Some(link) = self.line.up().map(|up| up.link) else { return };
+        let Some(connection) = self.connector.up().map(|up| up.connection) else { return };
         for (request, open) in &mut self.open {
             if open.asked.is_some() || open.ask_at > now_us {
                 continue;
             }
-            (open.asked, open.ask_at) = (Some(link), now_us);
+            (open.asked, open.ask_at) = (Some(connection), now_us);
             let request = *request;
-            let request = match &open.question {
-                Question::Register(name, seal) => {
+            let request = match &open.rpc {
+                Rpc::Register(name, seal) => {
                     ClientRequest::Register { request, name: name.clone(), seal: seal.clone() }
                 }
-                Question::Seals(names) => ClientRequest::Seals { request, names: names.clone() },
-                Question::Status => ClientRequest::Status { request },
-                Question::Restrict(grant) => ClientRequest::Restrict { request, grant: grant.clone() },
-                Question::SignIn(step, secret) => ClientRequest::SignIn { request, step: *step, secret: *secret },
-                Question::Links(is_fresh) => ClientRequest::Links { request, is_fresh: *is_fresh },
-                Question::ChangeInbox(change) => {
+                Rpc::Seals(names) => ClientRequest::Seals { request, names: names.clone() },
+                Rpc::Status => ClientRequest::Status { request },
+                Rpc::GrantRestricted(grant) => ClientRequest::Restrict { request, grant: grant.clone() },
+                Rpc::SignIn(step, secret) => ClientRequest::SignIn { request, step: *step, secret: *secret },
+                Rpc::Links(is_fresh) => ClientRequest::Links { request, is_fresh: *is_fresh },
+                Rpc::ChangeInbox(change) => {
                     ClientRequest::ChangeInbox { request, change: change.clone(), worker: None }
                 }
-                Question::Work(change, worker) => {
+                Rpc::Work(change, worker) => {
                     ClientRequest::ChangeInbox { request, change: change.clone(), worker: Some(worker.clone()) }
                 }
-                Question::Keys(after) => ClientRequest::Grants { request, after: *after },
-                Question::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
-                Question::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
-                Question::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },
-                Question::Inboxes(prefix, after) => {
+                Rpc::Keys(after) => ClientRequest::Grants { request, after: *after },
+                Rpc::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
+                Rpc::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
+                Rpc::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },
+                Rpc::Inboxes(prefix, after) => {
                     ClientRequest::Inboxes { request, prefix: prefix.clone(), after: after.clone() }
                 }
-                Question::Waiting(name, after, is_fresh) => ClientRequest::Waiting {
+                Rpc::Waiting(name, after, is_fresh) => ClientRequest::Waiting {
                     request,
                     name: name.clone(),
                     after: *after,
                     is_fresh: *is_fresh,
                     wait_ms: 0,
                 },
-                Question::Watch(name, after, wait_ms) => ClientRequest::Waiting {
+                Rpc::Watch(name, after, wait_ms) => ClientRequest::Waiting {
                     request,
                     name: name.clone(),
                     after: *after,
                     is_fresh: false,
                     wait_ms: *wait_ms,
                 },
-                Question::Query(query) => ClientRequest::Query { request, query: query.clone(), is_lenient: true },
-                Question::Histories(first) => ClientRequest::Histories { request, first: *first },
-                Question::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
-                Question::Routes(first, is_fresh) => {
+                Rpc::Query(query) => ClientRequest::Query { request, query: query.clone(), is_lenient: true },
+                Rpc::Histories(first) => ClientRequest::Histories { request, first: *first },
+                Rpc::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
+                Rpc::Routes(first, is_fresh) => {
                     ClientRequest::Routes { request, first: first.clone(), is_fresh: *is_fresh }
                 }
-                Question::ChangeRoute(change) => ClientRequest::ChangeRoute { request, change: change.clone() },
-                Question::Forward(forwarding) => ClientRequest::Forward { request, forwarding: forwarding.clone() },
-                Question::Peek(name, seq, offset) | Question::PeekHistory(name, seq, offset) => {
-                    let with_history = matches!(open.question, Question::PeekHistory(..));
+                Rpc::ChangeRoute(change) => ClientRequest::ChangeRoute { request, change: change.clone() },
+                Rpc::Forward(forwarding) => ClientRequest::Forward { request, forwarding: forwarding.clone() },
+                Rpc::Peek(name, seq, offset) | Rpc::PeekHistory(name, seq, offset) => {
+                    let with_history = matches!(open.rpc, Rpc::PeekHistory(..));
                     ClientRequest::Peek { request, name: name.clone(), seq: *seq, offset: *offset, with_history }
                 }
-                Question::Slip(sender, name, path) => {
-                    ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }
-                }
-                Question::Search(search) => ClientRequest::Search { request, search: search.clone() },
-                Question::PreviewHistory(name, change, counted) => {
+                Rpc::DedupRecord(sender, name, path) => ClientRequest::DedupRecord {
+                    request,
+                    sender: sender.clone(),
+                    name: name.clone(),
+                    path: path.clone(),
+                },
+                Rpc::Search(search) => ClientRequest::Search { request, search: search.clone() },
+                Rpc::PreviewHistory(name, change, counted) => {
                     ClientRequest::PreviewHistory { request, name: name.clone(), change: *change, counted: *counted }
                 }
-                Question::Preview(name, change, counted) => {
+                Rpc::Preview(name, change, counted) => {
                     ClientRequest::Preview { request, name: name.clone(), change: *change, counted: *counted }
                 }
-                &Question::RepairRate(bytes_per_second) => ClientRequest::RepairRate { request, bytes_per_second },
-                Question::Postpone(change) => ClientRequest::Postpone { request, postponement: change.clone() },
-                Question::Postponed(first) => ClientRequest::Postponed { request, first: *first },
-                Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), witness: 0 },
-                Question::DropSeen(drop, witness) => {
-                    ClientRequest::Drop { request, drop: drop.clone(), witness: *witness }
-                }
-                Question::Activity(name, first) => {
-                    ClientRequest::Activity { request, name: name.clone(), first: *first }
-                }
-                Question::Audit(after) => ClientRequest::Audit { request, after: *after },
-                Question::Timelines => ClientRequest::Timelines { request, is_whole: true },
-                Question::Timeline => ClientRequest::Timelines { request, is_whole: false },
-                Question::Received(records, wait_ms) => {
+                &Rpc::RepairRate(bytes_per_second) => ClientRequest::RepairRate { request, bytes_per_second },
+                Rpc::Postpone(change) => ClientRequest::Postpone { request, postponement: change.clone() },
+                Rpc::Postponed(first) => ClientRequest::Postponed { request, first: *first },
+                Rpc::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), proof: 0 },
+                Rpc::DropSeen(drop, proof) => ClientRequest::Drop { request, drop: drop.clone(), proof: *proof },
+                Rpc::Activity(name, first) => ClientRequest::Activity { request, name: name.clone(), first: *first },
+                Rpc::Audit(after) => ClientRequest::Audit { request, after: *after },
+                Rpc::Timelines => ClientRequest::Timelines { request, is_whole: true },
+                Rpc::Timeline => ClientRequest::Timelines { request, is_whole: false },
+                Rpc::Received(records, wait_ms) => {
                     ClientRequest::Received { request, records: records.clone(), wait_ms: *wait_ms }
                 }
             };
-            actions.push(Action::Send { link, request });
+            actions.push(SessionAction::Send { connection, request });
         }
     }
 
-    fn leave(&mut self, now_us: u64, actions: &mut Actions) {
-        self.line.leave(now_us, actions);
+    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
+        self.connector.fail_over(now_us, actions);
         self.on_down(now_us);
     }
 
     fn fail(&mut self, failure: SessionFailure, actions: &mut Actions) {
-        self.line.stop(actions);
-        self.phase = Phase::Failed;
-        let troubles = self.line.troubles();
+        self.connector.stop(actions);
+        self.phase = RequestPhase::Failed;
+        let last_errors = self.connector.last_errors();
         for open in std::mem::take(&mut self.open).into_values() {
-            actions.push(Action::Event(RequestEvent::GaveUp { key: open.key, troubles: troubles.clone() }));
+            actions
+                .push(SessionAction::Event(RequestEvent::GaveUp { key: open.key, last_errors: last_errors.clone() }));
         }
-        actions.push(Action::Event(RequestEvent::Failed(failure)));
+        actions.push(SessionAction::Event(RequestEvent::Failed(failure)));
     }
 }

@@ -1,14 +1,14 @@
 //! For tests of the pure sessions: what the scripts say about connections, and how actions look as text.
 
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::error::Refusal;
-use proto::guide::Guide;
+use proto::guide::HomeInfo;
 use proto::ids::{ClusterId, CoreId, NodeId, RingEpoch};
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 
-use crate::session::{Action, ConnectFailure, LinkId, LinkInput, Routing, SessionOptions, Welcome};
+use crate::session::{ConnectFailure, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions, Welcome};
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
 pub(crate) const CHUNK: u64 = proto::limits::CHUNK_BYTES_MAX as u64;
@@ -37,8 +37,8 @@ pub(crate) fn ring(epoch: u64, down: &[u64]) -> Ring {
 }
 
 /// What the nodes tell a client that connects for no name.
-pub(crate) fn guide(epoch: u64, down: &[u64]) -> Guide {
-    ring(epoch, down).guide("")
+pub(crate) fn guide(epoch: u64, down: &[u64]) -> HomeInfo {
+    ring(epoch, down).home_info("")
 }
 
 /// A client whose home is `node` in the ring of `epoch` 1 with all nodes up.
@@ -53,63 +53,65 @@ pub(crate) fn welcome(node: u64, client: &str) -> Box<Welcome> {
         cluster: CLUSTER,
         node: NodeId(node),
         core: CoreId(0),
-        guide: ring(1, &[]).guide(client),
+        guide: ring(1, &[]).home_info(client),
         image_bytes_max: 64 << 20,
         credit: UPLOAD_CREDIT_BYTES,
-        enabled: Version::OWN,
+        enabled: Version::CURRENT,
     })
 }
 
 /// Knows the last link that a session asked for, and answers on it.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+pub(crate) struct ScriptedConnections {
     pub(crate) last: u64,
     client: String, // for whom it is
 }
 
-impl Links {
-    pub(crate) fn link(&self) -> LinkId {
-        LinkId(self.last)
+impl ScriptedConnections {
+    pub(crate) fn connection(&self) -> ConnectionId {
+        ConnectionId(self.last)
     }
 
     /// `up NODE`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE NAME`, `ring EPOCH
     /// DOWN..`, `failure REASON`; else `None`.
-    pub(crate) fn input(&self, words: &[&str]) -> Option<LinkInput> {
-        let link = self.link();
-        let reply = |reply| Some(LinkInput::Reply { link, reply, body: None });
+    pub(crate) fn input(&self, words: &[&str]) -> Option<ConnectionInput> {
+        let connection = self.connection();
+        let reply = |reply| Some(ConnectionInput::Reply { connection, reply, body: None });
         match words {
-            ["up", node] => Some(LinkInput::Connected { link, welcome: welcome(number(node), &self.client) }),
+            ["up", node] => {
+                Some(ConnectionInput::Connected { connection, welcome: welcome(number(node), &self.client) })
+            }
             ["forming", node] => {
                 let mut welcome = welcome(number(node), &self.client);
                 welcome.enabled = Version(Version::BASE.0 - 1);
-                Some(LinkInput::Connected { link, welcome })
+                Some(ConnectionInput::Connected { connection, welcome })
             }
             ["fail"] => {
                 let failure = ConnectFailure::Unreachable { text: "refused".to_owned() };
-                Some(LinkInput::ConnectFailed { link, failure })
+                Some(ConnectionInput::ConnectFailed { connection, failure })
             }
             ["refuse", reason] => {
                 let failure = ConnectFailure::Refused { refusal: refusal(reason), text: "no".to_owned() };
-                Some(LinkInput::ConnectFailed { link, failure })
+                Some(ConnectionInput::ConnectFailed { connection, failure })
             }
-            ["drop"] => Some(LinkInput::Disconnected { link, text: "reset".to_owned() }),
+            ["drop"] => Some(ConnectionInput::Disconnected { connection, text: "reset".to_owned() }),
             ["pong"] => reply(ClientReply::Pong),
             [word @ ("fit" | "behind")] => {
-                let mut condition = Box::<proto::condition::Condition>::default();
+                let mut condition = Box::<proto::condition::NodeCondition>::default();
                 condition.is_catching_up = *word == "behind";
                 let request = proto::ids::RequestId(0);
                 reply(ClientReply::Status { request, status: Box::default(), condition: Some(condition) })
             }
-            ["found", client] => reply(ClientReply::Guide(ring(1, &[]).guide(client))),
+            ["found", client] => reply(ClientReply::HomeInfo(ring(1, &[]).home_info(client))),
             ["stay", node, client] => {
-                let mut guide = ring(1, &[]).guide(client);
+                let mut guide = ring(1, &[]).home_info(client);
                 guide.contacts.sort_by_key(|contact| contact.node != NodeId(number(node)));
                 guide.contacts[0].address.clear();
-                reply(ClientReply::Guide(guide))
+                reply(ClientReply::HomeInfo(guide))
             }
             ["ring", epoch, down @ ..] => {
                 let down: Vec<u64> = down.iter().map(|node| number(node)).collect();
-                reply(ClientReply::Guide(ring(number(epoch), &down).guide(&self.client)))
+                reply(ClientReply::HomeInfo(ring(number(epoch), &down).home_info(&self.client)))
             }
             ["failure", reason] => {
                 reply(ClientReply::Failure { request: None, refusal: refusal(reason), text: "no".to_owned() })
@@ -119,26 +121,26 @@ impl Links {
     }
 
     /// An action as text, if it is not an event.
-    pub(crate) fn text<E>(&mut self, action: &Action<E>) -> Option<String> {
+    pub(crate) fn text<E>(&mut self, action: &SessionAction<E>) -> Option<String> {
         match action {
-            Action::Connect { link, address, target, cluster } => {
-                assert!(link.0 > self.last, "link numbers ascend");
-                self.last = link.0;
+            SessionAction::Connect { connection, address, target, cluster } => {
+                assert!(connection.0 > self.last, "link numbers ascend");
+                self.last = connection.0;
                 assert!(*cluster == CLUSTER || *cluster == ClusterId::UNKNOWN);
-                self.client = if let Target::Client(name) = target { name.clone() } else { String::new() };
+                self.client = if let CoreSelector::Client(name) = target { name.clone() } else { String::new() };
                 let target = match target {
-                    Target::Any => "any".to_owned(),
-                    Target::Core(core) => core.to_string(),
-                    Target::Client(name) => name.clone(),
+                    CoreSelector::Any => "any".to_owned(),
+                    CoreSelector::Core(core) => core.to_string(),
+                    CoreSelector::Client(name) => name.clone(),
                 };
                 Some(format!("connect {address} for {target}"))
             }
-            Action::Close { link } => {
-                assert_eq!(*link, self.link(), "only the last link is open");
+            SessionAction::Close { connection } => {
+                assert_eq!(*connection, self.connection(), "only the last link is open");
                 Some("close".to_owned())
             }
-            Action::Send { link, request } => {
-                assert_eq!(*link, self.link(), "only the last link is open");
+            SessionAction::Send { connection, request } => {
+                assert_eq!(*connection, self.connection(), "only the last link is open");
                 Some(match request {
                     ClientRequest::Begin(begin) => {
                         assert_eq!(begin.cluster, CLUSTER);
@@ -157,11 +159,11 @@ impl Links {
                     ClientRequest::Probe { request, payload } => format!("probe {request} +{}", payload.len()),
                     ClientRequest::InboxEnd { request } => format!("inbox end {request}"),
                     ClientRequest::Ping => "ping".to_owned(),
-                    ClientRequest::Find { name } => format!("find {name}"),
+                    ClientRequest::Locate { name } => format!("find {name}"),
                     other => format!("{other:?}"),
                 })
             }
-            Action::Event(_) => None,
+            SessionAction::Event(_) => None,
         }
     }
 }

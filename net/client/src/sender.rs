@@ -15,14 +15,14 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::pools::PoolPlace;
 
-use crate::session::{Key, LinkId, LinkInput, SessionFailure};
-use crate::troubles::Troubles;
+use crate::session::{ConnectionId, ConnectionInput, RequestKey, SessionFailure};
+use crate::troubles::AddressErrors;
 
 /// An image to send. The bytes stay with the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageJob {
     /// The user's name for it.
-    pub key: Key,
+    pub key: RequestKey,
     /// Names, 1 to `RECEIVERS_MAX`, none twice.
     pub receivers: Vec<String>,
     /// Length and checksum of the bytes.
@@ -35,16 +35,16 @@ pub struct ImageJob {
 
 /// The image of a pool of which a result or output is made.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Input {
+pub struct PoolInput {
     pub(crate) place: Box<PoolPlace>,
     pub(crate) is_passed: bool, // the result shares its bytes
     pub(crate) output: u32,     // see `Begin::output`
-    pub(crate) witness: u64,    // see `Begin::witness`
+    pub(crate) proof: u64,      // see `Begin::proof`
 }
 
 /// The place of an image in the session of an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keyed {
+pub struct KeyedId {
     /// Its id: that session, and the sequence `next` of `SenderEvent::KeyOpened`.
     pub image: ImageId,
     /// With which that session was opened.
@@ -59,7 +59,7 @@ pub enum SenderInput {
     /// Begin: connect and open the session.
     Start,
     /// About the connection.
-    Link(LinkInput),
+    Connection(ConnectionInput),
     /// Send this image.
     Submit(ImageJob),
     /// Send this image with details.
@@ -67,12 +67,12 @@ pub enum SenderInput {
     /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
     OpenKey {
         /// The user's name for this request; no image has it.
-        key: Key,
+        key: RequestKey,
         /// See `proto::checksum::session_key`.
         secret: u128,
     },
     /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
-    SubmitKeyed(ImageJob, Details, Keyed),
+    SubmitKeyed(ImageJob, Details, KeyedId),
     /// Send the result of an image of a pool: see `Begin::input`.
     SubmitResult(ImageJob, Details, Box<PoolPlace>),
     /// The same without sending bytes: see `Begin::passes`.
@@ -80,11 +80,11 @@ pub enum SenderInput {
     /// Send a further output: see `Begin::output`.
     SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
     /// Any of the last three, with the witness of its input.
-    SubmitOf(ImageJob, Details, Input),
+    SubmitOf(ImageJob, Details, PoolInput),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Bytes that `SendChunk` asked for since the last input and that did not leave.
         unsent: u64,
     },
@@ -98,9 +98,9 @@ pub enum SenderEvent {
     /// Read these bytes of the image, and send them as `ClientRequest::Chunk` with their CRC-32.
     SendChunk {
         /// On which link.
-        link: LinkId,
+        connection: ConnectionId,
         /// Whose bytes.
-        key: Key,
+        key: RequestKey,
         /// Which image.
         image: ImageId,
         /// First byte.
@@ -116,7 +116,7 @@ pub enum SenderEvent {
     /// The session of an idempotency key is open.
     KeyOpened {
         /// From `SenderInput::OpenKey`.
-        key: Key,
+        key: RequestKey,
         /// Its id.
         session: SessionId,
         /// Its first image that is neither accepted nor refused.
@@ -127,21 +127,21 @@ pub enum SenderEvent {
     /// The image has its id, which it keeps for ever.
     Begun {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Its id.
         image: ImageId,
     },
     /// Bytes of the image are durable.
     Progress {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Exclusive end of the durable prefix. May fall when a home changes.
         durable_end: u64,
     },
     /// Promise P1 holds for the image. Finished.
     Accepted {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Its id.
         image: ImageId,
         /// Its records, ascending: one for each home of its receivers.
@@ -156,7 +156,7 @@ pub enum SenderEvent {
     /// still succeed.)
     Refused {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Why.
         refusal: Refusal,
         /// For people.
@@ -165,11 +165,11 @@ pub enum SenderEvent {
     /// No progress until the deadline. Finished for the session; if `begun`, the cluster may still accept it.
     GaveUp {
         /// Which.
-        key: Key,
+        key: RequestKey,
         /// Whether the image was ever announced to a node.
         begun: bool,
         /// The last problem with each node.
-        troubles: Troubles,
+        last_errors: AddressErrors,
     },
     /// The session ended. Every unfinished image was reported before, by `Refused` or `GaveUp`.
     Failed(SessionFailure),

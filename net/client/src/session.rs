@@ -10,19 +10,19 @@
 //!
 //! A session has at most one link that is not closed. What comes from an older one is ignored.
 
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::error::Refusal;
-use proto::guide::Guide;
+use proto::guide::HomeInfo;
 use proto::ids::{ClusterId, CoreId, NodeId};
 use proto::versions::Version;
 
 /// A session's number for a connection. It is never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(pub u64);
+pub struct ConnectionId(pub u64);
 
 /// Chosen by the user of a session to name an image or a request; unique among the unfinished ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key(pub u64);
+pub struct RequestKey(pub u64);
 
 /// Which node a sender goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -71,7 +71,7 @@ pub struct Welcome {
     /// Which core serves the connection.
     pub core: CoreId,
     /// The nodes for the name in the target.
-    pub guide: Guide,
+    pub guide: HomeInfo,
     /// Largest image that the cluster accepts.
     pub image_bytes_max: u64,
     /// Body bytes permitted since the connection began.
@@ -89,12 +89,12 @@ impl Welcome {
                 cluster,
                 node,
                 core,
-                guide,
+                home_info,
                 image_bytes_max,
                 credit,
                 enabled,
                 restored: _,
-            } => Ok(Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled }),
+            } => Ok(Welcome { version, cluster, node, core, guide: home_info, image_bytes_max, credit, enabled }),
             other => Err(Box::new(other)),
         }
     }
@@ -129,37 +129,37 @@ pub struct BodyFacts {
 /// An input about a connection.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::large_enum_variant)] // Nearly all are replies, and a box would cost each an allocation.
-pub enum LinkInput {
-    /// Answers `Action::Connect`: the handshake succeeded.
+pub enum ConnectionInput {
+    /// Answers `SessionAction::Connect`: the handshake succeeded.
     Connected {
         /// Which.
-        link: LinkId,
+        connection: ConnectionId,
         /// What the node said.
         welcome: Box<Welcome>,
     },
-    /// Answers `Action::Connect`: connecting failed.
+    /// Answers `SessionAction::Connect`: connecting failed.
     ConnectFailed {
         /// Which.
-        link: LinkId,
+        connection: ConnectionId,
         /// Why.
         failure: ConnectFailure,
     },
-    /// The connection ended, not by `Action::Close`.
+    /// The connection ended, not by `SessionAction::Close`.
     Disconnected {
         /// Which.
-        link: LinkId,
+        connection: ConnectionId,
         /// For people.
         text: String,
     },
     /// Bytes moved that make no whole frame yet, or a step of connecting is done. A shell that never says so needs fast lines.
     Progress {
         /// On which.
-        link: LinkId,
+        connection: ConnectionId,
     },
     /// A frame came in.
     Reply {
         /// On which.
-        link: LinkId,
+        connection: ConnectionId,
         /// What the node says.
         reply: ClientReply,
         /// For `ClientReply::Chunk`.
@@ -169,27 +169,27 @@ pub enum LinkInput {
 
 /// What a session asks its shell to do. `E` are the events of this kind of session.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Action<E> {
-    /// Connect and shake hands. Answered by `LinkInput::Connected` or `ConnectFailed`, unless closed before.
+pub enum SessionAction<E> {
+    /// Connect and shake hands. Answered by `ConnectionInput::Connected` or `ConnectFailed`, unless closed before.
     Connect {
         /// The new link.
-        link: LinkId,
+        connection: ConnectionId,
         /// "host:port".
         address: String,
         /// For `Hello`.
-        target: Target,
+        target: CoreSelector,
         /// For `Hello`.
         cluster: ClusterId,
     },
     /// Close the link, or stop connecting. No answer is needed.
     Close {
         /// Which.
-        link: LinkId,
+        connection: ConnectionId,
     },
     /// Send a message without body.
     Send {
         /// On which link.
-        link: LinkId,
+        connection: ConnectionId,
         /// What to say.
         request: ClientRequest,
     },
@@ -199,7 +199,7 @@ pub enum Action<E> {
 
 /// A problem with a node, for errors that end a wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct AddressError {
     /// The address concerned.
     pub address: String,
     /// The refusal, if a node refused.

@@ -12,10 +12,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use proto::client::{ClientReply, ClientRequest};
-use proto::history::{FORWARD_RECEIVERS_MAX, Forwarding};
+use proto::history::{FORWARD_RECEIVERS_MAX, ForwardRequest};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
-use proto::links::{Relay, set_aside_inbox};
+use proto::links::{RelayTask, set_aside_inbox};
 
 /// The sender's name of the forwards.
 const SENDER: &str = "link";
@@ -24,7 +24,7 @@ const REQUEST: RequestId = RequestId(u64::MAX);
 
 /// The refused images at the front of an outbox that have the same receivers.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct RefusedImages {
     pub outbox: InboxId,
     pub places: Vec<InboxSeq>,
     /// As the other cluster calls them.
@@ -44,18 +44,23 @@ pub(crate) enum SettingAside {
 
 impl SettingAside {
     /// Also returns the first request, which is for the other cluster.
-    pub fn begin(refused: Refused) -> (SettingAside, ClientRequest) {
+    pub fn begin(refused: RefusedImages) -> (SettingAside, ClientRequest) {
         (SettingAside::SealsThere, ClientRequest::Seals { request: REQUEST, names: refused.receivers })
     }
 
     /// Whether it can go on if the open request is refused. The target of a route can have no key, for example.
-    pub fn bears_refusal(&self) -> bool {
+    pub fn tolerates_refusal(&self) -> bool {
         let SettingAside::Orders(orders) = self else { return false };
         matches!(orders.front(), Some(ClientRequest::Register { seal, .. }) if !seal.is_empty())
     }
 
     /// Takes an answer, and returns the next request for the own node. `None` ends the attempt.
-    pub fn on_answer(&mut self, relay: &Relay, refused: &Refused, answer: ClientReply) -> Option<ClientRequest> {
+    pub fn on_answer(
+        &mut self,
+        relay: &RelayTask,
+        refused: &RefusedImages,
+        answer: ClientReply,
+    ) -> Option<ClientRequest> {
         let remote = refused.receivers.iter().map(|name| format!("{name}@{}", relay.link.name));
         match (&mut *self, answer) {
             (SettingAside::SealsThere, ClientReply::Seals { seals, .. }) => {
@@ -95,7 +100,7 @@ impl SettingAside {
 }
 
 /// Moves the images from the outbox to an inbox for each of their receivers.
-fn orders_to_move(relay: &Relay, refused: &Refused) -> Option<Vec<ClientRequest>> {
+fn orders_to_move(relay: &RelayTask, refused: &RefusedImages) -> Option<Vec<ClientRequest>> {
     let (request, name, inbox) = (REQUEST, &relay.outbox, refused.outbox);
     let inboxes = refused.receivers.iter().map(|receiver| set_aside_inbox(&relay.link.name, receiver));
     let inboxes = Vec::from_iter(BTreeSet::from_iter(inboxes));
@@ -103,17 +108,17 @@ fn orders_to_move(relay: &Relay, refused: &Refused) -> Option<Vec<ClientRequest>
         inboxes.iter().map(|name| ClientRequest::Register { request, name: name.clone(), seal: String::new() });
     // A session forwards each place once, so each group of inboxes has its own.
     let forward = (0u128..).zip(inboxes.chunks(FORWARD_RECEIVERS_MAX)).map(|(group, receivers)| {
-        let forwarding = Forwarding {
+        let forwarding = ForwardRequest {
             sender: SENDER.to_owned(),
             key: relay.session_key() ^ (u128::from(inbox.0) << 64) ^ (group << 32),
             name: name.clone(),
             inbox,
             places: refused.places.clone(),
             receivers: receivers.to_vec(),
-            is_guest: false,
+            is_send_only: false,
         };
         ClientRequest::Forward { request, forwarding }
     });
     let drop = InboxDrop { name: name.clone(), inbox, upto: *refused.places.last()?, unregister: false };
-    Some(register.chain(forward).chain([ClientRequest::Drop { request, drop, witness: 0 }]).collect())
+    Some(register.chain(forward).chain([ClientRequest::Drop { request, drop, proof: 0 }]).collect())
 }

@@ -24,9 +24,9 @@ use proto::ids::Fingerprint;
 use proto::name::check_file_name;
 use serde::{Deserialize, Serialize};
 
-pub use self::fields::Fields;
+pub use self::fields::SidecarFields;
 pub use self::labels::merge_label;
-use self::labels::{Members, Unfit, unwrapped};
+use self::labels::{JsonLabelsError, JsonMembers, unwrapped};
 pub use self::pairing::{find, is_json, is_sidecar};
 use crate::file_name::{printable, safe_name};
 use crate::{text_file, utc};
@@ -82,7 +82,7 @@ impl Sidecar {
     }
 
     /// The same, with only these fields of a camera's sidecar.
-    pub fn read_fields(source: impl Read, fields: Option<&Fields>) -> Result<Sidecar, SidecarError> {
+    pub fn read_fields(source: impl Read, fields: Option<&SidecarFields>) -> Result<Sidecar, SidecarError> {
         let (bytes_max, remedy) = match fields {
             None => (BYTES_MAX, "; --sidecar-fields picks some fields from up to 1 MiB"),
             Some(_) => (PICKED_BYTES_MAX, ""),
@@ -94,7 +94,7 @@ impl Sidecar {
         }
         let text = text_file::decode(&bytes).map_err(refusal)?;
         let text = unwrapped(&text);
-        let members = Members::parse(text).map_err(refusal)?;
+        let members = JsonMembers::parse(text).map_err(refusal)?;
         if members.has("heliograph") {
             let unknown =
                 |error| refusal(format!("it is an archive's, but was changed or is of a newer version: {error}"));
@@ -108,7 +108,7 @@ impl Sidecar {
             Ok(())
         });
         walked.map_err(|unfit| match unfit {
-            Unfit::Labels(DetailsError::Labels) => refusal(format!("{unfit}{remedy}")),
+            JsonLabelsError::Labels(DetailsError::Labels) => refusal(format!("{unfit}{remedy}")),
             other => refusal(other),
         })?;
         let keys: Vec<&str> = details.labels().map(|(key, _)| key).collect();
@@ -135,7 +135,7 @@ impl Sidecar {
     }
 }
 
-impl Archived<Members<'_>> {
+impl Archived<JsonMembers<'_>> {
     fn into_sidecar(self) -> Result<Sidecar, SidecarError> {
         if self.heliograph != FORMAT {
             return Err(refusal("a newer version has written it: upgrade this program"));
@@ -170,7 +170,7 @@ impl Archived<Members<'_>> {
 /// the object's own keys that begin with `@` stay as they are.
 pub fn labels_of_json(text: &str) -> Result<Vec<(String, String)>, SidecarError> {
     let mut labels = Vec::new();
-    let members = Members::parse(unwrapped(text)).map_err(refusal)?;
+    let members = JsonMembers::parse(unwrapped(text)).map_err(refusal)?;
     let walked = members.walk("", Some('@'), &mut |key, value| {
         labels.push((key.to_owned(), value.to_owned()));
         Ok(())

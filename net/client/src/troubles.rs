@@ -1,26 +1,26 @@
 //! The last problem with each node, for errors that end a wait.
 
 use proto::error::Refusal;
-use proto::guide::Guide;
+use proto::guide::HomeInfo;
 
-use crate::limits::TROUBLES_MAX;
-use crate::session::Trouble;
+use crate::limits::ADDRESS_ERRORS_MAX;
+use crate::session::AddressError;
 
 /// The last trouble with each address, the latest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Troubles {
-    list: Vec<Trouble>, // no address twice, at most TROUBLES_MAX
-    no_majority: bool,  // as far as the guide of `judge` and these troubles tell
+pub struct AddressErrors {
+    list: Vec<AddressError>, // no address twice, at most TROUBLES_MAX
+    no_majority: bool,       // as far as the guide of `with_quorum_check` and these troubles tell
 }
 
-impl Troubles {
+impl AddressErrors {
     /// All of them, the latest first.
-    pub fn list(&self) -> &[Trouble] {
+    pub fn list(&self) -> &[AddressError] {
         &self.list
     }
 
     /// The latest.
-    pub fn last(&self) -> Option<&Trouble> {
+    pub fn last(&self) -> Option<&AddressError> {
         self.list.first()
     }
 
@@ -28,7 +28,7 @@ impl Troubles {
     ///
     /// `NotHome` and `NotReady` may only mean that there is no leader, so they count least.
     pub fn cause(&self) -> Option<Refusal> {
-        let mut refusals = self.list.iter().filter_map(|trouble| trouble.refusal);
+        let mut refusals = self.list.iter().filter_map(|last_error| last_error.refusal);
         if self.no_majority {
             return Some(Refusal::NoLeader);
         }
@@ -37,39 +37,45 @@ impl Troubles {
     }
 
     /// Notes a trouble; it replaces what was known of its address.
-    pub(crate) fn note(&mut self, trouble: Trouble) {
-        self.list.retain(|other| other.address != trouble.address);
-        self.list.insert(0, trouble);
-        self.list.truncate(TROUBLES_MAX);
+    pub(crate) fn note(&mut self, last_error: AddressError) {
+        self.list.retain(|other| other.address != last_error.address);
+        self.list.insert(0, last_error);
+        self.list.truncate(ADDRESS_ERRORS_MAX);
     }
 
     /// Notes a trouble unless something newer is known of its address.
-    pub(crate) fn note_unless_newer(&mut self, trouble: Trouble) {
-        if self.list.iter().all(|other| other.address != trouble.address) {
-            self.note(trouble);
+    pub(crate) fn note_unless_newer(&mut self, last_error: AddressError) {
+        if self.list.iter().all(|other| other.address != last_error.address) {
+            self.note(last_error);
         }
     }
 
     /// A stranger answers at this address, so its refusal says nothing about the client's own cluster.
     pub(crate) fn count_as_down(&mut self, address: &str) {
-        self.list.iter_mut().filter(|trouble| trouble.address == address).for_each(|trouble| trouble.refusal = None);
+        self.list
+            .iter_mut()
+            .filter(|last_error| last_error.address == address)
+            .for_each(|last_error| last_error.refusal = None);
     }
 
     /// The node did what was asked.
     pub(crate) fn forget(&mut self, address: &str) {
-        self.list.retain(|trouble| trouble.address != address);
+        self.list.retain(|last_error| last_error.address != address);
     }
 
     /// The node can be reached. Its refusals stay, since they may still hold.
     pub(crate) fn on_reached(&mut self, address: &str) {
-        self.list.retain(|trouble| trouble.address != address || trouble.refusal.is_some());
+        self.list.retain(|last_error| last_error.address != address || last_error.refusal.is_some());
     }
 
     /// Finds out, from the voters as last known, whether no majority of them can be reached.
-    pub(crate) fn judge(mut self, guide: &Guide) -> Troubles {
+    pub(crate) fn with_quorum_check(mut self, guide: &HomeInfo) -> AddressErrors {
         let voters = || guide.contacts.iter().filter(|contact| contact.voter);
         let can_be_reached = |address: &str, up: bool| {
-            self.list.iter().find(|trouble| trouble.address == address).map_or(up, |trouble| trouble.refusal.is_some())
+            self.list
+                .iter()
+                .find(|last_error| last_error.address == address)
+                .map_or(up, |last_error| last_error.refusal.is_some())
         };
         let reached = voters().filter(|voter| can_be_reached(&voter.address, voter.up)).count();
         let all = voters().count();
@@ -79,10 +85,10 @@ impl Troubles {
     }
 }
 
-impl FromIterator<Trouble> for Troubles {
-    fn from_iter<I: IntoIterator<Item = Trouble>>(troubles: I) -> Troubles {
-        let mut all = Troubles::default();
-        troubles.into_iter().for_each(|trouble| all.note(trouble));
+impl FromIterator<AddressError> for AddressErrors {
+    fn from_iter<I: IntoIterator<Item = AddressError>>(last_errors: I) -> AddressErrors {
+        let mut all = AddressErrors::default();
+        last_errors.into_iter().for_each(|last_error| all.note(last_error));
         all
     }
 }
@@ -90,25 +96,25 @@ impl FromIterator<Trouble> for Troubles {
 #[cfg(test)]
 mod tests {
     use proto::error::Refusal;
-    use proto::guide::Guide;
+    use proto::guide::HomeInfo;
 
-    use super::Troubles;
-    use crate::limits::TROUBLES_MAX;
+    use super::AddressErrors;
+    use crate::limits::ADDRESS_ERRORS_MAX;
     use crate::scripted::guide;
-    use crate::session::Trouble;
+    use crate::session::AddressError;
 
-    fn trouble(address: &str, refusal: Option<Refusal>) -> Trouble {
-        Trouble { address: address.to_owned(), refusal, text: "no".to_owned() }
+    fn last_error(address: &str, refusal: Option<Refusal>) -> AddressError {
+        AddressError { address: address.to_owned(), refusal, text: "no".to_owned() }
     }
 
-    fn check(guide: &Guide, found: &[(&str, Option<Refusal>)], expected: Option<Refusal>) {
-        let troubles: Troubles = found.iter().map(|(address, refusal)| trouble(address, *refusal)).collect();
-        assert_eq!(troubles.judge(guide).cause(), expected, "{found:?}");
+    fn check(guide: &HomeInfo, found: &[(&str, Option<Refusal>)], expected: Option<Refusal>) {
+        let last_errors: AddressErrors = found.iter().map(|(address, refusal)| last_error(address, *refusal)).collect();
+        assert_eq!(last_errors.with_quorum_check(guide).cause(), expected, "{found:?}");
     }
 
     #[test]
     fn cause_is_what_explains_best() {
-        let (all, none) = (guide(1, &[]), Guide::default());
+        let (all, none) = (guide(1, &[]), HomeInfo::default());
         check(&all, &[], None);
         check(&all, &[("a", None)], None);
         check(&all, &[("a", None), ("b", None)], Some(Refusal::NoLeader));
@@ -124,18 +130,19 @@ mod tests {
     }
 
     #[test]
-    fn last_trouble_of_each_address_is_kept_and_their_number_is_bounded() {
-        let mut troubles: Troubles =
-            ["a", "b", "a"].iter().map(|address| trouble(address, Some(Refusal::Busy))).collect();
-        troubles.note(trouble("c", None));
-        let addresses = |troubles: &Troubles| troubles.list().iter().map(|t| t.address.clone()).collect::<Vec<_>>();
-        assert_eq!(addresses(&troubles), ["c", "a", "b"]);
-        troubles.on_reached("c");
-        troubles.on_reached("a");
-        assert_eq!(addresses(&troubles), ["a", "b"]);
-        troubles.forget("a");
-        assert_eq!(addresses(&troubles), ["b"]);
-        (0..2 * TROUBLES_MAX).for_each(|number| troubles.note(trouble(&number.to_string(), None)));
-        assert_eq!(troubles.list().len(), TROUBLES_MAX);
+    fn last_error_of_each_address_is_kept_and_their_number_is_bounded() {
+        let mut last_errors: AddressErrors =
+            ["a", "b", "a"].iter().map(|address| last_error(address, Some(Refusal::Busy))).collect();
+        last_errors.note(last_error("c", None));
+        let addresses =
+            |last_errors: &AddressErrors| last_errors.list().iter().map(|t| t.address.clone()).collect::<Vec<_>>();
+        assert_eq!(addresses(&last_errors), ["c", "a", "b"]);
+        last_errors.on_reached("c");
+        last_errors.on_reached("a");
+        assert_eq!(addresses(&last_errors), ["a", "b"]);
+        last_errors.forget("a");
+        assert_eq!(addresses(&last_errors), ["b"]);
+        (0..2 * ADDRESS_ERRORS_MAX).for_each(|number| last_errors.note(last_error(&number.to_string(), None)));
+        assert_eq!(last_errors.list().len(), ADDRESS_ERRORS_MAX);
     }
 }

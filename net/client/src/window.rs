@@ -6,16 +6,16 @@ use crate::limits::{QUEUED_US, UNQUEUED_US_MAX};
 /// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
 /// it.
 #[derive(Debug)]
-pub struct Window {
+pub struct SendWindow {
     size: u64,
     size_max: u64,
     unqueued_us: Option<u64>, // what an acceptance takes without a queue, as far as is known
 }
 
-impl Window {
+impl SendWindow {
     /// It begins with `size`.
-    pub fn new(size: u64, size_max: u64) -> Window {
-        Window { size, size_max, unqueued_us: None }
+    pub fn new(size: u64, size_max: u64) -> SendWindow {
+        SendWindow { size, size_max, unqueued_us: None }
     }
 
     /// How much may be under way.
@@ -47,7 +47,7 @@ mod tests {
 
     /// Each pair is a number of images of a full window, and the milliseconds that each took.
     fn size_after(acceptances: &[(u64, u64)]) -> u64 {
-        let mut window = Window::new(4, 1024);
+        let mut window = SendWindow::new(4, 1024);
         for &(images, took_ms) in acceptances {
             (0..images).for_each(|_| window.on_accepted(1, window.size(), took_ms * 1000));
         }
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn window_that_is_not_used_stays() {
-        let mut window = Window::new(4, 1024);
+        let mut window = SendWindow::new(4, 1024);
         (0..100).for_each(|_| window.on_accepted(1, 1, 5000));
         assert_eq!(window.size(), 4);
     }

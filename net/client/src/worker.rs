@@ -14,16 +14,16 @@ mod witnesses;
 use std::time::Duration;
 
 use proto::ids::{Fingerprint, InboxSeq};
-use proto::pools::{Back, InboxAction};
-use proto::workers::WorkerFacts;
+use proto::pools::{GiveBackKind, InboxAction};
+use proto::workers::WorkerInfo;
 
-pub use self::floor::{Floor, Permit};
+pub use self::floor::{ExclusiveLock, JobPermit};
 use self::job::Job;
 pub use self::mutant::WorkerMutant;
-pub use self::outage::Recovery;
+pub use self::outage::RetryDecision;
 use self::pace::Batching;
 pub use self::session::WorkerSession;
-pub use self::standing::Standing;
+pub use self::standing::WorkerStatus;
 
 /// What the program waits for. The durations are timeouts.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,9 +54,9 @@ pub struct Signals {
 
 /// The next step towards a goal.
 #[derive(Debug)]
-pub enum Action {
+pub enum WorkerAction {
     /// Send these in order, up to one that fails.
-    Ask(Vec<Request>),
+    Ask(Vec<PoolRequest>),
     /// Wait for the result of the oldest deferred job, if it has one, and call `on_confirmed`.
     Confirm,
     /// Poll again after the feeder's next step, or after this time.
@@ -69,37 +69,37 @@ pub enum Action {
 
 /// The next step of the feeder, which works ahead of the function and behind it.
 #[derive(Debug)]
-pub enum Feed {
+pub enum PrefetchAction {
     /// Send this.
-    Ask(Request),
+    Ask(PoolRequest),
     /// Read at least the first of these images, and call `on_fetched`.
     Fetch(Vec<(InboxSeq, Fingerprint)>),
-    /// Poll again after the next `Action::Wait` or `Action::Admit`, or after this time.
+    /// Poll again after the next `WorkerAction::Wait` or `WorkerAction::Admit`, or after this time.
     Wait(Duration),
 }
 
 /// A request to the pool. Its outcome goes to `on_answer`.
 #[derive(Debug)]
-pub struct Request {
+pub struct PoolRequest {
     /// The change.
     pub action: InboxAction,
     /// Who asks.
-    pub worker: Box<WorkerFacts>,
-    purpose: Purpose,
+    pub worker: Box<WorkerInfo>,
+    purpose: RequestPurpose,
 }
 
-impl Request {
+impl PoolRequest {
     /// Whether `on_attempt_time` should precede its answer, since the pool's rules may have changed.
     pub fn needs_rules(&self) -> bool {
-        matches!(self.purpose, Purpose::Renew(_))
+        matches!(self.purpose, RequestPurpose::Renew(_))
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum RequestPurpose {
     Lease { is_last: bool },
     LeaseAhead,
-    End,
+    JobEnd,
     Settle,
     Commit,
     Renew(u64),
@@ -108,7 +108,7 @@ enum Purpose {
 
 /// What the present job is doing. Only `Working` uses up the time for an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Activity {
+pub enum JobActivity {
     /// Its function runs.
     Working,
     /// It waits for its bytes, or for another job.
@@ -119,7 +119,7 @@ pub enum Activity {
 
 /// How a job ends.
 #[derive(Debug)]
-pub enum End {
+pub enum JobEnd {
     /// It has no result, and its outputs are accepted.
     Done,
     /// Its result, or that of another attempt, has finished the image.
@@ -127,7 +127,7 @@ pub enum End {
     /// The image left the pool before it was read.
     Gone,
     /// The attempt has failed, for this reason.
-    Fault(Back, String),
+    Fault(GiveBackKind, String),
     /// It was given up through no fault of the image.
     Untouched,
 }

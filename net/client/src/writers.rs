@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// A file that stays open for writing for this long is not sent. A closed one can seem open for a moment: a process
 /// that was just forked has a copy of every descriptor.
 pub const OPEN_MAX: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The same on every architecture but PA-RISC; the crate `libc` lacks it.
 const F_SETSIG: libc::c_int = 10;
 /// NFS, SMB, CIFS and SMB2 refuse a lease whenever their server has granted none.
@@ -24,7 +24,7 @@ pub(crate) fn wait_until_closed(file: &File) -> io::Result<()> {
             let text = "a program has it open for writing, so it may be incomplete: close it first";
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
         }
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

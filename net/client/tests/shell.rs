@@ -13,7 +13,7 @@ use client::{
     Client, ClientError, DirectoryInbox, Image, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan,
     Routing, SendError, Sender,
 };
-use proto::client::Target;
+use proto::client::CoreSelector;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq, NodeId};
 use proto::limits::CHUNK_BYTES_MAX;
@@ -167,7 +167,7 @@ fn permanent_refusals_are_typed_errors() {
     refused(sender.send(Image::from_bytes(Vec::new(), "x").to(["gallery"])), Refusal::ImageEmpty);
     refused(sender.send(Image::from_bytes(vec![0; (64 << 20) + 1], "x").to(["gallery"])), Refusal::ImageTooLarge);
     // An image that is too large is not even read.
-    let unreadable = Arc::new(Unreadable { length: sender.image_bytes_max() + 1 });
+    let unreadable = Arc::new(UnreadableSource { length: sender.image_bytes_max() + 1 });
     refused(sender.start(Image::new(unreadable).named("x").to(["gallery"])), Refusal::ImageTooLarge);
     refused(sender.send(Image::from_bytes(image(10, 1), "a/b").to(["gallery"])), Refusal::NameInvalid);
     let error = Image::open("/nonexistent/x.jpg").unwrap_err();
@@ -180,11 +180,11 @@ fn permanent_refusals_are_typed_errors() {
     assert_eq!(fake.images("gallery").len(), 1);
 }
 
-struct Unreadable {
+struct UnreadableSource {
     length: u64,
 }
 
-impl ImageSource for Unreadable {
+impl ImageSource for UnreadableSource {
     fn length(&self) -> u64 {
         self.length
     }
@@ -195,11 +195,11 @@ impl ImageSource for Unreadable {
 }
 
 /// Gives other bytes at the second reading.
-struct Changing {
+struct ChangingSource {
     reads: AtomicU64,
 }
 
-impl ImageSource for Changing {
+impl ImageSource for ChangingSource {
     fn length(&self) -> u64 {
         3 * MIB as u64
     }
@@ -216,8 +216,9 @@ fn source_that_changes_is_an_error_and_the_session_lives_on() {
     let fake = Fake::start(1);
     fake.register("gallery");
     let sender = Sender::connect(options(&fake), "camera").unwrap();
-    let pending =
-        sender.start(Image::new(Arc::new(Changing { reads: AtomicU64::new(0) })).named("x").to(["gallery"])).unwrap();
+    let pending = sender
+        .start(Image::new(Arc::new(ChangingSource { reads: AtomicU64::new(0) })).named("x").to(["gallery"]))
+        .unwrap();
     let error = pending.wait().unwrap_err();
     assert!(matches!(error, SendError::SourceChanged { .. }), "{error}");
     sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap();
@@ -232,7 +233,7 @@ fn sources_that_change_do_not_use_up_the_credit_of_later_images() {
     // Together many times the credit of a connection.
     for _ in 0..10 {
         let pending = sender
-            .start(Image::new(Arc::new(Changing { reads: AtomicU64::new(0) })).named("x").to(["gallery"]))
+            .start(Image::new(Arc::new(ChangingSource { reads: AtomicU64::new(0) })).named("x").to(["gallery"]))
             .unwrap();
         let after = sender.start(Image::from_bytes(image(MIB, 1), "y").to(["gallery"])).unwrap();
         assert!(matches!(pending.wait(), Err(SendError::SourceChanged { .. })));
@@ -242,11 +243,11 @@ fn sources_that_change_do_not_use_up_the_credit_of_later_images() {
 }
 
 /// Slow at the second reading, which is for sending.
-struct Slow {
+struct SlowSource {
     reads: AtomicU64,
 }
 
-impl ImageSource for Slow {
+impl ImageSource for SlowSource {
     fn length(&self) -> u64 {
         1
     }
@@ -265,14 +266,14 @@ fn time_that_an_image_waits_for_its_turn_does_not_count() {
     fake.register("gallery");
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     let slow =
-        sender.start(Image::new(Arc::new(Slow { reads: AtomicU64::new(0) })).named("x").to(["gallery"])).unwrap();
+        sender.start(Image::new(Arc::new(SlowSource { reads: AtomicU64::new(0) })).named("x").to(["gallery"])).unwrap();
     let after = sender.start(Image::from_bytes(vec![1], "y").to(["gallery"])).unwrap();
     let (slow, after) = (slow.wait().unwrap().elapsed, after.wait().unwrap().elapsed);
     assert!(slow >= Duration::from_secs(1) && after < Duration::from_secs(1), "{slow:?} {after:?}");
 }
 
 #[test]
-fn every_shell_reports_a_wrong_cluster() {
+fn every_client_type_reports_a_wrong_cluster() {
     let fake = Fake::start(1);
     let wrong = Options { cluster: ClusterId(1), ..options(&fake) };
     let is_wrong = |error: ClientError| {
@@ -281,7 +282,7 @@ fn every_shell_reports_a_wrong_cluster() {
     is_wrong(Sender::connect(wrong.clone(), "camera").unwrap_err());
     is_wrong(Inbox::open(wrong.clone(), "gallery").unwrap_err());
     is_wrong(Client::new(wrong.clone()).unwrap().status().unwrap_err());
-    is_wrong(ProbeLoad::connect(&wrong, Target::Any).unwrap_err());
+    is_wrong(ProbeLoad::connect(&wrong, CoreSelector::Any).unwrap_err());
 }
 
 #[test]
@@ -295,7 +296,7 @@ fn unreachable_nodes_are_reported_within_the_deadline() {
         Client::new(options.clone()).unwrap().status().map(|_| ()).unwrap_err(),
     ] {
         assert!(
-            matches!(&error, ClientError::TimedOut { troubles, .. } if troubles.last().is_some_and(|last| last.address == address)),
+            matches!(&error, ClientError::TimedOut { last_errors, .. } if last_errors.last().is_some_and(|last| last.address == address)),
             "{error}"
         );
     }
@@ -407,13 +408,13 @@ fn directory_of_another_inbox_is_refused_before_the_inbox_is_opened() {
     fake.register("other");
     fake.deliver("gallery", "x.jpg", image(1000, 1));
     drop(DirectoryInbox::open(options(&fake), "gallery", directory.path()).unwrap());
-    let greeted = fake.hellos().len();
+    let handshakes = fake.hellos().len();
     let error = DirectoryInbox::open(options(&fake), "other", directory.path()).unwrap_err();
     assert!(matches!(error, ClientError::DirectoryOfOtherReceiver { .. }), "{error}");
     let elsewhere = Options { cluster: ClusterId(1), ..options(&fake) };
     let error = DirectoryInbox::open(elsewhere, "gallery", directory.path()).unwrap_err();
     assert!(matches!(error, ClientError::DirectoryOfOtherCluster { found: CLUSTER, .. }), "{error}");
-    assert_eq!(fake.hellos().len(), greeted, "no node was asked");
+    assert_eq!(fake.hellos().len(), handshakes, "no node was asked");
     // The name was given up and registered again: only the cluster can tell, and nothing is acknowledged.
     fake.forget_name("gallery");
     fake.deliver("gallery", "y.jpg", image(1000, 2));
@@ -615,8 +616,8 @@ fn deadline_ends_a_send_with_the_last_reason() {
     let options = Options { deadline: Some(Duration::from_millis(400)), ..options(&fake) };
     let sender = Sender::connect(options, "camera").unwrap();
     let error = sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap_err();
-    let SendError::Unconfirmed { begun: true, troubles, .. } = &error else { panic!("{error}") };
-    assert_eq!(troubles.cause(), Some(Refusal::NoLeader));
+    let SendError::Unconfirmed { begun: true, last_errors, .. } = &error else { panic!("{error}") };
+    assert_eq!(last_errors.cause(), Some(Refusal::NoLeader));
     assert!(error.to_string().contains("no majority") && !error.to_string().contains('\n'), "{error}");
 }
 
@@ -624,7 +625,7 @@ fn deadline_ends_a_send_with_the_last_reason() {
 fn probe_load_keeps_its_number_in_flight_and_measures_each() {
     let fake = Fake::start(1);
     fake.faults(|faults| faults.busy_probes = 3);
-    let mut load = ProbeLoad::connect(&options(&fake), Target::Any).unwrap();
+    let mut load = ProbeLoad::connect(&options(&fake), CoreSelector::Any).unwrap();
     assert_eq!(load.welcome().node, NodeId(1));
     let plan = ProbePlan { in_flight: 64, payload_bytes: 150, duration: SOON, count_max: Some(5_000) };
     let mut samples = Vec::new();

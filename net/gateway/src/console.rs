@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::shared::door::Door;
-use crate::shared::sizes::Sizes;
+use crate::shared::door::Gateway;
+use crate::shared::sizes::GatewaySizes;
 
 /// Its routes.
-pub fn routes(decoder: Option<thumbnails::Decoder>, sizes: &Sizes) -> OpenApiRouter<Arc<Door>> {
+pub fn routes(decoder: Option<thumbnails::ThumbnailDecoder>, sizes: &GatewaySizes) -> OpenApiRouter<Arc<Gateway>> {
     pages::routes().merge(signing_in::routes()).merge(thumbnails::routes(decoder, sizes))
 }

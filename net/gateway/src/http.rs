@@ -24,10 +24,10 @@ use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 
 /// Its routes.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     send::routes()
         .merge(inboxes::routes())
         .merge(pools::routes())

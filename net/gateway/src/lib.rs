@@ -35,33 +35,33 @@ use tower_http::set_header::SetResponseHeaderLayer;
 use utoipa_axum::router::OpenApiRouter;
 
 pub use crate::console::signing_in::ConsoleToken;
-pub use crate::console::thumbnails::Decoder;
+pub use crate::console::thumbnails::ThumbnailDecoder;
 pub use crate::s3::{S3Secret, S3SecretError};
-pub use crate::server::Plain;
+pub use crate::server::PlainHttp;
 use crate::server::basic;
 use crate::server::can_stop;
-use crate::server::guard::{self, Guard};
+use crate::server::guard::{self, OriginGuard};
 pub use crate::server::https::{CertificateError, Certificates};
 use crate::server::identity;
 use crate::server::probes::{self, Readiness};
 pub use crate::server::traffic::take_traffic;
-use crate::server::{Doors, Server};
+use crate::server::{HttpServer, Routers};
 use crate::shared::callers::Callers;
 use crate::shared::domains::Domains;
-use crate::shared::door::Door;
-pub use crate::shared::door::{Metrics, Report};
-use crate::shared::limits::{PASSED_MAX, RESTOCK_PAUSE, SILENCE};
+use crate::shared::door::Gateway;
+pub use crate::shared::door::{MetricsSource, ReportSource};
+use crate::shared::limits::{HANDOVERS_MAX, IDLE_TIMEOUT, RESERVE_REFILL_INTERVAL};
 use crate::shared::offload::offload;
-use crate::shared::problem::{Problem, Reason};
-pub use crate::shared::relay::MARK as RELAY_MARK;
-use crate::shared::room::Room;
-pub use crate::shared::sizes::Sizes;
-use crate::shared::waiting::Waiting;
+use crate::shared::problem::{Problem, ProblemReason};
+pub use crate::shared::relay::RELAY_MAGIC as RELAY_MARK;
+use crate::shared::room::BodyFiles;
+pub use crate::shared::sizes::GatewaySizes;
+use crate::shared::waiting::WaitBudget;
 use crate::shared::{budgets, openapi};
 use crate::tus::Tus;
 
 /// What a gateway needs to know.
-pub struct Gateway {
+pub struct GatewayConfig {
     /// Nodes to begin with, and the key of this gateway: only its authorities are used, to know the nodes.
     pub options: Options,
     /// Where images wait that do not fit into memory. They have no names there, and are gone when the gateway ends.
@@ -69,38 +69,38 @@ pub struct Gateway {
     /// Host names under which browsers may use it, beside addresses of this machine.
     pub names: Vec<String>,
     /// The state of the cluster.
-    pub report: Report,
+    pub report: ReportSource,
     /// The node beside this gateway, if there is one.
     pub node: Option<NodeId>,
     /// What the node beside this gateway has done, if there is one.
-    pub metrics: Option<Metrics>,
+    pub metrics: Option<MetricsSource>,
 }
 
-/// How a gateway treats connections. Begin with `Settings::of`, and change what differs.
+/// How a gateway treats connections. Begin with `GatewaySettings::new`, and change what differs.
 #[non_exhaustive]
-pub struct Settings {
+pub struct GatewaySettings {
     /// With a certificate, the port speaks HTTPS, too.
     pub certificates: Certificates,
     /// Who may use it without TLS. Probes always may.
-    pub plain: Plain,
+    pub plain: PlainHttp,
     /// Connections that are served at the same time, at least 1. Each may need two descriptors.
     pub connections_max: usize,
     /// Descriptors for receivers and workers that wait, beside those connections. A claim takes two, any other one.
     pub waiting_max: usize,
     /// A client that keeps the gateway waiting for so long, while no byte moves, loses its connection.
-    pub silence: Duration,
+    pub idle_timeout: Duration,
     /// The S3 door, if there is to be one.
-    pub s3: Option<S3Door>,
+    pub s3: Option<S3Endpoint>,
     /// Host names of the S3 door before which clients may put a bucket, beside `localhost`.
     pub s3_domains: Vec<String>,
     /// Makes thumbnails. Without it there are none.
-    pub decoder: Option<Decoder>,
-    sizes: Sizes,
+    pub decoder: Option<ThumbnailDecoder>,
+    sizes: GatewaySizes,
     node_disks: Option<(Vec<PathBuf>, u64)>,
 }
 
 /// A second port, which speaks S3. It has the same certificates and bounds.
-pub struct S3Door {
+pub struct S3Endpoint {
     /// Where.
     pub listener: TcpListener,
     /// If the cluster has keys. Without it, requests are not verified, and such a cluster admits none.
@@ -110,12 +110,12 @@ pub struct S3Door {
 }
 
 /// Gives a gateway a connection of another gateway, which came through the node's port for clients. It never blocks.
-pub type Entrance = Arc<dyn Fn(TcpStream) + Send + Sync>;
+pub type HandoverSink = Arc<dyn Fn(TcpStream) + Send + Sync>;
 
 /// A gateway that runs. Dropping it ends it at once.
-pub struct Running {
+pub struct RunningGateway {
     address: SocketAddr,
-    entrance: mpsc::Sender<TcpStream>,
+    handover_sink: mpsc::Sender<TcpStream>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -123,23 +123,23 @@ pub struct Running {
 /// Why a gateway cannot run.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot serve HTTP: {0}")]
-pub struct StartError(#[from] std::io::Error);
+pub struct GatewayStartError(#[from] std::io::Error);
 
-impl Settings {
+impl GatewaySettings {
     /// The defaults: the smallest sizes, plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
-    pub fn of(options: &Options) -> Settings {
-        Settings::sized(options, Sizes::default())
+    pub fn new(options: &Options) -> GatewaySettings {
+        GatewaySettings::with_sizes(options, GatewaySizes::default())
     }
 
-    /// Like `of`, for a gateway of these sizes.
-    pub fn sized(options: &Options, sizes: Sizes) -> Settings {
-        let certificates = Certificates::of_key(options.key.as_ref());
-        Settings {
+    /// Like `new`, for a gateway of these sizes.
+    pub fn with_sizes(options: &Options, sizes: GatewaySizes) -> GatewaySettings {
+        let certificates = Certificates::from_key(options.key.as_ref());
+        GatewaySettings {
             certificates,
-            plain: Plain::Anybody,
+            plain: PlainHttp::Anybody,
             connections_max: sizes.connections(),
             waiting_max: sizes.waiting(),
-            silence: SILENCE,
+            idle_timeout: IDLE_TIMEOUT,
             s3: None,
             s3_domains: Vec::new(),
             decoder: None,
@@ -148,28 +148,32 @@ impl Settings {
         }
     }
 
-    /// `Gateway::spool` is the data directory of a node with these further drives and this reserve. The gateway then
+    /// `GatewayConfig::spool` is the data directory of a node with these further drives and this reserve. The gateway then
     /// keeps room for bodies that images cannot take.
     #[must_use]
-    pub fn beside_node(self, drives: Vec<PathBuf>, reserve_bytes: u64) -> Settings {
-        Settings { node_disks: Some((drives, reserve_bytes)), ..self }
+    pub fn beside_node(self, drives: Vec<PathBuf>, reserve_bytes: u64) -> GatewaySettings {
+        GatewaySettings { node_disks: Some((drives, reserve_bytes)), ..self }
     }
 }
 
 /// Serves HTTP on `listener` until the result is dropped.
-pub fn serve(listener: TcpListener, gateway: Gateway) -> Result<Running, StartError> {
-    let settings = Settings::of(&gateway.options);
-    serve_with(listener, gateway, settings)
+pub fn serve(listener: TcpListener, config: GatewayConfig) -> Result<RunningGateway, GatewayStartError> {
+    let settings = GatewaySettings::new(&config.options);
+    serve_with(listener, config, settings)
 }
 
 /// Like `serve`, with other settings than the defaults.
-pub fn serve_with(listener: TcpListener, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    start(Some(listener), gateway, settings)
+pub fn serve_with(
+    listener: TcpListener,
+    config: GatewayConfig,
+    settings: GatewaySettings,
+) -> Result<RunningGateway, GatewayStartError> {
+    start(Some(listener), config, settings)
 }
 
-/// Like `serve_with`, with no other door than that of `Settings::s3`.
-pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    start(None, gateway, settings)
+/// Like `serve_with`, with no other door than that of `GatewaySettings::s3`.
+pub fn serve_s3(config: GatewayConfig, settings: GatewaySettings) -> Result<RunningGateway, GatewayStartError> {
+    start(None, config, settings)
 }
 
 /// Whether so many more threads can run. If one of tokio's cannot, it panics and then waits for the others for ever.
@@ -185,13 +189,17 @@ fn check_threads(count: usize) -> std::io::Result<()> {
     })
 }
 
-fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings {
+fn start(
+    listener: Option<TcpListener>,
+    config: GatewayConfig,
+    settings: GatewaySettings,
+) -> Result<RunningGateway, GatewayStartError> {
+    let GatewaySettings {
         certificates,
         plain,
         connections_max,
         waiting_max,
-        silence,
+        idle_timeout,
         s3,
         s3_domains,
         decoder,
@@ -199,43 +207,43 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
         node_disks,
     } = settings;
     budgets::grow_to(&sizes);
-    let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
+    let (s3_listener, s3) = s3.map(|endpoint| (endpoint.listener, (endpoint.secret, endpoint.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
-    let Gateway { options, spool, names, report, node, metrics } = gateway;
+    let GatewayConfig { options, spool, names, report, node, metrics } = config;
     let address =
         listeners.iter().flatten().next().ok_or_else(|| std::io::Error::other("no port is named"))?.local_addr()?;
     listeners.iter().flatten().try_for_each(|listener| listener.set_nonblocking(true))?;
-    let waiting = Waiting::new(waiting_max);
+    let waiting = WaitBudget::new(waiting_max);
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
     let callers = Callers::new(options.clone(), connections_max, sizes);
-    let guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys));
+    let guard = Arc::new(OriginGuard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
     let can_stop = can_stop::routes(report.clone(), node);
-    let has_stock = node_disks.is_some();
-    let spool = Arc::new(match node_disks {
-        Some((drives, reserve_bytes)) => Room::beside_node(spool, drives, reserve_bytes),
-        None => Room::alone(spool),
+    let has_reserve = node_disks.is_some();
+    let body_files = Arc::new(match node_disks {
+        Some((drives, reserve_bytes)) => BodyFiles::beside_node(spool, drives, reserve_bytes),
+        None => BodyFiles::standalone(spool),
     });
-    let door = Arc::new(Door { callers, spool, options, node, waiting: waiting.clone(), report, metrics });
-    let restocking = keep_stock(door.clone());
+    let gateway = Arc::new(Gateway { callers, body_files, options, node, waiting: waiting.clone(), report, metrics });
+    let reserve_task = maintain_reserve(gateway.clone());
     let domains = Domains::new(&s3_domains, &names);
-    let s3_guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
+    let s3_guard = Arc::new(OriginGuard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
     let (s3, sweep) =
-        s3.map(|(secret, idle)| s3::routes(door.clone(), secret, domains, (idle, connections_max))).unzip();
-    let s3 = guarded(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
+        s3.map(|(secret, idle)| s3::routes(gateway.clone(), secret, domains, (idle, connections_max))).unzip();
+    let s3 = s3_router(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
     let apis = http::routes()
-        .merge(tus::routes().with_state(Tus::new(door.clone(), address.port())))
+        .merge(tus::routes().with_state(Tus::new(gateway.clone(), address.port())))
         .merge(console::routes(decoder, &sizes))
         .merge(can_stop);
-    let doors = Doors {
-        http: routes(apis, door, guard, readiness),
+    let routers = Routers {
+        http: http_router(apis, gateway, guard, readiness),
         s3,
-        as_s3: |response| Box::pin(s3::in_its_words(response)),
+        as_s3: |response| Box::pin(s3::problem_to_xml(response)),
     };
     let tls = certificates.acceptor();
     let is_reloading = tls.is_some();
-    let server = Server { doors, tls, plain, has_keys, silence, connections_max, waiting };
-    let (entrance, passed) = mpsc::channel(PASSED_MAX);
+    let server = HttpServer { routers, tls, plain, has_keys, idle_timeout, connections_max, waiting };
+    let (handover_sink, handovers) = mpsc::channel(HANDOVERS_MAX);
     check_threads(sizes.threads() + 1)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(sizes.threads())
@@ -254,43 +262,44 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let thread = thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             tokio::select! {
-                () = server.run(listeners, passed) => {}
-                () = certificates.follow(), if is_reloading => {}
-                () = restocking, if has_stock => {}
+                () = server.run(listeners, handovers) => {}
+                () = certificates.watch_files(), if is_reloading => {}
+                () = reserve_task, if has_reserve => {}
                 _ = stopped => {}
             }
         });
         // What still waits for the cluster is not waited for.
         runtime.shutdown_background();
     })?;
-    Ok(Running { address, entrance, stop: Some(stop), thread: Some(thread) })
+    Ok(RunningGateway { address, handover_sink, stop: Some(stop), thread: Some(thread) })
 }
 
 /// Never returns.
-async fn keep_stock(door: Arc<Door>) {
+async fn maintain_reserve(gateway: Arc<Gateway>) {
     loop {
         // First, since the node may still have to make its directory.
-        tokio::time::sleep(RESTOCK_PAUSE).await;
-        let door = door.clone();
-        _ = offload(move || door.spool.restock(door.callers.known_image_bytes_max().unwrap_or(0))).await;
+        tokio::time::sleep(RESERVE_REFILL_INTERVAL).await;
+        let gateway = gateway.clone();
+        _ = offload(move || gateway.body_files.refill_reserve(gateway.callers.known_image_bytes_max().unwrap_or(0)))
+            .await;
     }
 }
 
-impl Running {
+impl RunningGateway {
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Where the node beside it puts the connections that begin with `RELAY_MARK`. Their sockets must not block.
-    pub fn entrance(&self) -> Entrance {
-        let entrance = self.entrance.clone();
+    pub fn handover_sink(&self) -> HandoverSink {
+        let handover_sink = self.handover_sink.clone();
         // If too many wait, or the gateway has ended, the connection is closed.
-        Arc::new(move |stream| drop(entrance.try_send(stream)))
+        Arc::new(move |stream| drop(handover_sink.try_send(stream)))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningGateway {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
@@ -301,7 +310,7 @@ impl Drop for Running {
 }
 
 /// The routes of the S3 door, with the probes.
-fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: bool) -> Router {
+fn s3_router(s3: Router, guard: Arc<OriginGuard>, readiness: Arc<Readiness>, has_keys: bool) -> Router {
     let routes = s3.merge(Router::from(probes::routes().with_state(readiness)));
     let routes = match has_keys {
         true => routes.layer(middleware::from_fn_with_state(guard, guard::allow)),
@@ -311,22 +320,27 @@ fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: b
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
 }
 
-fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
+fn http_router(
+    apis: OpenApiRouter<Arc<Gateway>>,
+    gateway: Arc<Gateway>,
+    guard: Arc<OriginGuard>,
+    readiness: Arc<Readiness>,
+) -> Router {
     openapi::finish(apis.merge(probes::routes().with_state(readiness.clone())))
         // The modules of 0.6.0 know these two answers by their first words.
         .fallback(|| async {
             Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md")
-                .with_reason(Reason::NoSuchRoute)
+                .with_reason(ProblemReason::NoSuchRoute)
         })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
-                .with_reason(Reason::NoSuchRoute)
+                .with_reason(ProblemReason::NoSuchRoute)
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn_with_state(door.options.key.is_some(), basic::admit))
+        .layer(middleware::from_fn_with_state(gateway.options.key.is_some(), basic::admit))
         .layer(middleware::from_fn_with_state(readiness, identity::check))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
-        .with_state(door)
+        .with_state(gateway)
 }

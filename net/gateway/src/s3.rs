@@ -45,51 +45,51 @@ use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 
-use self::call::{Call, S3};
+use self::call::{S3Request, S3State};
 use self::fault::Fault;
-pub use self::fault::in_its_words;
+pub use self::fault::problem_to_xml;
 use self::operation::Operation;
 pub use self::secret::{S3Secret, S3SecretError};
 use self::secret_file::SecretFile;
-use self::uploads::Uploads;
+use self::uploads::MultipartUploads;
 use crate::shared::domains::Domains;
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::relay;
 
 /// How often abandoned uploads and unused shelves are looked for.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The routes, and the work beside them, which never ends. Each part of an upload may keep a file open.
 pub fn routes(
-    door: Arc<Door>,
+    gateway: Arc<Gateway>,
     secret: Option<S3Secret>,
     domains: Domains,
     (upload_idle, parts_max): (Duration, usize),
 ) -> (Router, impl Future<Output = ()>) {
-    let uploads = Uploads::new(door.node, upload_idle, parts_max);
-    let s3 = Arc::new(S3 {
-        door,
+    let uploads = MultipartUploads::new(gateway.node, upload_idle, parts_max);
+    let s3 = Arc::new(S3State {
+        gateway,
         secret: secret.map(SecretFile::new),
         domains,
         folders: Default::default(),
-        histories: history::Histories::default(),
+        activities: history::KeyActivities::default(),
         non_buckets: non_buckets::NonBuckets::default(),
-        shelves: shelf::Shelves::default(),
+        key_indexes: shelf::KeyIndexes::default(),
         uploads,
     });
     let router = Router::new().fallback(serve).with_state(s3.clone());
     let followed = s3.clone();
     let follow = async move {
         if let Some(secret) = &followed.secret {
-            secret.follow().await;
+            secret.watch_file().await;
         }
     };
     let sweep = async move {
         loop {
-            tokio::time::sleep(SWEEP).await;
+            tokio::time::sleep(SWEEP_INTERVAL).await;
             let s3 = s3.clone();
             // Freeing large files and maps takes a while. A panic was reported.
-            let _ = tokio::task::spawn_blocking(move || (s3.uploads.table.sweep(), s3.shelves.sweep())).await;
+            let _ = tokio::task::spawn_blocking(move || (s3.uploads.table.sweep(), s3.key_indexes.sweep())).await;
         }
     };
     (router, async move {
@@ -97,25 +97,27 @@ pub fn routes(
     })
 }
 
-async fn serve(State(s3): State<Arc<S3>>, request: Request) -> Response {
-    let (head, body) = request.into_parts();
+async fn serve(State(s3): State<Arc<S3State>>, http_request: Request) -> Response {
+    let (head, body) = http_request.into_parts();
     if post::is_form(&s3, &head) {
         return post::post(s3, head, body).await.into_response();
     }
-    match Call::of(s3, head) {
-        Ok(call) => answer(call, body).await.into_response(),
+    match S3Request::authenticate(s3, head) {
+        Ok(request) => dispatch(request, body).await.into_response(),
         Err(fault) => fault.into_response(),
     }
 }
 
-async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
+async fn dispatch(call: S3Request, body: Body) -> Result<Response, Fault> {
     let upload = call.parameter("uploadId").map(str::to_owned);
     if let Some(node) = upload.as_deref().and_then(|id| call.s3.uploads.table.other_node_of(id)) {
-        let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
-        return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
+        let (caller, http_request) = (call.caller.clone(), Request::from_parts(call.head, body));
+        return relay::forward_s3(caller, node, http_request)
+            .await
+            .map_err(|problem| Fault::unavailable(problem.detail()));
     }
     hosts::check(&call).await?;
-    let Some(operation) = Operation::of(&call)? else {
+    let Some(operation) = Operation::from_request(&call)? else {
         if call.head.method != Method::POST || call.parameter("uploads").is_some() {
             payload::expect_none(&call, body).await?;
         }
@@ -135,8 +137,8 @@ async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
         Operation::CopyObject => copy::copy(call).await,
         Operation::CreateBucket => buckets::create(call, body).await,
         Operation::CreateMultipartUpload => multipart::begin(call).await,
-        Operation::DeleteObject => delete::one(call).await,
-        Operation::DeleteObjects => delete::many(call, body).await,
+        Operation::DeleteObject => delete::delete_object(call).await,
+        Operation::DeleteObjects => delete::delete_objects(call, body).await,
         Operation::GetBucketLocation => buckets::location(call).await,
         Operation::GetObject => get::get(call).await,
         Operation::HeadBucket => buckets::head(call).await,

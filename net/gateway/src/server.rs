@@ -3,7 +3,7 @@
 //! ```text
 //! crowd: is there room? --> first byte: TLS or plain? --> requests (hyper) --> linger --> close
 //! ```
-//! Every wait for the client is a read or a write on the socket, and `line` bounds those. No route needs a timeout of its own for a client.
+//! Every wait for the client is a read or a write on the socket, and `connection` bounds those. No route needs a timeout of its own for a client.
 
 pub mod basic;
 pub mod can_stop;
@@ -23,24 +23,24 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use proto::tunnel::Tunnel;
+use proto::tunnel::TlsConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
-use self::crowd::Crowd;
-use self::line::{Line, Socket};
-use self::request::Arrival;
-pub use self::request::Doors;
+use self::crowd::ConnectionLimiter;
+use self::line::{HttpConnection, TimedSocket};
+use self::request::ConnectionInfo;
+pub use self::request::Routers;
 use crate::shared::budgets::LARGE_BUFFERS;
-use crate::shared::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LARGE_BUFFER_BYTES, LINGER, LINGER_MALFORMED};
-use crate::shared::waiting::Waiting;
+use crate::shared::limits::{ACCEPT_RETRY_DELAY, BUFFER_BYTES, LARGE_BUFFER_BYTES, LINGER, LINGER_MALFORMED};
+use crate::shared::waiting::WaitBudget;
 
 /// Who may speak HTTP without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plain {
+pub enum PlainHttp {
     /// Whoever reaches the port.
     Anybody,
     /// Clients with a loopback address.
@@ -50,92 +50,98 @@ pub enum Plain {
 }
 
 /// What all connections of a gateway share.
-pub struct Server {
-    pub doors: Doors,
+pub struct HttpServer {
+    pub routers: Routers,
     pub tls: Option<TlsAcceptor>,
-    pub plain: Plain,
+    pub plain: PlainHttp,
     pub has_keys: bool,
-    pub silence: Duration,
+    pub idle_timeout: Duration,
     pub connections_max: usize,
-    pub waiting: Arc<Waiting>,
+    pub waiting: Arc<WaitBudget>,
 }
 
-impl Server {
+impl HttpServer {
     /// Serves those who connect to a door, and the connections of other gateways that the node passes on. Never returns.
-    pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut passed: mpsc::Receiver<std::net::TcpStream>) {
-        let mut crowd = Crowd::new(self.connections_max, self.waiting.clone());
+    pub async fn run(self, [http, s3]: [Option<TcpListener>; 2], mut handovers: mpsc::Receiver<std::net::TcpStream>) {
+        let mut connections = ConnectionLimiter::new(self.connections_max, self.waiting.clone());
         let server = Arc::new(self);
         loop {
             let next = tokio::select! {
                 accepted = accept(http.as_ref()) => accepted.map(|stream| (stream, false, false)),
                 accepted = accept(s3.as_ref()) => accepted.map(|stream| (stream, false, true)),
-                Some(stream) = passed.recv() => TcpStream::from_std(stream).map(|stream| (stream, true, false)),
+                Some(stream) = handovers.recv() => TcpStream::from_std(stream).map(|stream| (stream, true, false)),
             };
-            let (stream, is_passed, is_s3) = match next {
+            let (stream, is_relayed, is_s3) = match next {
                 Ok(next) => next,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept an HTTP connection");
-                    sleep(ACCEPT_AGAIN).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 }
             };
-            let allows_plain = server.allows_plain(&stream, is_passed);
-            let line = Arc::new(Line::new(stream, server.silence));
-            let place = crowd.admit(&line).await;
-            let arrival =
-                Arrival { is_passed, is_surplus: place.is_surplus, needs_tls: !allows_plain, is_tls: false, is_s3 };
+            let allows_plain = server.allows_plain(&stream, is_relayed);
+            let connection = Arc::new(HttpConnection::new(stream, server.idle_timeout));
+            let slot = connections.admit(&connection).await;
+            let arrival = ConnectionInfo {
+                is_relayed,
+                is_surplus: slot.is_surplus,
+                needs_tls: !allows_plain,
+                is_tls: false,
+                is_s3,
+            };
             let server = server.clone();
             tokio::spawn(async move {
                 let outcome = tokio::select! {
-                    outcome = server.serve(&line, arrival) => outcome,
-                    () = line.abandoned() => Ok(()),
+                    outcome = server.serve(&connection, arrival) => outcome,
+                    () = connection.abandoned() => Ok(()),
                 };
                 if let Err(error) = outcome {
                     tracing::debug!(%error, "an HTTP connection failed");
                 }
-                drop((line, place));
+                drop((connection, slot));
             });
         }
     }
 
-    fn allows_plain(&self, stream: &TcpStream, is_passed: bool) -> bool {
+    fn allows_plain(&self, stream: &TcpStream, is_relayed: bool) -> bool {
         match self.plain {
-            _ if is_passed => !self.has_keys,
-            Plain::Anybody => true,
-            Plain::Loopback => stream.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback()),
-            Plain::Nobody => false,
+            _ if is_relayed => !self.has_keys,
+            PlainHttp::Anybody => true,
+            PlainHttp::Loopback => stream.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback()),
+            PlainHttp::Nobody => false,
         }
     }
 
-    async fn serve(&self, line: &Arc<Line>, arrival: Arrival) -> io::Result<()> {
-        let mut socket = Socket::new(line.clone());
+    async fn serve(&self, connection: &Arc<HttpConnection>, arrival: ConnectionInfo) -> io::Result<()> {
+        let mut socket = TimedSocket::new(connection.clone());
         let Some(first) = socket.peek().await? else { return Ok(()) };
-        let outcome = match self.tls.as_ref().filter(|_| Tunnel::begins_with(first)) {
+        let outcome = match self.tls.as_ref().filter(|_| TlsConnection::begins_with(first)) {
             // Boxed, or plain connections would take as much memory.
             Some(tls) => {
                 let mut stream = Box::new(Box::pin(tls.accept(socket)).await?);
                 stream.get_mut().1.set_buffer_limit(Some(BUFFER_BYTES));
-                self.answer(stream, line, Arrival { needs_tls: false, is_tls: true, ..arrival }).await
+                self.serve_requests(stream, connection, ConnectionInfo { needs_tls: false, is_tls: true, ..arrival })
+                    .await
             }
-            None => self.answer(socket, line, arrival).await,
+            None => self.serve_requests(socket, connection, arrival).await,
         };
         match &outcome {
-            Ok(()) => line.linger(LINGER).await,
-            Err(error) if error.is_parse() => line.linger(LINGER_MALFORMED).await,
+            Ok(()) => connection.linger(LINGER).await,
+            Err(error) if error.is_parse() => connection.linger(LINGER_MALFORMED).await,
             Err(_) => {}
         }
         outcome.map_err(io::Error::other)
     }
 
     /// Answers requests until one side closes.
-    async fn answer(
+    async fn serve_requests(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
-        line: &Arc<Line>,
-        arrival: Arrival,
+        connection: &Arc<HttpConnection>,
+        arrival: ConnectionInfo,
     ) -> hyper::Result<()> {
-        let service = service_fn(|request| request::answer(self.doors.clone(), line.clone(), arrival, request));
+        let service = service_fn(|request| request::handle(self.routers.clone(), connection.clone(), arrival, request));
         let large_buffer = LARGE_BUFFERS.permits.try_acquire();
         http1::Builder::new()
             // Some clients close their half after the request. With this, hyper also reads only when it needs more from the client.

@@ -29,53 +29,53 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 
-use self::checksum::{ALGORITHMS, Checksum};
-use self::table::Home;
-use self::table::Resumables;
-use self::upload::{Turn, Upload, too_long};
-use self::wish::{Endpoint, Wish, number, single};
+use self::checksum::{ALGORITHMS, PatchChecksum};
+use self::table::TusUploads;
+use self::table::UploadLocation;
+use self::upload::{TusUpload, UploadGuard, too_long};
+use self::wish::{CreationQuery, UploadSpec, number, single};
 use crate::shared::body::plain::check_plain;
 use crate::shared::callers::{self, Caller};
-use crate::shared::description::Asked;
-use crate::shared::door::Door;
+use crate::shared::description::ExplicitDetails;
+use crate::shared::door::Gateway;
 use crate::shared::limits::RESUMABLE_IDLE;
 use crate::shared::offload::offload;
-use crate::shared::openapi::{Binary, Describing, Name, Receivers};
+use crate::shared::openapi::{Binary, DescriptionParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::way::{Sending, Way, receivers_of};
+use crate::shared::way::{Envelope, Submission, parse_receivers};
 use crate::shared::{relay, spool};
 
 const VERSION: &str = "1.0.0";
 const EXTENSIONS: &str = "creation,creation-with-upload,termination,expiration,checksum";
-const BYTES: &str = "application/offset+octet-stream";
+const BODY_CONTENT_TYPE: &str = "application/offset+octet-stream";
 
 #[derive(OpenApi)]
 #[openapi(paths(abilities, create))]
-struct OfEndpoint;
+struct CollectionApi;
 
 #[derive(OpenApi)]
 #[openapi(paths(tell, append, end))]
-struct OfUpload;
+struct UploadApi;
 
 /// The state of these routes.
 pub struct Tus {
-    door: Arc<Door>,
-    uploads: Resumables,
+    gateway: Arc<Gateway>,
+    uploads: TusUploads,
 }
 
 impl Tus {
     /// For a gateway that listens on `port`.
-    pub fn new(door: Arc<Door>, port: u16) -> Arc<Tus> {
-        Arc::new(Tus { uploads: Resumables::new(door.node.map_or(0, |node| node.0), port), door })
+    pub fn new(gateway: Arc<Gateway>, port: u16) -> Arc<Tus> {
+        Arc::new(Tus { uploads: TusUploads::new(gateway.node.map_or(0, |node| node.0), port), gateway })
     }
 }
 
 /// The routes of this file. They take any method, since a header may name another one.
 pub fn routes() -> OpenApiRouter<Arc<Tus>> {
-    let mut endpoints = OfEndpoint::openapi().paths;
+    let mut endpoints = CollectionApi::openapi().paths;
     let mut with_slash = endpoints.paths["/v1/uploads"].clone();
     [&mut with_slash.post, &mut with_slash.options].into_iter().flatten().for_each(|same| same.operation_id = None);
-    let mut uploads = OfUpload::openapi().paths;
+    let mut uploads = UploadApi::openapi().paths;
     for upload in uploads.paths.values_mut() {
         // OPTIONS has the same answer here. Of DELETE's parameters, it needs only the name.
         let name = upload.delete.iter().flat_map(|delete| delete.parameters.iter().flatten()).next().cloned();
@@ -88,7 +88,7 @@ pub fn routes() -> OpenApiRouter<Arc<Tus>> {
 }
 
 async fn on_endpoint(State(tus): State<Arc<Tus>>, notes: Notes, request: Request) -> Response {
-    stamped(match method_of(&request, "OPTIONS, POST") {
+    with_tus_headers(match method_of(&request, "OPTIONS, POST") {
         Ok(Method::OPTIONS) => abilities(),
         Ok(_) => create(tus, &notes, request).await.into_response(),
         Err(refusal) => *refusal,
@@ -101,9 +101,9 @@ async fn on_upload(
     notes: Notes,
     request: Request,
 ) -> Response {
-    stamped(match (method_of(&request, "DELETE, HEAD, OPTIONS, PATCH"), name) {
+    with_tus_headers(match (method_of(&request, "DELETE, HEAD, OPTIONS, PATCH"), name) {
         (Ok(Method::OPTIONS), _) => abilities(),
-        (Ok(method), Ok(Path(name))) => go_on(tus, method, name, notes, request).await.into_response(),
+        (Ok(method), Ok(Path(name))) => serve_upload(tus, method, name, notes, request).await.into_response(),
         (Ok(_), Err(problem)) => problem.into_response(),
         (Err(refusal), _) => *refusal,
     })
@@ -113,8 +113,8 @@ async fn on_upload(
 fn method_of(request: &Request, allowed: &'static str) -> Result<Method, Box<Response>> {
     let headers = request.headers();
     let named = single(headers, "x-http-method-override").map_err(IntoResponse::into_response)?;
-    let meant = named.unwrap_or(request.method().as_str());
-    let Some(method) = allowed.split(", ").find(|known| known.eq_ignore_ascii_case(meant)) else {
+    let intended = named.unwrap_or(request.method().as_str());
+    let Some(method) = allowed.split(", ").find(|known| known.eq_ignore_ascii_case(intended)) else {
         let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, format!("this resource knows only {allowed}"));
         return Err(Box::new(([(header::ALLOW, allowed)], problem).into_response()));
     };
@@ -126,7 +126,7 @@ fn method_of(request: &Request, allowed: &'static str) -> Result<Method, Box<Res
 }
 
 /// Adds what every answer has.
-fn stamped(mut response: Response) -> Response {
+fn with_tus_headers(mut response: Response) -> Response {
     for (name, value) in [("tus-resumable", VERSION), ("tus-version", VERSION), ("cache-control", "no-store")] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
@@ -154,7 +154,7 @@ fn abilities() -> Response {
             description = "Pairs of a key and a value in base64, with commas between them: `from`, `to`, `filename`, the idempotency `key`, the `checksum` of the whole image as in a receipt, `relativePath` or `path`, `filetype`, `modified` or `lastModified`, and `label.KEY`."),
         ("from" = Option<Name>, Query, nullable = false, description = "The sender."),
         ("to" = Option<Receivers>, Query, nullable = false, description = "The receivers, with commas between them."),
-        Describing,
+        DescriptionParams,
     ),
     request_body(content = Option<Binary>, content_type = "application/offset+octet-stream"),
     responses((status = 201, description = "The upload exists. The image is accepted once the offset equals the length.", headers(
@@ -166,41 +166,42 @@ fn abilities() -> Response {
 async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Response, Problem> {
     let (mut head, body) = request.into_parts();
     let token = callers::token(&head.headers)?;
-    let caller = tus.door.callers.of(token.clone())?;
-    let sum = checked(&mut head.headers)?;
-    let Query(endpoint) = Query::<Endpoint>::from_request_parts(&mut head, &()).await?;
-    let wish = Wish::read(&head.headers, endpoint, Asked::of(&head.uri, notes)?, notes)?;
+    let caller = tus.gateway.callers.get(token.clone())?;
+    let sum = take_checksum(&mut head.headers)?;
+    let Query(endpoint) = Query::<CreationQuery>::from_request_parts(&mut head, &()).await?;
+    let spec =
+        UploadSpec::from_request(&head.headers, endpoint, ExplicitDetails::from_query(&head.uri, notes)?, notes)?;
     let name = tus.uploads.new_name()?;
-    check_wish(&caller, &wish, &name).await?;
+    check_spec(&caller, &spec, &name).await?;
     if number(&head.headers, "upload-offset")?.is_some_and(|offset| offset > 0) {
         return Err(Problem::bad("a new upload begins at 0: leave Upload-Offset out"));
     }
-    let body = if has_bytes(&head.headers) { body } else { nothing(body).await? };
-    let (room, length) = (tus.door.spool.clone(), wish.length);
-    let made = offload(move || room.file(length).map(|file| (file.room_bytes(), file)));
-    let (room_bytes, file) = made.await?.map_err(spool::no_room)?;
-    let client = token.clone().filter(|_| caller.has_key()).map_or(wish.from.clone(), |token| token.to_lowercase());
-    let upload = Arc::new(Upload::new(token, wish, file));
-    let turn = upload.take_over().await?;
-    tus.uploads.add(&name, client, upload.clone(), room_bytes)?;
-    let visit = Visit { tus, caller, name, upload, notes: notes.clone() };
-    let (turn, outcome) = visit.add(turn, body, sum).await?;
+    let body = if has_bytes(&head.headers) { body } else { expect_empty(body).await? };
+    let (body_files, length) = (tus.gateway.body_files.clone(), spec.length);
+    let made = offload(move || body_files.file(length).map(|file| (file.available_bytes(), file)));
+    let (available_bytes, file) = made.await?.map_err(spool::no_space)?;
+    let client = token.clone().filter(|_| caller.has_key()).map_or(spec.from.clone(), |token| token.to_lowercase());
+    let upload = Arc::new(TusUpload::new(token, spec, file));
+    let guard = upload.take_over().await?;
+    tus.uploads.add(&name, client, upload.clone(), available_bytes)?;
+    let context = UploadRequest { tus, caller, name, upload, notes: notes.clone() };
+    let (guard, outcome) = context.add(guard, body, sum).await?;
     // After a failure of the cluster the image may still arrive. The client finds out with this upload's last byte.
     if let Some(problem) = outcome.err().filter(|problem| problem.status.is_client_error()) {
-        visit.tus.uploads.remove(&visit.name);
+        context.tus.uploads.remove(&context.name);
         return Err(problem);
     }
-    let place = [(header::LOCATION, location(&head, &visit.name))];
-    Ok((StatusCode::CREATED, place, expiry(), visit.report(&turn)).into_response())
+    let place = [(header::LOCATION, location(&head, &context.name))];
+    Ok((StatusCode::CREATED, place, expiry(), context.report(&guard)).into_response())
 }
 
 /// The cluster says now, and not after hours, whether this may be sent. It decides again when the image is whole.
-async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(), Problem> {
-    let way = way(caller.clone(), wish, name).await?;
-    way.check_length(wish.length)?;
-    check_rights(caller, wish).await?;
-    way.check_details().await?;
-    for receiver in receivers_of(&wish.to)? {
+async fn check_spec(caller: &Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<(), Problem> {
+    let submission = open_submission(caller.clone(), spec, name).await?;
+    submission.check_length(spec.length)?;
+    check_rights(caller, spec).await?;
+    submission.check_details().await?;
+    for receiver in parse_receivers(&spec.to)? {
         // A key that may only send is told no more than that the inbox is there.
         if let Err(problem) = caller.client()?.inbox(&receiver).await.map_err(Problem::from)
             && problem.status != StatusCode::FORBIDDEN
@@ -211,14 +212,14 @@ async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(),
     Ok(())
 }
 
-async fn check_rights(caller: &Caller, wish: &Wish) -> Result<(), Problem> {
-    caller.check_sending(&wish.from, &receivers_of(&wish.to)?).await
+async fn check_rights(caller: &Caller, spec: &UploadSpec) -> Result<(), Problem> {
+    caller.check_sending(&spec.from, &parse_receivers(&spec.to)?).await
 }
 
 /// Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
-async fn way(caller: Arc<Caller>, wish: &Wish, name: &str) -> Result<Way, Problem> {
-    let sending = Sending { from: wish.from.clone(), to: wish.to.clone(), described: wish.described.clone() };
-    Way::open(caller, sending, Some(wish.key.as_deref().unwrap_or(name).to_owned())).await
+async fn open_submission(caller: Arc<Caller>, spec: &UploadSpec, name: &str) -> Result<Submission, Problem> {
+    let sending = Envelope { from: spec.from.clone(), to: spec.to.clone(), described: spec.described.clone() };
+    Submission::open(caller, sending, Some(spec.key.as_deref().unwrap_or(name).to_owned())).await
 }
 
 /// Where a new upload is.
@@ -242,7 +243,7 @@ fn location(head: &Parts, name: &str) -> String {
 }
 
 /// Serves a request for an upload, here or at the gateway where it lives.
-async fn go_on(
+async fn serve_upload(
     tus: Arc<Tus>,
     method: Method,
     name: String,
@@ -250,25 +251,25 @@ async fn go_on(
     request: Request,
 ) -> Result<Response, Problem> {
     let token = callers::token(request.headers())?;
-    let caller = tus.door.callers.of(token.clone())?;
-    match tus.uploads.home_of(&name) {
-        Some(Home::Here) => {}
-        Some(Home::Node(node)) => return relay::pass(caller, node, request).await,
-        Some(Home::Lone) => {
+    let caller = tus.gateway.callers.get(token.clone())?;
+    match tus.uploads.locate(&name) {
+        Some(UploadLocation::Here) => {}
+        Some(UploadLocation::Node(node)) => return relay::forward(caller, node, request).await,
+        Some(UploadLocation::OtherStandalone) => {
             let text = "this upload lives at a gateway without a node, and continues only there: begin a new one";
             return Err(Problem::new(StatusCode::CONFLICT, text));
         }
         None => return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such upload")),
     }
     let upload = tus.uploads.find(&name).filter(|upload| upload.token == token).ok_or_else(|| ended(&method))?;
-    check_rights(&caller, &upload.wish).await?;
-    let visit = Visit { tus, caller, name, upload, notes };
+    check_rights(&caller, &upload.spec).await?;
+    let context = UploadRequest { tus, caller, name, upload, notes };
     match method {
-        Method::DELETE => end(&visit).await,
-        Method::HEAD => tell(&visit).await,
+        Method::DELETE => end(&context).await,
+        Method::HEAD => tell(&context).await,
         _ => {
-            let answer = append(&visit, request).await;
-            visit.upload.touch();
+            let answer = append(&context, request).await;
+            context.upload.touch();
             Ok((expiry(), answer).into_response())
         }
     }
@@ -282,16 +283,16 @@ async fn go_on(
         ("Heliograph-Receipt" = String, description = "`pending`, or the receipt as JSON."),
     ))),
 )]
-async fn tell(visit: &Visit) -> Result<Response, Problem> {
-    let turn = visit.take_over(&Method::HEAD).await?;
-    let metadata = visit.upload.wish.metadata.clone().map(|metadata| [("upload-metadata", metadata)]);
-    Ok((StatusCode::OK, expiry(), metadata, visit.report(&turn), ()).into_response())
+async fn tell(context: &UploadRequest) -> Result<Response, Problem> {
+    let guard = context.take_over(&Method::HEAD).await?;
+    let metadata = context.upload.spec.metadata.clone().map(|metadata| [("upload-metadata", metadata)]);
+    Ok((StatusCode::OK, expiry(), metadata, context.report(&guard), ()).into_response())
 }
 
 /// Add bytes to an upload, at any node; the last ones are answered once the image is accepted
 ///
 /// After 409, ask with HEAD how far the upload is; if that fails, begin a new one. Clients without this method use POST and
-/// `X-HTTP-Method-Override: PATCH`.
+/// `X-HTTP-LogWriter-Override: PATCH`.
 #[utoipa::path(patch, path = "/v1/uploads/{name}", tag = "uploads", operation_id = "append_to_upload",
     params(
         ("name" = String, Path),
@@ -306,26 +307,26 @@ async fn tell(visit: &Visit) -> Result<Response, Problem> {
         ("Heliograph-Receipt" = String, description = "`pending`, or the receipt as JSON."),
     ))),
 )]
-async fn append(visit: &Visit, request: Request) -> Result<Response, Problem> {
+async fn append(context: &UploadRequest, request: Request) -> Result<Response, Problem> {
     let (Parts { mut headers, .. }, body) = request.into_parts();
-    let (sum, wish) = (checked(&mut headers)?, &visit.upload.wish);
+    let (sum, spec) = (take_checksum(&mut headers)?, &context.upload.spec);
     if !has_bytes(&headers) {
         return Err(wrong_type());
     }
-    if number(&headers, "upload-length")?.is_some_and(|length| length != wish.length) {
-        return Err(Problem::bad(format!("the upload has {} bytes: another length needs a new one", wish.length)));
+    if number(&headers, "upload-length")?.is_some_and(|length| length != spec.length) {
+        return Err(Problem::bad(format!("the upload has {} bytes: another length needs a new one", spec.length)));
     }
-    if headers.get("upload-metadata").is_some_and(|metadata| Some(metadata) != wish.metadata.as_ref()) {
+    if headers.get("upload-metadata").is_some_and(|metadata| Some(metadata) != spec.metadata.as_ref()) {
         return Err(Problem::bad("Upload-Metadata cannot be changed: other metadata needs a new upload"));
     }
     let given = number(&headers, "upload-offset")?.ok_or_else(|| Problem::bad("expected the header Upload-Offset"))?;
-    let turn = visit.take_over(&Method::PATCH).await?;
-    if given != turn.offset() {
-        let text = format!("the next byte is {}: the header Upload-Offset must say so", turn.offset());
+    let guard = context.take_over(&Method::PATCH).await?;
+    if given != guard.offset() {
+        let text = format!("the next byte is {}: the header Upload-Offset must say so", guard.offset());
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
-    let (turn, outcome) = visit.add(turn, body, sum).await?;
-    outcome.map(|()| (StatusCode::NO_CONTENT, visit.report(&turn)).into_response())
+    let (guard, outcome) = context.add(guard, body, sum).await?;
+    outcome.map(|()| (StatusCode::NO_CONTENT, context.report(&guard)).into_response())
 }
 
 /// End an upload; an image that is accepted is still delivered
@@ -333,77 +334,82 @@ async fn append(visit: &Visit, request: Request) -> Result<Response, Problem> {
     params(("name" = String, Path), ("Tus-Resumable" = String, Header, pattern = r"^1\.0\.0$")),
     responses((status = 204, description = "The upload is gone.")),
 )]
-async fn end(visit: &Visit) -> Result<Response, Problem> {
-    let _turn = visit.take_over(&Method::DELETE).await?;
-    visit.tus.uploads.remove(&visit.name);
+async fn end(context: &UploadRequest) -> Result<Response, Problem> {
+    let _guard = context.take_over(&Method::DELETE).await?;
+    context.tus.uploads.remove(&context.name);
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// A request at the upload that it is for.
 #[derive(Clone)]
-struct Visit {
+struct UploadRequest {
     tus: Arc<Tus>,
     caller: Arc<Caller>,
     name: String,
-    upload: Arc<Upload>,
+    upload: Arc<TusUpload>,
     notes: Notes,
 }
 
-impl Visit {
-    async fn take_over(&self, method: &Method) -> Result<Turn, Problem> {
-        let turn = self.upload.take_over().await?;
+impl UploadRequest {
+    async fn take_over(&self, method: &Method) -> Result<UploadGuard, Problem> {
+        let guard = self.upload.take_over().await?;
         // An earlier request may have ended it meanwhile.
-        self.tus.uploads.find(&self.name).map(|_| turn).ok_or_else(|| ended(method))
+        self.tus.uploads.find(&self.name).map(|_| guard).ok_or_else(|| ended(method))
     }
 
     /// Adds a body, and sends the image if it is whole then. That goes on whatever becomes of the request, so the next one finds the outcome.
     async fn add(
         &self,
-        mut turn: Turn,
+        mut guard: UploadGuard,
         body: Body,
-        sum: Option<Checksum>,
-    ) -> Result<(Turn, Result<(), Problem>), Problem> {
-        let visit = self.clone();
+        sum: Option<PatchChecksum>,
+    ) -> Result<(UploadGuard, Result<(), Problem>), Problem> {
+        let context = self.clone();
         let adding = tokio::spawn(async move {
-            let outcome = visit.append_and_send(&mut turn, body, sum).await;
-            (turn, outcome)
+            let outcome = context.append_and_send(&mut guard, body, sum).await;
+            (guard, outcome)
         });
         let failed =
             |_| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the request failed; the log of the node says why");
         adding.await.map_err(failed)
     }
 
-    async fn append_and_send(&self, turn: &mut Turn, body: Body, sum: Option<Checksum>) -> Result<(), Problem> {
-        let wish = &self.upload.wish;
-        if body.size_hint().lower() > wish.length - turn.offset() {
-            return Err(too_long(wish.length));
+    async fn append_and_send(
+        &self,
+        guard: &mut UploadGuard,
+        body: Body,
+        sum: Option<PatchChecksum>,
+    ) -> Result<(), Problem> {
+        let spec = &self.upload.spec;
+        if body.size_hint().lower() > spec.length - guard.offset() {
+            return Err(too_long(spec.length));
         }
-        let Some(image) = turn.append(body, sum).await? else {
+        let Some(image) = guard.append(body, sum).await? else {
             // The client decides how long its body takes.
-            return check_rights(&self.caller, wish).await;
+            return check_rights(&self.caller, spec).await;
         };
-        if wish.checksum.is_some_and(|expected| expected != image.fingerprint.checksum) {
+        if spec.checksum.is_some_and(|expected| expected != image.fingerprint.checksum) {
             self.tus.uploads.remove(&self.name);
             return Err(Problem::bad("the image does not match the checksum in its metadata: begin a new upload"));
         }
-        let mut way = way(self.caller.clone(), wish, &self.name).await?;
-        way.hide_details(&image, &wish.notes).await?;
-        turn.on_accepted(way.send(image).await?);
+        let mut submission = open_submission(self.caller.clone(), spec, &self.name).await?;
+        submission.hide_details(&image, &spec.notes).await?;
+        guard.on_accepted(submission.send(image).await?);
         Ok(())
     }
 
     /// The headers that tell the client how far the upload is.
-    fn report(&self, turn: &Turn) -> [(&'static str, String); 3] {
-        let wish = &self.upload.wish;
-        wish.notes.texts().into_iter().for_each(|text| self.notes.add(text));
+    fn report(&self, guard: &UploadGuard) -> [(&'static str, String); 3] {
+        let spec = &self.upload.spec;
+        spec.notes.texts().into_iter().for_each(|text| self.notes.add(text));
         // If a later request waits, nobody reads this answer.
-        if wish.is_told_once && turn.offset() == wish.length && turn.is_newest() {
+        if spec.is_reported_once && guard.offset() == spec.length && guard.is_newest() {
             self.tus.uploads.remove(&self.name);
         }
-        let receipt = turn.receipt().map_or("pending".to_owned(), |receipt| receipt_of(receipt).to_string());
+        let receipt = guard.receipt().map_or("pending".to_owned(), |receipt| receipt_of(receipt).to_string());
         [
-            ("upload-offset", turn.offset().to_string()),
-            ("upload-length", wish.length.to_string()),
+            ("upload-offset", guard.offset().to_string()),
+            ("upload-length", spec.length.to_string()),
             ("heliograph-receipt", receipt),
         ]
     }
@@ -415,7 +421,7 @@ fn receipt_of(receipt: &Receipt) -> Value {
 }
 
 /// Refuses headers about the body that we cannot honour, and returns its checksum.
-fn checked(headers: &mut HeaderMap) -> Result<Option<Checksum>, Problem> {
+fn take_checksum(headers: &mut HeaderMap) -> Result<Option<PatchChecksum>, Problem> {
     if headers.contains_key("upload-concat") {
         return Err(Problem::bad(
             "Upload-Concat is not supported: send the image as one upload, without parallelUploads",
@@ -424,18 +430,19 @@ fn checked(headers: &mut HeaderMap) -> Result<Option<Checksum>, Problem> {
     if headers.contains_key("upload-defer-length") {
         return Err(Problem::bad("Upload-Defer-Length is not supported: give Upload-Length when the upload begins"));
     }
-    let sum = Checksum::take(headers)?;
+    let sum = PatchChecksum::take(headers)?;
     check_plain(headers).map(|()| sum)
 }
 
 /// Whether the body is declared as bytes of an upload.
 fn has_bytes(headers: &HeaderMap) -> bool {
-    let is_ours = |kind: &str| kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case(BYTES));
+    let is_ours =
+        |kind: &str| kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case(BODY_CONTENT_TYPE));
     single(headers, "content-type").is_ok_and(|kind| kind.is_some_and(is_ours))
 }
 
 /// Checks that a body of another type is empty.
-async fn nothing(body: Body) -> Result<Body, Problem> {
+async fn expect_empty(body: Body) -> Result<Body, Problem> {
     match body.into_data_stream().find(|piece| !piece.as_ref().is_ok_and(|piece| piece.is_empty())).await {
         Some(_) => Err(wrong_type()),
         None => Ok(Body::empty()),
@@ -443,7 +450,7 @@ async fn nothing(body: Body) -> Result<Body, Problem> {
 }
 
 fn wrong_type() -> Problem {
-    Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("expected the Content-Type {BYTES}"))
+    Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("expected the Content-Type {BODY_CONTENT_TYPE}"))
 }
 
 /// Who was in the middle of it begins again.

@@ -9,21 +9,21 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use proto::frame::FrameLimits;
-use proto::tunnel::Tunnel;
+use proto::tunnel::TlsConnection;
 
 use crate::limits::{LINGER_BYTES_MAX, LINGER_TIMEOUT};
-use crate::local::{breathe, within};
-use crate::outbox::{Outbox, WriteEnd, WriteError};
+use crate::local::{with_timeout, yield_to_io};
+use crate::outbox::{SendQueue, WriteEnd, WriteError};
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, ReadError};
-use crate::slots::Slot;
-use crate::stream::Stream;
+use crate::slots::ConnectionPermit;
+use crate::stream::SharedStream;
 
 /// A TCP connection that belongs to this core's executor. It closes when both it and its reader are dropped.
 pub struct Connection {
-    stream: Stream,
+    stream: SharedStream,
     peer: SocketAddr,
-    slot: Option<Slot>, // counts as one of the listener's connections until dropped
+    slot: Option<ConnectionPermit>, // counts as one of the listener's connections until dropped
 }
 
 /// Why a connection ended.
@@ -42,16 +42,16 @@ pub enum ConnectionEnd {
 impl Connection {
     /// Moves a connected socket into this core's executor.
     pub fn from_fd(descriptor: OwnedFd, peer: SocketAddr) -> io::Result<Connection> {
-        Connection::of(descriptor, peer, None, None)
+        Connection::new(descriptor, peer, None, None)
     }
 
-    pub(crate) fn of(
+    pub(crate) fn new(
         descriptor: OwnedFd,
         peer: SocketAddr,
-        tunnel: Option<Box<Tunnel>>,
-        slot: Option<Slot>,
+        tls: Option<Box<TlsConnection>>,
+        slot: Option<ConnectionPermit>,
     ) -> io::Result<Connection> {
-        Ok(Connection { stream: Stream::adopt(descriptor, tunnel)?, peer, slot })
+        Ok(Connection { stream: SharedStream::adopt(descriptor, tls)?, peer, slot })
     }
 
     /// The other end's address.
@@ -66,38 +66,42 @@ impl Connection {
 
     /// Its bytes without regard to frames.
     pub fn raw(&self) -> RawStream {
-        RawStream { stream: self.stream.clone(), slots: self.slot.as_ref().map(|slot| Arc::clone(&slot.slots)) }
+        RawStream { stream: self.stream.clone(), slots: self.slot.as_ref().map(|slot| Arc::clone(&slot.limit)) }
     }
 
-    pub(crate) fn stream(&self) -> &Stream {
+    pub(crate) fn stream(&self) -> &SharedStream {
         &self.stream
     }
 
     /// From now on, what new readers receive counts as coming from another node.
-    pub(crate) fn mark_as_of_node(&mut self) {
+    pub(crate) fn mark_from_node(&mut self) {
         self.stream.is_from_node = true;
     }
 
     /// Counts it as one of a listener's connections.
-    pub(crate) fn counted(self, slot: Slot) -> Connection {
+    pub(crate) fn with_slot(self, slot: ConnectionPermit) -> Connection {
         Connection { slot: Some(slot), ..self }
     }
 
-    /// Writes the frames of `outbox` while `reading` runs. The connection ends when either ends.
+    /// Writes the frames of `send_queue` while `reading` runs. The connection ends when either ends.
     ///
     /// `reading` is a loop over the reader's frames. It is dropped when writing ends. If the outbox was closed, the
     /// other end gets everything that was in it: this end then closes its direction and waits a moment for the other to
     /// do so. So a loop that wants to report an error to the other end sends it, closes the outbox, and never returns.
     /// On return the outbox is closed and empty.
-    pub async fn serve(self, outbox: &Outbox, reading: impl Future<Output = ReadError>) -> ConnectionEnd {
-        let end = self.carry(outbox, reading).await;
-        outbox.abort();
+    pub async fn serve(self, send_queue: &SendQueue, reading: impl Future<Output = ReadError>) -> ConnectionEnd {
+        let end = self.serve_keeping_queue(send_queue, reading).await;
+        send_queue.abort();
         end
     }
 
     /// As `serve`, but leaves the outbox as it is, with the frames that are still queued.
-    pub(crate) async fn carry(self, outbox: &Outbox, reading: impl Future<Output = ReadError>) -> ConnectionEnd {
-        let end = either(outbox.write_to(&self.stream), reading).await;
+    pub(crate) async fn serve_keeping_queue(
+        self,
+        send_queue: &SendQueue,
+        reading: impl Future<Output = ReadError>,
+    ) -> ConnectionEnd {
+        let end = first_to_end(send_queue.write_to(&self.stream), reading).await;
         if let ConnectionEnd::Finished = end {
             self.linger().await;
         }
@@ -120,21 +124,21 @@ impl Connection {
     pub(crate) async fn linger(&self) {
         self.stream.shutdown(Shutdown::Write);
         let drain = async {
-            let mut waste = vec![0; 64 << 10];
-            let mut wasted = 0;
-            while let Ok(read @ 1..) = self.stream.read(&mut waste).await {
-                wasted += read;
-                if wasted > LINGER_BYTES_MAX {
+            let mut discarded = vec![0; 64 << 10];
+            let mut discarded_bytes = 0;
+            while let Ok(read @ 1..) = self.stream.read(&mut discarded).await {
+                discarded_bytes += read;
+                if discarded_bytes > LINGER_BYTES_MAX {
                     break;
                 }
-                breathe().await;
+                yield_to_io().await;
             }
         };
-        within(LINGER_TIMEOUT, drain).await;
+        with_timeout(LINGER_TIMEOUT, drain).await;
     }
 }
 
-async fn either(
+async fn first_to_end(
     writing: impl Future<Output = Result<WriteEnd, WriteError>>,
     reading: impl Future<Output = ReadError>,
 ) -> ConnectionEnd {

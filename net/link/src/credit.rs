@@ -14,21 +14,21 @@ use std::rc::Rc;
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::limits::GRANT_BYTES_MIN;
-use crate::local::Event;
+use crate::local::Notify;
 
 /// The receiver's count of the credit of one connection.
 #[derive(Clone)]
 pub struct CreditMeter {
-    account: Rc<Account>,
+    account: Rc<CreditAccount>,
 }
 
-struct Account {
+struct CreditAccount {
     window: u64,
     announced: Cell<u64>,
     received: Cell<u64>,
     freed: Cell<u64>,
-    is_pulse_due: Cell<bool>,
-    changed: Event,
+    is_keepalive_due: Cell<bool>,
+    changed: Notify,
 }
 
 /// A body arrived without credit for it: the sender breaks the protocol.
@@ -44,11 +44,11 @@ pub struct CreditExceeded {
 /// Counts the bytes of one body as held. When the last clone is dropped, the credit is given back.
 #[derive(Clone)]
 pub struct CreditGuard {
-    _held: Rc<Held>,
+    _held: Rc<HeldCredit>,
 }
 
-struct Held {
-    account: Rc<Account>,
+struct HeldCredit {
+    account: Rc<CreditAccount>,
     bytes: u64,
 }
 
@@ -57,13 +57,13 @@ impl CreditMeter {
     /// to the hello announces the window.
     pub fn new(window: u64) -> CreditMeter {
         assert!(window == 0 || window >= CHUNK_BYTES_MAX as u64, "a window of {window} bytes cannot take a chunk");
-        let account = Account {
+        let account = CreditAccount {
             window,
             announced: Cell::new(window),
             received: Cell::new(0),
             freed: Cell::new(0),
-            is_pulse_due: Cell::new(false),
-            changed: Event::new(),
+            is_keepalive_due: Cell::new(false),
+            changed: Notify::new(),
         };
         CreditMeter { account: Rc::new(account) }
     }
@@ -88,7 +88,7 @@ impl CreditMeter {
         account.received.set(received);
         // If less credit than a chunk is left, `grant` now announces what was freed so far.
         account.changed.notify();
-        Ok(CreditGuard { _held: Rc::new(Held { account: Rc::clone(account), bytes }) })
+        Ok(CreditGuard { _held: Rc::new(HeldCredit { account: Rc::clone(account), bytes }) })
     }
 
     /// The new total, if it is worth announcing. It then counts as announced.
@@ -97,29 +97,29 @@ impl CreditMeter {
     }
 
     /// Has `grant` repeat the total.
-    pub fn pulse(&self) {
-        self.account.is_pulse_due.set(true);
+    pub fn keepalive(&self) {
+        self.account.is_keepalive_due.set(true);
         self.account.changed.notify();
     }
 
     /// Waits until a new total is worth announcing, or a pulse is due. The total then counts as announced.
     pub async fn grant(&self) -> u64 {
         let account = &self.account;
-        let pulse = || account.is_pulse_due.take().then(|| account.announced.get());
-        account.changed.until(|| account.take_grant().or_else(pulse)).await
+        let keepalive = || account.is_keepalive_due.take().then(|| account.announced.get());
+        account.changed.until(|| account.take_grant().or_else(keepalive)).await
     }
 }
 
-impl Account {
+impl CreditAccount {
     fn take_grant(&self) -> Option<u64> {
         let (announced, received) = (self.announced.get(), self.received.get());
         let permitted = self.window + self.freed.get();
         assert!(received <= announced, "received {received} announced {announced}");
         assert!(announced <= permitted, "announced {announced} permitted {permitted}");
         let (gain, left) = (permitted - announced, announced - received);
-        let worth_telling = gain >= GRANT_BYTES_MIN.min(self.window / 4);
+        let is_worth_sending = gain >= GRANT_BYTES_MIN.min(self.window / 4);
         let starved = left < CHUNK_BYTES_MAX as u64;
-        if gain == 0 || !(worth_telling || starved) {
+        if gain == 0 || !(is_worth_sending || starved) {
             return None;
         }
         self.announced.set(permitted);
@@ -127,7 +127,7 @@ impl Account {
     }
 }
 
-impl Drop for Held {
+impl Drop for HeldCredit {
     fn drop(&mut self) {
         let freed = self.account.freed.get() + self.bytes;
         assert!(freed <= self.account.received.get(), "freed {freed} received {}", self.account.received.get());

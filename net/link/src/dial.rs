@@ -16,10 +16,10 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::connection::Connection;
 use crate::limits::{CONNECT_TIMEOUT, SMALL_SEGMENT_BYTES, WELCOME_TIMEOUT};
-use crate::local::within;
+use crate::local::with_timeout;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::secure;
-use crate::secure::Expected;
+use crate::secure::ExpectedPeer;
 
 /// Why there is no link.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +77,7 @@ struct SilentHandshake;
 
 /// The packets of a connection, in both directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Packets {
+pub(crate) enum PacketSize {
     /// As large as the two machines allow.
     Large,
     /// With at most `SMALL_SEGMENT_BYTES`.
@@ -85,45 +85,49 @@ pub(crate) enum Packets {
 }
 
 /// A link on which frames may flow.
-pub(crate) struct Opened {
+pub(crate) struct DialedConnection {
     pub(crate) connection: Connection,
     pub(crate) reader: FrameReader,
     pub(crate) credit: u64,
 }
 
 /// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that it resolves
-/// to gets `patience` for connecting, and as much again for encrypting.
+/// to gets `timeout` for connecting, and as much again for encrypting.
 ///
 /// A name may stand for a whole cluster. Each call begins at a random address, so a caller that tries again gets past
 /// one that is silent or belongs to another cluster.
-pub async fn connect(address: &str, patience: Duration, expected: Option<&Expected>) -> Result<Connection, DialError> {
-    connect_from(RandomState::new().hash_one(()) as usize, address, patience, expected, Packets::Large).await
+pub async fn connect(
+    address: &str,
+    timeout: Duration,
+    expected: Option<&ExpectedPeer>,
+) -> Result<Connection, DialError> {
+    connect_from(RandomState::new().hash_one(()) as usize, address, timeout, expected, PacketSize::Large).await
 }
 
 /// As `connect`, in the resolver's order.
 pub(crate) async fn connect_with(
     address: &str,
-    patience: Duration,
-    expected: Option<&Expected>,
-    packets: Packets,
+    timeout: Duration,
+    expected: Option<&ExpectedPeer>,
+    packets: PacketSize,
 ) -> Result<Connection, DialError> {
-    connect_from(0, address, patience, expected, packets).await
+    connect_from(0, address, timeout, expected, packets).await
 }
 
 async fn connect_from(
-    turn: usize,
+    offset: usize,
     address: &str,
-    patience: Duration,
-    expected: Option<&Expected>,
-    packets: Packets,
+    timeout: Duration,
+    expected: Option<&ExpectedPeer>,
+    packets: PacketSize,
 ) -> Result<Connection, DialError> {
     let mut resolved =
         resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
-    let first = turn.checked_rem(resolved.len()).unwrap_or(0);
+    let first = offset.checked_rem(resolved.len()).unwrap_or(0);
     resolved.rotate_left(first);
     let mut failed = None;
     for address in resolved {
-        match connect_to(address, patience, expected, packets).await {
+        match connect_to(address, timeout, expected, packets).await {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Some(DialError::Connect { address, error }),
         }
@@ -135,17 +139,17 @@ async fn connect_from(
 }
 
 /// Why a node refuses `hello`, or cannot be asked. `None` if it welcomes it; the connection is closed then.
-pub async fn refusal_of(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Option<DialError> {
-    open(address, hello, expected, Packets::Large).await.err()
+pub async fn probe_hello(address: &str, hello: &PeerHello, expected: Option<&ExpectedPeer>) -> Option<DialError> {
+    open(address, hello, expected, PacketSize::Large).await.err()
 }
 
 /// Connects, sends `hello` and reads the welcome.
 pub(crate) async fn open(
     address: &str,
     hello: &PeerHello,
-    expected: Option<&Expected>,
-    packets: Packets,
-) -> Result<Opened, DialError> {
+    expected: Option<&ExpectedPeer>,
+    packets: PacketSize,
+) -> Result<DialedConnection, DialError> {
     let connection = connect_with(address, CONNECT_TIMEOUT, expected, packets).await?;
     let address = connection.peer();
     let mut reader = connection.reader(FrameLimits::HANDSHAKE);
@@ -156,22 +160,22 @@ pub(crate) async fn open(
         let frame = reader.next(&FreshBuffers).await?;
         Ok(decode_peer_welcome(&frame.header, frame.meta)?)
     };
-    let welcome = within(WELCOME_TIMEOUT, exchange)
+    let welcome = with_timeout(WELCOME_TIMEOUT, exchange)
         .await
         .unwrap_or(Err(ReadError::TimedOut(WELCOME_TIMEOUT)))
         .map_err(|error| DialError::Welcome { address, error })?;
     match welcome {
-        PeerWelcome::Welcome { cluster, .. } if is_other(hello.cluster, cluster) => Err(DialError::Refused {
+        PeerWelcome::Welcome { cluster, .. } if is_other_cluster(hello.cluster, cluster) => Err(DialError::Refused {
             address,
             refusal: Refusal::WrongCluster,
             text: format!("it belongs to cluster {cluster}"),
         }),
-        PeerWelcome::Welcome { credit, .. } => Ok(Opened { connection, reader, credit }),
+        PeerWelcome::Welcome { credit, .. } => Ok(DialedConnection { connection, reader, credit }),
         PeerWelcome::Refused { refusal, text } => Err(DialError::Refused { address, refusal, text }),
     }
 }
 
-fn is_other(ours: ClusterId, theirs: ClusterId) -> bool {
+fn is_other_cluster(ours: ClusterId, theirs: ClusterId) -> bool {
     ours != ClusterId::UNKNOWN && theirs != ClusterId::UNKNOWN && ours != theirs
 }
 
@@ -186,13 +190,13 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 async fn connect_to(
     address: SocketAddr,
-    patience: Duration,
-    expected: Option<&Expected>,
-    packets: Packets,
+    timeout: Duration,
+    expected: Option<&ExpectedPeer>,
+    packets: PacketSize,
 ) -> io::Result<Connection> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
-    if packets == Packets::Small {
+    if packets == PacketSize::Small {
         socket.set_tcp_mss(SMALL_SEGMENT_BYTES)?;
     }
     let begun = socket.connect(&address.into());
@@ -200,20 +204,20 @@ async fn connect_to(
     match begun {
         Ok(()) => {}
         Err(error) if is_in_progress(&error) => {
-            within(patience, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
+            with_timeout(timeout, socket.writable()).await.ok_or(io::ErrorKind::TimedOut)??;
             if let Some(error) = socket.get_ref().take_error()? {
                 return Err(error);
             }
         }
         Err(error) => return Err(error),
     }
-    let mut socket = secure::Socket::new(socket);
+    let mut socket = secure::HandshakeSocket::new(socket);
     if let Some(expected) = expected {
         let silent = || io::Error::new(io::ErrorKind::TimedOut, SilentHandshake);
-        within(patience, socket.expect(expected.clone())).await.ok_or_else(silent)??;
+        with_timeout(timeout, socket.connect_tls(expected.clone())).await.ok_or_else(silent)??;
     }
-    let (socket, tunnel) = socket.into_parts();
-    Connection::of(OwnedFd::from(socket), address, tunnel, None)
+    let (socket, tls) = socket.into_parts();
+    Connection::new(OwnedFd::from(socket), address, tls, None)
 }
 
 fn is_in_progress(error: &io::Error) -> bool {

@@ -7,23 +7,23 @@ use std::io;
 
 use futures_lite::future;
 use proto::codec::{
-    DecodeError, Encoder, decode_peer_hello, decode_peer_message, encode_link_credit, encode_peer_welcome,
+    DecodeError, Encoder, decode_peer_hello, decode_peer_message, encode_credit_update, encode_peer_welcome,
 };
 use proto::error::Refusal;
 use proto::frame::FrameLimits;
-use proto::ids::{Address, Incarnation};
-use proto::peer::{Lane, LinkCredit, PeerHello, PeerMessage, PeerWelcome};
+use proto::ids::{CoreAddress, Incarnation};
+use proto::peer::{CreditUpdate, Lane, PeerHello, PeerMessage, PeerWelcome};
 
 use crate::connection::{Connection, ConnectionEnd};
 use crate::credit::CreditMeter;
-use crate::limits::OutboxLimits;
-use crate::listen::Accepted;
-use crate::outbox::Outbox;
+use crate::limits::SendQueueLimits;
+use crate::listen::AcceptedConnection;
+use crate::outbox::SendQueue;
 use crate::reader::{BufferSource, FrameReader, ReadError, ReadStats, ReceivedBody};
 
 /// Why there is no link.
 #[derive(Debug, thiserror::Error)]
-pub enum LinkError {
+pub enum WelcomeError {
     /// The first frame is not a peer's hello.
     #[error("the connection does not begin with the greeting of a node: {0}")]
     Hello(#[from] DecodeError),
@@ -31,7 +31,7 @@ pub enum LinkError {
     #[error("refused a link from {from} ({refusal:?}): {text}", from = source_address)]
     Refused {
         /// Who dialled.
-        source_address: Address,
+        source_address: CoreAddress,
         /// Why.
         refusal: Refusal,
         /// For people.
@@ -43,13 +43,13 @@ pub enum LinkError {
 }
 
 /// One message from a peer.
-pub struct LinkMessage<B> {
+pub struct IncomingMessage<B> {
     /// The shard that sent it.
-    pub from: Address,
+    pub from: CoreAddress,
     /// Which life of its node, as the hello said.
     pub incarnation: Incarnation,
     /// The number of the link. Of two links between the same shards, the newer has the larger number.
-    pub link: u64,
+    pub connection_number: u64,
     /// The message.
     pub message: PeerMessage,
     /// Its body, if it has one.
@@ -57,7 +57,7 @@ pub struct LinkMessage<B> {
 }
 
 /// A link that was welcomed and does not run yet.
-pub struct IncomingLink {
+pub struct IncomingPeer {
     hello: PeerHello,
     number: u64,
     connection: Connection,
@@ -65,17 +65,17 @@ pub struct IncomingLink {
     meter: CreditMeter,
 }
 
-impl IncomingLink {
+impl IncomingPeer {
     /// Answers the hello of `accepted` with the result of `check`. The credit in a welcome is the link's window: 0 for
     /// a lane without bodies.
     pub async fn welcome(
-        accepted: Accepted,
+        accepted: AcceptedConnection,
         check: impl FnOnce(&PeerHello) -> PeerWelcome,
-    ) -> Result<IncomingLink, LinkError> {
+    ) -> Result<IncomingPeer, WelcomeError> {
         let number = accepted.number;
         let hello = decode_peer_hello(&accepted.header, &accepted.meta)?;
         let mut connection = accepted.into_connection()?;
-        connection.mark_as_of_node();
+        connection.mark_from_node();
         let answer = check(&hello);
         let mut bytes = Vec::new();
         encode_peer_welcome(&mut Encoder::new(), &answer, &mut bytes);
@@ -84,11 +84,11 @@ impl IncomingLink {
             PeerWelcome::Welcome { credit, .. } => {
                 let meter = CreditMeter::new(credit);
                 let reader = connection.reader(FrameLimits::PEER).with_credit(meter.clone());
-                Ok(IncomingLink { hello, number, connection, reader, meter })
+                Ok(IncomingPeer { hello, number, connection, reader, meter })
             }
             PeerWelcome::Refused { refusal, text } => {
                 connection.linger().await;
-                Err(LinkError::Refused { source_address: hello.source, refusal, text })
+                Err(WelcomeError::Refused { source_address: hello.source, refusal, text })
             }
         }
     }
@@ -103,19 +103,19 @@ impl IncomingLink {
         self.hello.lane
     }
 
-    /// See `LinkMessage::link`.
+    /// See `IncomingMessage::connection_number`.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// While bytes queue up on their way here, calls `on_pulse` and tells the dialler, too: see `FrameReader::with_pulse`.
-    pub fn with_pulse(self, on_pulse: impl Fn() + 'static) -> IncomingLink {
+    /// While bytes queue up on their way here, calls `on_keepalive` and tells the dialler, too: see `FrameReader::with_keepalive`.
+    pub fn with_keepalive(self, on_keepalive: impl Fn() + 'static) -> IncomingPeer {
         let meter = self.meter.clone();
-        let reader = self.reader.with_pulse(move |_| {
-            meter.pulse();
-            on_pulse();
+        let reader = self.reader.with_keepalive(move |_| {
+            meter.keepalive();
+            on_keepalive();
         });
-        IncomingLink { reader, ..self }
+        IncomingPeer { reader, ..self }
     }
 
     /// Body bytes received and not yet freed.
@@ -123,15 +123,15 @@ impl IncomingLink {
         &self.meter
     }
 
-    /// Gives each message to `take`, in order, and waits until `take` is done before it reads the next. Returns when
+    /// Gives each message to `on_message`, in order, and waits until `on_message` is done before it reads the next. Returns when
     /// the link has ended. Credit of bodies that are still held is then lost, and no longer needed.
     pub async fn run<S: BufferSource>(
         self,
         buffers: &S,
-        mut take: impl AsyncFnMut(LinkMessage<S::Buffer>),
+        mut on_message: impl AsyncFnMut(IncomingMessage<S::Buffer>),
     ) -> (ConnectionEnd, ReadStats) {
-        let IncomingLink { hello, number, connection, mut reader, meter } = self;
-        let outbox = Outbox::new(OutboxLimits::CONTROL);
+        let IncomingPeer { hello, number, connection, mut reader, meter } = self;
+        let send_queue = SendQueue::new(SendQueueLimits::CONTROL);
         let mut stats = ReadStats::default();
         let reading = async {
             loop {
@@ -148,21 +148,21 @@ impl IncomingLink {
                     break ReadError::Misrouted { source_address, target_address };
                 }
                 let (from, incarnation, body) = (hello.source, hello.incarnation, frame.body);
-                take(LinkMessage { from, incarnation, link: number, message, body }).await;
+                on_message(IncomingMessage { from, incarnation, connection_number: number, message, body }).await;
                 stats = reader.stats();
             }
         };
-        let end = connection.serve(&outbox, future::or(reading, grant(&meter, &outbox))).await;
+        let end = connection.serve(&send_queue, future::or(reading, send_credit(&meter, &send_queue))).await;
         (end, stats)
     }
 }
 
 /// Tells the dialler each time it has more credit.
-async fn grant(meter: &CreditMeter, outbox: &Outbox) -> ReadError {
+async fn send_credit(meter: &CreditMeter, send_queue: &SendQueue) -> ReadError {
     let mut encoder = Encoder::new();
     loop {
-        let credit = LinkCredit { credit: meter.grant().await };
-        let sent = outbox.try_send(None, |out| encode_link_credit(&mut encoder, &credit, out));
+        let credit = CreditUpdate { credit: meter.grant().await };
+        let sent = send_queue.try_send(None, |out| encode_credit_update(&mut encoder, &credit, out));
         if sent.is_err() {
             // Thousands of grants are queued and the dialler reads none: it does not follow the protocol.
             return ReadError::Io(io::ErrorKind::WriteZero.into());

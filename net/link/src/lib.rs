@@ -6,7 +6,7 @@
 //!  peers:     IncomingLink::welcome(accepted) .run(messages)      Peers.send(to, lane, message, body)
 //!  cores:     mesh() -> MeshSeat.send / receive
 //! ```
-//! Everything but `Bound`, `Accepted` and `MeshSeat` belongs to one core and is not `Send`. Bodies are not copied in
+//! Everything but `BoundPort`, `Accepted` and `MeshEndpoint` belongs to one core and is not `Send`. Bodies are not copied in
 //! user space, in either direction, except for the few bytes that were read ahead with earlier frames.
 
 mod arrival;
@@ -34,20 +34,20 @@ mod timers;
 mod traffic;
 mod whereabouts;
 
-pub use breaths::Busy;
+pub use breaths::YieldBudget;
 pub use connection::{Connection, ConnectionEnd};
 pub use credit::{CreditGuard, CreditMeter};
-pub use dial::{DialError, connect, refusal_of};
-pub use incoming::{IncomingLink, LinkError, LinkMessage};
-pub use limits::OutboxLimits;
-pub use listen::{Accepted, Bound, ListenError, Listener};
-pub use local::{Event, Tasks, breathe, guarded, within};
-pub use mesh::{MeshError, MeshSeat, mesh};
-pub use outbox::{OutBody, Outbox, SendError};
-pub use pairs::{PairDialer, Pairs};
+pub use dial::{DialError, connect, probe_hello};
+pub use incoming::{IncomingMessage, IncomingPeer, WelcomeError};
+pub use limits::SendQueueLimits;
+pub use listen::{AcceptedConnection, BoundPort, ListenError, Listener};
+pub use local::{Notify, TaskSet, catch_panic, with_timeout, yield_to_io};
+pub use mesh::{MeshEndpoint, MeshError, mesh};
+pub use outbox::{OutBody, SendQueue, SendQueueError};
+pub use pairs::{PairAcceptor, PairDialer};
 pub use peers::{PeerEvent, PeerIdentity, PeerStats, Peers};
 pub use raw::RawStream;
-pub use reader::{BufferSource, Frame, FrameReader, FreshBuffers, ReadError, ReadStats, ReceivedBody};
-pub use secure::{Expected, KeyPair, Keys};
+pub use reader::{BufferSource, FrameReader, FreshBuffers, ReadError, ReadStats, ReceivedBody, ReceivedFrame};
+pub use secure::{ExpectedPeer, TlsConfigs, TlsKeys};
 pub use timers::sleep;
-pub use traffic::Traffic;
+pub use traffic::SocketTraffic;

@@ -26,28 +26,28 @@ pub const PAIR_BUFFER_BYTES: usize = 1 << 20;
 /// A connection that has taken this much without blocking gets pieces of `CALL_BYTES_MAX`, which cost less.
 pub const FAST_AFTER_BYTES: usize = 1 << 20;
 /// A task that has moved this many bytes without waiting lets the executor poll its I/O. More brings no gain.
-pub const LONG_BREATH_BYTES: usize = 2 << 20;
+pub const YIELD_BYTES_MAX: usize = 2 << 20;
 /// The same once its core has used up `OVERTIME`.
-pub const BREATH_BYTES: usize = 512 << 10;
-/// How long the tasks of a core may go beyond `BREATH_BYTES` between two polls: less than half a tick.
+pub const YIELD_BYTES: usize = 512 << 10;
+/// How long the tasks of a core may go beyond `YIELD_BYTES` between two polls: less than half a tick.
 pub const OVERTIME: Duration = Duration::from_millis(20);
 /// The least for each of many tasks that write at the same time.
-pub const BREATH_BYTES_MIN: usize = 32 << 10;
+pub const YIELD_BYTES_MIN: usize = 32 << 10;
 /// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a lost packet.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same while more than a quarter of a listener's connections have said nothing.
-pub const HASTY_TIMEOUT: Duration = Duration::from_millis(500);
+pub const HANDSHAKE_TIMEOUT_UNDER_LOAD: Duration = Duration::from_millis(500);
 /// A frame that has begun must get another byte within this time. Between frames a connection may be silent for ever.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// A reader that has been in the middle of frames for this long says so, and again after each such time in which bytes arrived.
-pub const PULSE_INTERVAL: Duration = Duration::from_millis(250);
+pub const READER_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 /// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each byte leave.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A connection between nodes ends when its packets have had no acknowledgement for this long. The kernel's timeout
 /// would also end those whose reader is busy.
-pub const STALL_TIME: Duration = Duration::from_secs(3);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two looks for that.
-pub const STALL_LOOK: Duration = Duration::from_millis(500);
+pub const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A connection between nodes is alive if bytes were acknowledged within this time.
 pub const ALIVE_TIME: Duration = Duration::from_secs(1);
 /// Both are longer by so many round trips.
@@ -55,19 +55,19 @@ pub const SLACK_ROUND_TRIPS: u32 = 4;
 /// The payload of a small packet. With its headers, it fits the least MTU of IPv6.
 pub const SMALL_SEGMENT_BYTES: u32 = 1200;
 /// A trial of small packets fails after this long.
-pub const TRIAL_SMALL_TIMEOUT: Duration = Duration::from_secs(5);
+pub const MTU_PROBE_SMALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// One of large packets fails after this long, plus four times as long as the small ones took.
-pub const TRIAL_LARGE_TIMEOUT: Duration = Duration::from_millis(1500);
+pub const MTU_PROBE_LARGE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Time between two looks at a trial.
-pub const TRIAL_LOOK: Duration = Duration::from_millis(10);
+pub const MTU_PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the other end to read the last frame and to close.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most bytes of the other end that are read and thrown away while it closes.
 pub const LINGER_BYTES_MAX: usize = 16 << 20;
 /// After this much silence the kernel begins to probe whether the machine at the other end is still there.
-pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
+pub const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 /// Time between two probes. The connection fails when none was answered for `WRITE_TIMEOUT`.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
+pub const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 /// Pause of the accept loop after an error that would repeat at once, such as having no file descriptor left.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 /// A listener logs at most one warning in this time, so that nobody can fill the log by connecting.
@@ -89,35 +89,35 @@ pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(500);
 pub const GRANT_BYTES_MIN: u64 = 2 << 20;
 
 /// While this many items wait for a core, further ones that may be lost are refused.
-pub const MESH_ITEMS_MAX: usize = 16 << 10;
+pub const MESH_LOSSY_ITEMS_MAX: usize = 16 << 10;
 /// The most items that can wait for a core. The protocol between cores keeps those that must not be lost far below
 /// this: if it is reached, something is broken.
-pub const MESH_ITEMS_END: usize = 1 << 20;
+pub const MESH_RELIABLE_ITEMS_MAX: usize = 1 << 20;
 
 /// Limits of one connection's outbound queue. It takes a frame while it is below both; so it can exceed `bytes` once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutboxLimits {
+pub struct SendQueueLimits {
     /// Header, meta and body bytes.
     pub bytes: u64,
     /// Frames.
     pub frames: usize,
 }
 
-impl OutboxLimits {
+impl SendQueueLimits {
     /// To a client: its credit bounds the deliveries, its requests bound the answers.
-    pub const CLIENT: OutboxLimits = OutboxLimits { bytes: 16 << 20, frames: 8 << 10 };
+    pub const CLIENT: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 8 << 10 };
     /// To a peer, without bodies: room for several of the largest raft messages.
-    pub const CONTROL: OutboxLimits = OutboxLimits { bytes: 16 << 20, frames: 32 << 10 };
+    pub const CONTROL: SendQueueLimits = SendQueueLimits { bytes: 16 << 20, frames: 32 << 10 };
     /// To a peer, with bodies: twice what its credit permits.
-    pub const CHUNKS: OutboxLimits = OutboxLimits { bytes: 32 << 20, frames: 4 << 10 };
+    pub const CHUNKS: SendQueueLimits = SendQueueLimits { bytes: 32 << 20, frames: 4 << 10 };
 }
 
 const _: () = assert!(READ_AHEAD_CHUNK_BYTES >= FRAME_HEADER_BYTES && READ_AHEAD_CHUNK_BYTES <= READ_AHEAD_BYTES);
-const _: () = assert!(BREATH_BYTES >= PIECE_BYTES && LONG_BREATH_BYTES >= BREATH_BYTES);
+const _: () = assert!(YIELD_BYTES >= PIECE_BYTES && YIELD_BYTES_MAX >= YIELD_BYTES);
 /// Small frames that leave together never need more credit than one chunk.
 const _: () = assert!(PIECE_BYTES + BODY_COPIED_BYTES_MAX <= CHUNK_BYTES_MAX);
 const _: () = assert!(READ_AHEAD_BYTES >= FRAME_HEADER_BYTES && READ_AHEAD_BYTES <= PIECE_BYTES);
-const _: () = assert!(OutboxLimits::CONTROL.bytes as usize >= 2 * FRAME_META_BYTES_MAX);
-const _: () = assert!(OutboxLimits::CHUNKS.bytes >= 2 * proto::limits::LANE_CREDIT_BYTES);
-const _: () = assert!(OutboxLimits::CLIENT.bytes as usize >= 4 * CHUNK_BYTES_MAX);
-const _: () = assert!(MESH_ITEMS_MAX < MESH_ITEMS_END);
+const _: () = assert!(SendQueueLimits::CONTROL.bytes as usize >= 2 * FRAME_META_BYTES_MAX);
+const _: () = assert!(SendQueueLimits::CHUNKS.bytes >= 2 * proto::limits::LANE_CREDIT_BYTES);
+const _: () = assert!(SendQueueLimits::CLIENT.bytes as usize >= 4 * CHUNK_BYTES_MAX);
+const _: () = assert!(MESH_LOSSY_ITEMS_MAX < MESH_RELIABLE_ITEMS_MAX);

@@ -22,20 +22,20 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use glommio::io::PollableFd;
-use proto::counts::Counts;
+use proto::counts::NodeCounters;
 use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
-use proto::tunnel::Tunnel;
+use proto::tunnel::TlsConnection;
 use rustls::pki_types::CertificateDer;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::connection::Connection;
-use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HASTY_TIMEOUT, WARN_INTERVAL};
-use crate::local::{Tasks, breathe, within};
-use crate::pairs::Pairs;
+use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT_UNDER_LOAD, WARN_INTERVAL};
+use crate::local::{TaskSet, with_timeout, yield_to_io};
+use crate::pairs::PairAcceptor;
 use crate::reader::ReadError;
-use crate::secure::{self, Keys};
-use crate::slots::{Slot, Slots};
+use crate::secure::{self, TlsKeys};
+use crate::slots::{ConnectionLimit, ConnectionPermit};
 use crate::timers::sleep;
 
 /// Counts the connections that this process accepted. It orders links: a later one has a larger number.
@@ -73,14 +73,14 @@ pub enum ListenError {
 }
 
 /// A port that this process has taken and does not serve yet. Taking it needs no executor, so errors come at once.
-pub struct Bound {
+pub struct BoundPort {
     listener: TcpListener,
     address: SocketAddr,
 }
 
-impl Bound {
+impl BoundPort {
     /// Takes `address` for this process alone. Port 0 takes any free port.
-    pub fn bind(address: SocketAddr) -> Result<Bound, ListenError> {
+    pub fn bind(address: SocketAddr) -> Result<BoundPort, ListenError> {
         let failed = |error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => ListenError::PortTaken { address },
             io::ErrorKind::AddrNotAvailable => ListenError::NotOurs { address },
@@ -89,14 +89,14 @@ impl Bound {
         };
         let listener = listen(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        Ok(Bound { listener, address })
+        Ok(BoundPort { listener, address })
     }
 
     /// The same port once more. It stays taken until both are dropped.
-    pub fn try_clone(&self) -> Result<Bound, ListenError> {
+    pub fn try_clone(&self) -> Result<BoundPort, ListenError> {
         let address = self.address;
         let listener = self.listener.try_clone().map_err(|error| ListenError::Io { address, error })?;
-        Ok(Bound { listener, address })
+        Ok(BoundPort { listener, address })
     }
 
     /// The address, with the actual port.
@@ -106,20 +106,20 @@ impl Bound {
 
     /// Moves the port into this core's executor. At most `connections_max` connections can be open at a time, on
     /// whichever core they are served. Further ones are closed as soon as they are accepted. With `keys`, clients may encrypt.
-    pub fn adopt(self, connections_max: usize, keys: Option<Keys>) -> Result<Listener, ListenError> {
+    pub fn adopt(self, connections_max: usize, keys: Option<TlsKeys>) -> Result<Listener, ListenError> {
         let address = self.address;
         let failed = |error| ListenError::Io { address, error };
         let listener = PollableFd::new(self.listener).map_err(|error| failed(error.into()))?;
-        let slots = Arc::new(Slots { taken: AtomicUsize::new(0), max: connections_max });
+        let slots = Arc::new(ConnectionLimit { taken: AtomicUsize::new(0), max: connections_max });
         Ok(Listener {
             listener,
             address,
             slots,
             keys,
-            greeting: Rc::default(),
+            pending_handshakes: Rc::default(),
             counts: Rc::default(),
-            tasks: Tasks::new(),
-            warned: Cell::default(),
+            tasks: TaskSet::new(),
+            last_warning: Cell::default(),
         })
     }
 }
@@ -138,12 +138,12 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 pub struct Listener {
     listener: PollableFd<TcpListener>,
     address: SocketAddr,
-    slots: Arc<Slots>,
-    keys: Option<Keys>,
-    greeting: Rc<Cell<usize>>,   // connections whose first frame is not complete
-    counts: Rc<RefCell<Counts>>, // only of refusals
-    tasks: Tasks,
-    warned: Cell<(Option<Instant>, u64)>, // time of the last warning, and the number suppressed since
+    slots: Arc<ConnectionLimit>,
+    keys: Option<TlsKeys>,
+    pending_handshakes: Rc<Cell<usize>>, // connections whose first frame is not complete
+    counts: Rc<RefCell<NodeCounters>>,   // only of refusals
+    tasks: TaskSet,
+    last_warning: Cell<(Option<Instant>, u64)>, // time of the last warning, and the number suppressed since
 }
 
 impl Listener {
@@ -168,24 +168,24 @@ impl Listener {
     /// The tasks outlive the future: call `stop` afterwards.
     pub async fn run<F, Fut>(&self, handle: F)
     where
-        F: Fn(Accepted) -> Fut + 'static,
+        F: Fn(AcceptedConnection) -> Fut + 'static,
         Fut: Future<Output = ()> + 'static,
     {
         self.run_from(None, handle).await;
     }
 
     /// As `run`, for connections from this process. They count as connections to the port.
-    pub async fn run_pairs<F, Fut>(&self, pairs: Pairs, handle: F)
+    pub async fn run_pairs<F, Fut>(&self, pairs: PairAcceptor, handle: F)
     where
-        F: Fn(Accepted) -> Fut + 'static,
+        F: Fn(AcceptedConnection) -> Fut + 'static,
         Fut: Future<Output = ()> + 'static,
     {
         self.run_from(Some(pairs), handle).await;
     }
 
-    async fn run_from<F, Fut>(&self, pairs: Option<Pairs>, handle: F)
+    async fn run_from<F, Fut>(&self, pairs: Option<PairAcceptor>, handle: F)
     where
-        F: Fn(Accepted) -> Fut + 'static,
+        F: Fn(AcceptedConnection) -> Fut + 'static,
         Fut: Future<Output = ()> + 'static,
     {
         let handle = Rc::new(handle);
@@ -207,7 +207,7 @@ impl Listener {
                 }
             };
             let Some(slot) = self.slots.take() else {
-                self.counts.borrow_mut().refuse(Refusal::Busy, 1);
+                self.counts.borrow_mut().count_refusals(Refusal::Busy, 1);
                 let max = self.slots.max;
                 self.warn(|missed| {
                     tracing::warn!(address = %self.address, %peer, max, missed, "too many connections: closed one");
@@ -215,22 +215,23 @@ impl Listener {
                 continue;
             };
             let (handle, keys) = (Rc::clone(&handle), self.keys.clone());
-            let greeting = Greeting::begin(&self.greeting);
-            let patience = if greeting.count() > self.slots.max / 4 { HASTY_TIMEOUT } else { HANDSHAKE_TIMEOUT };
+            let handshake = PendingHandshake::begin(&self.pending_handshakes);
+            let timeout =
+                if handshake.count() > self.slots.max / 4 { HANDSHAKE_TIMEOUT_UNDER_LOAD } else { HANDSHAKE_TIMEOUT };
             let counts = Rc::clone(&self.counts);
             self.tasks.spawn("connection", async move {
-                let begun = Accepted::begin(stream, peer, slot, keys, patience).await;
-                drop(greeting);
+                let begun = AcceptedConnection::begin(stream, peer, slot, keys, timeout).await;
+                drop(handshake);
                 // One end distrusts the other's key. Probes of the port, and other protocols, fail otherwise.
                 if matches!(&begun, Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::InvalidData) {
-                    counts.borrow_mut().refuse(Refusal::NotPermitted, 1);
+                    counts.borrow_mut().count_refusals(Refusal::NotPermitted, 1);
                 }
                 match begun {
-                    Ok(accepted) => handle(Accepted { is_pair, ..accepted }).await,
+                    Ok(accepted) => handle(AcceptedConnection { is_pair, ..accepted }).await,
                     Err(error) => tracing::debug!(%peer, %error, "closed a connection: its first frame is not valid"),
                 }
             });
-            breathe().await;
+            yield_to_io().await;
         }
     }
 
@@ -239,15 +240,15 @@ impl Listener {
         self.tasks.stop().await;
     }
 
-    /// Calls `say` at most once in `WARN_INTERVAL`, with the number of calls that were left out since the last one.
-    fn warn(&self, say: impl FnOnce(u64)) {
-        let (last, missed) = self.warned.get();
+    /// Calls `log` at most once in `WARN_INTERVAL`, with the number of calls that were left out since the last one.
+    fn warn(&self, log: impl FnOnce(u64)) {
+        let (last, missed) = self.last_warning.get();
         if last.is_some_and(|last: Instant| last.elapsed() < WARN_INTERVAL) {
-            self.warned.set((last, missed + 1));
+            self.last_warning.set((last, missed + 1));
             return;
         }
-        self.warned.set((Some(Instant::now()), 0));
-        say(missed);
+        self.last_warning.set((Some(Instant::now()), 0));
+        log(missed);
     }
 
     async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
@@ -263,14 +264,14 @@ impl Listener {
 }
 
 /// A connection that has not said who it is. Strangers may open many of them and stay silent.
-struct Greeting {
+struct PendingHandshake {
     all: Rc<Cell<usize>>,
 }
 
-impl Greeting {
-    fn begin(all: &Rc<Cell<usize>>) -> Greeting {
+impl PendingHandshake {
+    fn begin(all: &Rc<Cell<usize>>) -> PendingHandshake {
         all.set(all.get() + 1);
-        Greeting { all: Rc::clone(all) }
+        PendingHandshake { all: Rc::clone(all) }
     }
 
     fn count(&self) -> usize {
@@ -278,14 +279,14 @@ impl Greeting {
     }
 }
 
-impl Drop for Greeting {
+impl Drop for PendingHandshake {
     fn drop(&mut self) {
         self.all.set(self.all.get() - 1);
     }
 }
 
 /// A connection and its first frame. All later bytes are still in the kernel. It is `Send`: any core may take it.
-pub struct Accepted {
+pub struct AcceptedConnection {
     /// Counts the connections that this process accepts, over all listeners. The first is 1.
     pub number: u64,
     /// The other end's address.
@@ -295,60 +296,60 @@ pub struct Accepted {
     /// The first frame's meta. Its checksum is checked when it is decoded.
     pub meta: Vec<u8>,
     stream: TcpStream,
-    tunnel: Option<Box<Tunnel>>,
-    slot: Slot,
+    tls: Option<Box<TlsConnection>>,
+    slot: ConnectionPermit,
     is_pair: bool,
 }
 
-impl Accepted {
+impl AcceptedConnection {
     async fn begin(
         stream: TcpStream,
         peer: SocketAddr,
-        slot: Slot,
-        keys: Option<Keys>,
-        patience: Duration,
-    ) -> Result<Accepted, ReadError> {
+        slot: ConnectionPermit,
+        keys: Option<TlsKeys>,
+        timeout: Duration,
+    ) -> Result<AcceptedConnection, ReadError> {
         let number = ACCEPTED.fetch_add(1, Ordering::Relaxed) + 1;
         stream.set_nonblocking(true)?;
         let stream = PollableFd::new(stream).map_err(|error| ReadError::Io(error.into()))?;
-        let mut socket = secure::Socket::new(stream);
-        let greeted = async {
-            socket.welcome(keys.as_ref()).await?;
+        let mut socket = secure::HandshakeSocket::new(stream);
+        let handshake = async {
+            socket.accept_tls(keys.as_ref()).await?;
             first_frame(&mut socket).await
         };
-        let (header, meta) = within(patience, greeted).await.ok_or(ReadError::TimedOut(patience))??;
-        let (stream, tunnel) = socket.into_parts();
-        Ok(Accepted { number, peer, header, meta, stream, tunnel, slot, is_pair: false })
+        let (header, meta) = with_timeout(timeout, handshake).await.ok_or(ReadError::TimedOut(timeout))??;
+        let (stream, tls) = socket.into_parts();
+        Ok(AcceptedConnection { number, peer, header, meta, stream, tls, slot, is_pair: false })
     }
 
     /// Moves the connection into this core's executor.
     pub fn into_connection(self) -> io::Result<Connection> {
-        Connection::of(OwnedFd::from(self.stream), self.peer, self.tunnel, Some(self.slot))
+        Connection::new(OwnedFd::from(self.stream), self.peer, self.tls, Some(self.slot))
     }
 
     /// The bare socket, unless it is encrypted. It no longer counts as one of the listener's connections.
     pub fn into_plain(self) -> Option<TcpStream> {
-        self.tunnel.is_none().then_some(self.stream)
+        self.tls.is_none().then_some(self.stream)
     }
 
     /// Whether its listener has more than half of the connections that it may have.
     pub fn is_half_full(&self) -> bool {
-        self.slot.slots.taken.load(Ordering::Relaxed) > self.slot.slots.max / 2
+        self.slot.limit.taken.load(Ordering::Relaxed) > self.slot.limit.max / 2
     }
 
     /// Whether the connection is encrypted, or never leaves this process.
     pub fn is_secure(&self) -> bool {
-        self.tunnel.is_some() || self.is_pair
+        self.tls.is_some() || self.is_pair
     }
 
     /// The certificate that the other end has shown, signed by an authority that this node trusts.
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
-        self.tunnel.as_ref()?.certificate()
+        self.tls.as_ref()?.certificate()
     }
 }
 
 /// Reads header and meta of the first frame, and not a byte after it.
-async fn first_frame(socket: &mut secure::Socket) -> Result<(FrameHeader, Vec<u8>), ReadError> {
+async fn first_frame(socket: &mut secure::HandshakeSocket) -> Result<(FrameHeader, Vec<u8>), ReadError> {
     let mut header = [0; FRAME_HEADER_BYTES];
     read_exactly(socket, &mut header, ReadError::Closed).await?;
     let header = FrameHeader::parse(&header, FrameLimits::HANDSHAKE)?;
@@ -358,7 +359,11 @@ async fn first_frame(socket: &mut secure::Socket) -> Result<(FrameHeader, Vec<u8
 }
 
 /// Fills `into`. If the other end closes before the first byte, the error is `if_empty`.
-async fn read_exactly(socket: &mut secure::Socket, into: &mut [u8], if_empty: ReadError) -> Result<(), ReadError> {
+async fn read_exactly(
+    socket: &mut secure::HandshakeSocket,
+    into: &mut [u8],
+    if_empty: ReadError,
+) -> Result<(), ReadError> {
     let mut filled = 0;
     while filled < into.len() {
         match socket.read(&mut into[filled..]).await? {

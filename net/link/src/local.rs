@@ -19,21 +19,21 @@ use glommio::timer::Timer;
 use crate::timers::{Deadline, sleep};
 
 /// Tasks that may have a timer of glommio for their breath: see `timers`.
-const BREATHING_MAX: usize = 192;
+const YIELDING_TASKS_MAX: usize = 192;
 
 /// Wakes the tasks of this core that wait for something to become true.
 ///
 /// A task waits with `until`. Code that may have made a condition true calls `notify`. No change is missed: the
 /// condition is checked before the task sleeps, and nothing else runs in between.
 #[derive(Default)]
-pub struct Event {
+pub struct Notify {
     waiting: RefCell<Vec<Waker>>,
 }
 
-impl Event {
+impl Notify {
     /// An event that nobody waits for yet.
-    pub fn new() -> Event {
-        Event::default()
+    pub fn new() -> Notify {
+        Notify::default()
     }
 
     /// Lets every waiting task check its condition again.
@@ -71,7 +71,7 @@ impl Event {
 }
 
 /// The result of `future`, or `None` if it takes longer than `time`.
-pub async fn within<T>(time: Duration, future: impl Future<Output = T>) -> Option<T> {
+pub async fn with_timeout<T>(time: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut deadline = Deadline::after(time);
     let mut future = pin!(future);
     poll_fn(|context| match future.as_mut().poll(context) {
@@ -85,9 +85,9 @@ pub async fn within<T>(time: Duration, future: impl Future<Output = T>) -> Optio
 ///
 /// Nothing preempts a task here, and glommio polls I/O only when no task can run. A task that always finds its next
 /// bytes ready, or that only yields, would starve the core. So this really sleeps, for the shortest possible time.
-pub async fn breathe() {
-    let counted = BREATHING.with(Rc::clone);
-    if Rc::strong_count(&counted) > BREATHING_MAX {
+pub async fn yield_to_io() {
+    let counted = YIELDING_TASKS.with(Rc::clone);
+    if Rc::strong_count(&counted) > YIELDING_TASKS_MAX {
         drop(counted);
         return sleep(Duration::from_millis(1)).await;
     }
@@ -107,17 +107,17 @@ pub async fn breathe() {
 }
 
 thread_local! {
-    static BREATHING: Rc<()> = Rc::new(());
+    static YIELDING_TASKS: Rc<()> = Rc::new(());
     static WRITERS: Cell<usize> = const { Cell::new(0) };
 }
 
 /// A task of this core that writes to a socket, as long as it has something to write.
-pub(crate) struct Writing(());
+pub(crate) struct ActiveWriter(());
 
-impl Writing {
-    pub(crate) fn begin() -> Writing {
+impl ActiveWriter {
+    pub(crate) fn begin() -> ActiveWriter {
         WRITERS.set(WRITERS.get() + 1);
-        Writing(())
+        ActiveWriter(())
     }
 
     /// How many there are now, including this one.
@@ -126,14 +126,14 @@ impl Writing {
     }
 }
 
-impl Drop for Writing {
+impl Drop for ActiveWriter {
     fn drop(&mut self) {
         WRITERS.set(WRITERS.get() - 1);
     }
 }
 
 /// The result of `future`, or `None` if it panicked. A panic that left its task would end the whole executor.
-pub async fn guarded<T>(what: &'static str, future: impl Future<Output = T>) -> Option<T> {
+pub async fn catch_panic<T>(what: &'static str, future: impl Future<Output = T>) -> Option<T> {
     match AssertUnwindSafe(future).catch_unwind().await {
         Ok(value) => Some(value),
         Err(panic) => {
@@ -153,22 +153,22 @@ pub async fn guarded<T>(what: &'static str, future: impl Future<Output = T>) -> 
 /// A task that still lives when the executor's main future returns is leaked with its sockets. So keep tasks in such a
 /// set and stop it. Dropping the set cancels them, too, but does not wait until they are gone.
 #[derive(Clone, Default)]
-pub struct Tasks {
-    inner: Rc<TasksInner>,
+pub struct TaskSet {
+    inner: Rc<TaskSetInner>,
 }
 
 #[derive(Default)]
-struct TasksInner {
+struct TaskSetInner {
     running: RefCell<HashMap<u64, Task<()>>>,
     ended: RefCell<Vec<u64>>,
     next: Cell<u64>,
     stopping: Cell<bool>,
 }
 
-impl Tasks {
+impl TaskSet {
     /// An empty set.
-    pub fn new() -> Tasks {
-        Tasks::default()
+    pub fn new() -> TaskSet {
+        TaskSet::default()
     }
 
     /// Starts `future` as a task of this core. A panic ends only that task. After `stop` this does nothing.
@@ -181,7 +181,7 @@ impl Tasks {
         self.inner.next.set(number + 1);
         let set = Rc::downgrade(&self.inner);
         let task = glommio::spawn_local(async move {
-            guarded(what, future).await;
+            catch_panic(what, future).await;
             if let Some(set) = set.upgrade() {
                 set.ended.borrow_mut().push(number);
             }

@@ -8,8 +8,8 @@
 //! for each pair of cores, and it makes the sender wait when it is full. It is faster only at millions of items a second, far
 //! above the rates between the cores of a node.
 //!
-//! Items that may be lost are refused at `MESH_ITEMS_MAX`. The protocol between the cores bounds those that must not be
-//! lost; if they ever reach `MESH_ITEMS_END`, something is broken, and the sender gets an error.
+//! Items that may be lost are refused at `MESH_LOSSY_ITEMS_MAX`. The protocol between the cores bounds those that must not be
+//! lost; if they ever reach `MESH_RELIABLE_ITEMS_MAX`, something is broken, and the sender gets an error.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -18,7 +18,7 @@ use std::task::{Context, Poll, Waker};
 
 use proto::ids::CoreId;
 
-use crate::limits::{MESH_ITEMS_END, MESH_ITEMS_MAX};
+use crate::limits::{MESH_LOSSY_ITEMS_MAX, MESH_RELIABLE_ITEMS_MAX};
 
 /// The item was not taken.
 #[derive(PartialEq, Eq, Debug)]
@@ -30,17 +30,17 @@ pub enum MeshError<T> {
 }
 
 /// One core's place in the mesh. It is `Send`, so that the thread of its core can take it.
-pub struct MeshSeat<T> {
+pub struct MeshEndpoint<T> {
     core: CoreId,
-    inboxes: Arc<[Inbox<T>]>,
+    queues: Arc<[MeshQueue<T>]>,
 }
 
 /// The items that wait for one core.
-struct Inbox<T> {
-    state: Mutex<InboxState<T>>,
+struct MeshQueue<T> {
+    state: Mutex<MeshQueueState<T>>,
 }
 
-struct InboxState<T> {
+struct MeshQueueState<T> {
     // With the core that sent each.
     items: VecDeque<(CoreId, T)>,
     waker: Option<Waker>,
@@ -48,13 +48,14 @@ struct InboxState<T> {
 }
 
 /// A mesh of `cores` cores: one seat for each, in their order.
-pub fn mesh<T: Send>(cores: u16) -> Vec<MeshSeat<T>> {
-    let inbox = || Inbox { state: Mutex::new(InboxState { items: VecDeque::new(), waker: None, closed: false }) };
-    let inboxes: Arc<[Inbox<T>]> = (0..cores).map(|_| inbox()).collect();
-    (0..cores).map(|core| MeshSeat { core: CoreId(core), inboxes: Arc::clone(&inboxes) }).collect()
+pub fn mesh<T: Send>(cores: u16) -> Vec<MeshEndpoint<T>> {
+    let queue =
+        || MeshQueue { state: Mutex::new(MeshQueueState { items: VecDeque::new(), waker: None, closed: false }) };
+    let queues: Arc<[MeshQueue<T>]> = (0..cores).map(|_| queue()).collect();
+    (0..cores).map(|core| MeshEndpoint { core: CoreId(core), queues: Arc::clone(&queues) }).collect()
 }
 
-impl<T: Send> MeshSeat<T> {
+impl<T: Send> MeshEndpoint<T> {
     /// The core of this seat.
     pub fn core(&self) -> CoreId {
         self.core
@@ -62,30 +63,30 @@ impl<T: Send> MeshSeat<T> {
 
     /// The number of cores in the mesh.
     pub fn cores(&self) -> u16 {
-        u16::try_from(self.inboxes.len()).expect("made from a u16")
+        u16::try_from(self.queues.len()).expect("made from a u16")
     }
 
     /// Sends an item that may be lost: it is refused if too many wait already. A core may send to itself.
-    pub fn offer(&self, to: CoreId, item: T) -> Result<(), MeshError<T>> {
-        self.push(to, item, MESH_ITEMS_MAX)
+    pub fn send_lossy(&self, to: CoreId, item: T) -> Result<(), MeshError<T>> {
+        self.push(to, item, MESH_LOSSY_ITEMS_MAX)
     }
 
     /// Sends an item that must not be lost. An error means that the other core has ended or is broken.
     pub fn send(&self, to: CoreId, item: T) -> Result<(), MeshError<T>> {
-        self.push(to, item, MESH_ITEMS_END)
+        self.push(to, item, MESH_RELIABLE_ITEMS_MAX)
     }
 
     fn push(&self, to: CoreId, item: T, max: usize) -> Result<(), MeshError<T>> {
         let waker = {
-            let mut inbox = self.inboxes[usize::from(to.0)].lock();
-            if inbox.closed {
+            let mut queue = self.queues[usize::from(to.0)].lock();
+            if queue.closed {
                 return Err(MeshError::Closed(item));
             }
-            if inbox.items.len() >= max {
+            if queue.items.len() >= max {
                 return Err(MeshError::Full(item));
             }
-            inbox.items.push_back((self.core, item));
-            inbox.waker.take()
+            queue.items.push_back((self.core, item));
+            queue.waker.take()
         };
         if let Some(waker) = waker {
             waker.wake();
@@ -95,8 +96,8 @@ impl<T: Send> MeshSeat<T> {
 
     /// Moves all items that wait for this core to the end of `into`, in each sender's order. Returns their number.
     pub fn take(&self, into: &mut VecDeque<(CoreId, T)>) -> usize {
-        let mut inbox = self.inboxes[usize::from(self.core.0)].lock();
-        move_all(&mut inbox.items, into)
+        let mut queue = self.queues[usize::from(self.core.0)].lock();
+        move_all(&mut queue.items, into)
     }
 
     /// As `take`, but waits until there is an item. Only one task of a core may wait.
@@ -106,16 +107,16 @@ impl<T: Send> MeshSeat<T> {
 
     /// Poll form of `receive`.
     pub fn poll_receive(&self, context: &mut Context<'_>, into: &mut VecDeque<(CoreId, T)>) -> Poll<usize> {
-        let mut inbox = self.inboxes[usize::from(self.core.0)].lock();
-        if inbox.items.is_empty() {
+        let mut queue = self.queues[usize::from(self.core.0)].lock();
+        if queue.items.is_empty() {
             // `clone_from` clones only if the waker is another task's.
-            match &mut inbox.waker {
+            match &mut queue.waker {
                 Some(waker) => waker.clone_from(context.waker()),
                 none => *none = Some(context.waker().clone()),
             }
             return Poll::Pending;
         }
-        Poll::Ready(move_all(&mut inbox.items, into))
+        Poll::Ready(move_all(&mut queue.items, into))
     }
 }
 
@@ -130,20 +131,20 @@ fn move_all<T>(from: &mut VecDeque<T>, into: &mut VecDeque<T>) -> usize {
     count
 }
 
-impl<T> Inbox<T> {
-    fn lock(&self) -> MutexGuard<'_, InboxState<T>> {
+impl<T> MeshQueue<T> {
+    fn lock(&self) -> MutexGuard<'_, MeshQueueState<T>> {
         // Nothing that holds the lock can panic in the middle of a change.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<T> Drop for MeshSeat<T> {
+impl<T> Drop for MeshEndpoint<T> {
     fn drop(&mut self) {
         let dropped = {
-            let mut inbox = self.inboxes[usize::from(self.core.0)].lock();
-            inbox.closed = true;
-            inbox.waker = None;
-            std::mem::take(&mut inbox.items)
+            let mut queue = self.queues[usize::from(self.core.0)].lock();
+            queue.closed = true;
+            queue.waker = None;
+            std::mem::take(&mut queue.items)
         };
         drop(dropped);
     }

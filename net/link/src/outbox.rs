@@ -15,34 +15,34 @@ use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::task::Poll;
 
-use proto::frame::{FRAME_HEADER_BYTES, Kept};
+use proto::frame::{BodyPrefix, FRAME_HEADER_BYTES};
 
-use crate::breaths::Busy;
-use crate::limits::{BODY_COPIED_BYTES_MAX, CALL_BYTES_MAX, OutboxLimits, PIECE_BYTES};
-use crate::local::{Event, Writing};
-use crate::stream::Stream;
+use crate::breaths::YieldBudget;
+use crate::limits::{BODY_COPIED_BYTES_MAX, CALL_BYTES_MAX, PIECE_BYTES, SendQueueLimits};
+use crate::local::{ActiveWriter, Notify};
+use crate::stream::SharedStream;
 
 /// The most pieces of memory that one call writes.
 const SLICES_MAX: usize = 16;
 /// Written segments whose memory is kept for the next ones.
-const SPARE_SEGMENTS_MAX: usize = 2;
+const SPARE_BUFFERS_MAX: usize = 2;
 
 /// Image bytes to send, left in the buffer where they are. Clones share them.
 #[derive(Clone)]
 pub struct OutBody {
-    holder: Rc<dyn AsRef<[u8]>>,
+    buffer: Rc<dyn AsRef<[u8]>>,
     start: usize,
     length: u32,
     omitted: u32, // at its beginning: the other end has them
 }
 
 impl OutBody {
-    /// The `length` bytes of `holder` from `start` on. `holder` is dropped once they are sent; that gives back its memory and
+    /// The `length` bytes of `buffer` from `start` on. `buffer` is dropped once they are sent; that gives back its memory and
     /// credit.
-    pub fn new(holder: Rc<dyn AsRef<[u8]>>, start: usize, length: u32) -> OutBody {
-        let bytes = (*holder).as_ref().len();
+    pub fn new(buffer: Rc<dyn AsRef<[u8]>>, start: usize, length: u32) -> OutBody {
+        let bytes = (*buffer).as_ref().len();
         assert!(bytes >= start + length as usize, "a payload of {length} from {start} in {bytes} bytes");
-        OutBody { holder, start, length, omitted: 0 }
+        OutBody { buffer, start, length, omitted: 0 }
     }
 
     /// Payload bytes.
@@ -52,13 +52,13 @@ impl OutBody {
 
     /// The bytes that are sent.
     fn payload(&self) -> &[u8] {
-        &(*self.holder).as_ref()[self.start..][self.omitted as usize..self.length as usize]
+        &(*self.buffer).as_ref()[self.start..][self.omitted as usize..self.length as usize]
     }
 }
 
 /// Why a frame was not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum SendError {
+pub enum SendQueueError {
     /// The queue is full: try again when it has drained.
     #[error("the queue is full")]
     Full,
@@ -76,33 +76,33 @@ pub enum WriteError {
 }
 
 /// Called with the bytes still queued.
-type RoomHook = Rc<dyn Fn(u64)>;
+type WritableHook = Rc<dyn Fn(u64)>;
 
 /// The queue of one connection. Clones share it.
 #[derive(Clone)]
-pub struct Outbox {
-    inner: Rc<Inner>,
+pub struct SendQueue {
+    inner: Rc<SendQueueInner>,
 }
 
-struct Inner {
-    limits: OutboxLimits,
-    queue: RefCell<VecDeque<Segment>>,
+struct SendQueueInner {
+    limits: SendQueueLimits,
+    queue: RefCell<VecDeque<QueuedFrames>>,
     spare: RefCell<Vec<Vec<u8>>>,
     bytes: Cell<u64>,    // not yet written
     frames: Cell<usize>, // not yet written completely
-    state: Cell<State>,
+    state: Cell<SendQueueState>,
     credit: Cell<u64>,       // body bytes permitted since the connection began
     bodies_begun: Cell<u64>, // body bytes written or being written since then; <= credit
-    changed: Event,          // wakes the writer that has nothing to write
-    aborted: Event,          // wakes the writer in the middle of a frame
-    drained: Event,          // wakes tasks that wait for room
-    room_hook: RefCell<Option<RoomHook>>,
-    kept: Cell<Option<Kept>>, // by the other end, of a body that is still to come
-    refused: Cell<bool>,      // a frame was refused since the queue last had room
+    changed: Notify,         // wakes the writer that has nothing to write
+    aborted: Notify,         // wakes the writer in the middle of a frame
+    drained: Notify,         // wakes tasks that wait for room
+    writable_hook: RefCell<Option<WritableHook>>,
+    body_prefix: Cell<Option<BodyPrefix>>, // by the other end, of a body that is still to come
+    refused: Cell<bool>,                   // a frame was refused since the queue last had room
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum SendQueueState {
     /// Takes frames.
     Open,
     /// Takes no more frames, writes those it has.
@@ -112,7 +112,7 @@ enum State {
 }
 
 /// Several complete small frames, or one frame with a large body.
-struct Segment {
+struct QueuedFrames {
     bytes: Vec<u8>,
     body: Option<OutBody>,
     body_bytes: u64, // of all its frames: they need credit
@@ -120,14 +120,14 @@ struct Segment {
     written: usize,
 }
 
-impl Segment {
+impl QueuedFrames {
     fn length(&self) -> usize {
         self.bytes.len() + self.body.as_ref().map_or(0, |body| (body.length - body.omitted) as usize)
     }
 }
 
 /// What the writer does next.
-enum Step {
+enum WriterAction {
     Write,
     End(WriteEnd),
 }
@@ -141,39 +141,39 @@ pub(crate) enum WriteEnd {
     Aborted,
 }
 
-impl Outbox {
+impl SendQueue {
     /// An empty queue. Bodies need no credit until `limit_credit` is called.
-    pub fn new(limits: OutboxLimits) -> Outbox {
-        let inner = Inner {
+    pub fn new(limits: SendQueueLimits) -> SendQueue {
+        let inner = SendQueueInner {
             limits,
             queue: RefCell::default(),
             spare: RefCell::default(),
             bytes: Cell::new(0),
             frames: Cell::new(0),
-            state: Cell::new(State::Open),
+            state: Cell::new(SendQueueState::Open),
             credit: Cell::new(u64::MAX),
             bodies_begun: Cell::new(0),
-            changed: Event::new(),
-            aborted: Event::new(),
-            drained: Event::new(),
-            room_hook: RefCell::new(None),
-            kept: Cell::new(None),
+            changed: Notify::new(),
+            aborted: Notify::new(),
+            drained: Notify::new(),
+            writable_hook: RefCell::new(None),
+            body_prefix: Cell::new(None),
             refused: Cell::new(false),
         };
-        Outbox { inner: Rc::new(inner) }
+        SendQueue { inner: Rc::new(inner) }
     }
 
     /// Takes one frame: `encode` appends its header and meta, and must not use this outbox; `body` follows them.
     ///
     /// On return the frame is queued and will leave after all earlier ones. On an error nothing was taken.
-    pub fn try_send(&self, body: Option<OutBody>, encode: impl FnOnce(&mut Vec<u8>)) -> Result<(), SendError> {
+    pub fn try_send(&self, body: Option<OutBody>, encode: impl FnOnce(&mut Vec<u8>)) -> Result<(), SendQueueError> {
         let inner = &*self.inner;
-        if inner.state.get() != State::Open {
-            return Err(SendError::Closed);
+        if inner.state.get() != SendQueueState::Open {
+            return Err(SendQueueError::Closed);
         }
         if inner.bytes.get() >= inner.limits.bytes || inner.frames.get() >= inner.limits.frames {
             inner.refused.set(true);
-            return Err(SendError::Full);
+            return Err(SendQueueError::Full);
         }
         let body_bytes = body.as_ref().map_or(0, |body| u64::from(body.length));
         // Dropped only after the queue is free again, since that may wake tasks.
@@ -183,27 +183,27 @@ impl Outbox {
         };
         let added = {
             let mut queue = inner.queue.borrow_mut();
-            let joins = |last: &Segment| last.body.is_none() && last.bytes.len() < PIECE_BYTES;
+            let joins = |last: &QueuedFrames| last.body.is_none() && last.bytes.len() < PIECE_BYTES;
             if body.is_some() || !queue.back().is_some_and(joins) {
                 let bytes = inner.spare.borrow_mut().pop().unwrap_or_default();
-                queue.push_back(Segment { bytes, body: None, body_bytes: 0, frames: 0, written: 0 });
+                queue.push_back(QueuedFrames { bytes, body: None, body_bytes: 0, frames: 0, written: 0 });
             }
-            let segment = queue.back_mut().expect("one was pushed if there was none to join");
-            let before = segment.length();
-            encode(&mut segment.bytes);
-            assert!(segment.bytes.len() >= before + FRAME_HEADER_BYTES, "not a frame");
+            let entry = queue.back_mut().expect("one was pushed if there was none to join");
+            let before = entry.length();
+            encode(&mut entry.bytes);
+            assert!(entry.bytes.len() >= before + FRAME_HEADER_BYTES, "not a frame");
             if let Some(body) = body.as_mut().or(copied.as_mut())
-                && let Some(kept) = inner.kept.get()
-                && kept.omit_from(&mut segment.bytes[before..])
+                && let Some(body_prefix) = inner.body_prefix.get()
+                && body_prefix.omit_from(&mut entry.bytes[before..])
             {
-                body.omitted = kept.bytes;
-                inner.kept.set(None);
+                body.omitted = body_prefix.bytes;
+                inner.body_prefix.set(None);
             }
-            copied.iter().for_each(|body| segment.bytes.extend_from_slice(body.payload()));
-            segment.body = body;
-            segment.body_bytes += body_bytes;
-            segment.frames += 1;
-            segment.length() - before
+            copied.iter().for_each(|body| entry.bytes.extend_from_slice(body.payload()));
+            entry.body = body;
+            entry.body_bytes += body_bytes;
+            entry.frames += 1;
+            entry.length() - before
         };
         inner.bytes.set(inner.bytes.get() + added as u64);
         inner.frames.set(inner.frames.get() + 1);
@@ -212,13 +212,13 @@ impl Outbox {
     }
 
     /// The other end has the beginning of a body: it is omitted when that body is taken. Replaces the one before.
-    pub fn omit(&self, kept: Kept) {
-        self.inner.kept.set(Some(kept));
+    pub fn omit(&self, body_prefix: BodyPrefix) {
+        self.inner.body_prefix.set(Some(body_prefix));
     }
 
     /// What is still to be omitted.
-    pub fn kept(&self) -> Option<Kept> {
-        self.inner.kept.get()
+    pub fn body_prefix(&self) -> Option<BodyPrefix> {
+        self.inner.body_prefix.get()
     }
 
     /// Bytes not yet written, bodies included.
@@ -233,7 +233,7 @@ impl Outbox {
 
     /// Whether this queue takes no more frames.
     pub fn is_closed(&self) -> bool {
-        self.inner.state.get() != State::Open
+        self.inner.state.get() != SendQueueState::Open
     }
 
     /// The other end permits `total` body bytes, counted since the connection began. The first call replaces "no
@@ -253,8 +253,8 @@ impl Outbox {
 
     /// Ends the connection once all queued frames are written. One without credit delays that; `abort` does not wait.
     pub fn close(&self) {
-        if self.inner.state.get() == State::Open {
-            self.inner.state.set(State::Closing);
+        if self.inner.state.get() == SendQueueState::Open {
+            self.inner.state.set(SendQueueState::Closing);
         }
         self.inner.changed.notify();
         self.inner.drained.notify();
@@ -262,8 +262,8 @@ impl Outbox {
 
     /// Drops all queued frames and ends the connection.
     pub fn abort(&self) {
-        self.inner.state.set(State::Closed);
-        self.inner.give_up();
+        self.inner.state.set(SendQueueState::Closed);
+        self.inner.clear();
         self.inner.changed.notify();
         self.inner.aborted.notify();
         self.inner.drained.notify();
@@ -279,89 +279,95 @@ impl Outbox {
     /// Drops all queued frames and returns their number.
     pub(crate) fn drop_queued(&self) -> usize {
         let frames = self.inner.frames.get();
-        self.inner.give_up();
+        self.inner.clear();
         self.inner.after_drain();
         frames
     }
 
     /// Waits until there is a frame to write or the queue is closed.
-    pub(crate) async fn wanted(&self) {
+    pub(crate) async fn wait_for_frame(&self) {
         self.inner.changed.until(|| (self.inner.frames.get() > 0 || self.is_closed()).then_some(())).await;
     }
 
-    /// Waits until fewer than `mark` bytes are queued, or the queue is closed.
-    pub async fn drained_below(&self, mark: u64) {
-        self.inner.drained.until(|| (self.inner.bytes.get() < mark || self.is_closed()).then_some(())).await;
+    /// Waits until fewer than `bytes_max` bytes are queued, or the queue is closed.
+    pub async fn drained_below(&self, bytes_max: u64) {
+        self.inner.drained.until(|| (self.inner.bytes.get() < bytes_max || self.is_closed()).then_some(())).await;
     }
 
     /// Calls `hook` with the bytes still queued once the queue is less than half full again after it refused a frame as
     /// `Full`. The hook may use this outbox.
-    pub fn on_room(&self, hook: impl Fn(u64) + 'static) {
-        *self.inner.room_hook.borrow_mut() = Some(Rc::new(hook));
+    pub fn on_writable(&self, hook: impl Fn(u64) + 'static) {
+        *self.inner.writable_hook.borrow_mut() = Some(Rc::new(hook));
     }
 
     /// Writes frames until the queue is closed and empty.
-    pub(crate) async fn write_to(&self, stream: &Stream) -> Result<WriteEnd, WriteError> {
+    pub(crate) async fn write_to(&self, stream: &SharedStream) -> Result<WriteEnd, WriteError> {
         let inner = &*self.inner;
         let mut batch = VecDeque::new();
-        let mut busy = Busy::default();
+        let mut yield_budget = YieldBudget::default();
         loop {
             match inner.changed.until(|| inner.next_step()).await {
-                Step::End(end) => return Ok(end),
-                Step::Write => inner.take_batch(&mut batch),
+                WriterAction::End(end) => return Ok(end),
+                WriterAction::Write => inner.take_batch(&mut batch),
             }
-            let writing = Writing::begin();
+            let writing = ActiveWriter::begin();
             while !batch.is_empty() {
                 let (written, waited) = inner.write_some(stream, &batch).await?;
-                if inner.state.get() == State::Closed {
+                if inner.state.get() == SendQueueState::Closed {
                     return Ok(WriteEnd::Aborted);
                 }
                 inner.on_written(&mut batch, written);
                 if waited {
-                    busy.reset();
+                    yield_budget.reset();
                 } else {
-                    busy.add(written);
-                    busy.breathe_if_due(writing.writers()).await;
+                    yield_budget.add(written);
+                    yield_budget.yield_if_due(writing.writers()).await;
                 }
             }
         }
     }
 }
 
-impl Inner {
-    fn next_step(&self) -> Option<Step> {
+impl SendQueueInner {
+    fn next_step(&self) -> Option<WriterAction> {
         match (self.queue.borrow().front(), self.state.get()) {
-            (_, State::Closed) => Some(Step::End(WriteEnd::Aborted)),
-            (None, State::Closing) => Some(Step::End(WriteEnd::Finished)),
-            (None, State::Open) => None,
-            (Some(first), State::Open | State::Closing) => self.has_credit(first).then_some(Step::Write),
+            (_, SendQueueState::Closed) => Some(WriterAction::End(WriteEnd::Aborted)),
+            (None, SendQueueState::Closing) => Some(WriterAction::End(WriteEnd::Finished)),
+            (None, SendQueueState::Open) => None,
+            (Some(first), SendQueueState::Open | SendQueueState::Closing) => {
+                self.has_credit(first).then_some(WriterAction::Write)
+            }
         }
     }
 
-    fn has_credit(&self, segment: &Segment) -> bool {
-        self.bodies_begun.get() + segment.body_bytes <= self.credit.get()
+    fn has_credit(&self, entry: &QueuedFrames) -> bool {
+        self.bodies_begun.get() + entry.body_bytes <= self.credit.get()
     }
 
     /// Moves frames that may be written now from the queue to `batch`: about as many as fit into one call.
-    fn take_batch(&self, batch: &mut VecDeque<Segment>) {
+    fn take_batch(&self, batch: &mut VecDeque<QueuedFrames>) {
         let mut queue = self.queue.borrow_mut();
         let mut bytes = 0;
         while bytes < PIECE_BYTES && batch.len() < SLICES_MAX / 2 {
             if !queue.front().is_some_and(|first| self.has_credit(first)) {
                 break;
             }
-            let segment = queue.pop_front().expect("there is a first");
-            self.bodies_begun.set(self.bodies_begun.get() + segment.body_bytes);
-            bytes += segment.length();
-            batch.push_back(segment);
+            let entry = queue.pop_front().expect("there is a first");
+            self.bodies_begun.set(self.bodies_begun.get() + entry.body_bytes);
+            bytes += entry.length();
+            batch.push_back(entry);
         }
     }
 
     /// Writes a piece of the batch. Returns its bytes (0 if aborted meanwhile), and whether it had to wait.
-    async fn write_some(&self, stream: &Stream, batch: &VecDeque<Segment>) -> Result<(usize, bool), WriteError> {
+    async fn write_some(
+        &self,
+        stream: &SharedStream,
+        batch: &VecDeque<QueuedFrames>,
+    ) -> Result<(usize, bool), WriteError> {
         let mut waited = false;
         let written = poll_fn(|context| {
-            if self.state.get() == State::Closed {
+            if self.state.get() == SendQueueState::Closed {
                 return Poll::Ready(Ok(0));
             }
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
@@ -380,7 +386,7 @@ impl Inner {
         Ok((written, waited))
     }
 
-    fn on_written(&self, batch: &mut VecDeque<Segment>, mut written: usize) {
+    fn on_written(&self, batch: &mut VecDeque<QueuedFrames>, mut written: usize) {
         self.bytes.set(self.bytes.get().saturating_sub(written as u64));
         while let Some(first) = batch.front_mut() {
             let taken = written.min(first.length() - first.written);
@@ -389,9 +395,9 @@ impl Inner {
             if first.written < first.length() {
                 break;
             }
-            let segment = batch.pop_front().expect("there is a first");
-            self.frames.set(self.frames.get().saturating_sub(segment.frames));
-            self.keep(segment.bytes);
+            let entry = batch.pop_front().expect("there is a first");
+            self.frames.set(self.frames.get().saturating_sub(entry.frames));
+            self.recycle(entry.bytes);
             // The body's buffer is dropped here, while nothing is borrowed.
         }
         self.after_drain();
@@ -400,25 +406,25 @@ impl Inner {
     fn after_drain(&self) {
         self.drained.notify();
         let bytes = self.bytes.get();
-        let has_room = bytes < self.limits.bytes / 2 && self.frames.get() < self.limits.frames / 2;
-        if self.refused.get() && has_room {
+        let is_writable = bytes < self.limits.bytes / 2 && self.frames.get() < self.limits.frames / 2;
+        if self.refused.get() && is_writable {
             self.refused.set(false);
-            let hook = self.room_hook.borrow().clone();
+            let hook = self.writable_hook.borrow().clone();
             if let Some(hook) = hook {
                 hook(bytes);
             }
         }
     }
 
-    fn keep(&self, mut bytes: Vec<u8>) {
+    fn recycle(&self, mut bytes: Vec<u8>) {
         let mut spare = self.spare.borrow_mut();
-        if spare.len() < SPARE_SEGMENTS_MAX && bytes.capacity() <= 2 * PIECE_BYTES {
+        if spare.len() < SPARE_BUFFERS_MAX && bytes.capacity() <= 2 * PIECE_BYTES {
             bytes.clear();
             spare.push(bytes);
         }
     }
 
-    fn give_up(&self) {
+    fn clear(&self) {
         let queue = self.queue.take();
         self.bytes.set(0);
         self.frames.set(0);
@@ -427,13 +433,13 @@ impl Inner {
 }
 
 /// Fills `slices` with the next bytes of the batch, at most `CALL_BYTES_MAX`. Returns the number of slices.
-fn gather<'a>(batch: &'a VecDeque<Segment>, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
-    let (mut count, mut room) = (0, CALL_BYTES_MAX);
-    for segment in batch {
-        let head_written = segment.written.min(segment.bytes.len());
-        let body = segment.body.as_ref().map_or(&[][..], OutBody::payload);
-        for part in [&segment.bytes[head_written..], &body[segment.written - head_written..]] {
-            let part = &part[..part.len().min(room)];
+fn gather<'a>(batch: &'a VecDeque<QueuedFrames>, slices: &mut [IoSlice<'a>; SLICES_MAX]) -> usize {
+    let (mut count, mut bytes_left) = (0, CALL_BYTES_MAX);
+    for entry in batch {
+        let head_written = entry.written.min(entry.bytes.len());
+        let body = entry.body.as_ref().map_or(&[][..], OutBody::payload);
+        for part in [&entry.bytes[head_written..], &body[entry.written - head_written..]] {
+            let part = &part[..part.len().min(bytes_left)];
             if part.is_empty() {
                 continue;
             }
@@ -442,7 +448,7 @@ fn gather<'a>(batch: &'a VecDeque<Segment>, slices: &mut [IoSlice<'a>; SLICES_MA
             }
             slices[count] = IoSlice::new(part);
             count += 1;
-            room -= part.len();
+            bytes_left -= part.len();
         }
     }
     count
@@ -457,16 +463,16 @@ mod tests {
 
     use proto::limits::CHUNK_HEADER_BYTES;
 
-    use super::{CALL_BYTES_MAX, OutBody, SLICES_MAX, Segment, gather};
+    use super::{CALL_BYTES_MAX, OutBody, QueuedFrames, SLICES_MAX, gather};
     use crate::limits::PIECE_BYTES;
 
-    fn segment(head: usize, body: usize, written: usize) -> Segment {
-        let holder = vec![7u8; CHUNK_HEADER_BYTES + body];
-        let body = (body > 0).then(|| OutBody::new(Rc::new(holder), CHUNK_HEADER_BYTES, body as u32));
-        Segment { bytes: vec![1; head], body, body_bytes: 0, frames: 1, written }
+    fn entry(head: usize, body: usize, written: usize) -> QueuedFrames {
+        let buffer = vec![7u8; CHUNK_HEADER_BYTES + body];
+        let body = (body > 0).then(|| OutBody::new(Rc::new(buffer), CHUNK_HEADER_BYTES, body as u32));
+        QueuedFrames { bytes: vec![1; head], body, body_bytes: 0, frames: 1, written }
     }
 
-    fn lengths(batch: &VecDeque<Segment>) -> Vec<usize> {
+    fn lengths(batch: &VecDeque<QueuedFrames>) -> Vec<usize> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let count = gather(batch, &mut slices);
         slices[..count].iter().map(|slice| slice.len()).collect()
@@ -474,11 +480,16 @@ mod tests {
 
     #[test]
     fn body_is_written_from_its_own_buffer() {
-        let holder: Rc<Vec<u8>> = Rc::new(vec![7; CHUNK_HEADER_BYTES + (1 << 20)]);
-        let payload = &raw const holder[CHUNK_HEADER_BYTES];
-        let body = OutBody::new(Rc::clone(&holder) as Rc<dyn AsRef<[u8]>>, CHUNK_HEADER_BYTES, 1 << 20);
-        let mut batch =
-            VecDeque::from([Segment { bytes: vec![1; 100], body: Some(body), body_bytes: 0, frames: 1, written: 0 }]);
+        let buffer: Rc<Vec<u8>> = Rc::new(vec![7; CHUNK_HEADER_BYTES + (1 << 20)]);
+        let payload = &raw const buffer[CHUNK_HEADER_BYTES];
+        let body = OutBody::new(Rc::clone(&buffer) as Rc<dyn AsRef<[u8]>>, CHUNK_HEADER_BYTES, 1 << 20);
+        let mut batch = VecDeque::from([QueuedFrames {
+            bytes: vec![1; 100],
+            body: Some(body),
+            body_bytes: 0,
+            frames: 1,
+            written: 0,
+        }]);
         for written in [0, 40, 100, 100 + PIECE_BYTES, (1 << 20) + 99] {
             batch[0].written = written;
             let mut slices = [IoSlice::new(&[]); SLICES_MAX];
@@ -490,12 +501,12 @@ mod tests {
 
     #[test]
     fn call_has_at_most_a_piece_and_a_bounded_number_of_slices() {
-        let batch = VecDeque::from([segment(100, 0, 0), segment(100, 1 << 20, 0)]);
+        let batch = VecDeque::from([entry(100, 0, 0), entry(100, 1 << 20, 0)]);
         assert_eq!(lengths(&batch), [100, 100, CALL_BYTES_MAX - 200]);
-        assert_eq!(lengths(&VecDeque::from([segment(100, PIECE_BYTES, 0)])), [100, PIECE_BYTES]);
-        let batch = VecDeque::from([segment(100, 1 << 20, (1 << 20) + 90), segment(50, 0, 0)]);
+        assert_eq!(lengths(&VecDeque::from([entry(100, PIECE_BYTES, 0)])), [100, PIECE_BYTES]);
+        let batch = VecDeque::from([entry(100, 1 << 20, (1 << 20) + 90), entry(50, 0, 0)]);
         assert_eq!(lengths(&batch), [10, 50]);
-        let many: VecDeque<Segment> = (0..20).map(|_| segment(100, 1, 0)).collect();
+        let many: VecDeque<QueuedFrames> = (0..20).map(|_| entry(100, 1, 0)).collect();
         assert_eq!(lengths(&many).len(), SLICES_MAX);
     }
 }

@@ -8,27 +8,28 @@ use std::time::Instant;
 
 use proto::codec::{Encoder, encode_peer_message};
 use proto::ids::RequestId;
-use proto::peer::{LeaderAnswer, PeerHello, PeerMessage};
+use proto::peer::{LeaderReply, PeerHello, PeerMessage};
 
-use crate::dial::{Packets, open};
-use crate::limits::{SMALL_SEGMENT_BYTES, TRIAL_LARGE_TIMEOUT, TRIAL_LOOK, TRIAL_SMALL_TIMEOUT};
-use crate::local::within;
-use crate::secure::Expected;
-use crate::tcp_state::Backlog;
+use crate::dial::{PacketSize, open};
+use crate::limits::{MTU_PROBE_LARGE_TIMEOUT, MTU_PROBE_POLL_INTERVAL, MTU_PROBE_SMALL_TIMEOUT, SMALL_SEGMENT_BYTES};
+use crate::local::with_timeout;
+use crate::secure::ExpectedPeer;
+use crate::tcp_state::TcpBacklog;
 use crate::timers::sleep;
 
 /// Whether large packets reach the node; `None` if small ones do not either.
-pub(crate) async fn large_ones_pass(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Option<bool> {
-    let passes = async |packets, timeout| within(timeout, trial(address, hello, expected, packets)).await.flatten();
+pub(crate) async fn large_ones_pass(address: &str, hello: &PeerHello, expected: Option<&ExpectedPeer>) -> Option<bool> {
+    let passes =
+        async |packets, timeout| with_timeout(timeout, probe(address, hello, expected, packets)).await.flatten();
     let began = Instant::now();
-    passes(Packets::Small, TRIAL_SMALL_TIMEOUT).await?;
-    if passes(Packets::Large, TRIAL_LARGE_TIMEOUT + 4 * began.elapsed()).await.is_some() {
+    passes(PacketSize::Small, MTU_PROBE_SMALL_TIMEOUT).await?;
+    if passes(PacketSize::Large, MTU_PROBE_LARGE_TIMEOUT + 4 * began.elapsed()).await.is_some() {
         return Some(true);
     }
-    passes(Packets::Small, TRIAL_SMALL_TIMEOUT).await.map(|()| false)
+    passes(PacketSize::Small, MTU_PROBE_SMALL_TIMEOUT).await.map(|()| false)
 }
 
-async fn trial(address: &str, hello: &PeerHello, expected: Option<&Expected>, packets: Packets) -> Option<()> {
+async fn probe(address: &str, hello: &PeerHello, expected: Option<&ExpectedPeer>, packets: PacketSize) -> Option<()> {
     let connection = open(address, hello, expected, packets).await.ok()?.connection;
     if connection.peer().ip().is_loopback() {
         return Some(());
@@ -36,7 +37,7 @@ async fn trial(address: &str, hello: &PeerHello, expected: Option<&Expected>, pa
     let stream = connection.stream();
     stream.reset_on_close();
     // Every release ignores an answer to a request that it has not made.
-    let message = PeerMessage::Answer { request: RequestId(1), body: LeaderAnswer::Noted };
+    let message = PeerMessage::Reply { request: RequestId(1), body: LeaderReply::Noted };
     let length = 2 * stream.state()?.segment_bytes.max(SMALL_SEGMENT_BYTES) as usize;
     let mut encoder = Encoder::new();
     let mut filler = Vec::new();
@@ -44,8 +45,8 @@ async fn trial(address: &str, hello: &PeerHello, expected: Option<&Expected>, pa
         encode_peer_message(&mut encoder, hello.source, hello.target, &message, 0, &mut filler);
     }
     connection.write_first(&filler).await.ok()?;
-    while stream.state()?.backlog != Backlog::None {
-        sleep(TRIAL_LOOK).await;
+    while stream.state()?.backlog != TcpBacklog::None {
+        sleep(MTU_PROBE_POLL_INTERVAL).await;
     }
     Some(())
 }

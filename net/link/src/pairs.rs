@@ -13,13 +13,13 @@ use crate::limits::{ACCEPT_BACKLOG, PAIR_BUFFER_BYTES};
 /// Makes connections, from any thread.
 pub struct PairDialer {
     queue: SyncSender<UnixStream>,
-    bell: UnixDatagram,
+    wakeup: UnixDatagram,
 }
 
 /// Their other ends, for `Listener::run_pairs`.
-pub struct Pairs {
+pub struct PairAcceptor {
     queue: Receiver<UnixStream>,
-    bell: PollableFd<UnixDatagram>,
+    wakeup: PollableFd<UnixDatagram>,
 }
 
 impl PairDialer {
@@ -32,19 +32,22 @@ impl PairDialer {
         near.set_nonblocking(true)?;
         self.queue.try_send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
         // If its buffer is full, the listener wakes anyway.
-        let _ = self.bell.send(&[0]);
+        let _ = self.wakeup.send(&[0]);
         Ok(near)
     }
 }
 
-impl Pairs {
+impl PairAcceptor {
     /// Call it on the core that accepts.
-    pub fn new() -> io::Result<(Pairs, PairDialer)> {
-        let (ringing, hearing) = UnixDatagram::pair()?;
-        ringing.set_nonblocking(true)?;
-        hearing.set_nonblocking(true)?;
+    pub fn new() -> io::Result<(PairAcceptor, PairDialer)> {
+        let (wakeup_sender, wakeup_receiver) = UnixDatagram::pair()?;
+        wakeup_sender.set_nonblocking(true)?;
+        wakeup_receiver.set_nonblocking(true)?;
         let (sender, queue) = sync_channel(ACCEPT_BACKLOG as usize);
-        Ok((Pairs { queue, bell: PollableFd::new(hearing)? }, PairDialer { queue: sender, bell: ringing }))
+        Ok((
+            PairAcceptor { queue, wakeup: PollableFd::new(wakeup_receiver)? },
+            PairDialer { queue: sender, wakeup: wakeup_sender },
+        ))
     }
 
     pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
@@ -52,8 +55,8 @@ impl Pairs {
             if let Ok(stream) = self.queue.try_recv() {
                 return Ok(stream);
             }
-            if self.bell.get_ref().recv(&mut [0]).is_err() {
-                self.bell.readable().await?;
+            if self.wakeup.get_ref().recv(&mut [0]).is_err() {
+                self.wakeup.readable().await?;
             }
         }
     }

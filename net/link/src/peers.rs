@@ -15,39 +15,40 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use proto::codec::{Encoder, decode_link_credit, encode_peer_message};
+use proto::codec::{Encoder, decode_credit_update, encode_peer_message};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::{NODES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage};
 
 use crate::connection::{Connection, ConnectionEnd};
-use crate::dial::{DialError, Opened, Packets, connect_with, open};
+use crate::dial::{DialError, DialedConnection, PacketSize, connect_with, open};
 use crate::limits::{
-    ALIVE_TIME, OutboxLimits, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_LOOK, STALL_TIME,
+    ALIVE_TIME, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_CHECK_INTERVAL, STALL_TIMEOUT,
+    SendQueueLimits,
 };
-use crate::local::{Event, Tasks};
-use crate::outbox::{OutBody, Outbox, SendError};
+use crate::local::{Notify, TaskSet};
+use crate::outbox::{OutBody, SendQueue, SendQueueError};
 use crate::packets;
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
-use crate::secure::{Expected, Keys};
-use crate::stream::Stream;
-use crate::tcp_state::{Backlog, TcpState};
+use crate::secure::{ExpectedPeer, TlsKeys};
+use crate::stream::SharedStream;
+use crate::tcp_state::{TcpBacklog, TcpState};
 use crate::timers::sleep;
-use crate::whereabouts::Whereabouts;
+use crate::whereabouts::PeerAddresses;
 
 /// How this core identifies itself when it dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
     /// This shard.
-    pub source: Address,
+    pub source: CoreAddress,
     /// Its cluster; unknown until the cluster is formed.
     pub cluster: ClusterId,
     /// The life of its node.
     pub incarnation: Incarnation,
     /// A random number, drawn when the process starts.
-    pub start: u64,
+    pub boot_id: u64,
 }
 
 /// What the links report to their owner.
@@ -56,7 +57,7 @@ pub enum PeerEvent {
     /// A link is connected.
     Connected {
         /// The other end.
-        to: Address,
+        to: CoreAddress,
         /// The lane of the link.
         lane: Lane,
     },
@@ -70,8 +71,8 @@ pub enum PeerEvent {
         /// The other end.
         node: NodeId,
     },
-    /// The result of `Peers::test_packets`.
-    PacketsTested {
+    /// The result of `Peers::probe_mtu`.
+    MtuProbed {
         /// The other end.
         node: NodeId,
         /// `None` if small ones do not pass either.
@@ -87,16 +88,16 @@ pub enum PeerEvent {
         text: String,
     },
     /// The other end says that it is still receiving what was sent a while ago.
-    Pulse {
+    Keepalive {
         /// The other end.
-        to: Address,
+        to: CoreAddress,
         /// The lane of the link.
         lane: Lane,
     },
     /// The queue of a link that had answered `Full` is less than half full again.
-    Room {
+    Writable {
         /// The other end.
-        to: Address,
+        to: CoreAddress,
         /// The lane of the link.
         lane: Lane,
     },
@@ -121,68 +122,68 @@ pub struct PeerStats {
 
 /// The outgoing links of one core.
 pub struct Peers {
-    inner: Rc<Inner>,
-    tasks: Tasks,
-    look_at: Cell<Instant>,
+    inner: Rc<PeersInner>,
+    tasks: TaskSet,
+    next_stall_check: Cell<Instant>,
 }
 
-struct Inner {
+struct PeersInner {
     identity: Cell<PeerIdentity>,
-    addresses: RefCell<HashMap<NodeId, Whereabouts>>,
+    addresses: RefCell<HashMap<NodeId, PeerAddresses>>,
     advertised: RefCell<String>, // where others reach this node
-    announced: Rc<Event>,        // a node has said where it is
-    links: RefCell<HashMap<(Address, Lane), Rc<Link>>>,
-    small: RefCell<HashSet<NodeId>>, // they get small packets
+    announced: Rc<Notify>,       // a node has said where it is
+    connections: RefCell<HashMap<(CoreAddress, Lane), Rc<OutgoingPeer>>>,
+    small_packet_nodes: RefCell<HashSet<NodeId>>, // they get small packets
     encoder: RefCell<Encoder>,
     stats: Cell<PeerStats>,
-    keys: Option<Keys>,
+    keys: Option<TlsKeys>,
     on_event: Box<dyn Fn(PeerEvent)>,
 }
 
-struct Link {
-    to: Address,
+struct OutgoingPeer {
+    to: CoreAddress,
     lane: Lane,
-    outbox: Outbox,
-    stream: RefCell<Option<Stream>>, // while it is connected
-    sending: Cell<Sending>,
+    send_queue: SendQueue,
+    stream: RefCell<Option<SharedStream>>, // while it is connected
+    sending: Cell<SendState>,
 }
 
 /// What the last look has found of a link's bytes. An idle link costs no system call.
 #[derive(Clone, Copy)]
-enum Sending {
+enum SendState {
     Idle,
     Begun,
     Unacknowledged { since: Instant },
 }
 
-impl Link {
+impl OutgoingPeer {
     fn state(&self) -> Option<TcpState> {
         self.stream.borrow().as_ref()?.state()
     }
 
-    /// Whether packets have been on their way for `STALL_TIME` without any acknowledgement.
-    fn look_for_stall(&self, now: Instant) -> bool {
+    /// Whether packets have been on their way for `STALL_TIMEOUT` without any acknowledgement.
+    fn check_stall(&self, now: Instant) -> bool {
         let since = match self.sending.get() {
-            Sending::Idle => return false,
-            Sending::Begun => now,
-            Sending::Unacknowledged { since } => since,
+            SendState::Idle => return false,
+            SendState::Begun => now,
+            SendState::Unacknowledged { since } => since,
         };
         let state = self.state();
-        let Some(state) = state.filter(|state| matches!(state.backlog, Backlog::Network { .. })) else {
+        let Some(state) = state.filter(|state| matches!(state.backlog, TcpBacklog::Network { .. })) else {
             let has_more =
-                self.outbox.queued_frames() > 0 || state.is_some_and(|state| state.backlog == Backlog::Reader);
-            self.sending.set(if has_more { Sending::Begun } else { Sending::Idle });
+                self.send_queue.queued_frames() > 0 || state.is_some_and(|state| state.backlog == TcpBacklog::Reader);
+            self.sending.set(if has_more { SendState::Begun } else { SendState::Idle });
             return false;
         };
-        self.sending.set(Sending::Unacknowledged { since });
-        state.since_acknowledged.min(now - since) >= STALL_TIME + SLACK_ROUND_TRIPS * state.round_trip
+        self.sending.set(SendState::Unacknowledged { since });
+        state.since_acknowledged.min(now - since) >= STALL_TIMEOUT + SLACK_ROUND_TRIPS * state.round_trip
     }
 
     /// Whether it is connected, and has shown no sign of life for a while. One that waits for a busy reader is spared.
-    fn is_doubtful(&self) -> bool {
+    fn may_be_dead(&self) -> bool {
         self.state().is_some_and(|state| {
-            let lacks_credit = state.backlog == Backlog::None && self.outbox.queued_frames() > 0;
-            let waits_for_reader = lacks_credit || state.backlog == Backlog::Reader;
+            let lacks_credit = state.backlog == TcpBacklog::None && self.send_queue.queued_frames() > 0;
+            let waits_for_reader = lacks_credit || state.backlog == TcpBacklog::Reader;
             !waits_for_reader && state.since_acknowledged > ALIVE_TIME + SLACK_ROUND_TRIPS * state.round_trip
         })
     }
@@ -190,20 +191,20 @@ impl Link {
 
 impl Peers {
     /// Links from the shard that `identity` names, encrypted if there are `keys`. Their tasks call `on_event`, which may use these links.
-    pub fn new(identity: PeerIdentity, keys: Option<Keys>, on_event: impl Fn(PeerEvent) + 'static) -> Peers {
-        let inner = Inner {
+    pub fn new(identity: PeerIdentity, keys: Option<TlsKeys>, on_event: impl Fn(PeerEvent) + 'static) -> Peers {
+        let inner = PeersInner {
             identity: Cell::new(identity),
             addresses: RefCell::default(),
             advertised: RefCell::default(),
-            announced: Rc::new(Event::new()),
-            links: RefCell::default(),
-            small: RefCell::default(),
+            announced: Rc::new(Notify::new()),
+            connections: RefCell::default(),
+            small_packet_nodes: RefCell::default(),
             encoder: RefCell::new(Encoder::new()),
             stats: Cell::default(),
             keys,
             on_event: Box::new(on_event),
         };
-        Peers { inner: Rc::new(inner), tasks: Tasks::new(), look_at: Cell::new(Instant::now()) }
+        Peers { inner: Rc::new(inner), tasks: TaskSet::new(), next_stall_check: Cell::new(Instant::now()) }
     }
 
     /// Sets the address of `node`, "host:port". It is used from the next dial on. While dials fail, the first address that was set and
@@ -229,45 +230,51 @@ impl Peers {
 
     /// Opens a connection to the port for peers of `node` that is not a link, on behalf of `client`. It counts as one more connection of
     /// the listener that accepted the client. `None` if that is full, or the node cannot be reached.
-    pub async fn connect_for(&self, client: &RawStream, node: NodeId, patience: Duration) -> Option<Connection> {
+    pub async fn connect_for(&self, client: &RawStream, node: NodeId, timeout: Duration) -> Option<Connection> {
         let (slot, address) = (client.take_slot()?, self.inner.address_of(node)?);
-        let expected = self.inner.keys.as_ref().map(|keys| Expected::node(keys, node));
-        let connected = connect_with(&address, patience, expected.as_ref(), self.inner.packets_for(node)).await;
+        let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));
+        let connected = connect_with(&address, timeout, expected.as_ref(), self.inner.packets_for(node)).await;
         connected
             .inspect_err(|error| self.inner.on_failed_at(node, &address, error))
             .ok()
-            .map(|opened| opened.counted(slot))
+            .map(|opened| opened.with_slot(slot))
     }
 
     /// Queues a message, with its body if it has one, and dials if there is no connection. After `Full`,
-    /// `PeerEvent::Room` tells when to try again. `Closed` means that no address of that node is known, or that the
+    /// `PeerEvent::Writable` tells when to try again. `Closed` means that no address of that node is known, or that the
     /// links were stopped.
-    pub fn send(&self, to: Address, lane: Lane, message: &PeerMessage, body: Option<OutBody>) -> Result<(), SendError> {
+    pub fn send(
+        &self,
+        to: CoreAddress,
+        lane: Lane,
+        message: &PeerMessage,
+        body: Option<OutBody>,
+    ) -> Result<(), SendQueueError> {
         let inner = &self.inner;
         if inner.addresses.borrow().get(&to.node).is_none_or(|known| known.current().is_empty()) {
             inner.count(|stats| stats.refused_unknown += 1);
-            return Err(SendError::Closed);
+            return Err(SendQueueError::Closed);
         }
-        let link = self.link(to, lane);
-        if matches!(link.sending.get(), Sending::Idle) {
-            link.sending.set(Sending::Begun);
+        let peer = self.peer(to, lane);
+        if matches!(peer.sending.get(), SendState::Idle) {
+            peer.sending.set(SendState::Begun);
         }
         let source = inner.identity.get().source;
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
-        let sent = link.outbox.try_send(body, |out| {
+        let sent = peer.send_queue.try_send(body, |out| {
             encode_peer_message(&mut inner.encoder.borrow_mut(), source, to, message, body_bytes, out);
         });
         match sent {
             Ok(()) => inner.count(|stats| stats.taken += 1),
-            Err(SendError::Full) => inner.count(|stats| stats.refused_full += 1),
-            Err(SendError::Closed) => {}
+            Err(SendQueueError::Full) => inner.count(|stats| stats.refused_full += 1),
+            Err(SendQueueError::Closed) => {}
         }
         sent
     }
 
     /// Bytes queued for a link, bodies included.
-    pub fn queued_bytes(&self, to: Address, lane: Lane) -> u64 {
-        self.inner.links.borrow().get(&(to, lane)).map_or(0, |link| link.outbox.queued_bytes())
+    pub fn queued_bytes(&self, to: CoreAddress, lane: Lane) -> u64 {
+        self.inner.connections.borrow().get(&(to, lane)).map_or(0, |peer| peer.send_queue.queued_bytes())
     }
 
     /// Counts so far.
@@ -280,50 +287,50 @@ impl Peers {
     pub fn reset(&self, cluster: ClusterId, incarnation: Incarnation) {
         let identity = PeerIdentity { cluster, incarnation, ..self.inner.identity.get() };
         self.inner.identity.set(identity);
-        let links = self.inner.links.take();
-        links.values().for_each(|link| self.inner.abort(link));
+        let connections = self.inner.connections.take();
+        connections.values().for_each(|peer| self.inner.abort(peer));
     }
 
     /// Closes the links that carry bytes to `node`, and drops their queues. The next message dials again.
-    pub fn hang_up(&self, node: NodeId) {
-        self.close(|link| link.to.node == node && link.lane != Lane::Control);
+    pub fn close_data_lanes(&self, node: NodeId) {
+        self.close(|peer| peer.to.node == node && peer.lane != Lane::Control);
     }
 
     /// Closes the links whose packets get no acknowledgement. Call it often.
     pub fn close_stalled(&self) {
         let now = Instant::now();
-        if now >= self.look_at.get() {
-            self.look_at.set(now + STALL_LOOK);
-            self.close(|link| link.look_for_stall(now));
+        if now >= self.next_stall_check.get() {
+            self.next_stall_check.set(now + STALL_CHECK_INTERVAL);
+            self.close(|peer| peer.check_stall(now));
         }
     }
 
     /// Closes the links to `node` that a firewall may have forgotten: those without a recent acknowledgement.
-    pub fn renew(&self, node: NodeId) {
-        self.close(|link| link.to.node == node && link.is_doubtful());
+    pub fn close_if_dead(&self, node: NodeId) {
+        self.close(|peer| peer.to.node == node && peer.may_be_dead());
     }
 
     /// Closes all links to `node`. New ones use small packets, or the usual ones again.
     pub fn set_small_packets(&self, node: NodeId, is_small: bool) {
         if is_small {
-            self.inner.small.borrow_mut().insert(node);
+            self.inner.small_packet_nodes.borrow_mut().insert(node);
         } else {
-            self.inner.small.borrow_mut().remove(&node);
+            self.inner.small_packet_nodes.borrow_mut().remove(&node);
         }
-        self.close(|link| link.to.node == node);
+        self.close(|peer| peer.to.node == node);
     }
 
-    /// Tries which packets reach `node`, and reports `PeerEvent::PacketsTested`.
-    pub fn test_packets(&self, node: NodeId) {
-        let hello = self.inner.hello(Address { node, core: CoreId(0) }, Lane::Store);
+    /// Tries which packets reach `node`, and reports `PeerEvent::MtuProbed`.
+    pub fn probe_mtu(&self, node: NodeId) {
+        let hello = self.inner.hello(CoreAddress { node, core: CoreId(0) }, Lane::Store);
         let address = self.inner.address_of(node).unwrap_or_default();
-        let expected = self.inner.keys.as_ref().map(|keys| Expected::node(keys, node));
+        let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));
         let inner = Rc::downgrade(&self.inner);
         self.tasks.spawn("packets", async move {
             let large_ones_pass = packets::large_ones_pass(&address, &hello, expected.as_ref()).await;
             tracing::debug!(%node, ?large_ones_pass, "tested packets");
             if let Some(inner) = inner.upgrade() {
-                (inner.on_event)(PeerEvent::PacketsTested { node, large_ones_pass });
+                (inner.on_event)(PeerEvent::MtuProbed { node, large_ones_pass });
             }
         });
     }
@@ -331,70 +338,70 @@ impl Peers {
     /// Closes all links and ends their tasks. After that nothing is sent.
     pub async fn stop(&self) {
         self.inner.addresses.borrow_mut().clear();
-        let links = self.inner.links.take();
-        for link in links.into_values() {
-            link.outbox.abort();
+        let connections = self.inner.connections.take();
+        for peer in connections.into_values() {
+            peer.send_queue.abort();
         }
         self.tasks.stop().await;
     }
 
-    fn close(&self, is_meant: impl Fn(&Link) -> bool) {
-        let links = Vec::from_iter(self.inner.links.borrow_mut().extract_if(|_, link| is_meant(link)));
-        for ((to, lane), link) in links {
-            let unfinished = link.state().filter(|state| state.backlog != Backlog::None);
+    fn close(&self, should_close: impl Fn(&OutgoingPeer) -> bool) {
+        let connections = Vec::from_iter(self.inner.connections.borrow_mut().extract_if(|_, peer| should_close(peer)));
+        for ((to, lane), peer) in connections {
+            let unfinished = peer.state().filter(|state| state.backlog != TcpBacklog::None);
             if let Some(state) = unfinished {
                 tracing::debug!(%to, ?lane, ?state, "closed a link with bytes on their way");
-                link.stream.borrow().iter().for_each(Stream::reset_on_close);
+                peer.stream.borrow().iter().for_each(SharedStream::reset_on_close);
             }
-            self.inner.abort(&link);
-            (self.inner.on_event)(PeerEvent::Room { to, lane });
-            if unfinished.is_some_and(|state| state.backlog == Backlog::Network { has_timed_out: true }) {
+            self.inner.abort(&peer);
+            (self.inner.on_event)(PeerEvent::Writable { to, lane });
+            if unfinished.is_some_and(|state| state.backlog == TcpBacklog::Network { has_timed_out: true }) {
                 (self.inner.on_event)(PeerEvent::Stalled { node: to.node });
             }
         }
     }
 
-    fn link(&self, to: Address, lane: Lane) -> Rc<Link> {
-        if let Some(link) = self.inner.links.borrow().get(&(to, lane)) {
-            return Rc::clone(link);
+    fn peer(&self, to: CoreAddress, lane: Lane) -> Rc<OutgoingPeer> {
+        if let Some(peer) = self.inner.connections.borrow().get(&(to, lane)) {
+            return Rc::clone(peer);
         }
         let limits = match lane {
-            Lane::Control => OutboxLimits::CONTROL,
-            Lane::Store | Lane::Fetch => OutboxLimits::CHUNKS,
+            Lane::Control => SendQueueLimits::CONTROL,
+            Lane::Store | Lane::Fetch => SendQueueLimits::CHUNKS,
         };
-        let link = Rc::new(Link {
+        let peer = Rc::new(OutgoingPeer {
             to,
             lane,
-            outbox: Outbox::new(limits),
+            send_queue: SendQueue::new(limits),
             stream: RefCell::default(),
-            sending: Cell::new(Sending::Idle),
+            sending: Cell::new(SendState::Idle),
         });
         let inner = Rc::downgrade(&self.inner);
-        link.outbox.on_room(move |_| {
+        peer.send_queue.on_writable(move |_| {
             if let Some(inner) = inner.upgrade() {
-                (inner.on_event)(PeerEvent::Room { to, lane });
+                (inner.on_event)(PeerEvent::Writable { to, lane });
             }
         });
-        self.inner.links.borrow_mut().insert((to, lane), Rc::clone(&link));
-        self.tasks.spawn("link", keep(Rc::downgrade(&self.inner), Rc::clone(&link)));
-        link
+        self.inner.connections.borrow_mut().insert((to, lane), Rc::clone(&peer));
+        self.tasks.spawn("link", maintain_connection(Rc::downgrade(&self.inner), Rc::clone(&peer)));
+        peer
     }
 }
 
-impl Inner {
+impl PeersInner {
     fn count(&self, change: impl FnOnce(&mut PeerStats)) {
         let mut stats = self.stats.get();
         change(&mut stats);
         self.stats.set(stats);
     }
 
-    fn abort(&self, link: &Link) {
-        let dropped = link.outbox.queued_frames();
-        link.outbox.abort();
+    fn abort(&self, peer: &OutgoingPeer) {
+        let dropped = peer.send_queue.queued_frames();
+        peer.send_queue.abort();
         self.count(|stats| stats.dropped += dropped as u64);
     }
 
-    fn hello(&self, target: Address, lane: Lane) -> PeerHello {
+    fn hello(&self, target: CoreAddress, lane: Lane) -> PeerHello {
         let identity = self.identity.get();
         PeerHello {
             version_min: PROTOCOL_VERSION_MIN,
@@ -402,7 +409,7 @@ impl Inner {
             cluster: identity.cluster,
             source: identity.source,
             incarnation: identity.incarnation,
-            start: identity.start,
+            boot_id: identity.boot_id,
             target,
             lane,
             address: match self.advertised.borrow().as_str() {
@@ -412,8 +419,8 @@ impl Inner {
         }
     }
 
-    fn packets_for(&self, node: NodeId) -> Packets {
-        if self.small.borrow().contains(&node) { Packets::Small } else { Packets::Large }
+    fn packets_for(&self, node: NodeId) -> PacketSize {
+        if self.small_packet_nodes.borrow().contains(&node) { PacketSize::Small } else { PacketSize::Large }
     }
 
     fn address_of(&self, node: NodeId) -> Option<String> {
@@ -436,14 +443,14 @@ impl Inner {
         }
     }
 
-    fn on_dial_failed(&self, link: &Link, error: DialError) {
-        let dropped = link.outbox.drop_queued() as u64;
+    fn on_dial_failed(&self, peer: &OutgoingPeer, error: DialError) {
+        let dropped = peer.send_queue.drop_queued() as u64;
         self.count(|stats| {
             stats.dials_failed += 1;
             stats.dropped += dropped;
         });
-        let node = link.to.node;
-        tracing::debug!(to = %link.to, lane = ?link.lane, dropped, %error, "cannot open a link");
+        let node = peer.to.node;
+        tracing::debug!(to = %peer.to, lane = ?peer.lane, dropped, %error, "cannot open a link");
         if error.is_stalled() {
             (self.on_event)(PeerEvent::Stalled { node });
         }
@@ -455,15 +462,15 @@ impl Inner {
         });
     }
 
-    fn on_end(&self, link: &Link, end: &ConnectionEnd) {
-        let dropped = link.outbox.drop_queued() as u64;
+    fn on_end(&self, peer: &OutgoingPeer, end: &ConnectionEnd) {
+        let dropped = peer.send_queue.drop_queued() as u64;
         self.count(|stats| stats.dropped += dropped);
-        tracing::debug!(to = %link.to, lane = ?link.lane, dropped, ?end, "a link ended");
+        tracing::debug!(to = %peer.to, lane = ?peer.lane, dropped, ?end, "a link ended");
     }
 }
 
 /// Dials, carries the link's frames, and dials again, until the link is closed.
-async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
+async fn maintain_connection(inner: Weak<PeersInner>, peer: Rc<OutgoingPeer>) {
     let mut pause = Duration::ZERO;
     let mut was_connected = false;
     loop {
@@ -473,16 +480,16 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
         }
         if !was_connected {
             // Dial only for a message. After a lost connection dial at once, to see whether the node is still there.
-            link.outbox.wanted().await;
+            peer.send_queue.wait_for_frame().await;
         }
-        if link.outbox.is_closed() {
+        if peer.send_queue.is_closed() {
             return;
         }
         let Some(inner_now) = inner.upgrade() else { return };
-        let hello = inner_now.hello(link.to, link.lane);
-        let packets = inner_now.packets_for(link.to.node);
-        let address = inner_now.address_of(link.to.node);
-        let expected = inner_now.keys.as_ref().map(|keys| Expected::node(keys, link.to.node));
+        let hello = inner_now.hello(peer.to, peer.lane);
+        let packets = inner_now.packets_for(peer.to.node);
+        let address = inner_now.address_of(peer.to.node);
+        let expected = inner_now.keys.as_ref().map(|keys| ExpectedPeer::node(keys, peer.to.node));
         // Do not keep the links alive while waiting: their owner may drop them.
         drop(inner_now);
         let Some(address) = address else { return };
@@ -490,36 +497,36 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
         let Some(inner_now) = inner.upgrade() else { return };
         match opened {
             // Its successor may be connected by now.
-            _ if link.outbox.is_closed() => return,
+            _ if peer.send_queue.is_closed() => return,
             Err(error) => {
                 was_connected = false;
                 pause = (pause * 2).clamp(REDIAL_PAUSE_MIN, REDIAL_PAUSE_MAX);
-                inner_now.on_failed_at(link.to.node, &address, &error);
-                inner_now.on_dial_failed(&link, error);
+                inner_now.on_failed_at(peer.to.node, &address, &error);
+                inner_now.on_dial_failed(&peer, error);
             }
             Ok(opened) => {
                 (was_connected, pause) = (true, Duration::ZERO);
-                if let Some(known) = inner_now.addresses.borrow_mut().get_mut(&link.to.node) {
+                if let Some(known) = inner_now.addresses.borrow_mut().get_mut(&peer.to.node) {
                     known.on_reached(&address);
                 }
                 let announced = Rc::clone(&inner_now.announced);
                 inner_now.count(|stats| stats.connected += 1);
-                (inner_now.on_event)(PeerEvent::Connected { to: link.to, lane: link.lane });
+                (inner_now.on_event)(PeerEvent::Connected { to: peer.to, lane: peer.lane });
                 drop(inner_now);
                 let begun = Instant::now();
-                let is_wrong = |inner: Rc<Inner>| {
-                    inner.addresses.borrow().get(&link.to.node).is_some_and(|known| known.rules_out(&address))
+                let is_wrong = |inner: Rc<PeersInner>| {
+                    inner.addresses.borrow().get(&peer.to.node).is_some_and(|known| known.rules_out(&address))
                 };
                 let moved = announced.until(|| inner.upgrade().is_some_and(is_wrong).then_some(ReadError::Closed));
-                let pulse = PeerEvent::Pulse { to: link.to, lane: link.lane };
-                let on_pulse = || inner.upgrade().into_iter().for_each(|inner| (inner.on_event)(pulse.clone()));
-                let end = carry(opened, &link, moved, on_pulse).await;
+                let keepalive = PeerEvent::Keepalive { to: peer.to, lane: peer.lane };
+                let on_keepalive = || inner.upgrade().into_iter().for_each(|inner| (inner.on_event)(keepalive.clone()));
+                let end = serve_connection(opened, &peer, moved, on_keepalive).await;
                 if begun.elapsed() < REDIAL_PAUSE_MAX {
                     // Do not dial in a tight loop if the other end welcomes and closes at once.
                     pause = REDIAL_PAUSE_MIN;
                 }
                 if let Some(inner_now) = inner.upgrade() {
-                    inner_now.on_end(&link, &end);
+                    inner_now.on_end(&peer, &end);
                 }
             }
         }
@@ -527,33 +534,40 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
 }
 
 /// Ends with the connection, or when the node has `moved`.
-async fn carry(
-    opened: Opened,
-    link: &Link,
+async fn serve_connection(
+    opened: DialedConnection,
+    peer: &OutgoingPeer,
     moved: impl Future<Output = ReadError>,
-    on_pulse: impl Fn(),
+    on_keepalive: impl Fn(),
 ) -> ConnectionEnd {
-    let Opened { connection, mut reader, credit } = opened;
-    let (stream, outbox) = (connection.stream(), &link.outbox);
-    link.stream.replace(Some(stream.clone()));
-    outbox.restart(credit);
-    let end = connection.carry(outbox, or(hear_credit(&mut reader, outbox, credit, on_pulse), moved)).await;
-    link.stream.take();
+    let DialedConnection { connection, mut reader, credit } = opened;
+    let (stream, send_queue) = (connection.stream(), &peer.send_queue);
+    peer.stream.replace(Some(stream.clone()));
+    send_queue.restart(credit);
+    let end = connection
+        .serve_keeping_queue(send_queue, or(receive_credit(&mut reader, send_queue, credit, on_keepalive), moved))
+        .await;
+    peer.stream.take();
     end
 }
 
 /// Applies the credit that the listener grants, until the link ends.
-async fn hear_credit(reader: &mut FrameReader, outbox: &Outbox, mut credit: u64, on_pulse: impl Fn()) -> ReadError {
+async fn receive_credit(
+    reader: &mut FrameReader,
+    send_queue: &SendQueue,
+    mut credit: u64,
+    on_keepalive: impl Fn(),
+) -> ReadError {
     loop {
         let frame = match reader.next(&FreshBuffers).await {
             Ok(frame) => frame,
             Err(error) => return error,
         };
-        match decode_link_credit(&frame.header, frame.meta) {
-            Ok(grant) if grant.credit <= credit => on_pulse(),
+        match decode_credit_update(&frame.header, frame.meta) {
+            Ok(grant) if grant.credit <= credit => on_keepalive(),
             Ok(grant) => {
                 credit = grant.credit;
-                outbox.limit_credit(credit);
+                send_queue.limit_credit(credit);
             }
             Err(error) => return error.into(),
         }

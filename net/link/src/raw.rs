@@ -5,22 +5,22 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::breaths::Busy;
+use crate::breaths::YieldBudget;
 use crate::limits::ENCRYPTED_BYTES_MAX;
-use crate::local::within;
-use crate::slots::{Slot, Slots};
-use crate::stream::Stream;
+use crate::local::with_timeout;
+use crate::slots::{ConnectionLimit, ConnectionPermit};
+use crate::stream::SharedStream;
 
 /// A second handle of a connection. Whoever reads or writes with it must be the only one to do so.
 pub struct RawStream {
-    pub(crate) stream: Stream,
-    pub(crate) slots: Option<Arc<Slots>>,
+    pub(crate) stream: SharedStream,
+    pub(crate) slots: Option<Arc<ConnectionLimit>>,
 }
 
 impl RawStream {
-    /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for `patience`.
-    pub async fn pour_into(&self, target: &RawStream, patience: Duration) -> io::Result<()> {
-        let (mut buffer, mut busy) = (vec![0; ENCRYPTED_BYTES_MAX], Busy::default());
+    /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for `timeout`.
+    pub async fn copy_to(&self, target: &RawStream, timeout: Duration) -> io::Result<()> {
+        let (mut buffer, mut yield_budget) = (vec![0; ENCRYPTED_BYTES_MAX], YieldBudget::default());
         loop {
             let read = self.stream.read(&mut buffer).await?;
             if read == 0 {
@@ -29,15 +29,15 @@ impl RawStream {
             let mut rest = &buffer[..read];
             while !rest.is_empty() {
                 let write = poll_fn(|context| target.stream.poll_write(context, &[IoSlice::new(rest)]));
-                rest = &rest[within(patience, write).await.ok_or(io::ErrorKind::TimedOut)??..];
+                rest = &rest[with_timeout(timeout, write).await.ok_or(io::ErrorKind::TimedOut)??..];
             }
-            busy.add(read);
-            busy.breathe_if_due(1).await;
+            yield_budget.add(read);
+            yield_budget.yield_if_due(1).await;
         }
     }
 
     /// Counts one more connection at the listener that accepted this one. `None` if that is full.
-    pub(crate) fn take_slot(&self) -> Option<Slot> {
+    pub(crate) fn take_slot(&self) -> Option<ConnectionPermit> {
         self.slots.as_ref()?.take()
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::codec::DecodeError;
 use proto::frame::{BodyMismatch, FrameError};
-use proto::ids::Address;
+use proto::ids::CoreAddress;
 
 use crate::credit::CreditExceeded;
 
@@ -28,9 +28,9 @@ pub enum ReadError {
     #[error("a message from {from} to {to} came on a link between others", from = source_address, to = target_address)]
     Misrouted {
         /// From the header.
-        source_address: Address,
+        source_address: CoreAddress,
         /// From the header.
-        target_address: Address,
+        target_address: CoreAddress,
     },
     /// The body changed on its way.
     #[error(transparent)]

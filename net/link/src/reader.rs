@@ -16,15 +16,15 @@ use std::time::Duration;
 use futures_lite::future::poll_once;
 use glommio::allocate_dma_buffer_global;
 use glommio::io::DmaBuffer;
-use proto::checksum::Sums;
-use proto::frame::{BodyMismatch, FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept};
+use proto::checksum::ChunkChecksums;
+use proto::frame::{BodyMismatch, BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
-use crate::arrival::Arrival;
+use crate::arrival::TimedReader;
 use crate::credit::{CreditGuard, CreditMeter};
 use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
 pub use crate::read_error::ReadError;
-use crate::stream::Stream;
+use crate::stream::SharedStream;
 
 /// Provides the buffers into which bodies are received.
 pub trait BufferSource {
@@ -39,10 +39,10 @@ pub trait BufferSource {
     fn on_slow(&self, _header: &FrameHeader, _meta: &[u8], _buffer: &mut Self::Buffer) {}
 
     /// The connection ended in the middle of a body. `buffer` has its beginning.
-    fn on_cut(&self, _kept: Kept, _buffer: Self::Buffer) {}
+    fn on_interrupted(&self, _prefix: BodyPrefix, _buffer: Self::Buffer) {}
 
-    /// The buffer of `on_cut`, if the other end was told of it.
-    fn take_kept(&self, _kept: Kept) -> Option<Self::Buffer> {
+    /// The buffer of `on_interrupted`, if the other end was told of it.
+    fn take_partial(&self, _prefix: BodyPrefix) -> Option<Self::Buffer> {
         None
     }
 }
@@ -79,7 +79,7 @@ pub struct ReceivedBody<B> {
 }
 
 /// One frame. Its meta is valid until the next frame is read.
-pub struct Frame<'a, B> {
+pub struct ReceivedFrame<'a, B> {
     /// The checked header; `header.kind()` tells which message it is.
     pub header: FrameHeader,
     /// The meta. Its checksum is checked when it is decoded.
@@ -101,7 +101,7 @@ pub struct ReadStats {
 
 /// Reads the frames of one connection.
 pub struct FrameReader {
-    input: Arrival,
+    input: TimedReader,
     limits: FrameLimits,
     meter: Option<CreditMeter>,
     ahead: Box<[u8]>,
@@ -113,9 +113,9 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    pub(crate) fn new(stream: Stream, limits: FrameLimits) -> FrameReader {
+    pub(crate) fn new(stream: SharedStream, limits: FrameLimits) -> FrameReader {
         FrameReader {
-            input: Arrival::new(stream),
+            input: TimedReader::new(stream),
             limits,
             meter: None,
             ahead: vec![0; READ_AHEAD_BYTES].into_boxed_slice(),
@@ -139,10 +139,10 @@ impl FrameReader {
         self
     }
 
-    /// While frames are slow to arrive, or one follows the other without a pause, calls `on_pulse` every `PULSE_INTERVAL` with the
+    /// While frames are slow to arrive, or one follows the other without a pause, calls `on_keepalive` every `READER_KEEPALIVE_INTERVAL` with the
     /// bytes that arrived, if any did.
-    pub fn with_pulse(mut self, on_pulse: impl Fn(u64) + 'static) -> FrameReader {
-        self.input.on_pulse = Some(Box::new(on_pulse));
+    pub fn with_keepalive(mut self, on_keepalive: impl Fn(u64) + 'static) -> FrameReader {
+        self.input.on_keepalive = Some(Box::new(on_keepalive));
         self
     }
 
@@ -154,7 +154,7 @@ impl FrameReader {
     /// Reads the next frame. Waits for its first byte without a time limit.
     ///
     /// If the returned future is dropped before it is done, bytes may be lost: then drop the connection, too.
-    pub async fn next<S: BufferSource>(&mut self, buffers: &S) -> Result<Frame<'_, S::Buffer>, ReadError> {
+    pub async fn next<S: BufferSource>(&mut self, buffers: &S) -> Result<ReceivedFrame<'_, S::Buffer>, ReadError> {
         self.input.is_inside_frame = self.tail > self.head;
         self.fill(FRAME_HEADER_BYTES).await?;
         let bytes = self.ahead[self.head..].first_chunk().expect("fill read a whole header");
@@ -174,7 +174,7 @@ impl FrameReader {
             }
         };
         self.stats.frames += 1;
-        Ok(Frame { header, meta: self.meta_of(&header, meta_at), body })
+        Ok(ReceivedFrame { header, meta: self.meta_of(&header, meta_at), body })
     }
 
     /// The meta that `take_meta` took.
@@ -227,8 +227,8 @@ impl FrameReader {
 
     /// The buffer for a body: a new one, or the one that has its beginning.
     async fn buffer_for<S: BufferSource>(&mut self, header: &FrameHeader, source: &S) -> Result<S::Buffer, ReadError> {
-        if let Some(kept) = header.omitted() {
-            return source.take_kept(kept).ok_or_else(|| header.omits_too_much().into());
+        if let Some(prefix) = header.omitted() {
+            return source.take_partial(prefix).ok_or_else(|| header.omission_error().into());
         }
         let mut taking = pin!(source.take(header.body_bytes()));
         if let Some(buffer) = poll_once(&mut taking).await {
@@ -244,14 +244,14 @@ impl FrameReader {
         source: &S,
         credit: Option<CreditGuard>,
     ) -> Result<ReceivedBody<S::Buffer>, ReadError> {
-        let (length, omitted) = (header.body_bytes(), header.omitted().map_or(0, |kept| kept.bytes as usize));
+        let (length, omitted) = (header.body_bytes(), header.omitted().map_or(0, |prefix| prefix.bytes as usize));
         let buffer = Some(self.buffer_for(header, source).await?);
         let copied = (length - omitted).min(self.tail - self.head);
-        let mut body = Arriving { source, header, buffer, filled: omitted + copied };
+        let mut body = IncompleteBody { source, header, buffer, filled: omitted + copied };
         let payload = &mut body.buffer().as_mut()[CHUNK_HEADER_BYTES..][..length];
         payload[omitted..omitted + copied].copy_from_slice(&self.ahead[self.head..self.head + copied]);
         self.head += copied;
-        let mut sums = Sums::new();
+        let mut sums = ChunkChecksums::new();
         sums.update(&payload[..omitted + copied]);
         let mut is_slow = false;
         while body.filled < length {
@@ -278,23 +278,23 @@ impl FrameReader {
 }
 
 /// A body that is arriving. If it is dropped before it is complete, its source gets what arrived.
-struct Arriving<'a, S: BufferSource> {
+struct IncompleteBody<'a, S: BufferSource> {
     source: &'a S,
     header: &'a FrameHeader,
     buffer: Option<S::Buffer>, // until the body is complete
     filled: usize,
 }
 
-impl<S: BufferSource> Arriving<'_, S> {
+impl<S: BufferSource> IncompleteBody<'_, S> {
     fn buffer(&mut self) -> &mut S::Buffer {
         self.buffer.as_mut().expect("it is only taken at the end")
     }
 }
 
-impl<S: BufferSource> Drop for Arriving<'_, S> {
+impl<S: BufferSource> Drop for IncompleteBody<'_, S> {
     fn drop(&mut self) {
-        if let (Some(buffer), Some(kept)) = (self.buffer.take(), self.header.kept(self.filled)) {
-            self.source.on_cut(kept, buffer);
+        if let (Some(buffer), Some(prefix)) = (self.buffer.take(), self.header.body_prefix(self.filled)) {
+            self.source.on_interrupted(prefix, buffer);
         }
     }
 }

@@ -7,35 +7,35 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use glommio::io::PollableFd;
 use proto::ids::NodeId;
-use proto::tunnel::{ANY_NODE, Awaits, Tunnel, name_of_node};
+use proto::tunnel::{ANY_NODE, HandshakeState, TlsConnection, node_name};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 
 /// What a node encrypts its connections with. Clones share it. It may be replaced at any time, for connections that begin later.
 #[derive(Clone, Debug)]
-pub struct Keys {
-    pair: Arc<RwLock<KeyPair>>,
+pub struct TlsKeys {
+    configs: Arc<RwLock<TlsConfigs>>,
     distrusted: Arc<AtomicU64>,
 }
 
-/// The two sides of `Keys`.
+/// The two sides of `TlsKeys`.
 #[derive(Clone, Debug)]
-pub struct KeyPair {
+pub struct TlsConfigs {
     /// For connections that others open.
     pub server: Arc<ServerConfig>,
     /// For connections to other nodes.
     pub client: Arc<ClientConfig>,
 }
 
-impl Keys {
+impl TlsKeys {
     /// Begins with this pair.
-    pub fn new(pair: KeyPair) -> Keys {
-        Keys { pair: Arc::new(RwLock::new(pair)), distrusted: Arc::default() }
+    pub fn new(configs: TlsConfigs) -> TlsKeys {
+        TlsKeys { configs: Arc::new(RwLock::new(configs)), distrusted: Arc::default() }
     }
 
     /// From now on, new connections use this pair.
-    pub fn replace(&self, pair: KeyPair) {
-        *self.pair.write().unwrap_or_else(PoisonError::into_inner) = pair;
+    pub fn replace(&self, configs: TlsConfigs) {
+        *self.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
     }
 
     /// The pair no longer trusts an authority that an earlier one did.
@@ -49,46 +49,46 @@ impl Keys {
     }
 
     /// The pair of now.
-    pub fn pair(&self) -> KeyPair {
-        self.pair.read().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn configs(&self) -> TlsConfigs {
+        self.configs.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 /// Who must answer at an address, and how this end shows who it is.
 #[derive(Clone, Debug)]
-pub struct Expected {
+pub struct ExpectedPeer {
     /// The keys of this end.
     pub config: Arc<ClientConfig>,
     /// The name in the certificate of the other end.
     pub name: ServerName<'static>,
 }
 
-impl Expected {
+impl ExpectedPeer {
     /// Any node of the cluster that `config` trusts.
-    pub fn any_node(config: Arc<ClientConfig>) -> Expected {
-        Expected { config, name: ServerName::try_from(ANY_NODE).expect("a constant") }
+    pub fn any_node(config: Arc<ClientConfig>) -> ExpectedPeer {
+        ExpectedPeer { config, name: ServerName::try_from(ANY_NODE).expect("a constant") }
     }
 
     /// This node of the same cluster.
-    pub fn node(keys: &Keys, node: NodeId) -> Expected {
-        let name = ServerName::try_from(name_of_node(node)).expect("a word and a number make a name");
-        Expected { config: keys.pair().client, name }
+    pub fn node(keys: &TlsKeys, node: NodeId) -> ExpectedPeer {
+        let name = ServerName::try_from(node_name(node)).expect("a word and a number make a name");
+        ExpectedPeer { config: keys.configs().client, name }
     }
 }
 
 /// A socket that no core has adopted yet.
-pub(crate) struct Socket {
+pub(crate) struct HandshakeSocket {
     socket: PollableFd<TcpStream>,
-    tunnel: Option<Box<Tunnel>>,
+    tls: Option<Box<TlsConnection>>,
 }
 
-impl Socket {
-    pub(crate) fn new(socket: PollableFd<TcpStream>) -> Socket {
-        Socket { socket, tunnel: None }
+impl HandshakeSocket {
+    pub(crate) fn new(socket: PollableFd<TcpStream>) -> HandshakeSocket {
+        HandshakeSocket { socket, tls: None }
     }
 
     /// The other end connected. It encrypts if it likes, and if this end has keys.
-    pub(crate) async fn welcome(&mut self, keys: Option<&Keys>) -> io::Result<()> {
+    pub(crate) async fn accept_tls(&mut self, keys: Option<&TlsKeys>) -> io::Result<()> {
         let mut first = [0];
         let peeked = loop {
             match self.socket.get_ref().peek(&mut first) {
@@ -98,57 +98,57 @@ impl Socket {
             }
         };
         match keys {
-            Some(keys) if peeked > 0 && Tunnel::begins_with(first[0]) => {
-                self.shake_hands(Tunnel::from(keys.pair().server)?).await
+            Some(keys) if peeked > 0 && TlsConnection::begins_with(first[0]) => {
+                self.handshake(TlsConnection::server(keys.configs().server)?).await
             }
             _ => Ok(()),
         }
     }
 
     /// This end connected.
-    pub(crate) async fn expect(&mut self, expected: Expected) -> io::Result<()> {
-        self.shake_hands(Tunnel::to(expected.config, expected.name)?).await
+    pub(crate) async fn connect_tls(&mut self, expected: ExpectedPeer) -> io::Result<()> {
+        self.handshake(TlsConnection::client(expected.config, expected.name)?).await
     }
 
-    async fn shake_hands(&mut self, tunnel: Tunnel) -> io::Result<()> {
-        let mut tunnel = Box::new(tunnel);
+    async fn handshake(&mut self, tls: TlsConnection) -> io::Result<()> {
+        let mut tls = Box::new(tls);
         loop {
-            let awaits = tunnel.shake_hands();
+            let awaits = tls.handshake();
             // Also after an error: the other end is told why.
-            let sent = self.send(&mut tunnel).await;
+            let sent = self.send(&mut tls).await;
             let awaits = awaits?;
             sent?;
             match awaits {
-                Awaits::Nothing => break,
-                Awaits::Sending => {}
-                Awaits::Receiving => {
-                    let received = self.receive(tunnel.room()).await?;
+                HandshakeState::Done => break,
+                HandshakeState::Sending => {}
+                HandshakeState::Receiving => {
+                    let received = self.receive(tls.receive_buffer()).await?;
                     if received == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
-                    tunnel.fill(received);
+                    tls.on_received(received);
                 }
             }
         }
-        self.tunnel = Some(tunnel);
+        self.tls = Some(tls);
         Ok(())
     }
 
     /// Reads some bytes. 0 means that the other end has closed.
     pub(crate) async fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let Some(mut tunnel) = self.tunnel.take() else { return self.receive(into).await };
+        let Some(mut tls) = self.tls.take() else { return self.receive(into).await };
         let read = loop {
-            let read = tunnel.read(into)?;
+            let read = tls.read(into)?;
             if read > 0 {
                 break read;
             }
-            let received = self.receive(tunnel.room()).await?;
+            let received = self.receive(tls.receive_buffer()).await?;
             if received == 0 {
                 break 0;
             }
-            tunnel.fill(received);
+            tls.on_received(received);
         };
-        self.tunnel = Some(tunnel);
+        self.tls = Some(tls);
         Ok(read)
     }
 
@@ -162,10 +162,10 @@ impl Socket {
         }
     }
 
-    async fn send(&self, tunnel: &mut Tunnel) -> io::Result<()> {
-        while !tunnel.to_send().is_empty() {
-            match self.socket.get_ref().write(tunnel.to_send()) {
-                Ok(sent) => tunnel.sent(sent),
+    async fn send(&self, tls: &mut TlsConnection) -> io::Result<()> {
+        while !tls.pending_output().is_empty() {
+            match self.socket.get_ref().write(tls.pending_output()) {
+                Ok(sent) => tls.on_sent(sent),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.socket.writable().await?,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -175,7 +175,7 @@ impl Socket {
     }
 
     /// The socket without its executor, and what decrypts it.
-    pub(crate) fn into_parts(self) -> (TcpStream, Option<Box<Tunnel>>) {
-        (self.socket.into_inner(), self.tunnel)
+    pub(crate) fn into_parts(self) -> (TcpStream, Option<Box<TlsConnection>>) {
+        (self.socket.into_inner(), self.tls)
     }
 }

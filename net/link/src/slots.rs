@@ -3,26 +3,26 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-pub(crate) struct Slots {
+pub(crate) struct ConnectionLimit {
     pub(crate) taken: AtomicUsize,
     pub(crate) max: usize,
 }
 
-impl Slots {
-    pub(crate) fn take(self: &Arc<Slots>) -> Option<Slot> {
+impl ConnectionLimit {
+    pub(crate) fn take(self: &Arc<ConnectionLimit>) -> Option<ConnectionPermit> {
         let taken = self.taken.fetch_add(1, Ordering::Relaxed);
-        let slot = Slot { slots: Arc::clone(self) };
+        let slot = ConnectionPermit { limit: Arc::clone(self) };
         (taken < self.max).then_some(slot)
     }
 }
 
 /// One counted connection. It is dropped together with the connection, on any core.
-pub(crate) struct Slot {
-    pub(crate) slots: Arc<Slots>,
+pub(crate) struct ConnectionPermit {
+    pub(crate) limit: Arc<ConnectionLimit>,
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.slots.taken.fetch_sub(1, Ordering::Relaxed);
+        self.limit.taken.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -14,40 +14,40 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_lite::{AsyncRead, AsyncWrite};
 use glommio::net::TcpStream;
-use proto::tunnel::Tunnel;
+use proto::tunnel::TlsConnection;
 use socket2::{Socket, TcpKeepalive};
 
 use crate::limits::{
-    CALL_BYTES_MAX, ENCRYPTED_BYTES_MAX, FAST_AFTER_BYTES, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, WRITE_TIMEOUT,
+    CALL_BYTES_MAX, ENCRYPTED_BYTES_MAX, FAST_AFTER_BYTES, TCP_KEEPALIVE_IDLE, TCP_KEEPALIVE_INTERVAL, WRITE_TIMEOUT,
 };
 use crate::tcp_state::{self, TcpState};
 use crate::traffic;
 
 /// The connection, shared by its reader and its writer.
 #[derive(Clone)]
-pub(crate) struct Stream {
+pub(crate) struct SharedStream {
     tcp: Rc<RefCell<TcpStream>>,
-    secure: Option<Rc<RefCell<Secure>>>,
+    secure: Option<Rc<RefCell<TlsState>>>,
     received: Cell<u64>, // bytes that this clone took from the socket
     pub(crate) is_from_node: bool,
 }
 
 /// An encrypted connection.
-struct Secure {
-    tunnel: Box<Tunnel>,
+struct TlsState {
+    tls: Box<TlsConnection>,
     taken: usize,     // bytes of the writer that are encrypted and not yet sent whole
     unblocked: usize, // bytes sent since the socket was last full
 }
 
-impl Stream {
+impl SharedStream {
     /// Moves a connected socket into this core's executor.
-    pub(crate) fn adopt(descriptor: OwnedFd, tunnel: Option<Box<Tunnel>>) -> io::Result<Stream> {
+    pub(crate) fn adopt(descriptor: OwnedFd, tls: Option<Box<TlsConnection>>) -> io::Result<SharedStream> {
         let socket = Socket::from(descriptor);
         if !socket.local_addr()?.is_unix() {
             set_options(&socket)?;
         }
-        let secure = tunnel.map(|tunnel| Rc::new(RefCell::new(Secure { tunnel, taken: 0, unblocked: 0 })));
-        Ok(Stream {
+        let secure = tls.map(|tls| Rc::new(RefCell::new(TlsState { tls, taken: 0, unblocked: 0 })));
+        Ok(SharedStream {
             tcp: Rc::new(RefCell::new(TcpStream::from(socket))),
             secure,
             received: Cell::new(0),
@@ -58,15 +58,15 @@ impl Stream {
     /// Reads some bytes. 0 means that the other end has closed, or that `into` is empty.
     pub(crate) fn poll_read(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         let Some(secure) = &self.secure else { return self.poll_receive(context, into) };
-        let tunnel = &mut secure.borrow_mut().tunnel;
+        let tls = &mut secure.borrow_mut().tls;
         loop {
-            let read = tunnel.read(into)?;
+            let read = tls.read(into)?;
             if read > 0 || into.is_empty() {
                 return Poll::Ready(Ok(read));
             }
-            match ready!(self.poll_receive(context, tunnel.room()))? {
+            match ready!(self.poll_receive(context, tls.receive_buffer()))? {
                 0 => return Poll::Ready(Ok(0)),
-                received => tunnel.fill(received),
+                received => tls.on_received(received),
             }
         }
     }
@@ -85,7 +85,7 @@ impl Stream {
 
     /// After `Pending`: whether bytes have arrived that can only be decrypted together with further ones.
     pub(crate) fn is_inside_record(&self) -> bool {
-        self.secure.as_ref().is_some_and(|secure| secure.borrow().tunnel.is_inside_record())
+        self.secure.as_ref().is_some_and(|secure| secure.borrow().tls.is_inside_record())
     }
 
     /// Writes some bytes of `slices`. After `Pending` the next call must have the same bytes.
@@ -95,22 +95,23 @@ impl Stream {
             traffic::count_sent(sent);
             return Poll::Ready(Ok(sent));
         };
-        let Secure { tunnel, taken, unblocked } = &mut *secure.borrow_mut();
+        let TlsState { tls, taken, unblocked } = &mut *secure.borrow_mut();
         if *taken == 0 {
             let piece_bytes = if *unblocked >= FAST_AFTER_BYTES { CALL_BYTES_MAX } else { ENCRYPTED_BYTES_MAX };
             for slice in slices {
                 let now = slice.len().min(piece_bytes - *taken);
-                tunnel.write(&slice[..now])?;
+                tls.write(&slice[..now])?;
                 *taken += now;
             }
         }
-        while !tunnel.to_send().is_empty() {
-            let Poll::Ready(sent) = Pin::new(&mut *self.tcp.borrow_mut()).poll_write(context, tunnel.to_send())? else {
+        while !tls.pending_output().is_empty() {
+            let Poll::Ready(sent) = Pin::new(&mut *self.tcp.borrow_mut()).poll_write(context, tls.pending_output())?
+            else {
                 *unblocked = 0;
                 return Poll::Pending;
             };
             *unblocked = unblocked.saturating_add(sent);
-            tunnel.sent(sent);
+            tls.on_sent(sent);
             traffic::count_sent(sent);
         }
         Poll::Ready(Ok(std::mem::take(taken)))
@@ -123,7 +124,7 @@ impl Stream {
 
     /// `None` if it is no TCP connection.
     pub(crate) fn state(&self) -> Option<TcpState> {
-        TcpState::of(&*self.tcp.borrow()).ok()
+        TcpState::from_socket(&*self.tcp.borrow()).ok()
     }
 
     /// Has the kernel drop what is unsent at the end. Otherwise it would go on trying, on a line that may be full.
@@ -142,5 +143,5 @@ impl Stream {
 fn set_options(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL))
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_KEEPALIVE_IDLE).with_interval(TCP_KEEPALIVE_INTERVAL))
 }

@@ -11,7 +11,7 @@ use socket2::SockRef;
 /// The fields of `TCP_INFO` that show whether the peer acknowledges data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TcpState {
-    pub backlog: Backlog,
+    pub backlog: TcpBacklog,
     pub since_acknowledged: Duration,
     pub round_trip: Duration,
     /// The payload of a full packet.
@@ -20,7 +20,7 @@ pub(crate) struct TcpState {
 
 /// What the bytes in the kernel wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Backlog {
+pub(crate) enum TcpBacklog {
     /// All are acknowledged.
     None,
     /// The other end has no room for them.
@@ -30,7 +30,7 @@ pub(crate) enum Backlog {
 }
 
 impl TcpState {
-    pub(crate) fn of(socket: &impl AsRawFd) -> io::Result<TcpState> {
+    pub(crate) fn from_socket(socket: &impl AsRawFd) -> io::Result<TcpState> {
         // SAFETY: the struct has only integers, for which zero is valid.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
         let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
@@ -43,11 +43,11 @@ impl TcpState {
         }
         let has_unsent = info.tcpi_notsent_bytes > 0;
         let backlog = if info.tcpi_unacked > 0 || has_unsent && info.tcpi_snd_wnd >= info.tcpi_snd_mss {
-            Backlog::Network { has_timed_out: info.tcpi_retransmits > 0 || info.tcpi_probes > 0 }
+            TcpBacklog::Network { has_timed_out: info.tcpi_retransmits > 0 || info.tcpi_probes > 0 }
         } else if has_unsent {
-            Backlog::Reader
+            TcpBacklog::Reader
         } else {
-            Backlog::None
+            TcpBacklog::None
         };
         Ok(TcpState {
             backlog,

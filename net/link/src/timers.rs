@@ -15,7 +15,7 @@ use glommio::Task;
 use glommio::timer::Timer;
 
 thread_local! {
-    static OF_THREAD: RefCell<Weak<Timers>> = const { RefCell::new(Weak::new()) };
+    static THREAD_TIMERS: RefCell<Weak<Timers>> = const { RefCell::new(Weak::new()) };
 }
 
 /// It lives, and so does its task, as long as a deadline waits.
@@ -34,19 +34,19 @@ struct Asleep {
 }
 
 impl Timers {
-    fn of_core() -> Rc<Timers> {
+    fn for_this_core() -> Rc<Timers> {
         // A task that an earlier executor of this thread has leaked may still have a deadline.
         let executor = glommio::executor().id();
-        if let Some(timers) = OF_THREAD.with_borrow(Weak::upgrade).filter(|timers| timers.executor == executor) {
+        if let Some(timers) = THREAD_TIMERS.with_borrow(Weak::upgrade).filter(|timers| timers.executor == executor) {
             return timers;
         }
         let timers = Rc::new(Timers { executor, ..Timers::default() });
         let own = Rc::downgrade(&timers);
-        OF_THREAD.set(own.clone());
+        THREAD_TIMERS.set(own.clone());
         let mut timer = None;
         let run = poll_fn(move |context| {
             let Some(timers) = own.upgrade() else { return Poll::Ready(()) };
-            timers.turn(&mut timer, context);
+            timers.fire_due(&mut timer, context);
             Poll::Pending
         });
         timers.task.set(Some(glommio::spawn_local(run)));
@@ -54,7 +54,7 @@ impl Timers {
     }
 
     /// Wakes those that are due, and sets the timer for the next one.
-    fn turn(&self, timer: &mut Option<Timer>, context: &mut Context<'_>) {
+    fn fire_due(&self, timer: &mut Option<Timer>, context: &mut Context<'_>) {
         loop {
             let until = self.waiting.borrow().first_key_value().map(|((when, _), _)| *when);
             *timer = until.map(|when| Timer::new(when.saturating_duration_since(Instant::now())));
@@ -93,7 +93,7 @@ impl Deadline {
             return Poll::Ready(());
         }
         let (timers, number) = self.added.get_or_insert_with(|| {
-            let timers = Timers::of_core();
+            let timers = Timers::for_this_core();
             let number = timers.next_number.replace(timers.next_number.get() + 1);
             (timers, number)
         });

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 /// Bytes since the last `take`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct SocketTraffic {
     /// On all connections.
     pub received: u64,
     /// The part of it that came on the connections of other nodes.
@@ -14,12 +14,12 @@ pub struct Traffic {
 }
 
 thread_local! {
-    static COUNTED: Cell<Traffic> = const { Cell::new(Traffic { received: 0, from_nodes: 0, sent: 0 }) };
+    static COUNTED: Cell<SocketTraffic> = const { Cell::new(SocketTraffic { received: 0, from_nodes: 0, sent: 0 }) };
 }
 
-impl Traffic {
+impl SocketTraffic {
     /// Begins the next count.
-    pub fn take() -> Traffic {
+    pub fn take() -> SocketTraffic {
         COUNTED.take()
     }
 }

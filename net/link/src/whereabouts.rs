@@ -7,21 +7,21 @@
 use std::time::{Duration, Instant};
 
 /// Dials must fail for this long before the operator is told. A restart takes less.
-const QUIET: Duration = Duration::from_secs(3);
+const WARN_AFTER: Duration = Duration::from_secs(3);
 
 /// The addresses at which one node may be. An empty one is not known.
 #[derive(Debug, Default)]
-pub(crate) struct Whereabouts {
-    current: String,    // one of those below
-    worked: String,     // the last one that led to the node
-    recorded: String,   // the last one that logic named
-    announced: String,  // by the node itself
-    configured: String, // the first one that logic named
+pub(crate) struct PeerAddresses {
+    current: String,      // one of those below
+    last_reached: String, // the last one that led to the node
+    recorded: String,     // the last one that logic named
+    announced: String,    // by the node itself
+    configured: String,   // the first one that logic named
     failing_since: Option<Instant>,
     reported: Vec<String>, // to the operator, in this outage
 }
 
-impl Whereabouts {
+impl PeerAddresses {
     /// The address for the next dial.
     pub(crate) fn current(&self) -> &str {
         &self.current
@@ -42,7 +42,11 @@ impl Whereabouts {
     /// The node says where it is. It is believed at once, unless another address works and the log does not agree with it.
     pub(crate) fn announce(&mut self, address: &str) {
         address.clone_into(&mut self.announced);
-        if self.current.is_empty() || self.current != self.worked || self.failing_since.is_some() || self.is_certain() {
+        if self.current.is_empty()
+            || self.current != self.last_reached
+            || self.failing_since.is_some()
+            || self.is_certain()
+        {
             address.clone_into(&mut self.current);
         }
     }
@@ -54,7 +58,7 @@ impl Whereabouts {
 
     /// A dial has reached the node.
     pub(crate) fn on_reached(&mut self, address: &str) {
-        address.clone_into(&mut self.worked);
+        address.clone_into(&mut self.last_reached);
         address.clone_into(&mut self.current);
         self.failing_since = None;
         self.reported.clear();
@@ -73,18 +77,19 @@ impl Whereabouts {
             let next = all.iter().position(|other| *other == address).map_or(0, |at| (at + 1) % all.len());
             self.current = all.get(next).map_or(address, |next| next).to_owned();
         }
-        let is_due = now - *self.failing_since.get_or_insert(now) >= QUIET;
-        let is_news = is_due && self.all().contains(&address) && !self.reported.iter().any(|other| other == address);
-        if is_news {
+        let is_due = now - *self.failing_since.get_or_insert(now) >= WARN_AFTER;
+        let should_warn =
+            is_due && self.all().contains(&address) && !self.reported.iter().any(|other| other == address);
+        if should_warn {
             self.reported = self.all().into_iter().map(str::to_owned).collect();
         }
-        is_news
+        should_warn
     }
 
     /// All addresses in the order in which they are tried, none twice.
     pub(crate) fn all(&self) -> Vec<&str> {
         let mut all = Vec::new();
-        for address in [&self.recorded, &self.worked, &self.announced, &self.configured] {
+        for address in [&self.recorded, &self.last_reached, &self.announced, &self.configured] {
             if !address.is_empty() && !all.contains(&address.as_str()) {
                 all.push(address.as_str());
             }
@@ -103,7 +108,7 @@ mod tests {
 
     /// Runs steps such as `set a`, `says b`, `reached` and `fails`; `expected` are the addresses that were dialled.
     fn check(steps: &str, expected: &str) {
-        let (mut node, mut dialled) = (Whereabouts::default(), Vec::new());
+        let (mut node, mut dialled) = (PeerAddresses::default(), Vec::new());
         for step in steps.split(", ") {
             let address = node.current().to_owned();
             match step.split_once(' ') {
@@ -137,7 +142,7 @@ mod tests {
 
     #[test]
     fn replaced_process_is_left_when_the_log_and_the_node_agree() {
-        let mut node = Whereabouts::default();
+        let mut node = PeerAddresses::default();
         node.set("right");
         node.announce("replaced");
         node.on_reached("replaced");
@@ -149,13 +154,13 @@ mod tests {
 
     #[test]
     fn outage_is_reported_once_for_each_address_and_not_at_once() {
-        let (mut node, start) = (Whereabouts::default(), Instant::now());
+        let (mut node, start) = (PeerAddresses::default(), Instant::now());
         node.set("a");
         assert_eq!(
             [0, 2, 3, 9].map(|s| node.on_failed("a", start + Duration::from_secs(s))),
             [false, false, true, false]
         );
         node.announce("b");
-        assert_eq!(["a", "b", "a", "b"].map(|at| node.on_failed(at, start + QUIET)), [false, true, false, false]);
+        assert_eq!(["a", "b", "a", "b"].map(|at| node.on_failed(at, start + WARN_AFTER)), [false, true, false, false]);
     }
 }

@@ -16,19 +16,19 @@ use proto::checksum::crc64;
 const LASTING_MAX: usize = 4096;
 
 /// The claims of one watcher.
-pub struct Claims(Arc<File>);
+pub struct FileClaims(Arc<File>);
 
 /// It ends when it is dropped.
 #[derive(Debug)]
-pub struct Claim {
+pub struct FileClaim {
     directory: Arc<File>,
     byte: i64,
 }
 
-impl Claims {
-    /// `journal` stands in if `/` cannot be read. Then only the claims of `Claim::in_folder` are seen by others.
-    pub fn open(journal: &Path) -> io::Result<Claims> {
-        Ok(Claims(Arc::new(File::open("/").or_else(|_| File::open(journal))?)))
+impl FileClaims {
+    /// `journal` stands in if `/` cannot be read. Then only the claims of `FileClaim::in_folder` are seen by others.
+    pub fn open(journal: &Path) -> io::Result<FileClaims> {
+        Ok(FileClaims(Arc::new(File::open("/").or_else(|_| File::open(journal))?)))
     }
 
     /// Whether more are held than may last. Further files are claimed only while they are in flight.
@@ -37,24 +37,24 @@ impl Claims {
     }
 
     /// Claims something in a folder, unless another watcher has.
-    pub fn take(&self, folder: &Path, what: &[u8]) -> io::Result<Option<Claim>> {
+    pub fn take(&self, folder: &Path, what: &[u8]) -> io::Result<Option<FileClaim>> {
         let metadata = folder.metadata()?;
         // A claim may outlast its folder, whose numbers then go to another one.
         let created = format!("{:?}", metadata.created().ok());
         let key = [&metadata.dev().to_le_bytes(), &metadata.ino().to_le_bytes(), created.as_bytes(), what].concat();
-        Ok(Claim::take(self.0.clone(), &key))
+        Ok(FileClaim::take(self.0.clone(), &key))
     }
 }
 
-impl Claim {
+impl FileClaim {
     /// For a file in flight. A watcher in another container sees it too, although it has another `/`.
-    pub fn in_folder(folder: &Path, what: &[u8]) -> io::Result<Option<Claim>> {
-        Ok(Claim::take(Arc::new(File::open(folder)?), what))
+    pub fn in_folder(folder: &Path, what: &[u8]) -> io::Result<Option<FileClaim>> {
+        Ok(FileClaim::take(Arc::new(File::open(folder)?), what))
     }
 
     /// Of two that try at once, both may fail. Where locks do not work both succeed, which costs a duplicate at worst.
-    fn take(directory: Arc<File>, key: &[u8]) -> Option<Claim> {
-        let claim = Claim { directory, byte: (crc64(key) >> 2).cast_signed() };
+    fn take(directory: Arc<File>, key: &[u8]) -> Option<FileClaim> {
+        let claim = FileClaim { directory, byte: (crc64(key) >> 2).cast_signed() };
         let mut other = claim.lock(libc::F_WRLCK);
         let asked = fcntl(&claim.directory, FcntlArg::F_OFD_SETLK(&claim.lock(libc::F_RDLCK)))
             .and_then(|_| fcntl(&claim.directory, FcntlArg::F_OFD_GETLK(&mut other)));
@@ -66,7 +66,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for FileClaim {
     fn drop(&mut self) {
         // Fails only where locking did.
         let _ = fcntl(&self.directory, FcntlArg::F_OFD_SETLK(&self.lock(libc::F_UNLCK)));

@@ -33,9 +33,9 @@ impl Connector for Options {
 
 /// The cluster that has admitted the watcher last. Each outage takes a new sender, which must not go to a stranger.
 #[derive(Default)]
-pub(crate) struct OwnCluster(Mutex<Option<ClusterId>>);
+pub(crate) struct PinnedCluster(Mutex<Option<ClusterId>>);
 
-impl OwnCluster {
+impl PinnedCluster {
     pub fn get(&self) -> Option<ClusterId> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -8,10 +8,10 @@ use client::{Client, ClientError, Options, RouteStatus};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, LogIndex};
 use proto::inboxes::InboxStatus;
-use proto::timelines::{Past, Timelines};
+use proto::timelines::{TimelinePosition, Timelines};
 
 use crate::error::Error;
-use crate::inboxes::{Inbox, Inboxes};
+use crate::inboxes::{InboxSet, ReceiverInbox};
 
 /// An answer counts for this long, and a little longer for each receiver, since each takes a query.
 const FRESH: Duration = Duration::from_secs(1);
@@ -19,8 +19,8 @@ const FRESH_PER_RECEIVER: Duration = Duration::from_millis(20);
 
 /// Where files go.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Destination {
-    pub inboxes: Inboxes,
+pub struct ResolvedReceivers {
+    pub inboxes: InboxSet,
     /// Whether workers may send results on to other receivers.
     pub may_be_pool: bool,
     /// The inboxes to which the routes among the receivers lead.
@@ -32,17 +32,17 @@ pub struct Destination {
 }
 
 /// Asks one cluster, and no other that takes its address.
-pub struct Lookup<'a> {
+pub struct ReceiverLookup<'a> {
     client: Client,
     receivers: &'a [String],
     hidden: BTreeSet<&'a str>, // from this key
     answered_at: Option<Instant>,
-    judged: Option<u64>, // the newest timeline when the journal was last judged; 0 for none
+    checked_timeline: Option<u64>, // the newest timeline when the journal was last judged; 0 for none
     /// The cluster's newest entry at the last answer.
-    pub present: Option<Past>,
+    pub present: Option<TimelinePosition>,
 }
 
-impl Destination {
+impl ResolvedReceivers {
     /// Whether what this receiver gets may stem from the files that are sent.
     pub fn feeds(&self, cluster: ClusterId, receiver: &str, through_workers: bool) -> bool {
         let mut inboxes = self.inboxes.0.iter().filter(|inbox| inbox.cluster == cluster);
@@ -51,13 +51,20 @@ impl Destination {
     }
 }
 
-impl<'a> Lookup<'a> {
-    pub fn new(options: Options, receivers: &'a [String], cluster: ClusterId) -> Result<Lookup<'a>, Error> {
+impl<'a> ReceiverLookup<'a> {
+    pub fn new(options: Options, receivers: &'a [String], cluster: ClusterId) -> Result<ReceiverLookup<'a>, Error> {
         if cluster == ClusterId::UNKNOWN {
             return Err(Error::Founding);
         }
         let client = Client::new(Options { cluster, ..options })?;
-        Ok(Lookup { client, receivers, hidden: BTreeSet::new(), answered_at: None, judged: None, present: None })
+        Ok(ReceiverLookup {
+            client,
+            receivers,
+            hidden: BTreeSet::new(),
+            answered_at: None,
+            checked_timeline: None,
+            present: None,
+        })
     }
 
     /// Whether the last answer still counts.
@@ -65,7 +72,7 @@ impl<'a> Lookup<'a> {
         self.answered_at.is_some_and(|at| at.elapsed() < FRESH + FRESH_PER_RECEIVER * self.receivers.len() as u32)
     }
 
-    pub fn ask(&mut self) -> Result<Destination, Error> {
+    pub fn query(&mut self) -> Result<ResolvedReceivers, Error> {
         // Every key may ask this, so the cluster has answered even if all inboxes are hidden.
         self.client.seals(self.receivers)?;
         let mut inboxes = BTreeSet::new();
@@ -74,12 +81,12 @@ impl<'a> Lookup<'a> {
             let status = self.status_of(receiver)?;
             may_be_pool |= status.as_ref().is_none_or(|status| status.pool.is_some());
             let id = status.map(|status| status.inbox);
-            inboxes.insert(Inbox { cluster: self.client.cluster(), receiver: receiver.clone(), id });
+            inboxes.insert(ReceiverInbox { cluster: self.client.cluster(), receiver: receiver.clone(), id });
         }
         let routes = self.routes()?;
         self.answered_at = Some(Instant::now());
-        Ok(Destination {
-            inboxes: Inboxes(Arc::new(inboxes)),
+        Ok(ResolvedReceivers {
+            inboxes: InboxSet(Arc::new(inboxes)),
             // A route may get a pool as its target at any moment.
             may_be_pool: may_be_pool || !routes.is_empty(),
             targets: routes.iter().flat_map(|status| status.route.targets()).map(str::to_owned).collect(),
@@ -88,16 +95,16 @@ impl<'a> Lookup<'a> {
         })
     }
 
-    /// After `ask`: the cluster and its timelines, unless no new one has begun since the last call. A restore begins
+    /// After `query`: the cluster and its timelines, unless no new one has begun since the last call. A restore begins
     /// one.
     pub fn new_timelines(&mut self) -> Result<Option<(ClusterId, Timelines)>, Error> {
         self.present = self.client.present()?;
-        let newest = |present: Option<Past>| Some(present.map_or(0, |past| past.timeline));
-        if self.judged == newest(self.present) {
+        let newest = |present: Option<TimelinePosition>| Some(present.map_or(0, |past| past.timeline));
+        if self.checked_timeline == newest(self.present) {
             return Ok(None);
         }
         let timelines = self.client.timelines()?;
-        self.judged = newest(timelines.present());
+        self.checked_timeline = newest(timelines.latest());
         Ok(Some((self.client.cluster(), timelines)))
     }
 

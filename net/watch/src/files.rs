@@ -14,49 +14,49 @@ use proto::ids::ClusterId;
 use proto::timelines::Timelines;
 
 use crate::backlog::Backlog;
-use crate::destination::Destination;
+use crate::destination::ResolvedReceivers;
 use crate::event::Events;
-use crate::filesystem::Filesystem;
-use crate::held::{Held, HeldFiles};
-use crate::inboxes::Proof;
-use crate::journal::{Entries, Entry};
-use crate::lone_sidecars::LoneSidecars;
-use crate::mount::{Mount, is_absence};
-use crate::opened::Opened;
+use crate::filesystem::FilesystemKind;
+use crate::held::{HeldFile, HeldFiles};
+use crate::inboxes::DeliveryProof;
+use crate::journal::{FileEntries, FileEntry};
+use crate::lone_sidecars::OrphanSidecars;
+use crate::mount::{MountId, is_absence};
+use crate::opened::SourceFile;
 use crate::settings::Settings;
 use crate::siblings::Siblings;
-use crate::sidecar::Reading;
-use crate::stamp::{Name, Stamp};
+use crate::sidecar::LoadedSidecar;
+use crate::stamp::{FileStamp, RelativePath};
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
 
 /// The state of the files, shared by the threads that find and send them.
-pub struct Shared<'a> {
+pub struct SharedFiles<'a> {
     pub events: Events<'a>,
     pub root: PathBuf,
     /// If files have sidecars.
     pub siblings: Option<Siblings>,
-    files: Mutex<Files>,
+    files: Mutex<FileState>,
 }
 
 /// No input or output happens while it is locked.
-pub struct Files {
+pub struct FileState {
     /// As the journal has them, or will after its next commit.
-    pub entries: Entries,
+    pub entries: FileEntries,
     /// Entries that were removed. The journal keeps them until it is sure that the file cannot come back.
-    pub leaving: Entries,
+    pub leaving: FileEntries,
     /// Entries of files that came back from an interrupted removal under another name. The journal lacks them.
-    pub renamed: Vec<Name>,
+    pub renamed: Vec<RelativePath>,
     /// Empty until the cluster has answered.
-    pub destination: Destination,
+    pub destination: ResolvedReceivers,
     /// Subfolders that are left out, because what is sent comes back there.
     pub receiving: BTreeSet<PathBuf>,
     pub backlog: Backlog,
     pub held: HeldFiles,
-    pub lone_sidecars: LoneSidecars,
+    pub orphan_sidecars: OrphanSidecars,
     /// The folder that is watched, unless it is missing.
-    pub place: Option<Place>,
+    pub identity: Option<FolderIdentity>,
     /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
     pub opens_at: Option<Instant>,
     /// When the last sync of its whole filesystem began.
@@ -79,34 +79,34 @@ pub struct Files {
 
 /// Which directory a path leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct FolderIdentity {
     device: u64,
     inode: u64,
-    born: Option<SystemTime>,
+    created: Option<SystemTime>,
     pub has_own_clock: bool,
 }
 
-impl Place {
-    pub fn of(root: &Path) -> Option<Place> {
+impl FolderIdentity {
+    pub fn read(root: &Path) -> Option<FolderIdentity> {
         let metadata = fs::metadata(root).ok().filter(Metadata::is_dir)?;
-        let has_own_clock = Filesystem::of(rustix::fs::statfs(root)) == Filesystem::Exact;
-        let born = metadata.created().ok().filter(|_| has_own_clock);
-        Some(Place { device: metadata.dev(), inode: metadata.ino(), born, has_own_clock })
+        let has_own_clock = FilesystemKind::from_statfs(rustix::fs::statfs(root)) == FilesystemKind::Exact;
+        let created = metadata.created().ok().filter(|_| has_own_clock);
+        Some(FolderIdentity { device: metadata.dev(), inode: metadata.ino(), created, has_own_clock })
     }
 }
 
-impl<'a> Shared<'a> {
-    pub fn new(root: PathBuf, settings: &Settings, entries: Entries, events: Events<'a>) -> Shared<'a> {
-        let files = Files {
+impl<'a> SharedFiles<'a> {
+    pub fn new(root: PathBuf, settings: &Settings, entries: FileEntries, events: Events<'a>) -> SharedFiles<'a> {
+        let files = FileState {
             entries,
-            leaving: Entries::new(),
+            leaving: FileEntries::new(),
             renamed: Vec::new(),
-            destination: Destination::default(),
+            destination: ResolvedReceivers::default(),
             receiving: BTreeSet::new(),
             backlog: Backlog::default(),
             held: HeldFiles::new(settings.sidecars),
-            lone_sidecars: LoneSidecars::default(),
-            place: None,
+            orphan_sidecars: OrphanSidecars::default(),
+            identity: None,
             opens_at: None,
             synced_at: None,
             scan: 0,
@@ -118,10 +118,10 @@ impl<'a> Shared<'a> {
             removes: settings.removes(),
             resends_unproven: settings.resend_unproven,
         };
-        Shared { events, root, siblings: settings.sidecars.then(Siblings::default), files: Mutex::new(files) }
+        SharedFiles { events, root, siblings: settings.sidecars.then(Siblings::default), files: Mutex::new(files) }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Files> {
+    pub fn lock(&self) -> MutexGuard<'_, FileState> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +130,7 @@ impl<'a> Shared<'a> {
     }
 
     /// Looks at one path. Returns what is there.
-    pub fn look(&self, name: &OsStr) -> Option<Metadata> {
+    pub fn refresh(&self, name: &OsStr) -> Option<Metadata> {
         let found = fs::symlink_metadata(self.path(name));
         match &found {
             Ok(metadata) if metadata.is_file() => self.lock().see(name, metadata),
@@ -139,41 +139,43 @@ impl<'a> Shared<'a> {
         found.ok()
     }
 
-    /// Runs `look` on the path of a file, and also returns the mount of its folder at that time.
-    pub fn on_mount<T>(&self, name: &OsStr, look: impl FnOnce(PathBuf) -> T) -> (T, Option<Mount>) {
-        Mount::during(&self.root, Path::new(name).parent().unwrap_or(Path::new("")), || look(self.path(name)))
+    /// Runs `refresh` on the path of a file, and also returns the mount of its folder at that time.
+    pub fn on_mount<T>(&self, name: &OsStr, refresh: impl FnOnce(PathBuf) -> T) -> (T, Option<MountId>) {
+        MountId::during(&self.root, Path::new(name).parent().unwrap_or(Path::new("")), || refresh(self.path(name)))
     }
 
     /// A regular file was seen, which may be a sidecar or share one, whether or not it is to be sent.
     pub fn see_sibling(&self, path: &Path, metadata: &Metadata) {
         match &self.siblings {
-            Some(siblings) if sidecar::is_json(path) => self.lock().see_sidecar(path, Stamp::of(metadata), siblings),
+            Some(siblings) if sidecar::is_json(path) => {
+                self.lock().see_sidecar(path, FileStamp::from_metadata(metadata), siblings)
+            }
             Some(siblings) => siblings.see(path),
             None => {}
         }
     }
 
     /// Searches for the pictures of the sidecars that seemed to be alone. `siblings` must know a whole scan.
-    pub fn find_lone_sidecars(&self) {
+    pub fn find_orphan_sidecars(&self) {
         let Some(siblings) = &self.siblings else { return };
-        let suspects = self.lock().lone_sidecars.take_suspects();
+        let suspects = self.lock().orphan_sidecars.take_suspects();
         for (path, stamp) in suspects {
-            if siblings.pictures_of(&self.root.join(&path)).is_ok_and(|pictures| pictures.is_empty()) {
+            if siblings.images_of(&self.root.join(&path)).is_ok_and(|images| images.is_empty()) {
                 let files = &mut *self.lock();
-                files.lone_sidecars.add(&path, stamp, files.scan);
+                files.orphan_sidecars.add(&path, stamp, files.scan);
             }
         }
     }
 
     /// Whether this sidecar was seen alone, and is too old for this picture.
-    pub fn is_left_over(&self, sidecar: &Reading, picture: Stamp) -> bool {
+    pub fn is_left_over(&self, sidecar: &LoadedSidecar, image: FileStamp) -> bool {
         let path = sidecar.path.strip_prefix(&self.root).unwrap_or(&sidecar.path);
         let files = self.lock();
-        files.lone_sidecars.is_left_over(path, sidecar.version.stamp, picture, files.settle)
+        files.orphan_sidecars.is_left_over(path, sidecar.version.stamp, image, files.settle)
     }
 
     /// A file that is to be sent was renamed into the folder. Returns false if too many are held already.
-    pub fn hold(&self, name: &OsStr, opened: Opened) -> bool {
+    pub fn hold(&self, name: &OsStr, opened: SourceFile) -> bool {
         let is_held = {
             let files = &mut *self.lock();
             files.see(name, &opened.metadata);
@@ -190,7 +192,7 @@ impl<'a> Shared<'a> {
         }
         let Some(held) = self.lock().held.present(name) else { return };
         let path = self.path(name);
-        let Some(mut reading) = sidecar::find(&path).and_then(|found| Reading::new(&found).ok()) else { return };
+        let Some(mut reading) = sidecar::find(&path).and_then(|found| LoadedSidecar::new(&found).ok()) else { return };
         let has_writer = writers::is_open_for_writing(&reading.opened.file);
         reading.opened.hides_writers |= has_writer.is_none();
         // Beside a later picture, it may be that one's.
@@ -202,14 +204,14 @@ impl<'a> Shared<'a> {
         }
         let mut files = self.lock();
         let is_spent =
-            |entry: &Entry| entry.has_sidecar(Some(reading.version)) && held.differs_from(entry.version.stamp);
+            |entry: &FileEntry| entry.has_sidecar(Some(reading.version)) && held.differs_from(entry.version.stamp);
         if !files.entries.get(name).is_some_and(is_spent) {
             files.held.offer(name, reading);
         }
     }
 
     /// The held file that is next under this name. One that was deleted or moved away is let go.
-    pub fn take_held(&self, name: &OsStr) -> Option<Held> {
+    pub fn take_held(&self, name: &OsStr) -> Option<HeldFile> {
         let held = self.lock().held.take(name)?;
         if held.is_replaced {
             return Some(held);
@@ -229,18 +231,20 @@ impl<'a> Shared<'a> {
     }
 
     /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from taking it.
-    pub fn has_spent_sidecar(&self, name: &OsStr) -> bool {
+    pub fn has_used_sidecar(&self, name: &OsStr) -> bool {
         let spent = self.lock().entries.get(name).and_then(|entry| Some(entry.sidecar.as_ref()?.stamp));
         spent.is_some_and(|spent| {
             let found = sidecar::find(&self.path(name)).and_then(|path| path.metadata().ok());
-            found.is_some_and(|found| Stamp { mark: spent.mark, ..Stamp::of(&found) } == spent)
+            found.is_some_and(|found| {
+                FileStamp { change_id: spent.change_id, ..FileStamp::from_metadata(&found) } == spent
+            })
         })
     }
 
     /// A file that was deleted is forgotten. One whose mount has gone or is hidden is remembered, since it may come
     /// back.
     fn on_absent(&self, name: &OsStr) {
-        let is_needed = self.has_spent_sidecar(name);
+        let is_needed = self.has_used_sidecar(name);
         // It may have come since the name was missed.
         let held = self.lock().held.present(name);
         let gone = held.filter(|_| self.path(name).symlink_metadata().is_err());
@@ -262,24 +266,24 @@ impl<'a> Shared<'a> {
         // The mount may have come back since the file was missed.
         let (found, mount) = self.on_mount(name, fs::symlink_metadata);
         let is_absent = found.map_or_else(|error| is_absence(&error), |found| !found.is_file());
-        let place = Place::of(&self.root).filter(|_| is_absent && mount == Some(former));
+        let identity = FolderIdentity::read(&self.root).filter(|_| is_absent && mount == Some(former));
         let mut files = self.lock();
         let is_unseen = files.entries.get(name).is_some_and(|entry| entry.seen.is_none());
-        if place.is_some() && place == files.place && is_unseen {
+        if identity.is_some() && identity == files.identity && is_unseen {
             files.forget(name);
         }
     }
 }
 
-impl Files {
+impl FileState {
     /// A regular file was seen.
     pub fn see(&mut self, name: &OsStr, metadata: &Metadata) {
         self.see_on(None, name, metadata);
     }
 
     /// The same, on this mount. Without one, the mount on which it was seen earlier still counts.
-    pub fn see_on(&mut self, mount: Option<Mount>, name: &OsStr, metadata: &Metadata) {
-        let stamp = Stamp::of(metadata);
+    pub fn see_on(&mut self, mount: Option<MountId>, name: &OsStr, metadata: &Metadata) {
+        let stamp = FileStamp::from_metadata(metadata);
         if self.backlog.stamp_of(name) != Some(stamp) {
             self.held.on_seen(name, metadata);
         }
@@ -300,15 +304,15 @@ impl Files {
         });
     }
 
-    fn see_sidecar(&mut self, path: &Path, stamp: Stamp, siblings: &Siblings) {
+    fn see_sidecar(&mut self, path: &Path, stamp: FileStamp, siblings: &Siblings) {
         self.backlog.see_sidecar(path, stamp);
         // This spares most sidecars a search on the disk at each scan.
-        let is_picture = |name: &PathBuf| {
+        let is_image = |name: &PathBuf| {
             let name = name.as_os_str();
             self.backlog.stamp_of(name).is_some() || self.entries.get(name).is_some_and(|entry| entry.seen.is_some())
         };
-        let has_picture = || is_picture(&path.with_extension("")) || siblings.names_beside(path).iter().any(is_picture);
-        self.lone_sidecars.see(path, stamp, self.scan, has_picture);
+        let has_image = || is_image(&path.with_extension("")) || siblings.names_beside(path).iter().any(is_image);
+        self.orphan_sidecars.see(path, stamp, self.scan, has_image);
     }
 
     /// Lets files be taken whose time has come.
@@ -318,20 +322,20 @@ impl Files {
     }
 
     /// What an entry proves for the present destination.
-    pub fn proof(&self, entry: &Entry) -> Proof {
-        match entry.sent.as_ref().map_or(Proof::Unsent, |sent| sent.proof_for(&self.destination.inboxes)) {
-            Proof::Lacking(_) if self.resends_unproven => Proof::Unsent,
+    pub fn proof(&self, entry: &FileEntry) -> DeliveryProof {
+        match entry.sent.as_ref().map_or(DeliveryProof::Unsent, |sent| sent.proof_for(&self.destination.inboxes)) {
+            DeliveryProof::Lacking(_) if self.resends_unproven => DeliveryProof::Unsent,
             proof => proof,
         }
     }
 
     /// Whether something is to be done with a file that has not changed.
-    fn is_due(&self, entry: &Entry) -> bool {
-        self.removes || entry.doubt.is_some() || self.proof(entry) == Proof::Unsent
+    fn is_due(&self, entry: &FileEntry) -> bool {
+        self.removes || entry.unconfirmed.is_some() || self.proof(entry) == DeliveryProof::Unsent
     }
 
     /// If the destination is another one, every file is judged anew.
-    pub fn direct_to(&mut self, destination: Destination) {
+    pub fn set_destination(&mut self, destination: ResolvedReceivers) {
         if destination == self.destination {
             return;
         }
@@ -346,7 +350,7 @@ impl Files {
         for entry in self.entries.values_mut().chain(self.leaving.values_mut()) {
             if entry.past.take_if(|past| past.0 == cluster && timelines.has_lost(past.1)).is_some() {
                 entry.sent = entry.sent.take().and_then(|sent| sent.outside(cluster));
-                entry.sidecar.take_if(|_| entry.sent.is_none() && entry.doubt.is_none());
+                entry.sidecar.take_if(|_| entry.sent.is_none() && entry.unconfirmed.is_none());
                 count += 1;
             }
         }
@@ -360,7 +364,7 @@ impl Files {
         self.backlog.reconsider();
         let now = Instant::now();
         for (name, entry) in &self.entries {
-            if entry.seen.is_some() && self.is_due(entry) && self.backlog.findings(name).is_none() {
+            if entry.seen.is_some() && self.is_due(entry) && self.backlog.cache(name).is_none() {
                 self.backlog.see(name, entry.version.stamp, self.scan, || now);
             }
         }
@@ -368,15 +372,15 @@ impl Files {
 
     /// The file that was sent as `name` may now be at `new_name`. As always, its bytes decide.
     pub fn on_renamed(&mut self, name: &OsStr, new_name: &OsStr) {
-        if let Some(entry) = self.entries.get(name).filter(|entry| entry.doubt.is_none() && name != new_name) {
-            self.entries.insert(new_name.into(), Entry { seen: None, ..entry.clone() });
+        if let Some(entry) = self.entries.get(name).filter(|entry| entry.unconfirmed.is_none() && name != new_name) {
+            self.entries.insert(new_name.into(), FileEntry { seen: None, ..entry.clone() });
             self.renamed.push(new_name.into());
         }
     }
 
     /// Whether a file's change time can be trusted.
     pub fn has_own_clock(&self, metadata: &Metadata) -> bool {
-        self.place.is_some_and(|place| place.has_own_clock && place.device == metadata.dev())
+        self.identity.is_some_and(|identity| identity.has_own_clock && identity.device == metadata.dev())
     }
 
     pub fn forget(&mut self, name: &OsStr) {
@@ -384,7 +388,7 @@ impl Files {
     }
 
     /// The entries that the journal must keep.
-    pub fn in_journal(&self) -> impl Iterator<Item = (&Name, &Entry)> {
+    pub fn in_journal(&self) -> impl Iterator<Item = (&RelativePath, &FileEntry)> {
         self.entries.iter().chain(self.leaving.iter().filter(|(name, _)| !self.entries.contains_key(*name)))
     }
 }

@@ -17,7 +17,7 @@ const CACHE_SECONDS: [(&str, u64); 2] = [("fuse.rclone", 300), ("fuse.sshfs", 20
 
 /// The kinds that matter for sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Filesystem {
+pub enum FilesystemKind {
     /// The time of a change comes from this machine's clock, and nobody can set it. A file with the same stamp has the same bytes.
     Exact,
     /// The kernel knows all writers, but two files may have the same stamp.
@@ -27,12 +27,12 @@ pub enum Filesystem {
     Share,
 }
 
-impl Filesystem {
-    pub fn of(facts: rustix::io::Result<StatFs>) -> Filesystem {
+impl FilesystemKind {
+    pub fn from_statfs(facts: rustix::io::Result<StatFs>) -> FilesystemKind {
         match facts.map(|facts| facts.f_type as u32) {
-            Ok(kind) if EXACT.contains(&kind) => Filesystem::Exact,
-            Ok(kind) if LOCAL.contains(&kind) => Filesystem::Local,
-            _ => Filesystem::Share,
+            Ok(kind) if EXACT.contains(&kind) => FilesystemKind::Exact,
+            Ok(kind) if LOCAL.contains(&kind) => FilesystemKind::Local,
+            _ => FilesystemKind::Share,
         }
     }
 }
@@ -48,7 +48,8 @@ pub fn may_hide_growth(path: &Path) -> bool {
     let is_recent = |metadata: Metadata| {
         metadata.modified().is_ok_and(|time| time.elapsed().unwrap_or_default() < cache_time(&metadata))
     };
-    Filesystem::of(rustix::fs::statfs(path)) == Filesystem::Share && fs::metadata(path).is_ok_and(is_recent)
+    FilesystemKind::from_statfs(rustix::fs::statfs(path)) == FilesystemKind::Share
+        && fs::metadata(path).is_ok_and(is_recent)
 }
 
 fn cache_time_in(mounts: &str, device: u64) -> Duration {

@@ -14,17 +14,17 @@ use notify::event::{AccessKind, ModifyKind};
 use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::files::{Place, Shared};
-use crate::places::{Source, Target};
+use crate::files::{FolderIdentity, SharedFiles};
+use crate::places::{MoveTarget, WatchedFolder};
 use crate::renames::{Renamed, Renames};
-use crate::scan::{Rules, Walk};
+use crate::scan::{FolderWalk, PathFilter};
 use crate::settings::Settings;
-use crate::stamp::Name;
+use crate::stamp::RelativePath;
 
 /// More events than this are dropped, and a scan follows.
 const EVENTS_MAX: usize = 16_384;
 /// Events are gathered for this long: a file that is being written causes one for each write.
-const GATHER: Duration = Duration::from_millis(10);
+const DEBOUNCE: Duration = Duration::from_millis(10);
 /// The longest wait of one step.
 const STEP_MAX: Duration = Duration::from_millis(250);
 /// A new folder is listed after this time, when its events have begun.
@@ -34,11 +34,11 @@ const SCAN_PAUSE: Duration = Duration::from_secs(5);
 const SCAN_PAUSE_FACTOR: u32 = 100;
 
 /// An event, and the file that it has brought into the folder.
-type Change = (Event, Option<Renamed>);
+type FolderEvent = (Event, Option<Renamed>);
 
 /// For a monitor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Standing {
+pub struct ScannerStatus {
     /// How often the folder was unmounted or replaced.
     pub changes: u64,
     pub scans: u64,
@@ -50,43 +50,43 @@ pub struct Standing {
 }
 
 /// Watches a folder by inotify events and periodic scans.
-pub struct Folder<'a> {
-    shared: &'a Shared<'a>,
-    source: Source,
-    target: Option<Target>,
+pub struct FolderScanner<'a> {
+    shared: &'a SharedFiles<'a>,
+    source: WatchedFolder,
+    target: Option<MoveTarget>,
     has_moved: bool,
-    rules: Rules,
+    rules: PathFilter,
     settings: &'a Settings,
     /// Whether the last renamed file could not be held.
     is_hold_full: bool,
     watcher: Option<RecommendedWatcher>,
-    events: (SyncSender<Change>, Receiver<Change>),
+    events: (SyncSender<FolderEvent>, Receiver<FolderEvent>),
     has_missed: Arc<AtomicBool>,
     new_folders: VecDeque<(Instant, PathBuf)>,
-    walk: Walk,
-    scan: Option<Scan>,
+    walk: FolderWalk,
+    scan: Option<FullScan>,
     scan_at: Instant,
-    place_at: Instant, // when to look whether it is still the same folder
-    standing: Standing,
+    identity_check_at: Instant, // when to look whether it is still the same folder
+    status: ScannerStatus,
 }
 
 /// A walk through all of the folder.
-struct Scan {
+struct FullScan {
     began: Instant,
     processor_time: Duration, // of this thread, when it began
 }
 
-impl<'a> Folder<'a> {
+impl<'a> FolderScanner<'a> {
     /// The folder was replaced `changes` times so far.
     pub fn new(
-        shared: &'a Shared<'a>,
-        source: Source,
-        target: Option<Target>,
-        rules: Rules,
+        shared: &'a SharedFiles<'a>,
+        source: WatchedFolder,
+        target: Option<MoveTarget>,
+        rules: PathFilter,
         settings: &'a Settings,
         changes: u64,
-    ) -> Folder<'a> {
-        let mut folder = Folder {
+    ) -> FolderScanner<'a> {
+        let mut folder = FolderScanner {
             shared,
             source,
             target,
@@ -98,18 +98,18 @@ impl<'a> Folder<'a> {
             events: sync_channel(EVENTS_MAX),
             has_missed: Arc::default(),
             new_folders: VecDeque::new(),
-            walk: Walk::default(),
+            walk: FolderWalk::default(),
             scan: None,
             scan_at: Instant::now(),
-            place_at: Instant::now(),
-            standing: Standing { changes, ..Standing::default() },
+            identity_check_at: Instant::now(),
+            status: ScannerStatus { changes, ..ScannerStatus::default() },
         };
-        folder.attach(Place::of(&shared.root));
+        folder.attach(FolderIdentity::read(&shared.root));
         folder
     }
 
-    pub fn standing(&self) -> Standing {
-        self.standing
+    pub fn status(&self) -> ScannerStatus {
+        self.status
     }
 
     /// Whether the path that the user named leads elsewhere now.
@@ -120,13 +120,13 @@ impl<'a> Folder<'a> {
     /// Does a little work, or waits briefly for some. Returns whether the backlog may have changed.
     pub fn step(&mut self) -> bool {
         let now = Instant::now();
-        if now >= self.place_at {
-            self.place_at = now + STEP_MAX;
-            self.check_place();
+        if now >= self.identity_check_at {
+            self.identity_check_at = now + STEP_MAX;
+            self.check_identity();
             self.check_target();
         }
         if self.scan.is_none() && (now >= self.scan_at || self.has_missed.swap(false, Ordering::Relaxed)) {
-            self.scan = Some(Scan { began: now, processor_time: processor_time() });
+            self.scan = Some(FullScan { began: now, processor_time: processor_time() });
             let mut files = self.shared.lock();
             files.scan = files.scan.wrapping_add(1);
             self.walk.add(PathBuf::new());
@@ -141,7 +141,7 @@ impl<'a> Folder<'a> {
             };
             // The next shot may replace the sidecar of a renamed file.
             if first.1.is_none() {
-                thread::sleep(GATHER);
+                thread::sleep(DEBOUNCE);
             }
             return self.take_events(Some(first));
         }
@@ -152,10 +152,10 @@ impl<'a> Folder<'a> {
         self.take_events(None) || self.walk.is_over() || self.shared.lock().backlog.next_due().is_some()
     }
 
-    fn take_events(&mut self, first: Option<Change>) -> bool {
+    fn take_events(&mut self, first: Option<FolderEvent>) -> bool {
         // With each path: whether it was left open for writing, if an event says so.
         let mut paths: HashMap<PathBuf, Option<bool>> = HashMap::new();
-        let changes: Vec<Change> = first.into_iter().chain(self.events.1.try_iter().take(EVENTS_MAX)).collect();
+        let changes: Vec<FolderEvent> = first.into_iter().chain(self.events.1.try_iter().take(EVENTS_MAX)).collect();
         for (event, renamed) in changes {
             if let Some(renamed) = renamed {
                 self.on_renamed(&event.paths[0], renamed);
@@ -173,11 +173,11 @@ impl<'a> Folder<'a> {
         for (path, is_open) in &paths {
             match path.strip_prefix(&self.shared.root) {
                 Ok(path) if path != Path::new("") => self.on_event(path, *is_open),
-                _ => self.place_at = Instant::now(),
+                _ => self.identity_check_at = Instant::now(),
             }
         }
-        if self.standing.scans > 0 {
-            self.shared.find_lone_sidecars();
+        if self.status.scans > 0 {
+            self.shared.find_orphan_sidecars();
         }
         !paths.is_empty()
     }
@@ -185,7 +185,7 @@ impl<'a> Folder<'a> {
     fn on_renamed(&mut self, path: &Path, renamed: Renamed) {
         let Ok(name) = path.strip_prefix(&self.shared.root) else { return };
         let is_sidecar = self.settings.sidecars && is_json(name);
-        if !is_sidecar && !self.rules.reach(name, false) {
+        if !is_sidecar && !self.rules.allow_with_parents(name, false) {
             return;
         }
         let Some(opened) = renamed.into_opened(path) else { return };
@@ -202,8 +202,8 @@ impl<'a> Folder<'a> {
     }
 
     fn on_event(&mut self, path: &Path, is_open: Option<bool>) {
-        let found = if self.rules.reach(path, false) {
-            self.shared.look(path.as_os_str())
+        let found = if self.rules.allow_with_parents(path, false) {
+            self.shared.refresh(path.as_os_str())
         } else {
             self.shared.root.join(path).symlink_metadata().ok()
         };
@@ -218,24 +218,24 @@ impl<'a> Folder<'a> {
         if let Some(is_open) = is_open {
             self.shared.lock().backlog.on_written(path.as_os_str(), is_open.then(Instant::now));
         }
-        if is_folder && self.rules.reach(path, true) && self.new_folders.len() < EVENTS_MAX {
+        if is_folder && self.rules.allow_with_parents(path, true) && self.new_folders.len() < EVENTS_MAX {
             self.new_folders.push_back((Instant::now() + NEW_FOLDER_AFTER, path.to_owned()));
         }
     }
 
     /// Looks for each file that the scan has not met.
-    fn end_scan(&mut self, scan: &Scan) {
-        let missed: Vec<Name> = {
+    fn end_scan(&mut self, scan: &FullScan) {
+        let missed: Vec<RelativePath> = {
             let files = self.shared.lock();
             let known =
                 files.entries.iter().filter(|(_, entry)| entry.seen.is_some_and(|(_, scan)| scan != files.scan));
             known.map(|(name, _)| name).chain(files.backlog.missed_by(files.scan)).cloned().collect()
         };
-        missed.iter().for_each(|name| _ = self.shared.look(name));
-        self.shared.find_lone_sidecars();
+        missed.iter().for_each(|name| _ = self.shared.refresh(name));
+        self.shared.find_orphan_sidecars();
         let unmatched = self.rules.patterns.unmatched();
-        self.standing.unmatched_patterns = unmatched.len();
-        if self.standing.scans == 0 {
+        self.status.unmatched_patterns = unmatched.len();
+        if self.status.scans == 0 {
             for pattern in unmatched {
                 self.shared
                     .events
@@ -243,28 +243,28 @@ impl<'a> Folder<'a> {
             }
         }
         let (now, mut files) = (Instant::now(), self.shared.lock());
-        if files.place.is_some() {
+        if files.identity.is_some() {
             let scan = files.scan;
-            files.lone_sidecars.end_scan(scan);
+            files.orphan_sidecars.end_scan(scan);
         }
         if files.opens_at.is_none() {
             // By then all files of this scan have settled, so that the oldest goes first.
-            let has_own_clock = files.place.is_some_and(|place| place.has_own_clock);
+            let has_own_clock = files.identity.is_some_and(|identity| identity.has_own_clock);
             files.opens_at = Some(if has_own_clock { now } else { now + files.settle });
         }
         let taken = processor_time().saturating_sub(scan.processor_time);
         self.scan_at = now + self.settings.scan_every.unwrap_or(SCAN_PAUSE.max(taken * SCAN_PAUSE_FACTOR));
-        (self.standing.scans, self.standing.scan_time) = (self.standing.scans + 1, now - scan.began);
+        (self.status.scans, self.status.scan_time) = (self.status.scans + 1, now - scan.began);
     }
 
     fn check_target(&mut self) {
         let Some(target) = &self.target else { return };
         // Each move checks for itself. An idle watcher leaves the drive alone.
-        if !self.standing.is_target_missing && self.shared.lock().backlog.counts().passed_over == 0 {
+        if !self.status.is_target_missing && self.shared.lock().backlog.counts().passed_over == 0 {
             return;
         }
         let checked = target.check();
-        match (std::mem::replace(&mut self.standing.is_target_missing, checked.is_err()), checked) {
+        match (std::mem::replace(&mut self.status.is_target_missing, checked.is_err()), checked) {
             (false, Err(error)) => self.shared.events.note(&format!("files stay where they are: {error}")),
             (true, Ok(())) => {
                 self.shared.events.note_on(&target.path, "is there again");
@@ -274,32 +274,32 @@ impl<'a> Folder<'a> {
         }
     }
 
-    fn check_place(&mut self) {
+    fn check_identity(&mut self) {
         self.has_moved = self.source.has_moved();
-        let (place, known) = (Place::of(&self.shared.root), self.shared.lock().place);
-        if place == known || self.has_moved {
+        let (identity, known) = (FolderIdentity::read(&self.shared.root), self.shared.lock().identity);
+        if identity == known || self.has_moved {
             return;
         }
-        let text = match (known, place) {
+        let text = match (known, identity) {
             (_, None) => "is gone or cannot be read; waiting for it",
             (None, Some(_)) => "is there again",
             (Some(_), Some(_)) => "was unmounted, mounted or replaced; watching what is there now",
         };
         self.shared.events.note_on(&self.shared.root, text);
-        self.standing.changes += u64::from(known.is_some());
+        self.status.changes += u64::from(known.is_some());
         self.source.remember(self.shared.events);
-        self.attach(place);
+        self.attach(identity);
     }
 
     /// Nothing that was seen in another folder says anything about this one.
-    fn attach(&mut self, place: Option<Place>) {
+    fn attach(&mut self, identity: Option<FolderIdentity>) {
         let mut files = self.shared.lock();
-        (files.place, files.synced_at) = (place, None);
+        (files.identity, files.synced_at) = (identity, None);
         files.receiving.clear();
         files.entries.values_mut().for_each(|entry| entry.seen = None);
         drop(files);
         (self.watcher, self.scan, self.scan_at) = (None, None, Instant::now());
-        if let Some(Err(error)) = place.map(|_| self.listen()) {
+        if let Some(Err(error)) = identity.map(|_| self.listen()) {
             self.shared.events.note_on(
                 &self.shared.root,
                 &format!("not all changes can be noticed at once: {error}; scans will find them"),

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, getrlimit};
 
 use crate::backlog::Backlog;
-use crate::opened::Opened;
-use crate::sidecar::Reading;
-use crate::stamp::{Name, Stamp, changed_apart};
+use crate::opened::SourceFile;
+use crate::sidecar::LoadedSidecar;
+use crate::stamp::{FileStamp, RelativePath, changed_apart};
 
 /// Files that are held, and sidecars with them. They also get at most a quarter of the process's descriptors.
 const OPEN_MAX: u64 = 4096;
@@ -26,28 +26,28 @@ const CLOSER_FACTOR: u32 = 4;
 
 /// One of them.
 #[derive(Clone)]
-pub struct Held {
+pub struct HeldFile {
     /// Its attributes are those that it had just after the rename.
-    pub opened: Arc<Opened>,
+    pub opened: Arc<SourceFile>,
     /// Whether another file has taken its name. Then this may be the only copy.
     pub is_replaced: bool,
     /// Of the sidecars that it had while it had its name, the one closest in time.
-    pub sidecar: Option<Arc<Reading>>,
+    pub sidecar: Option<Arc<LoadedSidecar>>,
     /// Whether the courier has examined it, so that the next outcome for its name is about it.
     is_taken: bool,
 }
 
-impl Held {
+impl HeldFile {
     pub fn is(&self, metadata: &Metadata) -> bool {
         self.opened.metadata.dev() == metadata.dev() && self.opened.metadata.ino() == metadata.ino()
     }
 
     /// Whether it was written to after the rename.
-    pub fn differs_from(&self, stamp: Stamp) -> bool {
-        Stamp { mark: stamp.mark, ..self.opened.stamp() } != stamp
+    pub fn differs_from(&self, stamp: FileStamp) -> bool {
+        FileStamp { change_id: stamp.change_id, ..self.opened.stamp() } != stamp
     }
 
-    fn distance_to(&self, sidecar: &Reading) -> Duration {
+    fn distance_to(&self, sidecar: &LoadedSidecar) -> Duration {
         changed_apart(&self.opened.metadata, &sidecar.opened.metadata)
     }
 }
@@ -55,13 +55,13 @@ impl Held {
 /// Open descriptors of renamed files, in a queue for each name.
 pub struct HeldFiles {
     /// None is empty, and all but the last of each are replaced.
-    queues: BTreeMap<Name, VecDeque<Held>>,
+    queues: BTreeMap<RelativePath, VecDeque<HeldFile>>,
     /// Names whose oldest file is to be examined as soon as the courier is done with that name.
-    due: BTreeSet<Name>,
+    due: BTreeSet<RelativePath>,
     count: usize,
     count_max: usize,
     /// The stamps of the sidecars that were last renamed into the folder; at most `OPEN_MAX`.
-    sidecars: VecDeque<Stamp>,
+    sidecars: VecDeque<FileStamp>,
 }
 
 impl HeldFiles {
@@ -75,18 +75,18 @@ impl HeldFiles {
     }
 
     /// Holds a file that `backlog` has seen. Returns false if all places have files without a name.
-    pub fn add(&mut self, name: &OsStr, opened: Opened, backlog: &mut Backlog) -> bool {
+    pub fn add(&mut self, name: &OsStr, opened: SourceFile, backlog: &mut Backlog) -> bool {
         if self.queues.get(name).is_some_and(|queue| queue.iter().any(|held| held.is(&opened.metadata))) {
             return true;
         }
         self.on_seen(name, &opened.metadata);
         if backlog.stamp_of(name) == Some(opened.stamp()) {
-            backlog.hasten(name, opened.stamp());
+            backlog.make_ready(name, opened.stamp());
         }
         if self.count >= self.count_max && !self.evict(backlog) {
             return false;
         }
-        let held = Held { opened: Arc::new(opened), is_replaced: false, sidecar: None, is_taken: false };
+        let held = HeldFile { opened: Arc::new(opened), is_replaced: false, sidecar: None, is_taken: false };
         self.queues.entry(name.into()).or_default().push_back(held);
         self.count += 1;
         self.wake(name);
@@ -95,10 +95,10 @@ impl HeldFiles {
 
     /// Closes a file that still has its name. The oldest is the least likely to lose that.
     fn evict(&mut self, backlog: &Backlog) -> bool {
-        let is_safe = |name: &Name, held: &Held| {
+        let is_safe = |name: &RelativePath, held: &HeldFile| {
             !held.is_replaced && !backlog.is_taken(name) && backlog.stamp_of(name) == Some(held.opened.stamp())
         };
-        let mut oldest: Option<(Name, Instant)> = None;
+        let mut oldest: Option<(RelativePath, Instant)> = None;
         for (name, queue) in &self.queues {
             let held = &queue[0];
             if oldest.as_ref().is_none_or(|(_, at)| held.opened.at < *at) && is_safe(name, held) {
@@ -119,12 +119,12 @@ impl HeldFiles {
     }
 
     /// The file that had this name when it was last seen.
-    pub fn present(&self, name: &OsStr) -> Option<Held> {
+    pub fn present(&self, name: &OsStr) -> Option<HeldFile> {
         self.queues.get(name)?.back().filter(|held| !held.is_replaced).cloned()
     }
 
     /// The oldest file of a name, which is to be examined.
-    pub fn take(&mut self, name: &OsStr) -> Option<Held> {
+    pub fn take(&mut self, name: &OsStr) -> Option<HeldFile> {
         let held = self.queues.get_mut(name)?.front_mut()?;
         held.is_taken = true;
         Some(held.clone())
@@ -135,23 +135,23 @@ impl HeldFiles {
     }
 
     /// The file that was taken, as it stands now.
-    pub fn taken(&self, name: &OsStr) -> Option<Held> {
+    pub fn taken(&self, name: &OsStr) -> Option<HeldFile> {
         self.queues.get(name)?.front().filter(|held| held.is_taken).cloned()
     }
 
     /// Lets go of the file that was taken, if there is one.
-    pub fn release(&mut self, name: &OsStr) -> Option<Held> {
+    pub fn release(&mut self, name: &OsStr) -> Option<HeldFile> {
         self.taken(name).and_then(|_| self.remove(name, 0))
     }
 
     /// Lets go of a file that was deleted or moved away, unless it is known to be replaced.
-    pub fn withdraw(&mut self, name: &OsStr, gone: &Held) {
+    pub fn withdraw(&mut self, name: &OsStr, gone: &HeldFile) {
         if self.present(name).is_some_and(|held| held.is(&gone.opened.metadata)) {
             self.remove(name, self.queues[name].len() - 1);
         }
     }
 
-    fn remove(&mut self, name: &OsStr, at: usize) -> Option<Held> {
+    fn remove(&mut self, name: &OsStr, at: usize) -> Option<HeldFile> {
         let queue = self.queues.get_mut(name)?;
         let held = queue.remove(at)?;
         self.count -= 1;
@@ -172,7 +172,7 @@ impl HeldFiles {
 
     /// Makes ready what was woken.
     pub fn advance(&mut self, backlog: &mut Backlog) {
-        self.due.retain(|name| !backlog.hasten(name, self.queues[name][0].opened.stamp()));
+        self.due.retain(|name| !backlog.make_ready(name, self.queues[name][0].opened.stamp()));
     }
 
     /// How many have no name any more.
@@ -180,17 +180,17 @@ impl HeldFiles {
         self.queues.values().flatten().filter(|held| held.is_replaced).count()
     }
 
-    pub fn on_sidecar_renamed(&mut self, stamp: Stamp) {
+    pub fn on_sidecar_renamed(&mut self, stamp: FileStamp) {
         self.sidecars.truncate(OPEN_MAX as usize - 1);
         self.sidecars.push_front(stamp);
     }
 
-    pub fn is_sidecar_renamed(&self, stamp: Stamp) -> bool {
+    pub fn is_sidecar_renamed(&self, stamp: FileStamp) -> bool {
         self.sidecars.contains(&stamp)
     }
 
     /// The names that this sidecar may describe.
-    pub fn names_for(&self, sidecar: &Path) -> Vec<Name> {
+    pub fn names_for(&self, sidecar: &Path) -> Vec<RelativePath> {
         let stem = sidecar.with_extension("");
         let following = self.queues.range::<OsStr, _>((Bound::Included(stem.as_os_str()), Bound::Unbounded));
         following
@@ -202,14 +202,14 @@ impl HeldFiles {
     }
 
     /// The newest file of this name was seen together with this sidecar.
-    pub fn offer(&mut self, name: &OsStr, sidecar: Reading) {
+    pub fn offer(&mut self, name: &OsStr, sidecar: LoadedSidecar) {
         self.wake(name);
         let Some([earlier @ .., newest]) = self.queues.get_mut(name).map(VecDeque::make_contiguous) else { return };
         let distance = newest.distance_to(&sidecar);
         if newest.sidecar.as_ref().is_some_and(|own| newest.distance_to(own) < distance) {
             return;
         }
-        let has_it = |held: &&mut Held| held.sidecar.as_ref().is_some_and(|own| own.version.is(&sidecar.version));
+        let has_it = |held: &&mut HeldFile| held.sidecar.as_ref().is_some_and(|own| own.version.is(&sidecar.version));
         if let Some(owner) = earlier.iter_mut().rfind(has_it) {
             if owner.distance_to(&sidecar) <= distance.saturating_mul(CLOSER_FACTOR) {
                 return;
@@ -233,7 +233,7 @@ mod tests {
             let draft = folder.path().join("draft");
             std::fs::write(&draft, "picture").unwrap();
             std::fs::rename(draft, folder.path().join(name)).unwrap();
-            let opened = Opened::new(&folder.path().join(name)).unwrap();
+            let opened = SourceFile::new(&folder.path().join(name)).unwrap();
             backlog.see(name.as_ref(), opened.stamp(), 0, Instant::now);
             held.add(name.as_ref(), opened, &mut backlog)
         };

@@ -7,7 +7,7 @@ use proto::ids::{ClusterId, InboxId};
 
 /// One receiver of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Inbox {
+pub struct ReceiverInbox {
     pub cluster: ClusterId,
     pub receiver: String,
     /// It changes when the name is registered anew. A key that may only send is not told.
@@ -16,11 +16,11 @@ pub struct Inbox {
 
 /// Shared by many files. It is empty if nobody knows who got a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Inboxes(pub Arc<BTreeSet<Inbox>>);
+pub struct InboxSet(pub Arc<BTreeSet<ReceiverInbox>>);
 
 /// What the journal proves about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
+pub enum DeliveryProof {
     /// This cluster never got it.
     Unsent,
     /// It was sent, but perhaps not to these receivers. It is neither sent again nor removed. The text says what is lacking.
@@ -29,35 +29,35 @@ pub enum Proof {
     Accepted,
 }
 
-impl Inboxes {
+impl InboxSet {
     /// What it proves for `wanted` that these got a file. While `wanted` is still unknown, and so empty, no file counts as unsent.
-    pub fn proof_for(&self, wanted: &Inboxes) -> Proof {
+    pub fn proof_for(&self, wanted: &InboxSet) -> DeliveryProof {
         if self.0.is_empty() {
-            Proof::Lacking("the journal does not say which cluster got it")
+            DeliveryProof::Lacking("the journal does not say which cluster got it")
         } else if self == wanted || wanted.0.iter().all(|inbox| self.has(inbox)) {
-            Proof::Accepted
+            DeliveryProof::Accepted
         } else if self.0.iter().any(|own| wanted.0.iter().any(|inbox| inbox.cluster == own.cluster)) {
-            Proof::Lacking("it was sent to other receivers, or before they were registered anew")
+            DeliveryProof::Lacking("it was sent to other receivers, or before they were registered anew")
         } else {
-            Proof::Unsent
+            DeliveryProof::Unsent
         }
     }
 
-    pub fn union(&self, other: &Inboxes) -> Inboxes {
-        Inboxes(Arc::new(&*self.0 | &*other.0))
+    pub fn union(&self, other: &InboxSet) -> InboxSet {
+        InboxSet(Arc::new(&*self.0 | &*other.0))
     }
 
-    pub fn intersection(&self, other: &Inboxes) -> Inboxes {
-        Inboxes(Arc::new(&*self.0 & &*other.0))
+    pub fn intersection(&self, other: &InboxSet) -> InboxSet {
+        InboxSet(Arc::new(&*self.0 & &*other.0))
     }
 
     /// Those of other clusters, if there are any.
-    pub fn outside(&self, cluster: ClusterId) -> Option<Inboxes> {
-        let others: BTreeSet<Inbox> = self.0.iter().filter(|inbox| inbox.cluster != cluster).cloned().collect();
-        (!others.is_empty()).then(|| Inboxes(Arc::new(others)))
+    pub fn outside(&self, cluster: ClusterId) -> Option<InboxSet> {
+        let others: BTreeSet<ReceiverInbox> = self.0.iter().filter(|inbox| inbox.cluster != cluster).cloned().collect();
+        (!others.is_empty()).then(|| InboxSet(Arc::new(others)))
     }
 
-    fn has(&self, wanted: &Inbox) -> bool {
+    fn has(&self, wanted: &ReceiverInbox) -> bool {
         let mut named = self.0.iter().filter(|own| own.cluster == wanted.cluster && own.receiver == wanted.receiver);
         named.any(|own| own.id.zip(wanted.id).is_none_or(|(own, wanted)| own == wanted))
     }

@@ -29,11 +29,11 @@ use client::Track;
 use client::file_name::printable_path;
 use proto::checksum::crc32;
 use proto::ids::{ClusterId, ImageId, InboxId, LogIndex, Sequence, SessionId};
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 
-use crate::inboxes::{Inbox, Inboxes};
-use crate::mount::Mount;
-use crate::stamp::{Name, Stamp, Version};
+use crate::inboxes::{InboxSet, ReceiverInbox};
+use crate::mount::MountId;
+use crate::stamp::{FileStamp, FileVersion, RelativePath};
 
 const MAGIC: &[u8; 4] = b"HWJ1";
 const HEAD_BYTES: usize = 16;
@@ -64,23 +64,23 @@ pub enum JournalError {
 
 /// What is known about one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    pub version: Version,
+pub struct FileEntry {
+    pub version: FileVersion,
     /// Who got this version, if it was ever accepted.
-    pub sent: Option<Inboxes>,
+    pub sent: Option<InboxSet>,
     /// An attempt, until it is known to be accepted.
-    pub doubt: Option<Box<Doubt>>,
-    /// The sidecar that went with it, to all in `sent` and in the attempt in `doubt`.
-    pub sidecar: Option<Box<Version>>,
+    pub unconfirmed: Option<Box<UnconfirmedAttempt>>,
+    /// The sidecar that went with it, to all in `sent` and in the attempt in `unconfirmed`.
+    pub sidecar: Option<Box<FileVersion>>,
     /// The record that accepted it last, if its cluster has timelines.
-    pub past: Option<Box<(ClusterId, Past)>>,
+    pub past: Option<Box<(ClusterId, TimelinePosition)>>,
     /// Only in memory: the mount on which this process saw it, if known, and the number of the last scan that did.
-    pub seen: Option<(Option<Mount>, u32)>,
+    pub seen: Option<(Option<MountId>, u32)>,
 }
 
-impl Entry {
+impl FileEntry {
     /// Whether this is the sidecar that went with it.
-    pub fn has_sidecar(&self, sidecar: Option<Version>) -> bool {
+    pub fn has_sidecar(&self, sidecar: Option<FileVersion>) -> bool {
         match (&self.sidecar, sidecar) {
             (Some(own), Some(other)) => own.is(&other),
             (own, other) => own.is_none() && other.is_none(),
@@ -90,30 +90,30 @@ impl Entry {
 
 /// The id under which a file was begun, and who has it if that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct UnconfirmedAttempt {
     pub track: Track,
-    pub inboxes: Inboxes,
+    pub inboxes: InboxSet,
 }
 
-pub type Entries = HashMap<Name, Entry>;
+pub type FileEntries = HashMap<RelativePath, FileEntry>;
 
 /// One entry of a watched folder's journal.
 #[derive(Clone, Debug)]
-pub enum Record<'a> {
-    Begun(&'a OsStr, Version, Track),
-    Sent(&'a OsStr, Version),
+pub enum JournalRecord<'a> {
+    Begun(&'a OsStr, FileVersion, Track),
+    Sent(&'a OsStr, FileVersion),
     Forgotten(&'a OsStr),
     Open(Track),
     Closed(Track),
     Success(u64),
-    Inboxes(Inboxes),
+    Inboxes(InboxSet),
     Output(&'a OsStr),
-    Sidecar(&'a OsStr, Version),
-    Past(ClusterId, Past),
+    Sidecar(&'a OsStr, FileVersion),
+    Past(ClusterId, TimelinePosition),
 }
 
 /// The open journal. Only one process has it at a time.
-pub struct Journal {
+pub struct WatchJournal {
     _lock: File,
     folder: PathBuf,
     file: File,
@@ -122,14 +122,14 @@ pub struct Journal {
     frame: Vec<u8>, // records that are not written yet
     tracks: BTreeMap<u128, Track>,
     success_s: u64,
-    inboxes: Inboxes, // of the last such record
-    shared: BTreeSet<Inboxes>,
-    outputs: BTreeSet<Name>,
+    inboxes: InboxSet, // of the last such record
+    shared: BTreeSet<InboxSet>,
+    outputs: BTreeSet<RelativePath>,
 }
 
-impl Journal {
+impl WatchJournal {
     /// Reads the journal in `folder`, or begins one.
-    pub fn open(folder: &Path) -> Result<(Journal, Entries), JournalError> {
+    pub fn open(folder: &Path) -> Result<(WatchJournal, FileEntries), JournalError> {
         let failed = |error| unusable(folder, error);
         let lock = File::open(folder).map_err(failed)?;
         match lock.try_lock() {
@@ -146,7 +146,7 @@ impl Journal {
             return Err(JournalError::Foreign(folder.to_owned()));
         }
         let (folder, tracks) = (folder.to_owned(), BTreeMap::new());
-        let mut journal = Journal {
+        let mut journal = WatchJournal {
             _lock: lock,
             folder,
             file,
@@ -155,11 +155,11 @@ impl Journal {
             frame: Vec::new(),
             tracks,
             success_s: 0,
-            inboxes: Inboxes::default(),
+            inboxes: InboxSet::default(),
             shared: BTreeSet::new(),
             outputs: BTreeSet::new(),
         };
-        let mut entries = Entries::new();
+        let mut entries = FileEntries::new();
         if journal.replay(&bytes, &mut entries).is_none() {
             return Err(JournalError::Damaged(journal.folder.clone(), journal.end));
         }
@@ -184,37 +184,40 @@ impl Journal {
     }
 
     /// The folders in the watched one that were ever named by `--move-to`.
-    pub fn outputs(&self) -> &BTreeSet<Name> {
+    pub fn outputs(&self) -> &BTreeSet<RelativePath> {
         &self.outputs
     }
 
     /// An equal value that shares its memory with those of other files.
-    pub fn share(&mut self, inboxes: &Inboxes) -> Inboxes {
+    pub fn share(&mut self, inboxes: &InboxSet) -> InboxSet {
         let shared = self.shared.get(inboxes).unwrap_or(inboxes).clone();
         self.shared.insert(shared.clone());
         shared
     }
 
     /// Adds the records that state an entry.
-    pub fn add_entry(&mut self, name: &OsStr, entry: &Entry) {
-        let sent = entry.sent.iter().map(|inboxes| (inboxes, Record::Sent(name, entry.version)));
-        let begun = entry.doubt.iter().map(|doubt| (&doubt.inboxes, Record::Begun(name, entry.version, doubt.track)));
+    pub fn add_entry(&mut self, name: &OsStr, entry: &FileEntry) {
+        let sent = entry.sent.iter().map(|inboxes| (inboxes, JournalRecord::Sent(name, entry.version)));
+        let begun = entry
+            .unconfirmed
+            .iter()
+            .map(|unconfirmed| (&unconfirmed.inboxes, JournalRecord::Begun(name, entry.version, unconfirmed.track)));
         for (inboxes, record) in sent.chain(begun) {
             if *inboxes != self.inboxes {
-                self.add(Record::Inboxes(inboxes.clone()));
+                self.add(JournalRecord::Inboxes(inboxes.clone()));
             }
             self.add(record);
         }
         if let Some(sidecar) = &entry.sidecar {
-            self.add(Record::Sidecar(name, **sidecar));
+            self.add(JournalRecord::Sidecar(name, **sidecar));
         }
         if let Some(&(cluster, past)) = entry.past.as_deref().filter(|_| entry.sent.is_some()) {
-            self.add(Record::Past(cluster, past));
+            self.add(JournalRecord::Past(cluster, past));
         }
     }
 
     /// It is durable after `commit`.
-    pub fn add(&mut self, record: Record<'_>) {
+    pub fn add(&mut self, record: JournalRecord<'_>) {
         self.note(&record);
         record.encode(&mut self.frame);
     }
@@ -232,24 +235,24 @@ impl Journal {
     }
 
     /// Whether most of its records are outdated.
-    pub fn is_bloated(&self, entries: usize) -> bool {
+    pub fn needs_compaction(&self, entries: usize) -> bool {
         self.records > 2 * (entries + self.tracks.len()) + SPARE_RECORDS
     }
 
     /// Begins a journal that has only these entries. `replace` makes it the real one.
-    pub fn restate<'a>(&mut self, entries: impl IntoIterator<Item = (&'a Name, &'a Entry)>) {
+    pub fn begin_compaction<'a>(&mut self, entries: impl IntoIterator<Item = (&'a RelativePath, &'a FileEntry)>) {
         assert!(self.frame.is_empty(), "all records are committed");
         self.records = 0;
-        self.inboxes = Inboxes::default();
+        self.inboxes = InboxSet::default();
         let mut entries: Vec<_> = entries.into_iter().collect();
         entries.sort_by_key(|(_, entry)| entry.sent.as_ref().map(|inboxes| Arc::as_ptr(&inboxes.0)));
         entries.into_iter().for_each(|(name, entry)| self.add_entry(name, entry));
-        self.outputs.clone().iter().for_each(|folder| self.add(Record::Output(folder)));
-        self.tracks().collect::<Vec<_>>().into_iter().for_each(|track| self.add(Record::Open(track)));
-        self.add(Record::Success(self.success_s));
+        self.outputs.clone().iter().for_each(|folder| self.add(JournalRecord::Output(folder)));
+        self.tracks().collect::<Vec<_>>().into_iter().for_each(|track| self.add(JournalRecord::Open(track)));
+        self.add(JournalRecord::Success(self.success_s));
     }
 
-    /// See `restate`. After a failure the process must end.
+    /// See `begin_compaction`. After a failure the process must end.
     pub fn replace(&mut self) -> Result<(), JournalError> {
         let (frame, new) = (std::mem::take(&mut self.frame), self.folder.join("journal.new"));
         let mut replace = || {
@@ -266,41 +269,52 @@ impl Journal {
     }
 
     /// `None` if it is damaged.
-    fn replay(&mut self, bytes: &[u8], entries: &mut Entries) -> Option<()> {
+    fn replay(&mut self, bytes: &[u8], entries: &mut FileEntries) -> Option<()> {
         while let Some(mut records) = frame_at(&bytes[self.end as usize..]) {
             let length = HEAD_BYTES + records.len();
             let mut last = None;
             while !records.is_empty() {
-                let record = Record::decode(&mut records)?;
-                if let Record::Begun(name, ..) | Record::Sent(name, _) = record {
+                let record = JournalRecord::decode(&mut records)?;
+                if let JournalRecord::Begun(name, ..) | JournalRecord::Sent(name, _) = record {
                     last = Some(name);
                 }
                 self.note(&record);
                 let inboxes = self.inboxes.clone();
                 match record {
-                    Record::Begun(name, version, track) => {
+                    JournalRecord::Begun(name, version, track) => {
                         let sent = entries
                             .remove(name)
                             .filter(|former| former.version.is(&version))
                             .and_then(|former| former.sent);
-                        let doubt = Some(Box::new(Doubt { track, inboxes }));
-                        entries
-                            .insert(name.into(), Entry { version, sent, doubt, sidecar: None, past: None, seen: None });
-                    }
-                    Record::Sent(name, version) => {
+                        let unconfirmed = Some(Box::new(UnconfirmedAttempt { track, inboxes }));
                         entries.insert(
                             name.into(),
-                            Entry { version, sent: Some(inboxes), doubt: None, sidecar: None, past: None, seen: None },
+                            FileEntry { version, sent, unconfirmed, sidecar: None, past: None, seen: None },
                         );
                     }
-                    Record::Sidecar(name, version) => entries.get_mut(name)?.sidecar = Some(Box::new(version)),
-                    Record::Past(cluster, past) => entries.get_mut(last?)?.past = Some(Box::new((cluster, past))),
-                    Record::Forgotten(name) => _ = entries.remove(name),
-                    Record::Open(_)
-                    | Record::Closed(_)
-                    | Record::Success(_)
-                    | Record::Inboxes(_)
-                    | Record::Output(_) => {}
+                    JournalRecord::Sent(name, version) => {
+                        entries.insert(
+                            name.into(),
+                            FileEntry {
+                                version,
+                                sent: Some(inboxes),
+                                unconfirmed: None,
+                                sidecar: None,
+                                past: None,
+                                seen: None,
+                            },
+                        );
+                    }
+                    JournalRecord::Sidecar(name, version) => entries.get_mut(name)?.sidecar = Some(Box::new(version)),
+                    JournalRecord::Past(cluster, past) => {
+                        entries.get_mut(last?)?.past = Some(Box::new((cluster, past)))
+                    }
+                    JournalRecord::Forgotten(name) => _ = entries.remove(name),
+                    JournalRecord::Open(_)
+                    | JournalRecord::Closed(_)
+                    | JournalRecord::Success(_)
+                    | JournalRecord::Inboxes(_)
+                    | JournalRecord::Output(_) => {}
                 }
             }
             self.end += length as u64;
@@ -310,37 +324,40 @@ impl Journal {
         (!is_newer && (1..rest.len()).all(|at| frame_at(&rest[at..]).is_none())).then_some(())
     }
 
-    fn note(&mut self, record: &Record<'_>) {
+    fn note(&mut self, record: &JournalRecord<'_>) {
         // These count with their file, or a journal that was just written anew could look bloated.
-        self.records += usize::from(!matches!(record, Record::Sidecar(..) | Record::Past(..)));
+        self.records += usize::from(!matches!(record, JournalRecord::Sidecar(..) | JournalRecord::Past(..)));
         match *record {
-            Record::Begun(.., track) | Record::Open(track) => _ = self.tracks.insert(track.name, track),
-            Record::Closed(track) => _ = self.tracks.remove(&track.name),
-            Record::Success(seconds) => self.success_s = seconds,
-            Record::Inboxes(ref inboxes) => self.inboxes = self.share(inboxes),
-            Record::Output(folder) => _ = self.outputs.insert(folder.into()),
-            Record::Sent(..) | Record::Sidecar(..) | Record::Past(..) | Record::Forgotten(_) => {}
+            JournalRecord::Begun(.., track) | JournalRecord::Open(track) => _ = self.tracks.insert(track.name, track),
+            JournalRecord::Closed(track) => _ = self.tracks.remove(&track.name),
+            JournalRecord::Success(seconds) => self.success_s = seconds,
+            JournalRecord::Inboxes(ref inboxes) => self.inboxes = self.share(inboxes),
+            JournalRecord::Output(folder) => _ = self.outputs.insert(folder.into()),
+            JournalRecord::Sent(..)
+            | JournalRecord::Sidecar(..)
+            | JournalRecord::Past(..)
+            | JournalRecord::Forgotten(_) => {}
         }
     }
 }
 
-impl Drop for Journal {
+impl Drop for WatchJournal {
     fn drop(&mut self) {
         // Closing is not enough while another thread of the program starts a process, which shares the descriptor for a moment.
         let _ = self._lock.unlock();
     }
 }
 
-impl<'a> Record<'a> {
+impl<'a> JournalRecord<'a> {
     fn encode(self, out: &mut Vec<u8>) {
         let (kind, name, version, track) = match self {
-            Record::Begun(name, version, track) => (1, Some(name), Some(version), Some(track)),
-            Record::Sent(name, version) => (2, Some(name), Some(version), None),
-            Record::Forgotten(name) => (3, Some(name), None, None),
-            Record::Open(track) => (4, None, None, Some(track)),
-            Record::Closed(track) => (5, None, None, Some(track)),
-            Record::Success(seconds) => return out.extend([6].into_iter().chain(seconds.to_le_bytes())),
-            Record::Inboxes(inboxes) => {
+            JournalRecord::Begun(name, version, track) => (1, Some(name), Some(version), Some(track)),
+            JournalRecord::Sent(name, version) => (2, Some(name), Some(version), None),
+            JournalRecord::Forgotten(name) => (3, Some(name), None, None),
+            JournalRecord::Open(track) => (4, None, None, Some(track)),
+            JournalRecord::Closed(track) => (5, None, None, Some(track)),
+            JournalRecord::Success(seconds) => return out.extend([6].into_iter().chain(seconds.to_le_bytes())),
+            JournalRecord::Inboxes(inboxes) => {
                 out.push(7);
                 out.extend((inboxes.0.len() as u64).to_le_bytes());
                 for inbox in inboxes.0.iter() {
@@ -350,20 +367,20 @@ impl<'a> Record<'a> {
                 }
                 return;
             }
-            Record::Past(cluster, Past { timeline, index }) => {
+            JournalRecord::Past(cluster, TimelinePosition { timeline, index }) => {
                 out.push(10);
                 out.extend(cluster.0.to_le_bytes());
                 return out.extend([timeline, index.0].map(u64::to_le_bytes).as_flattened());
             }
-            Record::Output(folder) => (8, Some(folder), None, None),
-            Record::Sidecar(name, version) => (9, Some(name), Some(version), None),
+            JournalRecord::Output(folder) => (8, Some(folder), None, None),
+            JournalRecord::Sidecar(name, version) => (9, Some(name), Some(version), None),
         };
         out.push(kind);
         if let Some(name) = name {
             put_name(name, out);
         }
-        if let Some(Version { stamp: Stamp { bytes, modified_ns, mark }, checksum }) = version {
-            out.extend([bytes, modified_ns.cast_unsigned(), mark, checksum].map(u64::to_le_bytes).as_flattened());
+        if let Some(FileVersion { stamp: FileStamp { bytes, modified_ns, change_id }, checksum }) = version {
+            out.extend([bytes, modified_ns.cast_unsigned(), change_id, checksum].map(u64::to_le_bytes).as_flattened());
         }
         if let Some(Track { name, image }) = track {
             out.extend(name.to_le_bytes());
@@ -371,16 +388,19 @@ impl<'a> Record<'a> {
         }
     }
 
-    fn decode(bytes: &mut &'a [u8]) -> Option<Record<'a>> {
+    fn decode(bytes: &mut &'a [u8]) -> Option<JournalRecord<'a>> {
         let number = |bytes: &mut &[u8]| take(bytes).map(u64::from_le_bytes);
         let name = |bytes: &mut &'a [u8]| {
             let length = u16::from_le_bytes(take(bytes)?);
             bytes.split_off(..usize::from(length)).map(OsStr::from_bytes)
         };
         let version = |bytes: &mut &[u8]| {
-            let stamp =
-                Stamp { bytes: number(bytes)?, modified_ns: number(bytes)?.cast_signed(), mark: number(bytes)? };
-            Some(Version { stamp, checksum: number(bytes)? })
+            let stamp = FileStamp {
+                bytes: number(bytes)?,
+                modified_ns: number(bytes)?.cast_signed(),
+                change_id: number(bytes)?,
+            };
+            Some(FileVersion { stamp, checksum: number(bytes)? })
         };
         let track = |bytes: &mut &[u8]| {
             let name = u128::from_le_bytes(take(bytes)?);
@@ -392,23 +412,26 @@ impl<'a> Record<'a> {
         let inbox = |bytes: &mut &'a [u8]| {
             let cluster = ClusterId(u128::from_le_bytes(take(bytes)?));
             let id = Some(InboxId(number(bytes)?)).filter(|id| id.0 != 0);
-            Some(Inbox { cluster, id, receiver: name(bytes)?.to_str()?.to_owned() })
+            Some(ReceiverInbox { cluster, id, receiver: name(bytes)?.to_str()?.to_owned() })
         };
         Some(match take(bytes)? {
-            [1] => Record::Begun(name(bytes)?, version(bytes)?, track(bytes)?),
-            [2] => Record::Sent(name(bytes)?, version(bytes)?),
-            [3] => Record::Forgotten(name(bytes)?),
-            [4] => Record::Open(track(bytes)?),
-            [5] => Record::Closed(track(bytes)?),
-            [6] => Record::Success(number(bytes)?),
-            [7] => {
-                Record::Inboxes(Inboxes(Arc::new((0..number(bytes)?).map(|_| inbox(bytes)).collect::<Option<_>>()?)))
-            }
-            [8] => Record::Output(name(bytes)?),
-            [9] => Record::Sidecar(name(bytes)?, version(bytes)?),
+            [1] => JournalRecord::Begun(name(bytes)?, version(bytes)?, track(bytes)?),
+            [2] => JournalRecord::Sent(name(bytes)?, version(bytes)?),
+            [3] => JournalRecord::Forgotten(name(bytes)?),
+            [4] => JournalRecord::Open(track(bytes)?),
+            [5] => JournalRecord::Closed(track(bytes)?),
+            [6] => JournalRecord::Success(number(bytes)?),
+            [7] => JournalRecord::Inboxes(InboxSet(Arc::new(
+                (0..number(bytes)?).map(|_| inbox(bytes)).collect::<Option<_>>()?,
+            ))),
+            [8] => JournalRecord::Output(name(bytes)?),
+            [9] => JournalRecord::Sidecar(name(bytes)?, version(bytes)?),
             [10] => {
                 let cluster = ClusterId(u128::from_le_bytes(take(bytes)?));
-                Record::Past(cluster, Past { timeline: number(bytes)?, index: LogIndex(number(bytes)?) })
+                JournalRecord::Past(
+                    cluster,
+                    TimelinePosition { timeline: number(bytes)?, index: LogIndex(number(bytes)?) },
+                )
             }
             _ => return None,
         })
@@ -449,26 +472,27 @@ fn unusable(folder: &Path, error: io::Error) -> JournalError {
 mod tests {
     use super::*;
 
-    const VERSION: Version = Version { stamp: Stamp { bytes: 3, modified_ns: -4, mark: 5 }, checksum: 6 };
+    const VERSION: FileVersion =
+        FileVersion { stamp: FileStamp { bytes: 3, modified_ns: -4, change_id: 5 }, checksum: 6 };
     const TRACK: Track = Track { name: 7, image: ImageId { session: SessionId(8), sequence: Sequence(9) } };
 
     /// Returns the file, and where its last frame begins.
     fn write(folder: &Path) -> (Vec<u8>, usize) {
-        let (mut journal, _) = Journal::open(folder).unwrap();
-        journal.add(Record::Sent("gone".as_ref(), VERSION));
-        journal.add(Record::Begun("a/b".as_ref(), VERSION, TRACK));
-        journal.add(Record::Forgotten("gone".as_ref()));
+        let (mut journal, _) = WatchJournal::open(folder).unwrap();
+        journal.add(JournalRecord::Sent("gone".as_ref(), VERSION));
+        journal.add(JournalRecord::Begun("a/b".as_ref(), VERSION, TRACK));
+        journal.add(JournalRecord::Forgotten("gone".as_ref()));
         journal.commit().unwrap();
         let last = journal.end as usize;
-        journal.add(Record::Sent("a/b".as_ref(), VERSION));
-        journal.add(Record::Success(10));
+        journal.add(JournalRecord::Sent("a/b".as_ref(), VERSION));
+        journal.add(JournalRecord::Success(10));
         journal.commit().unwrap();
         (fs::read(folder.join("journal")).unwrap(), last)
     }
 
-    fn read(folder: &Path, bytes: &[u8]) -> Result<Vec<Entry>, ()> {
+    fn read(folder: &Path, bytes: &[u8]) -> Result<Vec<FileEntry>, ()> {
         fs::write(folder.join("journal"), bytes).unwrap();
-        Journal::open(folder)
+        WatchJournal::open(folder)
             .map(|(_, entries)| entries.into_values().collect())
             .map_err(|error| assert!(matches!(error, JournalError::Foreign(_) | JournalError::Damaged(..)), "{error}"))
     }
@@ -478,11 +502,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (bytes, last) = write(folder.path());
         let entry = |track: Option<Track>| {
-            let doubt = track.map(|track| Box::new(Doubt { track, inboxes: Inboxes::default() }));
-            Ok(vec![Entry {
+            let unconfirmed = track.map(|track| Box::new(UnconfirmedAttempt { track, inboxes: InboxSet::default() }));
+            Ok(vec![FileEntry {
                 version: VERSION,
-                sent: track.is_none().then(Inboxes::default),
-                doubt,
+                sent: track.is_none().then(InboxSet::default),
+                unconfirmed,
                 sidecar: None,
                 past: None,
                 seen: None,
@@ -502,30 +526,32 @@ mod tests {
     fn journal_that_is_written_anew_says_the_same() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path());
-        let (mut journal, mut entries) = Journal::open(folder.path()).unwrap();
+        let (mut journal, mut entries) = WatchJournal::open(folder.path()).unwrap();
         let inboxes = |cluster, id| {
-            Inboxes(Arc::new([Inbox { cluster: ClusterId(cluster), receiver: "archive".to_owned(), id }].into()))
+            InboxSet(Arc::new(
+                [ReceiverInbox { cluster: ClusterId(cluster), receiver: "archive".to_owned(), id }].into(),
+            ))
         };
-        let doubt = Some(Box::new(Doubt { track: TRACK, inboxes: inboxes(2, None) }));
-        let entry = Entry {
+        let unconfirmed = Some(Box::new(UnconfirmedAttempt { track: TRACK, inboxes: inboxes(2, None) }));
+        let entry = FileEntry {
             version: VERSION,
             sent: Some(inboxes(1, Some(InboxId(3)))),
-            doubt,
+            unconfirmed,
             sidecar: Some(Box::new(VERSION)),
-            past: Some(Box::new((ClusterId(1), Past { timeline: 12, index: LogIndex(13) }))),
+            past: Some(Box::new((ClusterId(1), TimelinePosition { timeline: 12, index: LogIndex(13) }))),
             seen: None,
         };
         journal.add_entry("c".as_ref(), &entry);
-        journal.add(Record::Output("sent".as_ref()));
+        journal.add(JournalRecord::Output("sent".as_ref()));
         journal.commit().unwrap();
         entries.insert(OsStr::new("c").into(), entry);
-        assert!(Journal::open(folder.path()).is_err_and(|error| error.to_string().contains("another process")));
-        journal.restate(&entries);
+        assert!(WatchJournal::open(folder.path()).is_err_and(|error| error.to_string().contains("another process")));
+        journal.begin_compaction(&entries);
         journal.replace().unwrap();
-        journal.add(Record::Success(11));
+        journal.add(JournalRecord::Success(11));
         journal.commit().unwrap();
         drop(journal);
-        let (journal, again) = Journal::open(folder.path()).unwrap();
+        let (journal, again) = WatchJournal::open(folder.path()).unwrap();
         assert_eq!((again, journal.tracks().collect(), journal.success_s()), (entries, vec![TRACK], 11));
         assert!(journal.outputs().contains(OsStr::new("sent")));
     }

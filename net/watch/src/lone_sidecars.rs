@@ -1,6 +1,6 @@
 //! Sidecars that were seen without a picture. One that was left over from a failed shot must not label a later one.
 //!
-//! They outlast a restart in the file `lone-sidecars` beside the journal, so that earlier releases can still read that.
+//! They outlast a restart in the file `orphan-sidecars` beside the journal, so that earlier releases can still read that.
 //!
 //! ```text
 //! file   entry...        entry   CRC-64 of the path, length, time in ns (8 each, little-endian)
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use proto::checksum::crc64;
 
-use crate::stamp::Stamp;
+use crate::stamp::FileStamp;
 
 const FILE: &str = "lone-sidecars";
 /// A lone sidecar may be this much older than its picture, or as much as files settle if that is longer.
@@ -24,48 +24,48 @@ const COUNT_MAX: usize = 100_000;
 
 /// The persistent set of sidecars that were seen without their image. Paths are relative to the watched folder.
 #[derive(Default)]
-pub struct LoneSidecars {
-    known: HashMap<u64, Lone>,
+pub struct OrphanSidecars {
+    known: HashMap<u64, Orphan>,
     /// Sidecars that seem to be alone.
-    suspects: Vec<(PathBuf, Stamp)>,
+    suspects: Vec<(PathBuf, FileStamp)>,
     is_unsaved: bool,
 }
 
-struct Lone {
+struct Orphan {
     content: [u64; 2],
     /// The number of the last scan that saw it.
     scan: u32,
 }
 
-impl LoneSidecars {
-    pub fn load(journal: &Path) -> io::Result<LoneSidecars> {
+impl OrphanSidecars {
+    pub fn load(journal: &Path) -> io::Result<OrphanSidecars> {
         let bytes = match fs::read(journal.join(FILE)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read?,
         };
         let numbers: Vec<u64> = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         let entries = numbers.as_chunks().0.iter().take(COUNT_MAX);
-        let known = entries.map(|&[key, bytes, time]| (key, Lone { content: [bytes, time], scan: 0 })).collect();
-        Ok(LoneSidecars { known, ..LoneSidecars::default() })
+        let known = entries.map(|&[key, bytes, time]| (key, Orphan { content: [bytes, time], scan: 0 })).collect();
+        Ok(OrphanSidecars { known, ..OrphanSidecars::default() })
     }
 
-    /// A sidecar was seen. `has_picture` is asked unless it is known to be alone.
-    pub fn see(&mut self, path: &Path, stamp: Stamp, scan: u32, has_picture: impl FnOnce() -> bool) {
+    /// A sidecar was seen. `has_image` is asked unless it is known to be alone.
+    pub fn see(&mut self, path: &Path, stamp: FileStamp, scan: u32, has_image: impl FnOnce() -> bool) {
         match self.known.get_mut(&key_of(path)) {
-            Some(lone) if lone.content == content_of(stamp) => lone.scan = scan,
-            _ if self.suspects.len() < COUNT_MAX && !has_picture() => self.suspects.push((path.to_owned(), stamp)),
+            Some(orphan) if orphan.content == content_of(stamp) => orphan.scan = scan,
+            _ if self.suspects.len() < COUNT_MAX && !has_image() => self.suspects.push((path.to_owned(), stamp)),
             _ => {}
         }
     }
 
-    pub fn take_suspects(&mut self) -> Vec<(PathBuf, Stamp)> {
+    pub fn take_suspects(&mut self) -> Vec<(PathBuf, FileStamp)> {
         std::mem::take(&mut self.suspects)
     }
 
     /// No picture has this sidecar.
-    pub fn add(&mut self, path: &Path, stamp: Stamp, scan: u32) {
+    pub fn add(&mut self, path: &Path, stamp: FileStamp, scan: u32) {
         if self.known.len() < COUNT_MAX {
-            self.known.insert(key_of(path), Lone { content: content_of(stamp), scan });
+            self.known.insert(key_of(path), Orphan { content: content_of(stamp), scan });
             self.is_unsaved = true;
         }
     }
@@ -73,14 +73,14 @@ impl LoneSidecars {
     /// Forgets those that have changed or gone, since this scan has missed them.
     pub fn end_scan(&mut self, scan: u32) {
         let count = self.known.len();
-        self.known.retain(|_, lone| lone.scan == scan);
+        self.known.retain(|_, orphan| orphan.scan == scan);
         self.is_unsaved |= self.known.len() < count;
     }
 
     /// Whether this sidecar must change before it may describe this picture.
-    pub fn is_left_over(&self, path: &Path, sidecar: Stamp, picture: Stamp, settle: Duration) -> bool {
-        sidecar.lead_over(picture) > LEAD_MAX.max(settle)
-            && self.known.get(&key_of(path)).is_some_and(|lone| lone.content == content_of(sidecar))
+    pub fn is_left_over(&self, path: &Path, sidecar: FileStamp, image: FileStamp, settle: Duration) -> bool {
+        sidecar.lead_over(image) > LEAD_MAX.max(settle)
+            && self.known.get(&key_of(path)).is_some_and(|orphan| orphan.content == content_of(sidecar))
     }
 
     /// The bytes for `save`, if they have changed.
@@ -88,7 +88,7 @@ impl LoneSidecars {
         if !std::mem::take(&mut self.is_unsaved) {
             return None;
         }
-        let numbers = self.known.iter().flat_map(|(&key, lone)| [key, lone.content[0], lone.content[1]]);
+        let numbers = self.known.iter().flat_map(|(&key, orphan)| [key, orphan.content[0], orphan.content[1]]);
         Some(numbers.flat_map(u64::to_le_bytes).collect())
     }
 }
@@ -106,7 +106,7 @@ fn key_of(path: &Path) -> u64 {
 }
 
 /// Without the mark: `chmod` is no change.
-fn content_of(stamp: Stamp) -> [u64; 2] {
+fn content_of(stamp: FileStamp) -> [u64; 2] {
     [stamp.bytes, stamp.modified_ns.cast_unsigned()]
 }
 
@@ -116,11 +116,11 @@ mod tests {
 
     #[test]
     fn lone_sidecar_may_lead_by_ten_minutes_or_a_longer_settling_time() {
-        let at = |minute: i64| Stamp { bytes: 2, modified_ns: minute * 60_000_000_000, mark: 0 };
-        let mut lone = LoneSidecars::default();
-        lone.add("a.json".as_ref(), at(0), 1);
-        let is_left_over = |name: &str, sidecar, picture, settle| {
-            lone.is_left_over(name.as_ref(), at(sidecar), at(picture), Duration::from_mins(settle))
+        let at = |minute: i64| FileStamp { bytes: 2, modified_ns: minute * 60_000_000_000, change_id: 0 };
+        let mut orphan = OrphanSidecars::default();
+        orphan.add("a.json".as_ref(), at(0), 1);
+        let is_left_over = |name: &str, sidecar, image, settle| {
+            orphan.is_left_over(name.as_ref(), at(sidecar), at(image), Duration::from_mins(settle))
         };
         assert!(is_left_over("a.json", 0, 11, 1));
         assert!(is_left_over("a.json", 0, 31, 30));

@@ -7,25 +7,25 @@ use client::file_name::printable_path;
 
 use crate::error::Error;
 use crate::event::Event;
-use crate::files::Shared;
-use crate::folder::Standing;
+use crate::files::SharedFiles;
+use crate::folder::ScannerStatus;
 use crate::metrics_file::MetricsFile;
 
-const LOOK: Duration = Duration::from_millis(500);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A watcher's Prometheus metrics.
-pub struct Metrics {
+pub struct WatcherMetrics {
     file: MetricsFile,
-    looked_at: Instant,
+    updated_at: Instant,
 }
 
-impl Metrics {
+impl WatcherMetrics {
     /// Fails unless the file can be written, and holds nothing but metrics.
-    pub fn create(path: PathBuf, root: &Path) -> Result<Metrics, Error> {
+    pub fn create(path: PathBuf, root: &Path) -> Result<WatcherMetrics, Error> {
         let file = MetricsFile::create(&path, "heliograph_watch_", &[("folder", &printable_path(root))]);
-        Ok(Metrics {
+        Ok(WatcherMetrics {
             file: file.map_err(|error| Error::Output("--metrics-file", path, error))?,
-            looked_at: Instant::now(),
+            updated_at: Instant::now(),
         })
     }
 
@@ -34,13 +34,13 @@ impl Metrics {
     }
 
     /// As `write`, unless that was a moment ago.
-    pub fn update(&mut self, shared: &Shared<'_>, standing: Standing) {
-        if self.looked_at.elapsed() >= LOOK {
-            self.write(shared, standing);
+    pub fn update(&mut self, shared: &SharedFiles<'_>, status: ScannerStatus) {
+        if self.updated_at.elapsed() >= UPDATE_INTERVAL {
+            self.write(shared, status);
         }
     }
 
-    pub fn write(&mut self, shared: &Shared<'_>, standing: Standing) {
+    pub fn write(&mut self, shared: &SharedFiles<'_>, status: ScannerStatus) {
         let (now, mut files) = (Instant::now(), shared.lock());
         files.backlog.advance(now);
         let (counts, is_held_up) = (files.backlog.counts(), files.is_held_up);
@@ -52,18 +52,18 @@ impl Metrics {
             ("passed_over_files", "Files that cannot be sent or removed", counts.passed_over as f64),
             ("awaiting_removal_files", "Files that were sent, and are removed later", counts.sent as f64),
             ("removal_failures_total", "Attempts to delete or move a file that failed", files.removal_failures as f64),
-            ("move_to_missing", "1 while --move-to is unmounted or replaced", f64::from(standing.is_target_missing)),
-            ("unmatched_patterns", "Patterns that have matched nothing", standing.unmatched_patterns as f64),
+            ("move_to_missing", "1 while --move-to is unmounted or replaced", f64::from(status.is_target_missing)),
+            ("unmatched_patterns", "Patterns that have matched nothing", status.unmatched_patterns as f64),
             ("accepted_total", "Files that this process has sent", files.accepted as f64),
             ("last_success_timestamp_seconds", "When a file was last accepted, or 0", files.success_s as f64),
             ("held_up", "1 while the cluster takes no images", f64::from(is_held_up)),
-            ("folder_missing", "1 while the folder is gone", f64::from(files.place.is_none())),
-            ("folder_changes_total", "How often it was unmounted or replaced", standing.changes as f64),
-            ("scans_total", "Scans of the whole folder", standing.scans as f64),
-            ("scan_seconds", "What the last one took", standing.scan_time.as_secs_f64()),
+            ("folder_missing", "1 while the folder is gone", f64::from(files.identity.is_none())),
+            ("folder_changes_total", "How often it was unmounted or replaced", status.changes as f64),
+            ("scans_total", "Scans of the whole folder", status.scans as f64),
+            ("scan_seconds", "What the last one took", status.scan_time.as_secs_f64()),
         ];
         drop(files);
-        self.looked_at = now;
+        self.updated_at = now;
         let Some(written) = self.file.write(&all) else { return };
         if let Err(error) = written {
             shared.events.note_on(self.path(), &format!("cannot be written: {error}"));

@@ -12,75 +12,75 @@ use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, fstatfs, statx};
 
-use crate::filesystem::Filesystem;
-use crate::stamp::{Stamp, Version};
+use crate::filesystem::FilesystemKind;
+use crate::stamp::{FileStamp, FileVersion};
 
 const READ_BYTES: usize = 256 << 10;
 
 /// An open file. Reading its end fails if it has changed since it was opened, so the cluster never gets all of it then.
-pub struct Opened {
+pub struct SourceFile {
     pub file: File,
     pub metadata: Metadata,
-    pub filesystem: Filesystem,
+    pub filesystem: FilesystemKind,
     /// Whether it may have a writer that the kernel does not report.
     pub hides_writers: bool,
     /// When it was opened.
     pub at: Instant,
 }
 
-impl Opened {
+impl SourceFile {
     /// Follows no link, and does not wait for a pipe that has taken the place of the file.
-    pub fn new(path: &Path) -> io::Result<Opened> {
+    pub fn new(path: &Path) -> io::Result<SourceFile> {
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
-        Opened::from_file(file)
+        SourceFile::from_file(file)
     }
 
     /// The same file as it is now, even if it has no name any more.
-    pub fn reopen(&self) -> io::Result<Opened> {
-        Opened::from_file(self.file.try_clone()?)
+    pub fn reopen(&self) -> io::Result<SourceFile> {
+        SourceFile::from_file(self.file.try_clone()?)
     }
 
-    fn from_file(file: File) -> io::Result<Opened> {
-        let filesystem = Filesystem::of(fstatfs(&file));
-        if filesystem == Filesystem::Share {
+    fn from_file(file: File) -> io::Result<SourceFile> {
+        let filesystem = FilesystemKind::from_statfs(fstatfs(&file));
+        if filesystem == FilesystemKind::Share {
             // Attributes and bytes are to come from the server. Not every filesystem takes these hints.
             let _ = statx(&file, "", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS);
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
-        let hides_writers = filesystem == Filesystem::Share;
-        Ok(Opened { metadata: file.metadata()?, file, filesystem, hides_writers, at: Instant::now() })
+        let hides_writers = filesystem == FilesystemKind::Share;
+        Ok(SourceFile { metadata: file.metadata()?, file, filesystem, hides_writers, at: Instant::now() })
     }
 
-    pub fn stamp(&self) -> Stamp {
-        Stamp::of(&self.metadata)
+    pub fn stamp(&self) -> FileStamp {
+        FileStamp::from_metadata(&self.metadata)
     }
 
     /// Whether the same stamp means the same bytes. A hidden writer may have a mapping, and writes to that need not
     /// change a time.
     pub fn is_stamp_proof(&self) -> bool {
-        self.filesystem == Filesystem::Exact && !self.hides_writers
+        self.filesystem == FilesystemKind::Exact && !self.hides_writers
     }
 
     /// Whether it was written to since it was opened. A share may have more bytes than its cached length says.
     pub fn has_changed(&self) -> io::Result<bool> {
         let has_more =
-            self.filesystem == Filesystem::Share && matches!(self.file.read_at(&mut [0], self.length()), Ok(1));
-        Ok(has_more || Stamp::of(&self.file.metadata()?) != self.stamp())
+            self.filesystem == FilesystemKind::Share && matches!(self.file.read_at(&mut [0], self.length()), Ok(1));
+        Ok(has_more || FileStamp::from_metadata(&self.file.metadata()?) != self.stamp())
     }
 
     /// Reads all of it.
-    pub fn version(&self) -> io::Result<Version> {
+    pub fn version(&self) -> io::Result<FileVersion> {
         let (mut buffer, mut checksum) = (vec![0; READ_BYTES.min(self.length() as usize)], CRC64_EMPTY);
         for offset in (0..self.length()).step_by(READ_BYTES) {
             let piece = &mut buffer[..READ_BYTES.min((self.length() - offset) as usize)];
             self.read_at(offset, piece)?;
             checksum = crc64_combine(checksum, crc64(piece), piece.len() as u64);
         }
-        Ok(Version { stamp: self.stamp(), checksum })
+        Ok(FileVersion { stamp: self.stamp(), checksum })
     }
 }
 
-impl ImageSource for Opened {
+impl ImageSource for SourceFile {
     fn length(&self) -> u64 {
         self.metadata.len()
     }
@@ -97,15 +97,15 @@ impl ImageSource for Opened {
 /// A file whose stamp does not vouch for its bytes. Reading its end fails unless they are those that the journal names.
 ///
 /// It checks the client's first pass, which is in order. The client compares later passes with that one.
-pub struct Verified {
-    opened: Opened,
+pub struct VerifiedFile {
+    opened: SourceFile,
     expected: u64,
     read: Mutex<Fingerprint>, // of the bytes so far
 }
 
-impl Verified {
-    pub fn new(opened: Opened, version: Version) -> Verified {
-        Verified {
+impl VerifiedFile {
+    pub fn new(opened: SourceFile, version: FileVersion) -> VerifiedFile {
+        VerifiedFile {
             opened,
             expected: version.checksum,
             read: Mutex::new(Fingerprint { length: 0, checksum: CRC64_EMPTY }),
@@ -113,7 +113,7 @@ impl Verified {
     }
 }
 
-impl ImageSource for Verified {
+impl ImageSource for VerifiedFile {
     fn length(&self) -> u64 {
         self.opened.length()
     }

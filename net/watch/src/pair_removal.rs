@@ -10,27 +10,27 @@ use std::sync::{Mutex, PoisonError};
 use client::sidecar;
 use proto::checksum::crc64;
 
-use crate::journal::Entry;
+use crate::journal::FileEntry;
 use crate::removal::{Removal, names_for};
 use crate::siblings::{Siblings, is_same_name};
-use crate::sidecar::Reading;
-use crate::stamp::Stamp;
+use crate::sidecar::LoadedSidecar;
+use crate::stamp::FileStamp;
 
 /// Pictures that share a sidecar take turns, or each would leave it to the other.
 static LOCKS: [Mutex<()>; 64] = [const { Mutex::new(()) }; 64];
 
 /// As `Removal::remove`. A shared sidecar goes with the last of its pictures.
-pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, entry: &Entry) -> io::Result<bool> {
-    let picture = root.join(name);
-    let Some(path) = sidecar::find(&picture) else { return removal.remove(root, name, entry.version) };
+pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, entry: &FileEntry) -> io::Result<bool> {
+    let image = root.join(name);
+    let Some(path) = sidecar::find(&image) else { return removal.remove(root, name, entry.version) };
     let lock = &LOCKS[crc64(path.as_os_str().as_encoded_bytes()) as usize % LOCKS.len()];
     let _lock = lock.lock().unwrap_or_else(PoisonError::into_inner);
     let (metadata, version) =
-        match picture.symlink_metadata().and_then(|found| Ok((found, Reading::new(&path)?.version))) {
+        match image.symlink_metadata().and_then(|found| Ok((found, LoadedSidecar::new(&path)?.version))) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => return Ok(false),
             found => found?,
         };
-    if Stamp::of(&metadata) != entry.version.stamp {
+    if FileStamp::from_metadata(&metadata) != entry.version.stamp {
         return Ok(false);
     }
     if !entry.has_sidecar(Some(version)) {
@@ -39,14 +39,14 @@ pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, 
              --resend-unproven",
         ));
     }
-    let pictures = siblings.pictures_of(&path)?;
+    let images = siblings.images_of(&path)?;
     let extension = path.extension().unwrap_or_default();
     let is_added = path.file_stem() == name.file_name();
     let beside =
         |name: &Path| if is_added { name.with_added_extension(extension) } else { name.with_extension(extension) };
     let is_free = |name: &PathBuf| {
         let has_sibling = |other: &PathBuf| removal.has(&name.with_extension(other.extension().unwrap_or_default()));
-        !removal.has(name) && !removal.has(&beside(name)) && !pictures.iter().any(has_sibling)
+        !removal.has(name) && !removal.has(&beside(name)) && !images.iter().any(has_sibling)
     };
     // The pictures go one by one. By the sidecar's time, each finds the number that the first has taken.
     let of_sidecar = path.symlink_metadata()?;
@@ -54,7 +54,7 @@ pub fn remove(removal: &Removal, siblings: &Siblings, root: &Path, name: &Path, 
     let first = free.next().ok_or(ErrorKind::AlreadyExists)?;
     let is_begun = |name: &PathBuf| siblings.names_beside(name).iter().any(|other| removal.has(other));
     let target = free.next().filter(|next| !is_added && is_begun(next)).unwrap_or(first);
-    if pictures.iter().any(|other| !is_same_name(other, &picture)) {
+    if images.iter().any(|other| !is_same_name(other, &image)) {
         return removal.remove_as(root, name, entry.version, &target);
     }
     Ok(removal.remove_as(root, &beside(name), version, &beside(&target))?

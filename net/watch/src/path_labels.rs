@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use client::Details;
 use proto::limits::PATH_BYTES_MAX;
-use proto::spelling::{composed, folded};
+use proto::spelling::{case_folded, normalized};
 use regex_automata::meta::Regex;
 
 use crate::error::{Error, LabelError};
@@ -14,7 +14,7 @@ use crate::error::{Error, LabelError};
 #[derive(Clone, Debug)]
 pub struct PathLabels {
     text: String,
-    fields: Vec<Field>,
+    fields: Vec<LabelField>,
     /// For folded paths. In one, each field takes as much as it can; in the other, as little. If they disagree, the
     /// path is ambiguous.
     readings: [Regex; 2],
@@ -22,7 +22,7 @@ pub struct PathLabels {
 
 /// It has a group in the expression, and after that one for each of its `words`.
 #[derive(Clone, Debug)]
-struct Field {
+struct LabelField {
     key: String,
     words: Vec<String>, // what its choices have between their wildcards
 }
@@ -54,7 +54,7 @@ impl FromStr for PathLabels {
             let field = rest[start..].strip_prefix('{').and_then(|field| field.split_once('}'));
             let (field, after) = field.ok_or_else(|| wrong("a brace is unmatched; write a label as {KEY}"))?;
             let (key, choices) = field.split_once(':').unwrap_or((field, "?*"));
-            let mut field = Field { key: key.to_owned(), words: Vec::new() };
+            let mut field = LabelField { key: key.to_owned(), words: Vec::new() };
             let choices: Vec<_> = choices.split('|').map(|choice| field.add_choice(choice)).collect();
             expression += &format!("{}({})", expression_of(&rest[..start]), choices.join("|"));
             fields.push(field);
@@ -108,8 +108,8 @@ impl PathLabels {
 
     /// What a wildcard has matched is spelled as in the path, and the rest as `spelling` says.
     fn values(&self, reading: &Regex, path: &str, spelling: Spelling) -> Option<Vec<String>> {
-        let letters: Vec<char> = composed(path).chars().collect();
-        let path = folded(path);
+        let letters: Vec<char> = normalized(path).chars().collect();
+        let path = case_folded(path);
         let mut captures = reading.create_captures();
         reading.captures(&path, &mut captures);
         let letters_of = |bytes: Range<usize>| path[..bytes.start].chars().count()..path[..bytes.end].chars().count();
@@ -129,7 +129,7 @@ impl PathLabels {
     }
 }
 
-impl Field {
+impl LabelField {
     /// Returns its expression.
     fn add_choice(&mut self, choice: &str) -> String {
         let mut expression = String::new();
@@ -137,7 +137,7 @@ impl Field {
             let word = part.trim_end_matches(['*', '?']);
             if !word.is_empty() {
                 expression += &format!("({})", expression_of(word));
-                self.words.push(composed(word).into_owned());
+                self.words.push(normalized(word).into_owned());
             }
             expression += &expression_of(&part[word.len()..]);
         }
@@ -151,7 +151,7 @@ fn expression_of(text: &str) -> String {
         '?' => "[^/]".to_owned(),
         _ => format!(r"\x{{{:x}}}", u32::from(letter)),
     };
-    folded(text).chars().map(part_of).collect()
+    case_folded(text).chars().map(part_of).collect()
 }
 
 #[cfg(test)]

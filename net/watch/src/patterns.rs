@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use client::file_name::printable;
 use globset::GlobBuilder;
-use proto::spelling::folded;
+use proto::spelling::case_folded;
 use regex_automata::meta::Regex;
 
 use crate::error::Error;
@@ -23,13 +23,13 @@ pub struct Patterns {
 /// One item of a list.
 struct Pattern {
     shown: String,
-    readings: Regex,
+    interpretations: Regex,
     has_matched: Cell<bool>,
 }
 
 impl Patterns {
     /// Fails if a pattern is invalid.
-    pub fn of(include: &[String], exclude: &[String], directory: &Path) -> Result<Patterns, Error> {
+    pub fn new(include: &[String], exclude: &[String], directory: &Path) -> Result<Patterns, Error> {
         let directory = directory.canonicalize().unwrap_or_default();
         Ok(Patterns { include: parse(INCLUDE, include, &directory)?, exclude: parse(EXCLUDE, exclude, &directory)? })
     }
@@ -39,7 +39,7 @@ impl Patterns {
         if self.include.is_empty() && self.exclude.is_empty() {
             return true;
         }
-        let path = folded(&path.to_string_lossy());
+        let path = case_folded(&path.to_string_lossy());
         let is_included = is_folder || self.include.is_empty() || match_all(&self.include, &path);
         !match_all(&self.exclude, &path) && is_included
     }
@@ -54,7 +54,7 @@ impl Patterns {
 /// Tries every pattern, and returns whether any matches.
 fn match_all(patterns: &[Pattern], path: &str) -> bool {
     let mut is_match = false;
-    for pattern in patterns.iter().filter(|pattern| pattern.readings.is_match(path)) {
+    for pattern in patterns.iter().filter(|pattern| pattern.interpretations.is_match(path)) {
         pattern.has_matched.set(true);
         is_match = true;
     }
@@ -65,12 +65,13 @@ fn parse(flag: &'static str, values: &[String], directory: &Path) -> Result<Vec<
     let mut patterns = Vec::new();
     for value in values {
         let wrong = |error: String| Error::Setting(flag, error);
-        let whole = readings_of(value, directory).map_err(wrong)?;
+        let whole = interpretations_of(value, directory).map_err(wrong)?;
         for item in items_of(flag, value) {
-            let own = readings_of(item, directory).map_err(wrong)?;
-            let readings = Regex::new_many(&[&own[..], &whole].concat()).map_err(|error| wrong(error.to_string()))?;
+            let own = interpretations_of(item, directory).map_err(wrong)?;
+            let interpretations =
+                Regex::new_many(&[&own[..], &whole].concat()).map_err(|error| wrong(error.to_string()))?;
             let shown = format!("{flag} '{}'", printable(item));
-            patterns.push(Pattern { shown, readings, has_matched: Cell::new(false) });
+            patterns.push(Pattern { shown, interpretations, has_matched: Cell::new(false) });
         }
     }
     Ok(patterns)
@@ -98,7 +99,7 @@ fn items_of<'v>(flag: &str, value: &'v str) -> Vec<&'v str> {
 }
 
 /// Regular expressions for folded paths below the directory.
-fn readings_of(text: &str, directory: &Path) -> Result<Vec<String>, String> {
+fn interpretations_of(text: &str, directory: &Path) -> Result<Vec<String>, String> {
     let text = text.trim_end_matches('/');
     let usual = match text.strip_prefix("./").or(text.strip_prefix('/')) {
         Some(rest) => ("", rest),
@@ -106,14 +107,14 @@ fn readings_of(text: &str, directory: &Path) -> Result<Vec<String>, String> {
         None => ("**/", text),
     };
     let inner = below(text, directory);
-    let mut readings = Vec::new();
+    let mut interpretations = Vec::new();
     for (folders, rest) in [usual].into_iter().chain(inner.as_deref().map(|rest| ("", rest))) {
-        let rest = folded(rest);
+        let rest = case_folded(rest);
         let plain = globset::escape(&rest).replace('\\', r"\\");
-        readings.push(expression_of(&format!("{folders}{rest}"))?);
-        readings.extend(expression_of(&format!("{folders}{plain}")));
+        interpretations.push(expression_of(&format!("{folders}{rest}"))?);
+        interpretations.extend(expression_of(&format!("{folders}{plain}")));
     }
-    Ok(readings)
+    Ok(interpretations)
 }
 
 /// The rest of a path that leads through the directory, by any link.
@@ -151,7 +152,7 @@ mod tests {
 
     fn patterns(include: &[&str], exclude: &[&str], directory: &Path) -> Result<Patterns, Error> {
         let texts = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
-        Patterns::of(&texts(include), &texts(exclude), directory)
+        Patterns::new(&texts(include), &texts(exclude), directory)
     }
 
     fn check(include: &[&str], exclude: &[&str], allowed: &[&str], left_out: &[&str]) -> Vec<String> {

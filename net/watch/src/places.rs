@@ -8,12 +8,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use client::file_name::printable_path;
-use client::folder::{Folder, KnownFolders, Replaced};
+use client::folder::{KnownFolders, OpenFolder, Replaced};
 
 use crate::event::Events;
 
 /// The watched folder.
-pub struct Source {
+pub struct WatchedFolder {
     /// As the user named it, but absolute.
     pub named: PathBuf,
     /// Without links.
@@ -26,26 +26,26 @@ pub struct Source {
 
 /// The folder of `--move-to`. It is open only during a move, so that its drive can be unmounted.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct MoveTarget {
     pub path: PathBuf,
     known: KnownFolders,
 }
 
-impl Source {
+impl WatchedFolder {
     /// Whether a link on the named path now leads elsewhere.
     pub fn has_moved(&self) -> bool {
         self.named.canonicalize().is_ok_and(|real| real != self.root)
     }
 
     /// A folder to which its files are moved.
-    pub fn target(&self, path: PathBuf) -> Target {
-        Target { path, known: KnownFolders::at(self.notes.join("targets")) }
+    pub fn target(&self, path: PathBuf) -> MoveTarget {
+        MoveTarget { path, known: KnownFolders::at(self.notes.join("targets")) }
     }
 
     /// Remembers the folder that is there now. Returns whether another was there before.
     pub fn remember(&self, events: Events<'_>) -> bool {
         let known = KnownFolders::at(self.notes.join("sources"));
-        let accept = |checked: io::Result<()>| Some(Replaced::of(&checked.err()?)?.accept());
+        let accept = |checked: io::Result<()>| Some(Replaced::from_error(&checked.err()?)?.accept());
         let outcome = accept(known.check(&self.named));
         let is_replaced = outcome.is_some();
         let target = self.inner_target.clone().filter(|_| is_replaced).map(|path| self.target(path));
@@ -59,9 +59,9 @@ impl Source {
     }
 }
 
-impl Target {
+impl MoveTarget {
     /// Fails if another folder has taken its place. Otherwise it is made if it is missing.
-    pub fn open(&self) -> io::Result<Folder> {
+    pub fn open(&self) -> io::Result<OpenFolder> {
         self.check()?;
         make_folder(&self.path).and_then(|()| self.known.open(&self.path)).map_err(|error| self.named_in(&error))
     }
@@ -70,7 +70,7 @@ impl Target {
     pub fn check(&self) -> io::Result<()> {
         self.known
             .check(&self.path)
-            .and_then(|()| KnownFolders::of_user().check(&self.path))
+            .and_then(|()| KnownFolders::for_user().check(&self.path))
             .map_err(|error| self.named_in(&error))
     }
 

@@ -10,17 +10,17 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
-use client::folder::Folder;
+use client::folder::OpenFolder;
 use client::writers;
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use crate::claims::Claim;
-use crate::filesystem::Filesystem;
-use crate::opened::Opened;
-use crate::places::{Target, is_same_folder, make_folder};
-use crate::stamp::{Stamp, Version};
+use crate::claims::FileClaim;
+use crate::filesystem::FilesystemKind;
+use crate::opened::SourceFile;
+use crate::places::{MoveTarget, is_same_folder, make_folder};
+use crate::stamp::{FileStamp, FileVersion};
 
 const ASIDE: &str = ".heliograph-leaving-";
 const TAG_BYTES: usize = 17;
@@ -34,12 +34,12 @@ static WORKING: RwLock<()> = RwLock::new(());
 #[derive(Clone, Debug)]
 pub enum Removal {
     Delete,
-    MoveTo(Target),
+    MoveTo(MoveTarget),
 }
 
 impl Removal {
     /// Removes the file at `path` below `root` if it is this version, and nobody writes to it. Returns whether it did.
-    pub fn remove(&self, root: &Path, path: &Path, version: Version) -> io::Result<bool> {
+    pub fn remove(&self, root: &Path, path: &Path, version: FileVersion) -> io::Result<bool> {
         self.remove_as(root, path, version, path)
     }
 
@@ -49,11 +49,11 @@ impl Removal {
     }
 
     /// As `remove`. A file that is moved gets the path `wanted`, or a similar one.
-    pub fn remove_as(&self, root: &Path, path: &Path, version: Version, wanted: &Path) -> io::Result<bool> {
+    pub fn remove_as(&self, root: &Path, path: &Path, version: FileVersion, wanted: &Path) -> io::Result<bool> {
         let _working = WORKING.read().unwrap_or_else(PoisonError::into_inner);
         let own = root.join(path);
         let metadata = match fs::symlink_metadata(&own) {
-            Ok(metadata) if Stamp::of(&metadata) == version.stamp => metadata,
+            Ok(metadata) if FileStamp::from_metadata(&metadata) == version.stamp => metadata,
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => return Ok(false),
         };
@@ -79,12 +79,12 @@ impl Removal {
 
 /// Where one file goes.
 struct Move {
-    folder: Folder,
+    folder: OpenFolder,
     wanted: PathBuf,
 }
 
 impl Move {
-    fn prepare(target: &Target, root: &Path, path: &Path) -> io::Result<Move> {
+    fn prepare(target: &MoveTarget, root: &Path, path: &Path) -> io::Result<Move> {
         let folder = target.open()?;
         let wanted = target.path.join(path);
         let parent = wanted.parent().unwrap_or(&wanted);
@@ -101,8 +101,8 @@ impl Move {
     }
 }
 
-fn finish(aside: &Path, tag: &str, version: Version, moving: Option<Move>) -> io::Result<bool> {
-    let opened = Opened::new(aside)?;
+fn finish(aside: &Path, tag: &str, version: FileVersion, moving: Option<Move>) -> io::Result<bool> {
+    let opened = SourceFile::new(aside)?;
     let has_writer = || writers::is_open_for_writing(&opened.file) == Some(true);
     if !is_version(&opened, tag, version)? || has_writer() {
         return Ok(false);
@@ -113,7 +113,7 @@ fn finish(aside: &Path, tag: &str, version: Version, moving: Option<Move>) -> io
             moved => return moved.map(|_| true),
         }
         folder.check()?;
-        if has_writer() || !is_version(&Opened::new(aside)?, tag, version)? {
+        if has_writer() || !is_version(&SourceFile::new(aside)?, tag, version)? {
             return Ok(false);
         }
     }
@@ -123,14 +123,14 @@ fn finish(aside: &Path, tag: &str, version: Version, moving: Option<Move>) -> io
 }
 
 /// Reads the file, unless its attributes are proof enough. A share may give a renamed file another inode and time.
-fn is_version(opened: &Opened, tag: &str, version: Version) -> io::Result<bool> {
+fn is_version(opened: &SourceFile, tag: &str, version: FileVersion) -> io::Result<bool> {
     match opened.filesystem {
-        Filesystem::Exact => Ok(tag_of(&opened.metadata) == tag),
-        Filesystem::Local | Filesystem::Share => has_bytes_of(opened, version),
+        FilesystemKind::Exact => Ok(tag_of(&opened.metadata) == tag),
+        FilesystemKind::Local | FilesystemKind::Share => has_bytes_of(opened, version),
     }
 }
 
-fn has_bytes_of(opened: &Opened, version: Version) -> io::Result<bool> {
+fn has_bytes_of(opened: &SourceFile, version: FileVersion) -> io::Result<bool> {
     Ok(opened.stamp().bytes == version.stamp.bytes && opened.version()?.checksum == version.checksum)
 }
 
@@ -144,7 +144,7 @@ pub fn recover(root: &Path, path: &Path) -> io::Result<Option<(PathBuf, PathBuf)
         return Ok(None);
     }
     // Another watcher may be removing it right now.
-    let Some(_claim) = Claim::in_folder(aside.parent().unwrap_or(root), name.as_bytes())? else { return Ok(None) };
+    let Some(_claim) = FileClaim::in_folder(aside.parent().unwrap_or(root), name.as_bytes())? else { return Ok(None) };
     if !aside.exists() {
         return Ok(None);
     }
@@ -160,7 +160,7 @@ pub fn tag_in(path: &Path) -> Option<String> {
 
 /// Renaming keeps it.
 pub fn tag_of(metadata: &Metadata) -> String {
-    let parts = [metadata.ino(), metadata.len(), Stamp::of(metadata).modified_ns.cast_unsigned()];
+    let parts = [metadata.ino(), metadata.len(), FileStamp::from_metadata(metadata).modified_ns.cast_unsigned()];
     format!("{:016x}-", crc64(parts.map(u64::to_le_bytes).as_flattened()))
 }
 
@@ -190,12 +190,12 @@ fn move_beside(from: &Path, wanted: &Path) -> io::Result<PathBuf> {
 }
 
 /// The same on another filesystem, durably. A copy that an earlier run has made is enough.
-fn copy_beside(source: &Opened, version: Version, wanted: &Path) -> io::Result<()> {
+fn copy_beside(source: &SourceFile, version: FileVersion, wanted: &Path) -> io::Result<()> {
     let folder = wanted.parent().unwrap_or(wanted);
-    let taken = names_for(wanted, &source.metadata).map_while(|name| Opened::new(&name).ok());
+    let taken = names_for(wanted, &source.metadata).map_while(|name| SourceFile::new(&name).ok());
     let mut similar = taken.filter(|other| other.stamp().modified_ns == source.stamp().modified_ns);
     // Through another mount, the file may look like its own copy.
-    let is_copy = |other: &Opened| {
+    let is_copy = |other: &SourceFile| {
         other.metadata.ino() != source.metadata.ino() && matches!(has_bytes_of(other, version), Ok(true))
     };
     if let Some(copy) = similar.find(is_copy) {
@@ -209,7 +209,7 @@ fn copy_beside(source: &Opened, version: Version, wanted: &Path) -> io::Result<(
         copy.as_file().sync_all()?;
         // Some shares store a file only when it is closed.
         let copy = copy.into_temp_path();
-        if !matches!(has_bytes_of(&Opened::new(&copy)?, version), Ok(true)) {
+        if !matches!(has_bytes_of(&SourceFile::new(&copy)?, version), Ok(true)) {
             return Err(io::Error::other("its copy in --move-to differs from what was sent"));
         }
         move_beside(&copy, wanted)?;
@@ -222,11 +222,11 @@ fn copy_beside(source: &Opened, version: Version, wanted: &Path) -> io::Result<(
 mod tests {
     use super::*;
 
-    fn version_of(path: &Path) -> Version {
-        Opened::new(path).unwrap().version().unwrap()
+    fn version_of(path: &Path) -> FileVersion {
+        SourceFile::new(path).unwrap().version().unwrap()
     }
 
-    fn write(path: &Path, text: &str) -> Version {
+    fn write(path: &Path, text: &str) -> FileVersion {
         fs::write(path, text).unwrap();
         version_of(path)
     }
@@ -260,10 +260,10 @@ mod tests {
     fn file_on_a_share_is_read_again_before_it_is_removed() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let present = write(file.path(), "picture");
-        let opened = Opened { filesystem: Filesystem::Share, ..Opened::new(file.path()).unwrap() };
+        let opened = SourceFile { filesystem: FilesystemKind::Share, ..SourceFile::new(file.path()).unwrap() };
         let tag = tag_of(&opened.metadata);
         assert!(is_version(&opened, &tag, present).unwrap());
-        assert!(!is_version(&opened, &tag, Version { checksum: crc64(&[0; 7]), ..present }).unwrap());
+        assert!(!is_version(&opened, &tag, FileVersion { checksum: crc64(&[0; 7]), ..present }).unwrap());
     }
 
     #[test]
@@ -272,8 +272,8 @@ mod tests {
         let own = folder.path().join("a.jpg");
         let former = write(&own, "one");
         let present = write(&own, "two");
-        assert!(copy_beside(&Opened::new(&own).unwrap(), former, &own).is_err());
-        copy_beside(&Opened::new(&own).unwrap(), present, &own).unwrap();
+        assert!(copy_beside(&SourceFile::new(&own).unwrap(), former, &own).is_err());
+        copy_beside(&SourceFile::new(&own).unwrap(), present, &own).unwrap();
         assert_eq!(texts(folder.path()), ["two", "two"]);
     }
 
@@ -283,7 +283,8 @@ mod tests {
         write(&to.path().join("a.jpg"), "older");
         let version = write(&from.path().join("a.jpg"), "newer");
         for _ in 0..2 {
-            copy_beside(&Opened::new(&from.path().join("a.jpg")).unwrap(), version, &to.path().join("a.jpg")).unwrap();
+            copy_beside(&SourceFile::new(&from.path().join("a.jpg")).unwrap(), version, &to.path().join("a.jpg"))
+                .unwrap();
             assert_eq!(texts(to.path()), ["newer", "older"]);
         }
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use notify::event::{ModifyKind, RenameMode};
 use notify::{Event, EventKind};
 
-use crate::filesystem::Filesystem;
-use crate::opened::Opened;
+use crate::filesystem::FilesystemKind;
+use crate::opened::SourceFile;
 use crate::removal;
 
 /// So many open files may wait in the queue of events. Further ones are opened when their event is taken.
@@ -19,12 +19,12 @@ const TAGS_MAX: usize = 64;
 /// A file has got a new name.
 pub struct Renamed {
     /// With its place among the `QUEUED_MAX`.
-    opened: Option<(Opened, Arc<()>)>,
+    opened: Option<(SourceFile, Arc<()>)>,
 }
 
 impl Renamed {
     /// `None` unless it is a regular file of a local filesystem.
-    pub fn into_opened(self, path: &Path) -> Option<Opened> {
+    pub fn into_opened(self, path: &Path) -> Option<SourceFile> {
         self.opened.map(|(opened, _)| opened).or_else(|| open(path))
     }
 }
@@ -62,10 +62,12 @@ impl Renames {
     }
 }
 
-fn open(path: &Path) -> Option<Opened> {
+fn open(path: &Path) -> Option<SourceFile> {
     // Opening a device may have effects, and a share would keep an open file under another name.
-    if !path.symlink_metadata().ok()?.is_file() || Filesystem::of(rustix::fs::statfs(path)) == Filesystem::Share {
+    if !path.symlink_metadata().ok()?.is_file()
+        || FilesystemKind::from_statfs(rustix::fs::statfs(path)) == FilesystemKind::Share
+    {
         return None;
     }
-    Opened::new(path).ok().filter(|opened| opened.metadata.is_file())
+    SourceFile::new(path).ok().filter(|opened| opened.metadata.is_file())
 }

@@ -5,8 +5,8 @@ use std::fs::{self, DirEntry, ReadDir};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use crate::files::Shared;
-use crate::mount::Mount;
+use crate::files::SharedFiles;
+use crate::mount::MountId;
 use crate::patterns::Patterns;
 use crate::removal;
 use crate::siblings::final_name;
@@ -14,12 +14,12 @@ use crate::siblings::final_name;
 /// Entries that one step looks at.
 const STEP_ENTRIES: usize = 256;
 /// So many paths are reported, each once.
-const TOLD_MAX: usize = 1000;
+const REPORTED_MAX: usize = 1000;
 const SYSTEM_NAMES: [&str; 6] =
     ["lost+found", "System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", "@eaDir"];
 
 /// Which entries count.
-pub struct Rules {
+pub struct PathFilter {
     pub is_recursive: bool,
     pub has_hidden: bool,
     pub patterns: Patterns,
@@ -27,9 +27,9 @@ pub struct Rules {
     pub ignored: Vec<PathBuf>,
 }
 
-impl Rules {
+impl PathFilter {
     /// Also asks about the folders above it.
-    pub fn reach(&self, path: &Path, is_folder: bool) -> bool {
+    pub fn allow_with_parents(&self, path: &Path, is_folder: bool) -> bool {
         let mut folders = path.ancestors().skip(1).filter(|folder| !folder.as_os_str().is_empty());
         self.allow(path, is_folder) && folders.all(|folder| self.allow(folder, true))
     }
@@ -53,14 +53,14 @@ impl Rules {
 
 /// The folders that are still to be listed.
 #[derive(Default)]
-pub struct Walk {
+pub struct FolderWalk {
     folders: BTreeSet<PathBuf>,
     open: Option<(PathBuf, ReadDir)>,
-    mount: Option<Mount>, // of the open folder
-    told: HashSet<PathBuf>,
+    mount: Option<MountId>, // of the open folder
+    reported: HashSet<PathBuf>,
 }
 
-impl Walk {
+impl FolderWalk {
     /// It is listed with all folders in it. The empty path is the watched folder.
     pub fn add(&mut self, folder: PathBuf) {
         self.folders.insert(folder);
@@ -70,25 +70,25 @@ impl Walk {
         self.open.is_none() && self.folders.is_empty()
     }
 
-    pub fn step(&mut self, shared: &Shared<'_>, rules: &Rules) {
+    pub fn step(&mut self, shared: &SharedFiles<'_>, filter: &PathFilter) {
         let mut found = Vec::new();
         for _ in 0..STEP_ENTRIES {
             let Some((path, entry)) = self.next(shared) else { break };
             let metadata = entry.metadata();
-            if let Some(metadata) = metadata.as_ref().ok().filter(|found| found.is_file() && !rules.hide(&path)) {
+            if let Some(metadata) = metadata.as_ref().ok().filter(|found| found.is_file() && !filter.hide(&path)) {
                 shared.see_sibling(&path, metadata);
             }
             match metadata {
-                Ok(metadata) if metadata.is_file() && rules.allow(&path, false) => {
+                Ok(metadata) if metadata.is_file() && filter.allow(&path, false) => {
                     found.push((self.mount, path, metadata))
                 }
-                Ok(metadata) if metadata.is_file() => self.on_left_out(shared, rules, &path),
-                Ok(metadata) if metadata.is_dir() && rules.allow(&path, true) => self.add(path),
-                Ok(metadata) if metadata.is_dir() && !rules.is_recursive && rules.allow(&path, false) => {
-                    self.tell(shared, &path, "left out: it is a folder; add --recursive to send what is in it");
+                Ok(metadata) if metadata.is_file() => self.on_left_out(shared, filter, &path),
+                Ok(metadata) if metadata.is_dir() && filter.allow(&path, true) => self.add(path),
+                Ok(metadata) if metadata.is_dir() && !filter.is_recursive && filter.allow(&path, false) => {
+                    self.report(shared, &path, "left out: it is a folder; add --recursive to send what is in it");
                 }
-                Ok(metadata) if !metadata.is_dir() && rules.allow(&path, false) => {
-                    self.tell(shared, &path, "left out: it is not a regular file");
+                Ok(metadata) if !metadata.is_dir() && filter.allow(&path, false) => {
+                    self.report(shared, &path, "left out: it is not a regular file");
                 }
                 Ok(_) => {}
                 Err(error) => self.on_error(shared, &path, &error),
@@ -98,7 +98,7 @@ impl Walk {
         found.iter().for_each(|(mount, path, metadata)| files.see_on(*mount, path.as_os_str(), metadata));
     }
 
-    fn next(&mut self, shared: &Shared<'_>) -> Option<(PathBuf, DirEntry)> {
+    fn next(&mut self, shared: &SharedFiles<'_>) -> Option<(PathBuf, DirEntry)> {
         loop {
             let (folder, error) = match self.open.as_mut().and_then(|(folder, entries)| Some((folder, entries.next()?)))
             {
@@ -108,7 +108,7 @@ impl Walk {
                     self.open = None;
                     let folder = self.folders.pop_first()?;
                     let (listing, mount) =
-                        Mount::during(&shared.root, &folder, || fs::read_dir(shared.root.join(&folder)));
+                        MountId::during(&shared.root, &folder, || fs::read_dir(shared.root.join(&folder)));
                     self.mount = mount;
                     match listing {
                         Ok(entries) => {
@@ -124,16 +124,16 @@ impl Walk {
         }
     }
 
-    fn on_left_out(&mut self, shared: &Shared<'_>, rules: &Rules, path: &Path) {
+    fn on_left_out(&mut self, shared: &SharedFiles<'_>, filter: &PathFilter, path: &Path) {
         match removal::recover(&shared.root, path) {
             Ok(None) => {}
             Ok(Some((former, restored))) => {
                 shared.lock().on_renamed(former.as_os_str(), restored.as_os_str());
-                if rules.allow(&restored, false) {
-                    shared.look(restored.as_os_str());
+                if filter.allow(&restored, false) {
+                    shared.refresh(restored.as_os_str());
                 }
             }
-            Err(error) => self.tell(
+            Err(error) => self.report(
                 shared,
                 path,
                 &format!("an earlier run began to remove it, and it cannot get its name back: {error}"),
@@ -141,14 +141,14 @@ impl Walk {
         }
     }
 
-    fn on_error(&mut self, shared: &Shared<'_>, path: &Path, error: &io::Error) {
+    fn on_error(&mut self, shared: &SharedFiles<'_>, path: &Path, error: &io::Error) {
         if error.kind() != ErrorKind::NotFound {
-            self.tell(shared, path, &format!("cannot be looked at: {error}; it is tried again at each scan"));
+            self.report(shared, path, &format!("cannot be looked at: {error}; it is tried again at each scan"));
         }
     }
 
-    fn tell(&mut self, shared: &Shared<'_>, path: &Path, text: &str) {
-        if self.told.len() < TOLD_MAX && self.told.insert(path.to_owned()) {
+    fn report(&mut self, shared: &SharedFiles<'_>, path: &Path, text: &str) {
+        if self.reported.len() < REPORTED_MAX && self.reported.insert(path.to_owned()) {
             shared.events.note_on(&shared.root.join(path), text);
         }
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Details;
-use client::sidecar::Fields;
+use client::sidecar::SidecarFields;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::check_receiver;
 
@@ -31,7 +31,7 @@ pub struct Settings {
     /// Each file waits for its [sidecar](client::sidecar), is sent with what that says, and is removed with it.
     pub sidecars: bool,
     /// Only these fields of a camera's sidecar are sent. Removing the sidecar loses the others.
-    pub sidecar_fields: Option<Fields>,
+    pub sidecar_fields: Option<SidecarFields>,
     /// Also send the files in subdirectories.
     pub recursive: bool,
     /// Also send what has a name that begins with a dot.

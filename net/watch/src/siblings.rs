@@ -39,7 +39,7 @@ impl Siblings {
     }
 
     /// The files that have this sidecar. Paths are absolute.
-    pub fn pictures_of(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
+    pub fn images_of(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
         let stem = path.with_extension("");
         let mut files = self.names_beside(path);
         if files.len() > ENDINGS_MAX {

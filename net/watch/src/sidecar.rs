@@ -6,21 +6,21 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use client::file_name::printable_path;
-use client::sidecar::{self, Fields, PICKED_BYTES_MAX, Sidecar};
+use client::sidecar::{self, PICKED_BYTES_MAX, Sidecar, SidecarFields};
 use client::{Description, Details};
 use proto::checksum::crc64;
 use proto::ids::Fingerprint;
 
 use crate::error::LabelError;
-use crate::opened::Opened;
-use crate::stamp::Version;
+use crate::opened::SourceFile;
+use crate::stamp::FileVersion;
 
 /// A sidecar as it was at one moment.
-pub struct Reading {
+pub struct LoadedSidecar {
     pub path: PathBuf,
-    pub opened: Opened,
+    pub opened: SourceFile,
     /// Of the very bytes that become labels.
-    pub version: Version,
+    pub version: FileVersion,
     bytes: Vec<u8>,
 }
 
@@ -35,27 +35,33 @@ pub fn add_sidecar_fields(
     described: &Description,
     given: &Details,
     file: &Path,
-    fields: Option<&Fields>,
+    fields: Option<&SidecarFields>,
 ) -> Result<Description, LabelError> {
     let path = locate(file)?;
-    let reading = path.canonicalize().and_then(|real| Reading::new(&real)).map_err(|error| unusable(&path, error))?;
-    reading.add_to(described, given, fields, || Opened::new(&file.canonicalize()?)?.version())
+    let reading =
+        path.canonicalize().and_then(|real| LoadedSidecar::new(&real)).map_err(|error| unusable(&path, error))?;
+    reading.add_to(described, given, fields, || SourceFile::new(&file.canonicalize()?)?.version())
 }
 
-impl Reading {
+impl LoadedSidecar {
     /// Of one that is too large, it reads only enough to show that.
-    pub fn new(path: &Path) -> io::Result<Reading> {
+    pub fn new(path: &Path) -> io::Result<LoadedSidecar> {
         if path.is_symlink() {
             return Err(io::Error::other("it is a symbolic link; put the file itself there"));
         }
-        let opened = Opened::new(path)?;
+        let opened = SourceFile::new(path)?;
         let stamp = opened.stamp();
         let mut bytes = vec![0; stamp.bytes.min(PICKED_BYTES_MAX + 1) as usize];
         opened.file.read_exact_at(&mut bytes, 0)?;
         if opened.has_changed()? {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it is still being written"));
         }
-        Ok(Reading { path: path.to_owned(), opened, version: Version { stamp, checksum: crc64(&bytes) }, bytes })
+        Ok(LoadedSidecar {
+            path: path.to_owned(),
+            opened,
+            version: FileVersion { stamp, checksum: crc64(&bytes) },
+            bytes,
+        })
     }
 
     /// See `add_sidecar`.
@@ -63,14 +69,14 @@ impl Reading {
         &self,
         described: &Description,
         given: &Details,
-        fields: Option<&Fields>,
-        picture: impl FnOnce() -> io::Result<Version>,
+        fields: Option<&SidecarFields>,
+        image: impl FnOnce() -> io::Result<FileVersion>,
     ) -> Result<Description, LabelError> {
         let sidecar = Sidecar::read_fields(&self.bytes[..], fields).map_err(|error| unusable(&self.path, error))?;
         let (base, more) = match sidecar.content() {
             None => (described, sidecar.description().details()),
             Some(content) => {
-                let found = picture().map_err(|error| LabelError(format!("cannot be read: {error}")))?;
+                let found = image().map_err(|error| LabelError(format!("cannot be read: {error}")))?;
                 if content != (Fingerprint { length: found.stamp.bytes, checksum: found.checksum }) {
                     return Err(unusable(
                         &self.path,
@@ -90,9 +96,9 @@ impl Reading {
     }
 }
 
-pub fn locate(picture: &Path) -> Result<PathBuf, LabelError> {
-    sidecar::find(picture).ok_or_else(|| {
-        LabelError(format!("its sidecar is missing; write {}.json, if only with {{}} in it", name_of(picture)))
+pub fn locate(image: &Path) -> Result<PathBuf, LabelError> {
+    sidecar::find(image).ok_or_else(|| {
+        LabelError(format!("its sidecar is missing; write {}.json, if only with {{}} in it", name_of(image)))
     })
 }
 

@@ -7,44 +7,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A path below the watched folder.
-pub type Name = Arc<OsStr>;
+pub type RelativePath = Arc<OsStr>;
 
-/// On `Filesystem::Exact` a file stays the same while this does. The reverse does not hold: `chmod` changes `mark`, and so may
+/// On `FilesystemKind::Exact` a file stays the same while this does. The reverse does not hold: `chmod` changes `change_id`, and so may
 /// mounting again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stamp {
+pub struct FileStamp {
     pub bytes: u64,
     pub modified_ns: i64,
     /// Stands for the inode and the time of its last change.
-    pub mark: u64,
+    pub change_id: u64,
 }
 
-impl Stamp {
-    pub fn of(metadata: &Metadata) -> Stamp {
-        Stamp {
+impl FileStamp {
+    pub fn from_metadata(metadata: &Metadata) -> FileStamp {
+        FileStamp {
             bytes: metadata.len(),
             modified_ns: metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec()),
-            mark: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns(metadata).cast_unsigned(),
+            change_id: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns(metadata).cast_unsigned(),
         }
     }
 
     /// How much earlier its time is than that of `later`, or zero.
-    pub fn lead_over(self, later: Stamp) -> Duration {
+    pub fn lead_over(self, later: FileStamp) -> Duration {
         Duration::from_nanos(later.modified_ns.saturating_sub(self.modified_ns).try_into().unwrap_or(0))
     }
 }
 
 /// A file as it was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
-    pub stamp: Stamp,
+pub struct FileVersion {
+    pub stamp: FileStamp,
     pub checksum: u64,
 }
 
-impl Version {
+impl FileVersion {
     /// Whether both are the same image: they have the same time and bytes.
-    pub fn is(&self, other: &Version) -> bool {
-        let parts = |version: &Version| (version.stamp.bytes, version.stamp.modified_ns, version.checksum);
+    pub fn is(&self, other: &FileVersion) -> bool {
+        let parts = |version: &FileVersion| (version.stamp.bytes, version.stamp.modified_ns, version.checksum);
         parts(self) == parts(other)
     }
 }

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use client::{ClientError, SendError, Sender, Track};
 
-use crate::journal::{Journal, Record};
+use crate::journal::{JournalRecord, WatchJournal};
 
 /// What an image is to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum SendAction {
     Send(Track),
     /// The cluster cannot tell whether its earlier id was accepted.
     SendPerhapsAgain(Track),
@@ -21,46 +21,46 @@ pub enum Way {
 
 /// Allocates the ids by which the cluster recognises a file that is sent again.
 #[derive(Default)]
-pub struct Tracks {
+pub struct TrackPool {
     free: Vec<Track>, // each with its next id
     own: BTreeSet<u128>,
 }
 
-impl Tracks {
+impl TrackPool {
     /// A way for each image, given the id under which it was begun before. Asks the cluster at most twice.
     pub fn find(
         &mut self,
         sender: &Sender,
-        journal: &mut Journal,
-        doubts: &[Option<Track>],
-    ) -> Result<Vec<Way>, SendError> {
+        journal: &mut WatchJournal,
+        attempts: &[Option<Track>],
+    ) -> Result<Vec<SendAction>, SendError> {
         let asked =
-            doubts.iter().flatten().map(|track| sender.open_track(track.name)).collect::<Result<Vec<_>, _>>()?;
-        let fresh = (self.free.len()..doubts.len()).map(|_| sender.open_track(random_name()?));
+            attempts.iter().flatten().map(|track| sender.open_track(track.name)).collect::<Result<Vec<_>, _>>()?;
+        let fresh = (self.free.len()..attempts.len()).map(|_| sender.open_track(random_name()?));
         for pending in fresh.collect::<Result<Vec<_>, _>>()? {
             let track = pending.wait()?.next;
-            journal.add(Record::Open(track));
+            journal.add(JournalRecord::Open(track));
             self.own.insert(track.name);
             self.free.push(track);
         }
         let mut states = asked.into_iter().map(|pending| pending.wait()).collect::<Result<Vec<_>, _>>()?.into_iter();
-        let way = |doubt: &Option<Track>| {
+        let action = |attempt: &Option<Track>| {
             let mut fresh = || self.free.pop().expect("one was opened for each");
-            let Some(track) = *doubt else { return Way::Send(fresh()) };
+            let Some(track) = *attempt else { return SendAction::Send(fresh()) };
             let state = states.next().expect("one was asked for each");
             let (own, next) = (track.image, state.next.image);
             if state.accepted == Some(own) {
-                Way::Accepted(track)
+                SendAction::Accepted(track)
             } else if next.session != own.session || next.sequence > track.following().image.sequence {
-                journal.add(Record::Open(state.next));
-                Way::SendPerhapsAgain(fresh())
+                journal.add(JournalRecord::Open(state.next));
+                SendAction::SendPerhapsAgain(fresh())
             } else if next.sequence > own.sequence {
-                Way::Send(fresh()) // It was refused.
+                SendAction::Send(fresh()) // It was refused.
             } else {
-                Way::Send(track) // It may still be accepted, so only this id is safe.
+                SendAction::Send(track) // It may still be accepted, so only this id is safe.
             }
         };
-        Ok(doubts.iter().map(way).collect())
+        Ok(attempts.iter().map(action).collect())
     }
 
     /// The image on this track was accepted. Returns whether the track is used again.
@@ -71,18 +71,18 @@ impl Tracks {
     }
 
     /// Closes all that are neither free nor `held` by a file. The journal must have no uncommitted record.
-    pub fn close_others(&mut self, sender: &Sender, journal: &mut Journal, mut held: BTreeSet<u128>) {
+    pub fn close_others(&mut self, sender: &Sender, journal: &mut WatchJournal, mut held: BTreeSet<u128>) {
         held.extend(self.free.iter().map(|track| track.name));
         for track in journal.tracks().filter(|track| !held.contains(&track.name)).collect::<Vec<_>>() {
             sender.close_track(track);
-            journal.add(Record::Closed(track));
+            journal.add(JournalRecord::Closed(track));
             self.own.remove(&track.name);
         }
     }
 
     /// None is free any more. The next connection may lead to another cluster.
     pub fn give_up(&mut self) {
-        *self = Tracks::default();
+        *self = TrackPool::default();
     }
 }
 

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use client::ImageSource;
 
-use self::reader::{Order, Reader, Stop};
+use self::reader::{ByteOrder, WalkError, WindowedReader};
 
 const PNG_START: &[u8] = b"\x89PNG\r\n\x1a\n";
 const TIFF_STARTS: [&[u8]; 4] = [b"II*\0", b"MM\0*", b"II+\0", b"MM\0+"];
@@ -20,19 +20,19 @@ const TIFF_STARTS: [&[u8]; 4] = [b"II*\0", b"MM\0*", b"II+\0", b"MM\0+"];
 const BMP_HEADER_BYTES: [u32; 8] = [12, 16, 40, 52, 56, 64, 108, 124];
 const HEAD_BYTES: usize = 18;
 
-type Follow = fn(&mut Reader<'_>) -> Result<(), Stop>;
+type Follow = fn(&mut WindowedReader<'_>) -> Result<(), WalkError>;
 
 /// What the image lacks, for people. `None` if it is whole, of another format, or too complex to follow.
 pub fn find(source: &dyn ImageSource, path: &Path) -> io::Result<Option<String>> {
     let mut head = vec![0; source.length().min(HEAD_BYTES as u64) as usize];
     source.read_at(0, &mut head)?;
     let Some((format, follow)) = format_of(&head, path) else { return Ok(None) };
-    let what = match follow(&mut Reader::new(source)) {
-        Ok(()) | Err(Stop::TooComplex) => return Ok(None),
-        Err(Stop::Io(error)) => return Err(error),
-        Err(Stop::Short { needed }) => format!("it has {} of at least {needed} bytes", source.length()),
-        Err(Stop::Broken { before }) => format!("it breaks off before byte {before}"),
-        Err(Stop::Missing(part)) => format!("its {part} is missing"),
+    let what = match follow(&mut WindowedReader::new(source)) {
+        Ok(()) | Err(WalkError::TooComplex) => return Ok(None),
+        Err(WalkError::Io(error)) => return Err(error),
+        Err(WalkError::Short { needed }) => format!("it has {} of at least {needed} bytes", source.length()),
+        Err(WalkError::Broken { before }) => format!("it breaks off before byte {before}"),
+        Err(WalkError::Missing(part)) => format!("its {part} is missing"),
     };
     Ok(Some(format!("the {format} is truncated: {what}")))
 }
@@ -59,13 +59,13 @@ fn format_of(head: &[u8], path: &Path) -> Option<(&'static str, Follow)> {
 }
 
 /// Chunks have a length, a type of four letters, data and a checksum.
-fn follow_png(reader: &mut Reader<'_>) -> Result<(), Stop> {
+fn follow_png(reader: &mut WindowedReader<'_>) -> Result<(), WalkError> {
     let mut at = PNG_START.len() as u64;
     loop {
-        let length = reader.number(Order::Big, at, 4)?;
+        let length = reader.number(ByteOrder::Big, at, 4)?;
         let kind = reader.exact(at + 4, 4)?;
         if !kind.iter().all(u8::is_ascii_alphabetic) {
-            return Err(Stop::Broken { before: at + 8 });
+            return Err(WalkError::Broken { before: at + 8 });
         }
         let is_last = kind == b"IEND";
         at += 12 + length;
@@ -75,10 +75,10 @@ fn follow_png(reader: &mut Reader<'_>) -> Result<(), Stop> {
     }
 }
 
-fn follow_bmp(reader: &mut Reader<'_>) -> Result<(), Stop> {
+fn follow_bmp(reader: &mut WindowedReader<'_>) -> Result<(), WalkError> {
     /// The values of the field "compression" that mean plain rows.
     const PLAIN: [u64; 3] = [0, 3, 6];
-    let mut number = |at, bytes| reader.number(Order::Little, at, bytes);
+    let mut number = |at, bytes| reader.number(ByteOrder::Little, at, bytes);
     let file_bytes = number(2, 4)?;
     let start = number(10, 4)?;
     let header_bytes = number(14, 4)?;

@@ -14,20 +14,20 @@ use std::time::Duration;
 use client::KeySource;
 use proto::checksum::crc64;
 
-use crate::claims::{Claim, Claims};
-use crate::connector::{Connector, OwnCluster};
-use crate::courier::Courier;
+use crate::claims::{FileClaim, FileClaims};
+use crate::connector::{Connector, PinnedCluster};
+use crate::courier::FolderUploader;
 use crate::error::Error;
 use crate::event::{Event, Events};
-use crate::files::Shared;
-use crate::folder::Folder;
-use crate::journal::{Journal, JournalError, Record};
-use crate::lone_sidecars::{self, LoneSidecars};
-use crate::metrics::Metrics;
+use crate::files::SharedFiles;
+use crate::folder::FolderScanner;
+use crate::journal::{JournalError, JournalRecord, WatchJournal};
+use crate::lone_sidecars::{self, OrphanSidecars};
+use crate::metrics::WatcherMetrics;
 use crate::patterns::Patterns;
-use crate::places::{Source, Target, is_same_folder, make_folder};
+use crate::places::{MoveTarget, WatchedFolder, is_same_folder, make_folder};
 use crate::removal::Removal;
-use crate::scan::Rules;
+use crate::scan::PathFilter;
 use crate::settings::{AfterSending, JournalPlace, Settings};
 
 /// Two watchers that start at the same moment may both miss the claim on their folder.
@@ -51,7 +51,7 @@ pub fn run(
         return Err(Error::Setting("--idempotency-key", "leave it out; the journal prevents duplicates".to_owned()));
     }
     let mut changes = 0;
-    let cluster = OwnCluster::default();
+    let cluster = PinnedCluster::default();
     while !stop.load(Ordering::Relaxed) {
         changes = watch(connector, settings, Events(&on_event), stop, &cluster, changes)?;
     }
@@ -64,13 +64,13 @@ fn watch(
     settings: &Settings,
     events: Events<'_>,
     stop: &AtomicBool,
-    cluster: &OwnCluster,
+    cluster: &PinnedCluster,
     mut changes: u64,
 ) -> Result<u64, Error> {
     let root = root_of(&settings.folder)?;
-    let patterns = Patterns::of(&settings.include, &settings.exclude, &root)?;
+    let patterns = Patterns::new(&settings.include, &settings.exclude, &root)?;
     let own = journal_directory(&settings.journal, &root)?;
-    let (mut journal, entries) = Journal::open(&own)?;
+    let (mut journal, entries) = WatchJournal::open(&own)?;
     let (claims, _claim) = settings.removes().then(|| claim_folder(settings, &root, &own)).transpose()?.unzip();
     let source = source_of(settings, &root, &own);
     if source.remember(events) {
@@ -79,39 +79,43 @@ fn watch(
     }
     let target = settings.move_to().map(|path| target_of(path, &source)).transpose()?;
     let mut metrics =
-        Metrics::create(settings.metrics_file.clone().unwrap_or_else(|| own.join("metrics.prom")), &root)?;
+        WatcherMetrics::create(settings.metrics_file.clone().unwrap_or_else(|| own.join("metrics.prom")), &root)?;
     events.emit(Event::Opened { folder: &root, journal: &own, files: entries.len() });
 
     let mut ignored = outputs(&mut journal, target.as_ref(), &root, events)?;
     let key_file = if let Some(KeySource::File(path)) = connector.options().key { Some(path) } else { None };
     let own_files = [&own, &source.notes, metrics.path()].into_iter().chain(key_file.as_deref());
     ignored.extend(own_files.filter_map(|path| inside(&root, path)));
-    let rules = Rules { is_recursive: settings.recursive, has_hidden: settings.hidden, patterns, ignored };
-    let shared = Shared::new(root, settings, entries, events);
+    let rules = PathFilter { is_recursive: settings.recursive, has_hidden: settings.hidden, patterns, ignored };
+    let shared = SharedFiles::new(root, settings, entries, events);
     shared.lock().success_s = journal.success_s();
-    shared.lock().lone_sidecars = LoneSidecars::load(&own).map_err(|error| JournalError::Io(own.clone(), error))?;
+    shared.lock().orphan_sidecars = OrphanSidecars::load(&own).map_err(|error| JournalError::Io(own.clone(), error))?;
     let deletion = (settings.after_sending == AfterSending::Delete).then_some(Removal::Delete);
     let removal = target.clone().map(Removal::MoveTo).or(deletion);
     let is_ending = AtomicBool::new(false);
-    let mut folder = Folder::new(&shared, source, target, rules, settings, changes);
+    let mut folder = FolderScanner::new(&shared, source, target, rules, settings, changes);
     events.emit(Event::Ready);
     let outcome = thread::scope(|scope| {
-        let courier = scope.spawn(|| {
-            Courier::new(settings, connector, &shared, journal, claims).run(removal.as_ref(), &is_ending, cluster)
+        let uploader = scope.spawn(|| {
+            FolderUploader::new(settings, connector, &shared, journal, claims).run(
+                removal.as_ref(),
+                &is_ending,
+                cluster,
+            )
         });
         let scanned = catch_unwind(AssertUnwindSafe(|| {
-            while !stop.load(Ordering::Relaxed) && !courier.is_finished() && !folder.has_moved() {
-                let scans = folder.standing().scans;
+            while !stop.load(Ordering::Relaxed) && !uploader.is_finished() && !folder.has_moved() {
+                let scans = folder.status().scans;
                 if folder.step() {
-                    courier.thread().unpark();
+                    uploader.thread().unpark();
                 }
-                if folder.standing().scans > scans {
-                    save_lone_sidecars(&shared, &own);
+                if folder.status().scans > scans {
+                    save_orphan_sidecars(&shared, &own);
                 }
-                metrics.update(&shared, folder.standing());
+                metrics.update(&shared, folder.status());
             }
         }));
-        save_lone_sidecars(&shared, &own);
+        save_orphan_sidecars(&shared, &own);
         let replaced = shared.lock().held.count_replaced();
         if replaced > 0 {
             let text = format!("files that were replaced before they could be sent may be lost now: {replaced}");
@@ -119,24 +123,24 @@ fn watch(
         }
         // Also after a panic, or the scope would wait for ever.
         is_ending.store(true, Ordering::Relaxed);
-        courier.thread().unpark();
-        scanned.and(courier.join()).unwrap_or_else(|panic| resume_unwind(panic))
+        uploader.thread().unpark();
+        scanned.and(uploader.join()).unwrap_or_else(|panic| resume_unwind(panic))
     });
-    metrics.write(&shared, folder.standing());
-    outcome.map(|()| folder.standing().changes)
+    metrics.write(&shared, folder.status());
+    outcome.map(|()| folder.status().changes)
 }
 
-fn save_lone_sidecars(shared: &Shared<'_>, journal: &Path) {
-    let Some(bytes) = shared.lock().lone_sidecars.take_unsaved() else { return };
+fn save_orphan_sidecars(shared: &SharedFiles<'_>, journal: &Path) {
+    let Some(bytes) = shared.lock().orphan_sidecars.take_unsaved() else { return };
     if let Err(error) = lone_sidecars::save(journal, &bytes) {
         shared.events.note_on(journal, &format!("sidecars without a picture cannot be remembered: {error}"));
     }
 }
 
 /// Refuses a second watcher that would remove the very same files. Those that only overlap claim each file.
-fn claim_folder(settings: &Settings, root: &Path, journal: &Path) -> Result<(Claims, Claim), Error> {
+fn claim_folder(settings: &Settings, root: &Path, journal: &Path) -> Result<(FileClaims, FileClaim), Error> {
     let unusable = |error| Error::Folder(root.to_owned(), error);
-    let claims = Claims::open(journal).map_err(unusable)?;
+    let claims = FileClaims::open(journal).map_err(unusable)?;
     let selection = format!("{:?}", (root, &settings.include, &settings.exclude, settings.recursive, settings.hidden));
     for _ in 0..CLAIM_TRIES {
         if let Some(claim) = claims.take(root, selection.as_bytes()).map_err(unusable)? {
@@ -147,7 +151,7 @@ fn claim_folder(settings: &Settings, root: &Path, journal: &Path) -> Result<(Cla
     Err(Error::FolderInUse(root.to_owned()))
 }
 
-fn source_of(settings: &Settings, root: &Path, journal: &Path) -> Source {
+fn source_of(settings: &Settings, root: &Path, journal: &Path) -> WatchedFolder {
     let named = absolute(&settings.folder);
     // Which of the usual journals is used depends on where links lead, so the notes are beside them all.
     let notes = match settings.journal {
@@ -157,10 +161,10 @@ fn source_of(settings: &Settings, root: &Path, journal: &Path) -> Source {
     let is_inside =
         |path: &PathBuf| (path.starts_with(&named) || path.starts_with(root)) && !path.iter().any(|part| part == "..");
     let inner_target = settings.move_to().map(absolute).filter(is_inside);
-    Source { named, root: root.to_owned(), notes, inner_target }
+    WatchedFolder { named, root: root.to_owned(), notes, inner_target }
 }
 
-fn target_of(path: &Path, source: &Source) -> Result<Target, Error> {
+fn target_of(path: &Path, source: &WatchedFolder) -> Result<MoveTarget, Error> {
     let target = source.target(absolute(path));
     target.open().map_err(Error::MoveTo)?;
     check_apart("--move-to", path, &source.root)?;
@@ -169,14 +173,14 @@ fn target_of(path: &Path, source: &Source) -> Result<Target, Error> {
 
 /// The subfolders to which this run or an earlier one moves files.
 fn outputs(
-    journal: &mut Journal,
-    target: Option<&Target>,
+    journal: &mut WatchJournal,
+    target: Option<&MoveTarget>,
     root: &Path,
     events: Events<'_>,
 ) -> Result<Vec<PathBuf>, Error> {
     let present = target.and_then(|target| inside(root, &target.path));
     if let Some(folder) = &present {
-        journal.add(Record::Output(folder.as_os_str()));
+        journal.add(JournalRecord::Output(folder.as_os_str()));
         journal.commit()?;
     }
     let all: Vec<PathBuf> = journal.outputs().iter().map(|folder| Path::new(folder).to_owned()).collect();

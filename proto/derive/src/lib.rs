@@ -5,8 +5,8 @@
 //! |---|---|
 //! | a struct: `table = ids::Link` | its table. With `kind = N` it is also a frame |
 //! | an enum: `frames = request` | each variant is a frame, and a table of its name in that namespace |
-//! | an enum: `union = ask::LeaderRequest, of = peer::Request` | each variant is a table of that union, the `body` of that table |
-//! | a variant: `kind = N` | the number of its frame kind. The kind is named after namespace and table: `Kind::RequestHello` |
+//! | an enum: `union = ask::LeaderRequest, parent = peer::Request` | each variant is a table of that union, the `body` of that table |
+//! | a variant: `kind = N` | the number of its frame kind. The kind is named after namespace and table: `FrameKind::RequestHello` |
 //! | a variant: `table = Name` | its table has another name |
 //! | a variant: `body` | its frame has a body. The field `crc32` travels in the header |
 //! | a variant: `nested` | it holds another enum of frames |
@@ -36,7 +36,7 @@ pub fn wire(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     let scoped = quote! {
         #[allow(unused, non_shorthand_field_patterns, unused_qualifications, non_upper_case_globals)]
         const _: () = {
-            use crate::frame::{FrameHeader, Kind, KindFacts};
+            use crate::frame::{FrameHeader, FrameKind, KindFacts};
             use crate::wire::{Arg, DecodeError, Encoder, Message, Offset, Put, Root, Take, root, with};
             #code
         };
@@ -50,7 +50,7 @@ struct Options {
     table: Option<Path>,
     frames: Option<Path>,
     union: Option<Path>,
-    of: Option<Path>,
+    parent: Option<Path>,
     kind: Option<LitInt>,
     body: bool,
     nested: bool,
@@ -65,7 +65,7 @@ impl Options {
                     "table" => options.table = Some(meta.value()?.parse()?),
                     "frames" => options.frames = Some(meta.value()?.parse()?),
                     "union" => options.union = Some(meta.value()?.parse()?),
-                    "of" => options.of = Some(meta.value()?.parse()?),
+                    "of" => options.parent = Some(meta.value()?.parse()?),
                     "kind" => options.kind = Some(meta.value()?.parse()?),
                     "body" => options.body = true,
                     "nested" => options.nested = true,
@@ -100,7 +100,7 @@ fn derive(input: &DeriveInput) -> Result<TokenStream> {
             let variants = variants(data, &namespace.segments[0].ident)?;
             frames(name, &variants.iter().map(|(options, table)| (options, table)).collect::<Vec<_>>())
         }
-        (Data::Enum(data), Options { union: Some(path), of: Some(parent), .. }) => {
+        (Data::Enum(data), Options { union: Some(path), parent: Some(parent), .. }) => {
             Ok(union(name, &variants(data, &path.segments[0].ident)?, &path, &parent))
         }
         _ => Err(Error::new_spanned(name, "a struct needs `table`; an enum needs `frames`, or `union` and `of`")),
@@ -132,16 +132,16 @@ fn frames(name: &Ident, tables: &[(&Options, &Table)]) -> Result<TokenStream> {
         let (kind, has_body) = (format_ident!("{text}"), options.body);
         let crc32 = if has_body { quote!(*crc32) } else { quote!(0) };
         let doc = format!("A frame with a `{name}`.");
-        constants.push(quote!(#[doc = #doc] pub const #kind: Kind = Kind(#code);));
-        kinds.push(quote!(KindFacts { kind: Kind::#kind, name: #text, has_body: #has_body }));
-        puts.push(quote!(#pattern => (Kind::#kind, #put.as_union_value(), #crc32)));
-        takes.push(quote!(Kind::#kind => { let found = root::<crate::generated::#path<'_>>(meta)?; Ok(#take) }));
+        constants.push(quote!(#[doc = #doc] pub const #kind: FrameKind = FrameKind(#code);));
+        kinds.push(quote!(KindFacts { kind: FrameKind::#kind, name: #text, has_body: #has_body }));
+        puts.push(quote!(#pattern => (FrameKind::#kind, #put.as_union_value(), #crc32)));
+        takes.push(quote!(FrameKind::#kind => { let found = root::<crate::generated::#path<'_>>(meta)?; Ok(#take) }));
     }
     Ok(quote! {
-        impl Kind { #(#constants)* }
+        impl FrameKind { #(#constants)* }
         impl #name { pub(crate) const KINDS: &[KindFacts] = &[#(#kinds),*]; }
         impl Message for #name {
-            fn put_frame(&self, encoder: &mut Encoder) -> (Kind, Root, u32) { match self { #(#puts),* } }
+            fn put_frame(&self, encoder: &mut Encoder) -> (FrameKind, Root, u32) { match self { #(#puts),* } }
             fn take_frame(header: &FrameHeader, meta: &[u8]) -> Result<Self, DecodeError> {
                 match header.kind() { #(#takes)* _ => #otherwise }
             }

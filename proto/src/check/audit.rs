@@ -2,11 +2,11 @@
 
 use super::{CheckError, length};
 use crate::audit::{AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_PAGE};
-use crate::limits::{INNER_NAME_BYTES_MAX, NAME_BYTES_MAX};
+use crate::limits::{INTERNAL_NAME_BYTES_MAX, NAME_BYTES_MAX};
 
 impl Author {
     pub(super) fn check(&self) -> Result<(), CheckError> {
-        length("by.name", self.name.len(), 0, INNER_NAME_BYTES_MAX).and(length("by.key", self.key.len(), 0, 64))
+        length("by.name", self.name.len(), 0, INTERNAL_NAME_BYTES_MAX).and(length("by.key", self.key.len(), 0, 64))
     }
 }
 
@@ -14,7 +14,7 @@ impl AuditEvent {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         self.by.check()?;
         length("action", self.action.len(), 1, NAME_BYTES_MAX)?;
-        length("subject", self.subject.len(), 0, INNER_NAME_BYTES_MAX)?;
+        length("subject", self.subject.len(), 0, INTERNAL_NAME_BYTES_MAX)?;
         length("detail", self.detail.len(), 0, DETAIL_BYTES_MAX)
     }
 }

@@ -1,13 +1,13 @@
 //! The rules of the client protocol's messages.
 
 use super::{
-    CheckError, at_least_one, chunk_offset, client_name, cluster_change, core, file_name, fingerprint, grant, guide,
-    holders, image, image_end, inbox, inner_name, length, link, link_change, members, named, node, range,
+    CheckError, at_least_one, chunk_offset, client_name, cluster_change, core, file_name, fingerprint, grant, holders,
+    home_info, image, image_end, inbox, internal_name, length, link, link_change, members, named, node, range,
     receiver_name, receiver_names, seal,
 };
-use crate::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Target};
+use crate::client::{Begin, ClientReply, ClientRequest, CoreSelector, ImageHead, NodeStatus};
 use crate::copies::{HOLDER_SETS_MAX, MISSING_PAGE};
-use crate::frame::Kept;
+use crate::frame::BodyPrefix;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
     CORES_MAX, CREDENTIALS_BYTES_MAX, DRIVES_MAX, FRAME_BODY_BYTES_MAX, GRANTS_PAGE, HOLDERS_MAX, INBOXES_MAX,
@@ -30,9 +30,9 @@ impl ClientRequest {
                 receiver_name("name", name)?;
                 seal(public)
             }
-            ClientRequest::Slip { request: _, sender, name, path } => {
-                inner_name("sender", sender)?;
-                inner_name("name", name)?;
+            ClientRequest::DedupRecord { request: _, sender, name, path } => {
+                internal_name("sender", sender)?;
+                internal_name("name", name)?;
                 length("path", path.len(), 0, crate::limits::PATH_BYTES_MAX)
             }
             ClientRequest::Search { request: _, search } => search.check(),
@@ -50,8 +50,10 @@ impl ClientRequest {
             ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),
             ClientRequest::GiveUp { request: _, node: id } => node("node", *id),
             ClientRequest::Seals { request: _, names } => receiver_names(names, false),
-            ClientRequest::OpenSession { request: _, sender, key: _, is_temporary: _ } => inner_name("sender", sender),
-            ClientRequest::Find { name } => inner_name("name", name),
+            ClientRequest::OpenSession { request: _, sender, key: _, is_temporary: _ } => {
+                internal_name("sender", sender)
+            }
+            ClientRequest::Locate { name } => internal_name("name", name),
             ClientRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             ClientRequest::Begin(begin) => begin.check(),
             ClientRequest::Chunk(head) => image(head.image).and_then(|()| chunk_offset(head.offset)),
@@ -67,14 +69,16 @@ impl ClientRequest {
                     |(field, name): (_, &String)| check_prefix(name).map_err(|error| CheckError::Name { field, error });
                 names.into_iter().try_for_each(check)
             }
-            ClientRequest::Waiting { request: _, name, after: _, is_fresh: _, wait_ms: _ } => inner_name("name", name),
+            ClientRequest::Waiting { request: _, name, after: _, is_fresh: _, wait_ms: _ } => {
+                internal_name("name", name)
+            }
             ClientRequest::Peek { request: _, name, seq, offset, with_history: _ } => {
-                inner_name("name", name)?;
+                internal_name("name", name)?;
                 at_least_one("seq", seq.0)?;
                 chunk_offset(*offset)
             }
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
-            ClientRequest::Drop { request: _, drop, witness: _ } => inner_name("name", &drop.name),
+            ClientRequest::Drop { request: _, drop, proof: _ } => internal_name("name", &drop.name),
             ClientRequest::Timelines { request: _, is_whole: _ } | ClientRequest::Audit { .. } => Ok(()),
             ClientRequest::Missing { .. } => Ok(()),
             ClientRequest::TakeBack { image: id, fingerprint: bytes, offset, .. } => {
@@ -97,7 +101,7 @@ impl ClientRequest {
     }
 }
 
-impl Kept {
+impl BodyPrefix {
     /// Whether the message keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         length("length", self.length as usize, 2, FRAME_BODY_BYTES_MAX)?;
@@ -105,12 +109,12 @@ impl Kept {
     }
 }
 
-impl Target {
+impl CoreSelector {
     fn check(&self) -> Result<(), CheckError> {
         match self {
-            Target::Any => Ok(()),
-            Target::Core(id) => core("target", *id),
-            Target::Client(name) => inner_name("target", name),
+            CoreSelector::Any => Ok(()),
+            CoreSelector::Core(id) => core("target", *id),
+            CoreSelector::Client(name) => internal_name("target", name),
         }
     }
 }
@@ -124,7 +128,7 @@ impl Begin {
         receiver_names(&self.receivers, self.origin.is_some())?;
         range(
             "passes and output",
-            u64::from(self.passes) + u64::from(self.output > 0),
+            u64::from(self.reuses_input) + u64::from(self.output > 0),
             0,
             self.input.is_some().into(),
         )?;
@@ -138,18 +142,18 @@ impl ClientReply {
     /// Whether the message keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
-            ClientReply::Welcome { version, node: id, core: core_id, guide: wanted, .. } => {
+            ClientReply::Welcome { version, node: id, core: core_id, home_info: wanted, .. } => {
                 range("version", u64::from(*version), 1, u64::from(u16::MAX))?;
                 node("node", *id)?;
                 core("core", *core_id)?;
-                guide(wanted)
+                home_info(wanted)
             }
             ClientReply::Registered { request: _, inbox: id } => inbox(*id),
             ClientReply::SessionOpened { request: _, session, next, accepted: _ } => {
                 at_least_one("session", session.0)?;
                 at_least_one("next", next.0)
             }
-            ClientReply::BeginAnswer { image: id, resume_from } => {
+            ClientReply::BeginReply { image: id, resume_from } => {
                 image(*id)?;
                 image_end("resume_from", *resume_from)
             }
@@ -176,7 +180,7 @@ impl ClientReply {
                 status.check()?;
                 condition.iter().try_for_each(|condition| condition.check())
             }
-            ClientReply::Guide(wanted) => guide(wanted),
+            ClientReply::HomeInfo(wanted) => home_info(wanted),
             ClientReply::Inboxes { request: _, page } => {
                 length("inboxes", page.inboxes.len(), 0, INBOXES_MAX)?;
                 page.inboxes.iter().try_for_each(InboxStatus::check)
@@ -190,7 +194,9 @@ impl ClientReply {
                 inbox(placed.inbox)?;
                 placed.image.check()
             }
-            ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
+            ClientReply::DedupRecord { request: _, dedup_record } => {
+                dedup_record.iter().try_for_each(crate::slips::DedupRecord::check)
+            }
             ClientReply::Findings { request: _, findings } => findings.check(),
             ClientReply::Activity { page, .. } => page.check(),
             ClientReply::Audit { page, .. } => page.check(),
@@ -216,8 +222,8 @@ impl ClientReply {
             ClientReply::Leased { request: _, leases } => leases.check(),
             ClientReply::InboxChanged { request: _, changed } => changed.check(),
             ClientReply::Dropped { request: _, dropped } => dropped.left.check(),
-            ClientReply::Grants { request: _, page, terms } => {
-                length("terms", terms.len(), 0, page.grants.len())?;
+            ClientReply::Grants { request: _, page, restrictions } => {
+                length("terms", restrictions.len(), 0, page.grants.len())?;
                 length("grants", page.grants.len(), 0, GRANTS_PAGE)?;
                 page.grants.iter().try_for_each(grant)
             }
@@ -227,7 +233,7 @@ impl ClientReply {
             }
             ClientReply::Credit { .. }
             | ClientReply::InboxEnd { .. }
-            | ClientReply::ProbeDone { .. }
+            | ClientReply::Done { .. }
             | ClientReply::Pong
             | ClientReply::Peeked { placed: None, .. }
             | ClientReply::Failure { .. }
@@ -242,7 +248,7 @@ impl ImageHead {
         at_least_one("seq", self.seq.0)?;
         image(self.image)?;
         fingerprint(self.fingerprint)?;
-        inner_name("sender", &self.sender)?;
+        internal_name("sender", &self.sender)?;
         length("receivers", self.receivers.len(), 0, RECEIVERS_MAX)?;
         self.receivers.iter().try_for_each(|name| client_name("receivers", name))?;
         named(&self.name, &self.details)
@@ -253,7 +259,7 @@ impl InboxStatus {
     /// Whether it keeps the rules.
     pub(super) fn check(&self) -> Result<(), CheckError> {
         inbox(self.inbox)?;
-        inner_name("inboxes.name", &self.name)?;
+        internal_name("inboxes.name", &self.name)?;
         seal(&self.seal)
     }
 }
@@ -264,25 +270,25 @@ impl WaitingImage {
         at_least_one("images.seq", self.seq.0)?;
         image(self.image)?;
         fingerprint(self.fingerprint)?;
-        inner_name("images.sender", &self.sender)?;
+        internal_name("images.sender", &self.sender)?;
         named(&self.name, &self.details)
     }
 }
 
-impl crate::search::Search {
+impl crate::search::InboxSearch {
     /// Whether the message keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
-        inner_name("name", &self.name)?;
+        internal_name("name", &self.name)?;
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
-        length("sender", self.sender.len(), 0, crate::limits::INNER_NAME_BYTES_MAX)?;
+        length("sender", self.sender.len(), 0, crate::limits::INTERNAL_NAME_BYTES_MAX)?;
         length("path", self.text.len(), 0, crate::limits::PATH_BYTES_MAX)
     }
 }
 
-impl crate::condition::Condition {
+impl crate::condition::NodeCondition {
     fn check(&self) -> Result<(), CheckError> {
         length("unreached", self.unreached.len(), 0, NODES_MAX)?;
-        length("contradicting", self.contradicting.len(), 0, NODES_MAX)?;
+        length("contradicting", self.diverged.len(), 0, NODES_MAX)?;
         length("last_copies", self.last_copies.len(), 0, NODES_MAX)?;
         length("holder_sets", self.holder_sets.as_ref().map_or(0, Vec::len), 0, HOLDER_SETS_MAX)?;
         length("shortages", self.shortages.len(), 0, crate::condition::FAULTS_MAX)?;
@@ -302,6 +308,6 @@ impl NodeStatus {
         self.grant.iter().try_for_each(grant)?;
         length("drives", self.drives.len(), 0, DRIVES_MAX)?;
         length("relays", self.relays.len(), 0, LINKS_MAX * OUTBOXES as usize)?;
-        self.relays.iter().try_for_each(|relay| inner_name("relays.outbox", &relay.outbox))
+        self.relays.iter().try_for_each(|relay| internal_name("relays.outbox", &relay.outbox))
     }
 }

@@ -1,14 +1,16 @@
 //! The rules for what is asked and said about history.
 
 use super::{
-    CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, inner_name, length, range,
+    CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, internal_name, length, range,
     receiver_names,
 };
-use crate::archives::ADDRESS_BYTES_MAX;
+use crate::archives::ARCHIVE_ADDRESS_BYTES_MAX;
 use crate::audit::DETAIL_BYTES_MAX;
 use crate::finding::{Findings, Query};
-use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange, ORIGINALS_MAX};
-use crate::limits::{CONTENT_TYPE_BYTES_MAX, INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
+use crate::history::{
+    FORWARD_RECEIVERS_MAX, ForwardRecord, ForwardRequest, HistoryAction, HistoryChange, ORIGINALS_MAX,
+};
+use crate::limits::{CONTENT_TYPE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
 use crate::pools::PLACES_MAX;
 use crate::rules::KEEP_MS_MAX;
 
@@ -27,7 +29,7 @@ impl HistoryChange {
             HistoryAction::RetainByDefault { for_ms } => of_cluster().and(range("for_ms", for_ms, 0, KEEP_MS_MAX)),
             HistoryAction::DeleteWaiting { .. } | HistoryAction::DeleteRetained { .. } => of_inbox(),
             HistoryAction::Erase { .. } => of_cluster().or_else(|_| of_inbox()),
-            HistoryAction::Undo { place, ref reviewer, result, witness: _ } => {
+            HistoryAction::Undo { place, ref reviewer, result, proof: _ } => {
                 range("place", place.0, 1, SEQUENCE_MAX - 1)?;
                 result.map_or(Ok(()), image)?;
                 client_name("reviewer", reviewer).and(of_inbox())
@@ -50,16 +52,16 @@ impl HistoryChange {
 
 /// It is printed on administrators' terminals.
 fn archive_address(address: &str) -> Result<(), CheckError> {
-    length("address", address.len(), 1, ADDRESS_BYTES_MAX)?;
+    length("address", address.len(), 1, ARCHIVE_ADDRESS_BYTES_MAX)?;
     length("control characters in the address", address.matches(char::is_control).count(), 0, 0)
 }
 
-impl Forwarding {
+impl ForwardRequest {
     /// Whether it keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("sender", &self.sender)?;
         match crate::links::is_outbox(&self.name) {
-            true => inner_name("name", &self.name)?,
+            true => internal_name("name", &self.name)?,
             false => client_name("name", &self.name)?,
         }
         inbox(self.inbox)?;
@@ -73,7 +75,7 @@ impl Forwarding {
     }
 }
 
-impl Forward {
+impl ForwardRecord {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         at_least_one("session", self.session.0)?;
         inbox(self.source.0)?;
@@ -87,17 +89,17 @@ impl Query {
     pub fn check(&self) -> Result<(), CheckError> {
         match self.name.is_empty() {
             true => range("fates", self.fates.into(), 0, 0)?,
-            false => inner_name("name", &self.name)?,
+            false => internal_name("name", &self.name)?,
         }
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
-        length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
+        length("sender", self.sender.len(), 0, INTERNAL_NAME_BYTES_MAX)?;
         length("content_type", self.content_type.len(), 0, CONTENT_TYPE_BYTES_MAX)?;
         let is_of_cluster = self.name.is_empty() && !self.is_backwards;
         length("made_of", self.made_of.len(), 0, if is_of_cluster { WAITING_PAGE } else { 0 })?;
         if let Some((route, target)) = self.missed() {
             client_name("name", &self.name)?;
             client_name("route", route)?;
-            inner_name("target", target)?;
+            internal_name("target", target)?;
         }
         length("path", self.path.len(), 0, PATH_BYTES_MAX)
     }
@@ -109,7 +111,7 @@ impl Findings {
         for found in &self.images {
             image(found.image)?;
             fingerprint(found.fingerprint)?;
-            inner_name("images.sender", &found.sender)?;
+            internal_name("images.sender", &found.sender)?;
             file_name(found.description.name())?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, chunk_offset, cluster_change, cores, distinct, file_name,
-    fingerprint, grant, holders, image, image_end, inbox, inner_name, length, link_change, node, origin, range,
+    fingerprint, grant, holders, image, image_end, inbox, internal_name, length, link_change, node, origin, range,
     receiver_name, receiver_names, seal, sector_offset, shard, voters,
 };
 use crate::chain::CHECKPOINTS_MAX;
@@ -12,9 +12,9 @@ use crate::limits::{
     RECEIVERS_MAX, SNAPSHOT_PART_BYTES_MAX,
 };
 use crate::peer::{
-    Bootstrap, Intent, LeaderAnswer, LeaderRequest, PeerHello, PeerMessage, PeerWelcome, RaftEntry, RaftMessage,
+    BootstrapMessage, Intent, LeaderReply, LeaderRequest, PeerHello, PeerMessage, PeerWelcome, RaftEntry, RaftMessage,
 };
-use crate::runs::{BATCH_IMAGES_MAX, Run};
+use crate::runs::{BATCH_IMAGES_MAX, IntentRun};
 
 /// `eraftpb::MessageType::MsgAppend`.
 const RAFT_KIND_APPEND: u8 = 3;
@@ -52,8 +52,8 @@ impl PeerMessage {
                 by.iter().try_for_each(|by| by.check())?;
                 body.check()
             }
-            PeerMessage::Answer { request: _, body } => body.check(),
-            PeerMessage::Store { image: id, fingerprint: bytes, offset, crc32: _, leaves: _, is_batched: _ }
+            PeerMessage::Reply { request: _, body } => body.check(),
+            PeerMessage::Store { image: id, fingerprint: bytes, offset, crc32: _, is_outbound: _, is_batched: _ }
             | PeerMessage::Fetch { request: _, image: id, fingerprint: bytes, offset } => {
                 image(*id)?;
                 fingerprint(*bytes)?;
@@ -63,80 +63,86 @@ impl PeerMessage {
                 image(*id)?;
                 chunk_offset(*offset)
             }
-            PeerMessage::StoreTold { image: id, fingerprint: bytes, stored_end, is_whole: _, first_ingest: _ } => {
+            PeerMessage::StoreProgress {
+                image: id,
+                fingerprint: bytes,
+                stored_end,
+                is_complete: _,
+                first_ingest: _,
+            } => {
                 image(*id)?;
                 fingerprint(*bytes)?;
                 image_end("stored_end", *stored_end)
             }
-            PeerMessage::StoreAsk { image: id, fingerprint: bytes }
+            PeerMessage::StoreQuery { image: id, fingerprint: bytes }
             | PeerMessage::StoreRefused { image: id, fingerprint: bytes, .. }
             | PeerMessage::Stored { image: id, fingerprint: bytes, .. } => {
                 image(*id)?;
                 fingerprint(*bytes)
             }
-            PeerMessage::Whole { objects, incarnation } => {
+            PeerMessage::StoredBatch { objects, incarnation } => {
                 at_least_one("incarnation", incarnation.0.into())?;
                 length("objects", objects.len(), 1, BATCH_IMAGES_MAX)?;
                 objects.iter().try_for_each(|object| image(object.image).and(fingerprint(object.fingerprint)))
             }
-            PeerMessage::Accepted(accepted) => {
+            PeerMessage::AcceptedBatch(accepted) => {
                 length("images", accepted.images.len(), 1, BATCH_IMAGES_MAX)?;
                 let count = accepted.images.iter().map(|image| usize::from(image.holders)).sum();
                 length("holders", accepted.holders.len(), count, count)?;
                 accepted.iter().try_for_each(|(_, _, own)| holders(own, 0, HOLDERS_MAX))
             }
-            PeerMessage::Beat { parent, .. } => node("parent", *parent),
-            PeerMessage::Passed { entries: passed } => entries(passed, passed.first().map(|entry| entry.index.0)),
-            PeerMessage::Follow { .. }
-            | PeerMessage::HealAsk { .. }
+            PeerMessage::Heartbeat { parent, .. } => node("parent", *parent),
+            PeerMessage::LogEntries { entries: passed } => entries(passed, passed.first().map(|entry| entry.index.0)),
+            PeerMessage::FollowLog { .. }
+            | PeerMessage::LogRepairQuery { .. }
             | PeerMessage::Lag { .. }
-            | PeerMessage::CopiesAsk { .. }
-            | PeerMessage::CopiesTold { .. }
+            | PeerMessage::CopiesQuery { .. }
+            | PeerMessage::CopiesReply { .. }
             | PeerMessage::Listening { .. } => Ok(()),
-            PeerMessage::HealAnswer { voters: nodes, .. } => voters(nodes),
+            PeerMessage::LogRepairReply { voters: nodes, .. } => voters(nodes),
             PeerMessage::SnapshotPart { data, offset, .. } => {
                 length("data", data.len(), 0, SNAPSHOT_PART_BYTES_MAX)?;
                 sector_offset(*offset)?;
                 sector_offset(data.len() as u64)
             }
-            PeerMessage::SnapshotAsk { offset, .. } => sector_offset(*offset),
+            PeerMessage::SnapshotFetch { offset, .. } => sector_offset(*offset),
             PeerMessage::SnapshotOffer { .. } | PeerMessage::SnapshotGone { .. } => Ok(()),
             PeerMessage::FetchFailed { image: id, .. } => image(*id),
-            PeerMessage::PageAsk { page } | PeerMessage::Page { page, .. } => page.check(),
-            PeerMessage::DescriptionsAsk { records } => {
+            PeerMessage::PageFetch { page } | PeerMessage::Page { page, .. } => page.check(),
+            PeerMessage::DescriptionsFetch { records } => {
                 length("records", records.len(), 1, crate::limits::WAITING_PAGE)
             }
             PeerMessage::Descriptions { .. } => Ok(()),
             PeerMessage::Capacity { capacity } => node("node", capacity.node),
-            PeerMessage::Compare(told) => length("checkpoints", told.checkpoints.len(), 0, CHECKPOINTS_MAX),
+            PeerMessage::Compare(reported) => length("checkpoints", reported.checkpoints.len(), 0, CHECKPOINTS_MAX),
             PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
             PeerMessage::Pong { reached, .. } => length("reached", reached.len(), 0, NODES_MAX),
             PeerMessage::Receiving { inboxes } => length("inboxes", inboxes.len(), 1, crate::limits::ACKS_MAX),
-            PeerMessage::FullThere { receivers } => receiver_names(receivers, false),
-            PeerMessage::Relay { outbox } => inner_name("outbox", outbox),
+            PeerMessage::RemoteInboxesFull { receivers } => receiver_names(receivers, false),
+            PeerMessage::Relay { outbox } => internal_name("outbox", outbox),
         }
     }
 }
 
-impl Bootstrap {
+impl BootstrapMessage {
     fn check(&self) -> Result<(), CheckError> {
         match self {
-            Bootstrap::Empty { node: id, cores: count, .. } => {
+            BootstrapMessage::Empty { node: id, cores: count, .. } => {
                 node("node", *id)?;
                 cores(*count)
             }
-            Bootstrap::Minted { cluster: _, members } => minted(members),
-            Bootstrap::Rejoin { node: id, cores: count, client_address, peer_address, .. } => {
+            BootstrapMessage::Formed { cluster: _, members } => minted(members),
+            BootstrapMessage::Rejoin { node: id, cores: count, client_address, peer_address, .. } => {
                 node("node", *id)?;
                 cores(*count)?;
                 address_text("client_address", client_address)?;
                 address_text("peer_address", peer_address)
             }
-            Bootstrap::Admitted { members, incarnation, .. } => {
+            BootstrapMessage::Admitted { members, incarnation, .. } => {
                 at_least_one("incarnation", incarnation.0.into())?;
                 minted(members)
             }
-            Bootstrap::Deferred { .. } => Ok(()),
+            BootstrapMessage::Deferred { .. } => Ok(()),
         }
     }
 }
@@ -186,7 +192,7 @@ impl LeaderRequest {
                 receiver_name("name", name)?;
                 seal(public)
             }
-            LeaderRequest::OpenSession { sender, key: _, is_temporary: _ } => inner_name("sender", sender),
+            LeaderRequest::OpenSession { sender, key: _, is_temporary: _ } => internal_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::RepairRate { .. } => Ok(()),
@@ -199,23 +205,23 @@ impl LeaderRequest {
             LeaderRequest::SignIn(_) => Ok(()),
             LeaderRequest::Intent(intent) => check_intent(intent),
             LeaderRequest::Batch { runs } => {
-                length("runs", runs.iter().map(|run| 1 + run.further.len()).sum(), 1, BATCH_IMAGES_MAX)?;
+                length("runs", runs.iter().map(|run| 1 + run.rest.len()).sum(), 1, BATCH_IMAGES_MAX)?;
                 runs.iter().try_for_each(check_run)
             }
             LeaderRequest::Withdraw { image: id, .. } => image(*id),
             LeaderRequest::Ack { upto } => acknowledgements(upto, 1),
             LeaderRequest::Probe { payload } => length("payload", payload.len(), 0, PROBE_BYTES_MAX),
-            LeaderRequest::Return { node: id, cores: count, client_address, peer_address, .. } => {
+            LeaderRequest::MarkUp { node: id, cores: count, client_address, peer_address, .. } => {
                 node("node", *id)?;
                 cores(*count)?;
                 address_text("client_address", client_address)?;
                 address_text("peer_address", peer_address)
             }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies) => {
+            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::ReplaceHolder(copies) => {
                 copies.check()
             }
             LeaderRequest::ChangeCluster(change) => cluster_change(change),
-            LeaderRequest::Drop(drop, _) => inner_name("name", &drop.name),
+            LeaderRequest::Drop(drop, _) => internal_name("name", &drop.name),
             LeaderRequest::ChangeLink(change) => link_change(change),
         }
     }
@@ -225,7 +231,7 @@ fn check_intent(intent: &Intent) -> Result<(), CheckError> {
     intent.input.iter().try_for_each(|input| input.check())?;
     range(
         "passes and output",
-        u64::from(intent.passes) + u64::from(intent.output > 0),
+        u64::from(intent.reuses_input) + u64::from(intent.output > 0),
         0,
         intent.input.is_some().into(),
     )?;
@@ -237,41 +243,41 @@ fn check_intent(intent: &Intent) -> Result<(), CheckError> {
     receiver_names(&intent.receivers, intent.origin.is_some())
 }
 
-fn check_run(run: &Run) -> Result<(), CheckError> {
+fn check_run(run: &IntentRun) -> Result<(), CheckError> {
     check_intent(&run.intent)?;
     holders(&run.holders, 0, HOLDERS_MAX)?;
-    length("further", run.further.len(), 0, if run.intent.is_plain() { BATCH_IMAGES_MAX } else { 0 })?;
-    range("sequence", run.intent.image.sequence.0, 1, u64::MAX - run.further.len() as u64)?;
+    length("further", run.rest.len(), 0, if run.intent.is_plain() { BATCH_IMAGES_MAX } else { 0 })?;
+    range("sequence", run.intent.image.sequence.0, 1, u64::MAX - run.rest.len() as u64)?;
     image(run.last())?;
-    run.further.iter().try_for_each(|further| {
+    run.rest.iter().try_for_each(|further| {
         fingerprint(further.fingerprint)?;
         file_name(further.description.name())?;
         holders(&further.holders, 0, HOLDERS_MAX)
     })
 }
 
-impl LeaderAnswer {
+impl LeaderReply {
     /// Whether the message keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         match self {
-            LeaderAnswer::Registered { inbox: id } => inbox(*id),
-            LeaderAnswer::SessionOpened { session, next, accepted: _ } => {
+            LeaderReply::Registered { inbox: id } => inbox(*id),
+            LeaderReply::SessionOpened { session, next, accepted: _ } => {
                 at_least_one("session", session.0)?;
                 at_least_one("next", next.0)
             }
-            LeaderAnswer::Ready { index: _, holders: all, full, timeline: _ } => {
+            LeaderReply::Ready { index: _, holders: all, full, timeline: _ } => {
                 length("full", full.len(), 0, RECEIVERS_MAX)?;
                 holders(all, 0, HOLDERS_MAX)
             }
-            LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
-            LeaderAnswer::Activity(page) => page.check(),
-            LeaderAnswer::Leased(leases) => leases.check(),
-            LeaderAnswer::InboxChanged(changed) => changed.check(),
-            LeaderAnswer::Dropped(dropped) => dropped.left.check(),
-            LeaderAnswer::Applied { .. }
-            | LeaderAnswer::Forwarded(_)
-            | LeaderAnswer::Noted
-            | LeaderAnswer::Refused { .. } => Ok(()),
+            LeaderReply::Acked { upto } => acknowledgements(upto, 0),
+            LeaderReply::Activity(page) => page.check(),
+            LeaderReply::Leased(leases) => leases.check(),
+            LeaderReply::InboxChanged(changed) => changed.check(),
+            LeaderReply::Dropped(dropped) => dropped.left.check(),
+            LeaderReply::Applied { .. }
+            | LeaderReply::Forwarded(_)
+            | LeaderReply::Noted
+            | LeaderReply::Refused { .. } => Ok(()),
         }
     }
 }

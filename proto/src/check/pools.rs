@@ -2,19 +2,19 @@
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
 use crate::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX};
-use crate::batches::{BATCH_MAX, Leases};
+use crate::batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX};
 use crate::pools::{
-    InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, Work,
+    InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, WorkStatus,
 };
 use crate::postponing::{ALL_INBOXES, Postponement};
 use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
-use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
+use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 
 impl InboxChange {
     /// Whether it and its worker keep the rules.
-    pub fn check_with(&self, worker: Option<&WorkerFacts>) -> Result<(), CheckError> {
-        range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, BATCH_MAX.into())?;
-        length("witnesses", worker.map_or(0, |worker| worker.witnesses.len()), 0, PLACES_MAX)?;
+    pub fn check_with(&self, worker: Option<&WorkerInfo>) -> Result<(), CheckError> {
+        range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, LEASE_BATCH_IMAGES_MAX.into())?;
+        length("witnesses", worker.map_or(0, |worker| worker.proofs.len()), 0, PLACES_MAX)?;
         self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
     }
 
@@ -37,10 +37,10 @@ impl InboxChange {
             InboxAction::GiveBack { lease, how: _, reason } => {
                 at_least_one("lease", *lease).and(length("reason", reason.len(), 0, REASON_BYTES_MAX))
             }
-            InboxAction::Done { places } | InboxAction::Revive { places } | InboxAction::Discard { places, .. } => {
+            InboxAction::Done { places } | InboxAction::Retry { places } | InboxAction::Discard { places, .. } => {
                 length("places", places.len(), 1, PLACES_MAX)
             }
-            InboxAction::Tidy { may_drop: _ } => Ok(()),
+            InboxAction::EnforceLimits { may_drop: _ } => Ok(()),
         }
     }
 }
@@ -81,9 +81,9 @@ impl InboxChanged {
     }
 }
 
-impl Leases {
+impl BatchLeases {
     pub(super) fn check(&self) -> Result<(), CheckError> {
-        length("images", self.images.len(), 0, BATCH_MAX as usize)?;
+        length("images", self.images.len(), 0, LEASE_BATCH_IMAGES_MAX as usize)?;
         self.images.iter().try_for_each(|leased| leased.image.check())
     }
 }
@@ -95,7 +95,7 @@ impl PoolPlace {
     }
 }
 
-impl Work {
+impl WorkStatus {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         range("attempts", self.attempts.into(), 0, ATTEMPTS_MAX.into())?;
         length("reason", self.reason.len(), 0, REASON_BYTES_MAX)

@@ -2,11 +2,11 @@
 
 use super::{
     CheckError, acknowledgements, address_text, at_least_one, cores, distinct, file_name, fingerprint, grant, holders,
-    image, inbox, inner_name, later_version, leaves, length, link_change, members, node, origin, range, seal, seat,
+    image, inbox, internal_name, later_version, leaves, length, link_change, members, node, origin, range, seal, seat,
     settings, shard, voters,
 };
-use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LOST_MAX, PROBE_BYTES_MAX, READY_INBOXES_MAX};
-use crate::record::{Copies, Ready, Record, RecordBody};
+use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LOST_RECORDS_MAX, PROBE_BYTES_MAX, READY_INBOXES_MAX};
+use crate::record::{HolderCopies, Ready, Record, RecordBody};
 
 impl Record {
     /// Whether the record keeps the rules.
@@ -25,10 +25,10 @@ impl RecordBody {
                 range("image_bytes_max", *image_bytes_max, 1, IMAGE_BYTES_MAX)
             }
             RecordBody::Register { name, seal: public } => {
-                inner_name("name", name)?;
+                internal_name("name", name)?;
                 seal(public)
             }
-            RecordBody::OpenSession { sender, key: _ } => inner_name("sender", sender),
+            RecordBody::OpenSession { sender, key: _ } => internal_name("sender", sender),
             RecordBody::EndSession { session } => range("session", session.0, 1, u64::MAX),
             RecordBody::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             RecordBody::RepairRate { .. } => Ok(()),
@@ -87,10 +87,10 @@ impl RecordBody {
     }
 }
 
-impl Copies {
+impl HolderCopies {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         shard("holder", self.holder.address)?;
-        length("records", self.records.len(), 1, LOST_MAX)?;
+        length("records", self.records.len(), 1, LOST_RECORDS_MAX)?;
         distinct("records", self.records.iter())
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{CheckError, client_name, length, range, receiver_names};
 use crate::description::Details;
-use crate::limits::{CONTENT_TYPE_BYTES_MAX, INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, RECEIVERS_MAX};
+use crate::limits::{CONTENT_TYPE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX, PATH_BYTES_MAX, RECEIVERS_MAX};
 use crate::routes::{ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, RULES_MAX, Route, RouteRule, RouteStatus, Routed};
 
 impl Route {
@@ -24,8 +24,8 @@ impl Route {
 
 impl RouteRule {
     fn check(&self) -> Result<(), CheckError> {
-        length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
-        length("origin", self.origin.len(), 0, INNER_NAME_BYTES_MAX)?;
+        length("sender", self.sender.len(), 0, INTERNAL_NAME_BYTES_MAX)?;
+        length("origin", self.origin.len(), 0, INTERNAL_NAME_BYTES_MAX)?;
         length("path", self.path.len(), 0, PATH_BYTES_MAX)?;
         length("content_type", self.content_type.len(), 0, CONTENT_TYPE_BYTES_MAX)?;
         let others = self.labels.labels().map(|(key, _)| key).fold(self.labels.clone(), Details::without_label);

@@ -1,32 +1,37 @@
 //! The rules for each item of a snapshot's pieces. The rules between items are checked when the state is rebuilt.
 
 use super::{
-    CheckError, distinct, file_name, fingerprint, grant, holders, image, inbox, inner_name, length, link, members,
+    CheckError, distinct, file_name, fingerprint, grant, holders, image, inbox, internal_name, length, link, members,
     range, seal,
 };
 use crate::audit::AuditEvent;
 use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LINKS_MAX, NODES_MAX, NODES_REMOVED_MAX, READY_INBOXES_MAX};
 use crate::pages::{PAGE_BYTES_MAX, PageRef, PartiesItem};
-use crate::snapshot::{Head, ImageItem, InboxItem, PIECE_ITEMS_MAX, Piece, SessionItem, UndeliveredItem};
+use crate::snapshot::{
+    ImageItem, InboxItem, PIECE_ITEMS_MAX, SessionItem, SnapshotHead, SnapshotPiece, UndeliveredItem,
+};
 
-impl crate::slips::Slip {
+impl crate::slips::DedupRecord {
     pub(crate) fn check(&self) -> Result<(), CheckError> {
         crate::description::check_etag(&self.etag).map_err(|_| CheckError::Etag)
     }
 }
 
-impl Piece {
+impl SnapshotPiece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
-        let of_pools = self.outs.len() + self.outputs.len() + self.spent.len() + self.finishers.len();
-        let of_root =
-            self.senders.len() + self.parties.len() + self.holders.len() + self.described.len() + self.pages.len();
+        let of_pools = self.attempted.len() + self.outputs.len() + self.spent.len() + self.finishers.len();
+        let of_root = self.senders.len()
+            + self.parties.len()
+            + self.holders.len()
+            + self.description_pages.len()
+            + self.pages.len();
         self.grants.len()
             + self.inboxes.len()
             + self.sessions.len()
             + self.images.len()
             + self.undelivered.len()
-            + self.slips.len()
+            + self.dedup_records.len()
             + self.events.len()
             + of_pools
             + of_root
@@ -36,30 +41,30 @@ impl Piece {
     /// Whether each item keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         length("items", self.items(), 0, PIECE_ITEMS_MAX)?;
-        self.head.iter().try_for_each(Head::check)?;
+        self.head.iter().try_for_each(SnapshotHead::check)?;
         self.route.iter().try_for_each(|status| status.check())?;
-        length("terms", self.terms.len(), 0, self.grants.len())?;
+        length("terms", self.restrictions.len(), 0, self.grants.len())?;
         self.grants.iter().try_for_each(|item| grant(item))?;
         self.inboxes.iter().try_for_each(InboxItem::check)?;
         self.sessions.iter().try_for_each(SessionItem::check)?;
         self.images.iter().try_for_each(ImageItem::check)?;
-        self.slips.iter().try_for_each(|item| item.slip.check())?;
-        self.outs.iter().try_for_each(|out| out.work.check().and(super::pools::worker_name(&out.worker)))?;
+        self.dedup_records.iter().try_for_each(|item| item.dedup_record.check())?;
+        self.attempted.iter().try_for_each(|out| out.work.check().and(super::pools::worker_name(&out.worker)))?;
         let mut reviewers =
-            self.outs.iter().map(|out| &out.reviewer).chain(self.finishers.iter().map(|item| &item.name));
+            self.attempted.iter().map(|out| &out.reviewer).chain(self.finishers.iter().map(|item| &item.name));
         reviewers.try_for_each(|name| super::pools::worker_name(name))?;
         self.events.iter().try_for_each(AuditEvent::check)?;
         self.senders.iter().chain(&self.parties).try_for_each(PartiesItem::check)?;
         for item in &self.holders {
-            holders(&item.whole, 0, HOLDERS_MAX)?;
-            holders(&item.coming, 0, HOLDERS_MAX)?;
+            holders(&item.complete, 0, HOLDERS_MAX)?;
+            holders(&item.incoming, 0, HOLDERS_MAX)?;
         }
-        self.described.iter().map(|item| &item.page).chain(&self.pages).try_for_each(PageRef::check)?;
+        self.description_pages.iter().map(|item| &item.page).chain(&self.pages).try_for_each(PageRef::check)?;
         self.undelivered.iter().try_for_each(UndeliveredItem::check)
     }
 }
 
-impl Head {
+impl SnapshotHead {
     fn check(&self) -> Result<(), CheckError> {
         members(self.ring.members(), 1)?;
         length("rejoined", self.rejoined.len(), 0, NODES_MAX)?;
@@ -84,7 +89,7 @@ impl Head {
 impl InboxItem {
     fn check(&self) -> Result<(), CheckError> {
         inbox(self.inbox)?;
-        inner_name("inboxes.name", &self.name)?;
+        internal_name("inboxes.name", &self.name)?;
         self.extra.iter().try_for_each(|extra| extra.rules.check())?;
         self.extra.iter().flat_map(|extra| extra.postponed).try_for_each(|postponed| postponed.change.check())?;
         seal(&self.seal)
@@ -96,7 +101,7 @@ impl SessionItem {
         range("sessions.session", self.session.0, 1, u64::MAX)?;
         range("sessions.low_water", self.low_water.0, 1, u64::MAX)?;
         range("sessions.next", self.next.0, self.low_water.0, u64::MAX)?;
-        inner_name("sessions.sender", &self.sender)
+        internal_name("sessions.sender", &self.sender)
     }
 }
 
@@ -111,20 +116,20 @@ impl UndeliveredItem {
     fn check(&self) -> Result<(), CheckError> {
         image(self.image)?;
         fingerprint(self.fingerprint)?;
-        inner_name("undelivered.sender", &self.sender)?;
+        internal_name("undelivered.sender", &self.sender)?;
         file_name(self.description.name())?;
         length("undelivered.receivers", self.receivers.len(), 1, READY_INBOXES_MAX)?;
         self.receivers.iter().try_for_each(|&id| inbox(id))?;
         distinct("undelivered.receivers", self.receivers.iter())?;
         // An image without holders is damaged.
         holders(&self.holders, 0, HOLDERS_MAX)?;
-        holders(&self.coming, 0, HOLDERS_MAX)
+        holders(&self.incoming, 0, HOLDERS_MAX)
     }
 }
 
 impl PartiesItem {
     fn check(&self) -> Result<(), CheckError> {
-        inner_name("parties.sender", &self.sender)?;
+        internal_name("parties.sender", &self.sender)?;
         length("parties.receivers", self.receivers.len(), 0, READY_INBOXES_MAX)?;
         self.receivers.iter().try_for_each(|&id| inbox(id))?;
         distinct("parties.receivers", self.receivers.iter())

@@ -37,11 +37,11 @@ impl Details {
     /// The same for an image that workers have labelled, which has room for more.
     pub fn with_worked_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
         let details = self.with_any_label(key, value)?;
-        let of_users = || details.labels().filter(|(key, _)| !OWN_LABELS.contains(key));
-        let has_room = !details.has_many_labels()
-            || fit_into(of_users(), WORKED_LABELS_MAX, WORKED_LABEL_BYTES_MAX)
+        let user_labels = || details.labels().filter(|(key, _)| !OWN_LABELS.contains(key));
+        let fits = !details.has_many_labels()
+            || fit_into(user_labels(), WORKED_LABELS_MAX, WORKED_LABEL_BYTES_MAX)
                 && fit_into(details.labels(), usize::MAX, ALL_LABEL_BYTES_MAX);
-        if has_room { Ok(details) } else { Err(DetailsError::WorkedLabels) }
+        if fits { Ok(details) } else { Err(DetailsError::WorkedLabels) }
     }
 
     /// Without the label that has this key.
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_have_as_much_room_as_the_sender_beside_our_own_labels() {
+    fn workers_may_add_as_many_labels_as_the_sender_beside_our_own() {
         let details = fullest();
         assert_eq!(details.clone().with_worked_label("a", ""), Err(DetailsError::WorkedLabels));
         assert_eq!(Details::from_fields(&details.to_fields()), Ok(details.clone()));

@@ -1,6 +1,6 @@
 //! Compares the labels of an image with those that are wanted, or with those of an earlier attempt.
 
-use super::{Details, Packed};
+use super::{Details, PackedDescription};
 use crate::spelling::{is_equivalent, is_same_value, other_spelling};
 
 /// Up to so many truth values are tried in every combination of their spellings.
@@ -49,7 +49,7 @@ impl Details {
     }
 }
 
-impl Packed<'_> {
+impl PackedDescription<'_> {
     /// See `Details::has_labels_of`.
     pub fn has_labels_of(self, wanted: &Details) -> bool {
         self.has_labels(wanted, is_equivalent)

@@ -5,8 +5,8 @@ use flatbuffers::{ForwardsUOffset, Vector};
 use super::values::stored;
 use super::{DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::check;
-use crate::client::Target;
-use crate::counts::TIMES;
+use crate::client::CoreSelector;
+use crate::counts::HISTOGRAM_BUCKETS;
 use crate::description::{Description, Details, DetailsError};
 use crate::generated::{ids, peer};
 use crate::ids::{CoreId, NodeId, RingEpoch};
@@ -30,9 +30,9 @@ stored! {
             Some(found) => Details::checked(Take::take(found)?).map_err(bad),
             None => Ok(Details::default()),
         };
-    [u64; TIMES]: |buckets, encoder| -> Offset<Vector<'static, u64>> { Item::list(buckets, encoder) },
+    [u64; HISTOGRAM_BUCKETS]: |buckets, encoder| -> Offset<Vector<'static, u64>> { Item::list(buckets, encoder) },
         |found: Vector<'_, u64>| Ok(std::array::from_fn(|at| if at < found.len() { found.get(at) } else { 0 }));
-    Target: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
+    CoreSelector: |target, encoder| -> (Option<u16>, Option<Text>) { put_target(target, encoder) },
         |found: (Option<u16>, Option<&str>)| take_target(found);
     Ring: |ring, encoder| -> Offset<ids::Ring<'static>> { put_ring(ring, encoder) },
         |found: ids::Ring<'_>| take_ring(found);
@@ -55,19 +55,19 @@ fn bad(error: DetailsError) -> DecodeError {
     DecodeError::Details(Box::new(error))
 }
 
-fn put_target(target: &Target, encoder: &mut Encoder) -> (Option<u16>, Option<Text>) {
+fn put_target(target: &CoreSelector, encoder: &mut Encoder) -> (Option<u16>, Option<Text>) {
     match target {
-        Target::Any => (None, None),
-        Target::Core(core) => (Some(core.0), None),
-        Target::Client(name) => (None, Some(name.put(encoder))),
+        CoreSelector::Any => (None, None),
+        CoreSelector::Core(core) => (Some(core.0), None),
+        CoreSelector::Client(name) => (None, Some(name.put(encoder))),
     }
 }
 
-fn take_target(found: (Option<u16>, Option<&str>)) -> Result<Target, DecodeError> {
+fn take_target(found: (Option<u16>, Option<&str>)) -> Result<CoreSelector, DecodeError> {
     match found {
-        (None, None) => Ok(Target::Any),
-        (Some(core), None) => Ok(Target::Core(CoreId(core))),
-        (None, Some(name)) => Ok(Target::Client(name.to_owned())),
+        (None, None) => Ok(CoreSelector::Any),
+        (Some(core), None) => Ok(CoreSelector::Core(CoreId(core))),
+        (None, Some(name)) => Ok(CoreSelector::Client(name.to_owned())),
         (Some(_), Some(_)) => Err(DecodeError::Contradiction { field: "target" }),
     }
 }
@@ -83,7 +83,7 @@ fn take_ring(found: ids::Ring<'_>) -> Result<Ring, DecodeError> {
     let (epoch, members) = (RingEpoch(found.epoch()), Vec::<Member>::take(found.members())?);
     check::members(&members, 0)?;
     let Some(seats) = found.seats() else { return Ok(Ring::new(epoch, members)) };
-    Ring::seated(epoch, members, &Vec::<NodeId>::take(seats)?).ok_or(DecodeError::Contradiction { field: "seats" })
+    Ring::with_seats(epoch, members, &Vec::<NodeId>::take(seats)?).ok_or(DecodeError::Contradiction { field: "seats" })
 }
 
 fn put_change(change: &ClusterChange, encoder: &mut Encoder) -> Offset<ids::ClusterChange<'static>> {

@@ -6,26 +6,26 @@ use flatbuffers::{Follow, Push, Vector};
 
 use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::chain::Checkpoint;
-use crate::client::{CoreStatus, RoleKind};
+use crate::client::{CoreStatus, RaftRole};
 use crate::discards::Discards;
 use crate::error::Refusal;
 use crate::finding::Fate;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
 use crate::grants::KeyId;
 use crate::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, RequestId, RingEpoch, Sequence, SessionId, Term,
 };
 use crate::links::LinkAction;
-use crate::members::Leaving;
+use crate::members::LeaveMode;
 use crate::peer::Lane;
-use crate::pools::{Back, Stage};
-use crate::runs::Acceptance;
-use crate::snapshot::{Down, Reported};
+use crate::pools::{GiveBackKind, PoolStage};
+use crate::runs::AcceptedEntry;
+use crate::snapshot::{DownNode, ReportedVersion};
 use crate::terms::{Secret, SignInStep};
-use crate::timelines::{Timeline, Witness};
-use crate::versions::{Span, Version};
-use crate::workers::Retries;
+use crate::timelines::{ImageProof, Timeline};
+use crate::versions::{Version, VersionRange};
+use crate::workers::RetryPolicy;
 
 /// `Type: |value, encoder| -> Out { .. }, |found: Found| ..;` says how a type is written and read.
 macro_rules! stored {
@@ -95,22 +95,22 @@ structs! {
     ids::Fingerprint(length, checksum) = Fingerprint: (Fingerprint { length, checksum });
     ids::Checkpoint(index, checksum) = Checkpoint: (Checkpoint { index, checksum });
     ids::Timeline(id, start, end) = Timeline: (Timeline { id, start, end });
-    ids::Witness(place, digest) = Witness: (Witness { place, digest });
-    ids::Address(node, core) = Address: (Address { node, core });
-    ids::Holder(node, incarnation, core) = Holder: (Holder { address: Address { node, core }, incarnation });
+    ids::Witness(place, digest) = ImageProof: (ImageProof { place, digest });
+    ids::Address(node, core) = CoreAddress: (CoreAddress { node, core });
+    ids::Holder(node, incarnation, core) = Holder: (Holder { address: CoreAddress { node, core }, incarnation });
     ids::InboxPlace(inbox, seq) = (InboxId, InboxSeq): (inbox, seq);
     ids::Object(session, sequence, length, checksum) = ObjectId:
         (ObjectId { image: ImageId { session, sequence }, fingerprint: Fingerprint { length, checksum } });
-    peer::Acceptance(request, index, holders) = Acceptance: (Acceptance { request, index, holders });
+    peer::Acceptance(request, index, holders) = AcceptedEntry: (AcceptedEntry { request, index, holders });
     reply::CoreStatus(core, connections, uploads, images, image_bytes, chunk_files, room_bytes, repairs) = CoreStatus:
-        (CoreStatus { core, connections, uploads, images, image_bytes, chunk_files, room_bytes, repairs });
+        (CoreStatus { core, connections, uploads, images, image_bytes, chunk_files, free_bytes: room_bytes, repairs });
     reply::RefusedCount(refusal, times) = (Refusal, u64): (refusal, times);
     reply::Stored(node, images) = (NodeId, u64): (node, images);
     reply::MemberVersion(node, version) = (NodeId, Version): (node, Version(version));
-    snapshot::Down(node, since_ms, gone) = (NodeId, Down): (node, Down { since_ms, is_gone: gone });
+    snapshot::Down(node, since_ms, gone) = (NodeId, DownNode): (node, DownNode { since_ms, is_gone: gone });
     snapshot::Removed(node, incarnation) = (NodeId, Incarnation): (node, incarnation);
-    snapshot::Reported(node, time_ms, runs, floor) = (NodeId, Reported):
-        (node, Reported { time_ms, span: Span { floor: Version(floor), runs: Version(runs) } });
+    snapshot::Reported(node, time_ms, runs, floor) = (NodeId, ReportedVersion):
+        (node, ReportedVersion { time_ms, versions: VersionRange { min_version: Version(floor), running: Version(runs) } });
 }
 
 impl Item for peer::MintedMember {}
@@ -126,6 +126,8 @@ arg!(ids::InboxAction: |code| -> Self { *code });
 stored! {
     u128: |&number, _| -> ids::U128 { ids::U128::new((number >> 64) as u64, number as u64) },
         |found: &ids::U128| Ok(u128::from(found.high()) << 64 | u128::from(found.low()));
+    VersionRange: |range, encoder| -> (u16, u16) { (range.running.put(encoder), range.min_version.put(encoder)) },
+        |found: (u16, u16)| Ok(VersionRange { running: Take::take(found.0)?, min_version: Take::take(found.1)? });
     ClusterId: |id, encoder| -> ids::U128 { id.0.put(encoder) }, |found: &ids::U128| Take::take(found).map(ClusterId);
     (NodeId, CoreId): |(node, core), _| -> ids::Address { ids::Address::new(node.0, core.0) },
         |found: &ids::Address| Ok((NodeId(found.node()), CoreId(found.core())));
@@ -153,18 +155,18 @@ stored! {
     Version: |version, _| -> u16 { version.to_field() }, |number: u16| Ok(Version::from_field(number));
     Refusal: |refusal, _| -> u16 { refusal.code() }, |code: u16| known("refusal", code, Refusal::from_code(code));
     Lane: |&lane, _| -> u8 { lane as u8 }, |code: u8| known("lane", code, Lane::ALL.get(usize::from(code)).copied());
-    RoleKind: |&role, _| -> u8 { role as u8 },
-        |code: u8| known("role", code, RoleKind::ALL.get(usize::from(code)).copied());
-    Stage: |&stage, _| -> u8 { stage as u8 }, |code: u8| known("stage", code, Stage::ALL.get(usize::from(code)).copied());
+    RaftRole: |&role, _| -> u8 { role as u8 },
+        |code: u8| known("role", code, RaftRole::ALL.get(usize::from(code)).copied());
+    PoolStage: |&stage, _| -> u8 { stage as u8 }, |code: u8| known("stage", code, PoolStage::ALL.get(usize::from(code)).copied());
     Fate: |&fate, _| -> u8 { fate as u8 }, |code: u8| known("fate", code, Fate::ALL.get(usize::from(code)).copied());
-    Back: |&how, _| -> u8 { how as u8 }, |code: u8| known("how", code, Back::ALL.get(usize::from(code)).copied());
-    Retries: |&retries, _| -> u8 { retries as u8 },
-        |code: u8| known("retries", code, Retries::ALL.get(usize::from(code)).copied());
+    GiveBackKind: |&how, _| -> u8 { how as u8 }, |code: u8| known("how", code, GiveBackKind::ALL.get(usize::from(code)).copied());
+    RetryPolicy: |&retries, _| -> u8 { retries as u8 },
+        |code: u8| known("retries", code, RetryPolicy::ALL.get(usize::from(code)).copied());
     LinkAction: |action, _| -> u8 { action.code() },
         |code: u8| known("action", code, LinkAction::ALL.get(usize::from(code)).copied());
     // A number of a later program means at least that the node leaves.
-    Leaving: |&leaving, _| -> u8 { leaving as u8 },
-        |code: u8| Ok(Leaving::ALL.get(usize::from(code)).copied().unwrap_or(Leaving::Safely));
+    LeaveMode: |&leaving, _| -> u8 { leaving as u8 },
+        |code: u8| Ok(LeaveMode::ALL.get(usize::from(code)).copied().unwrap_or(LeaveMode::Safely));
 }
 
 fn known<T>(field: &'static str, code: impl Into<u64>, found: Option<T>) -> Result<T, DecodeError> {

@@ -9,21 +9,21 @@ use cluster::network::run;
 use cluster::{Problem, problem};
 
 use crate::hosts::{Host, Site};
-use crate::nodes::{CLIENT_PORT, Nodes, PATIENCE, PEER_PORT, User};
-use crate::pictures::Album;
+use crate::nodes::{CLIENT_PORT, Nodes, PEER_PORT, TIMEOUT, User};
+use crate::pictures::ImageSet;
 use crate::slow::wait_empty;
-use crate::{Bed, ensure};
+use crate::{ScenarioContext, ensure};
 
 const LENGTHS: [usize; 3] = [2500 << 10, 1, 70 << 10];
 
 /// All nodes listen on 0.0.0.0, and form a cluster from a list of members.
-pub fn wildcard_members(bed: &Bed) -> Result<String, Problem> {
-    wildcard(bed, |nodes, number| nodes.start(number, &[wildcard_flags(nodes, number), nodes.members()].concat()))
+pub fn wildcard_members(context: &ScenarioContext) -> Result<String, Problem> {
+    wildcard(context, |nodes, number| nodes.start(number, &[wildcard_flags(nodes, number), nodes.members()].concat()))
 }
 
 /// All nodes listen on 0.0.0.0. The first forms a cluster alone, and the others join it.
-pub fn wildcard_join(bed: &Bed) -> Result<String, Problem> {
-    wildcard(bed, |nodes, number| {
+pub fn wildcard_join(context: &ScenarioContext) -> Result<String, Problem> {
+    wildcard(context, |nodes, number| {
         let mut flags = wildcard_flags(nodes, number);
         flags.extend((number > 1).then(|| format!("--join={}", nodes.address(1, CLIENT_PORT))));
         nodes.start(number, &flags)?;
@@ -40,50 +40,53 @@ fn wildcard_flags(nodes: &Nodes<'_>, number: u64) -> Vec<String> {
     ]
 }
 
-fn wildcard(bed: &Bed, start: fn(&mut Nodes<'_>, u64) -> Result<(), Problem>) -> Result<String, Problem> {
+fn wildcard(
+    context: &ScenarioContext,
+    start: fn(&mut Nodes<'_>, u64) -> Result<(), Problem>,
+) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
+    let mut nodes = Nodes::prepare(context, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
     nodes.numbers().try_for_each(|number| start(&mut nodes, number))?;
-    let mut album = Album::new(&nodes.register_at_each("gallery")?);
+    let mut image_set = ImageSet::new(&nodes.register_at_each("gallery")?);
     // The client learns the other addresses from the first node.
     let user = User { nodes: vec![nodes.address(1, CLIENT_PORT)], ..nodes.user(&site.host()?, "camera")? };
-    album.send(&user, &LENGTHS)?;
-    album.receive(&user)?;
+    image_set.send(&user, &LENGTHS)?;
+    image_set.receive(&user)?;
     check_recorded(&mut nodes)?;
-    wait_empty(&mut nodes, PATIENCE)?;
-    Ok(format!("{} pictures for a receiver at each node", album.count()))
+    wait_empty(&mut nodes, TIMEOUT)?;
+    Ok(format!("{} pictures for a receiver at each node", image_set.count()))
 }
 
 /// All nodes stop while pictures wait, and come back at other addresses: once after SIGTERM, and once after SIGKILL.
-pub fn new_addresses(bed: &Bed) -> Result<String, Problem> {
+pub fn new_addresses(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::form(bed, &site, "east")?;
-    let mut album = Album::new(&nodes.register_at_each("gallery")?);
+    let mut nodes = Nodes::form(context, &site, "east")?;
+    let mut image_set = ImageSet::new(&nodes.register_at_each("gallery")?);
     let mut user = nodes.user(&site.host()?, "camera")?;
     for end in [Nodes::stop, Nodes::kill] {
-        album.send(&user, &LENGTHS)?;
+        image_set.send(&user, &LENGTHS)?;
         nodes.numbers().try_for_each(|number| end(&mut nodes, number))?;
         nodes.hosts.iter_mut().try_for_each(|host| site.readdress(host))?;
         nodes.start_all()?;
         user.nodes = vec![nodes.address(1, CLIENT_PORT)];
-        album.send(&user, &LENGTHS)?;
-        album.receive(&user)?;
+        image_set.send(&user, &LENGTHS)?;
+        image_set.receive(&user)?;
         check_recorded(&mut nodes)?;
     }
-    wait_empty(&mut nodes, PATIENCE)?;
-    Ok(format!("{} pictures for a receiver at each node, across two moves", album.count()))
+    wait_empty(&mut nodes, TIMEOUT)?;
+    Ok(format!("{} pictures for a receiver at each node, across two moves", image_set.count()))
 }
 
 /// A clone runs on a host that may bind any address, as beside keepalived. It listens on all addresses, or on the
 /// original's.
-pub fn nonlocal_clone(bed: &Bed) -> Result<String, Problem> {
+pub fn nonlocal_clone(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?])?;
+    let mut nodes = Nodes::prepare(context, &site, "east", vec![site.host()?])?;
     nodes.start_all()?;
     nodes.stop(1)?;
     let host = site.host()?;
     host.inside(|| fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1").map_err(problem("ip_nonlocal_bind")))?;
-    let mut clones = Nodes::prepare(bed, &site, "clone", vec![host])?;
+    let mut clones = Nodes::prepare(context, &site, "clone", vec![host])?;
     let copy = r#"for path in "$0"*/; do cp -aT --sparse=always "$path" "$1${path#"$0"}"; done"#;
     run("sh", &["-ec", copy, &nodes.path(""), &clones.path("")])?;
     nodes.start_all()?;
@@ -92,7 +95,7 @@ pub fn nonlocal_clone(bed: &Bed) -> Result<String, Problem> {
         _ = fs::remove_file(&log);
         clones.start(1, &flags)?;
         nodes
-            .wait_for("the clone ends", PATIENCE, |_| ensure(clones.check_alive().is_err(), || format!("{flags:?}")))?;
+            .wait_for("the clone ends", TIMEOUT, |_| ensure(clones.check_alive().is_err(), || format!("{flags:?}")))?;
         let said = fs::read_to_string(&log).map_err(problem(&log))?;
         ensure(said.contains("is a clone"), || said.clone())?;
     }
@@ -102,7 +105,7 @@ pub fn nonlocal_clone(bed: &Bed) -> Result<String, Problem> {
 /// The cluster tells clients the addresses at which its nodes are reached. Pictures alone do not show that: they also
 /// get through one address.
 fn check_recorded(nodes: &mut Nodes<'_>) -> Result<(), Problem> {
-    nodes.wait_for("the addresses are recorded", PATIENCE, |nodes| {
+    nodes.wait_for("the addresses are recorded", TIMEOUT, |nodes| {
         nodes.status(1)?.ring.members().iter().try_for_each(|member| {
             let expected = nodes.address(member.node.0, CLIENT_PORT);
             ensure(member.client_address == expected, || format!("{member:?} is not at {expected}"))
@@ -111,26 +114,26 @@ fn check_recorded(nodes: &mut Nodes<'_>) -> Result<(), Problem> {
 }
 
 /// A firewall hides the nodes from a client. It reaches one port of another host, which is forwarded to one node.
-pub fn one_port(bed: &Bed) -> Result<String, Problem> {
+pub fn one_port(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::form(bed, &site, "east")?;
-    let mut album = Album::new(&nodes.register_at_each("gallery")?);
-    let (door, outside) = (site.host()?, site.host()?);
+    let mut nodes = Nodes::form(context, &site, "east")?;
+    let mut image_set = ImageSet::new(&nodes.register_at_each("gallery")?);
+    let (forwarder, outside) = (site.host()?, site.host()?);
     nodes.hosts.iter().try_for_each(|node| site.block(&outside, node))?;
-    let address = forward(&door, nodes.address(1, CLIENT_PORT))?;
+    let address = forward(&forwarder, nodes.address(1, CLIENT_PORT))?;
     let user = User { nodes: vec![address], ..nodes.user(&outside, "camera")? };
-    for _ in 0..bed.short_or_full(1, 10) {
-        album.send(&user, &LENGTHS)?;
-        album.receive(&user)?;
+    for _ in 0..context.short_or_full(1, 10) {
+        image_set.send(&user, &LENGTHS)?;
+        image_set.receive(&user)?;
     }
-    wait_empty(&mut nodes, PATIENCE)?;
-    Ok(format!("{} pictures for a receiver at each node", album.count()))
+    wait_empty(&mut nodes, TIMEOUT)?;
+    Ok(format!("{} pictures for a receiver at each node", image_set.count()))
 }
 
-/// Forwards a port of `door` to `target`, as `ssh -L` does, and returns its address.
-fn forward(door: &Host, target: String) -> Result<String, Problem> {
-    let address = format!("{}:17400", door.ip);
-    door.inside(|| {
+/// Forwards a port of `forwarder` to `target`, as `ssh -L` does, and returns its address.
+fn forward(forwarder: &Host, target: String) -> Result<String, Problem> {
+    let address = format!("{}:17400", forwarder.ip);
+    forwarder.inside(|| {
         let listener = TcpListener::bind(&address).map_err(problem(&address))?;
         thread::spawn(move || {
             for outer in listener.incoming().flatten() {

@@ -6,35 +6,35 @@ use cluster::Problem;
 use proto::client::NodeStatus;
 
 use crate::hosts::Site;
-use crate::line::Shape;
-use crate::nodes::{Nodes, PATIENCE};
-use crate::pictures::Album;
+use crate::line::LinkProfile;
+use crate::nodes::{Nodes, TIMEOUT};
+use crate::pictures::ImageSet;
 use crate::slow::wait_empty;
-use crate::{Bed, ensure};
+use crate::{ScenarioContext, ensure};
 
 /// Enough to fill the lines for some seconds.
 const LENGTHS: [usize; 6] = [2500 << 10, 100, 300 << 10, 1 << 20, 20 << 10, 600 << 10];
 
 /// Three nodes with a round trip of 300 ms form a cluster, keep their leader under load, and survive its loss.
-pub fn far_nodes(bed: &Bed) -> Result<String, Problem> {
+pub fn far_nodes(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let hosts = (0..3).map(|_| site.slow_host(Shape::FAR).map(|(host, _)| host)).collect::<Result<_, _>>()?;
-    let mut nodes = Nodes::prepare(bed, &site, "east", hosts)?;
+    let hosts = (0..3).map(|_| site.slow_host(LinkProfile::FAR).map(|(host, _)| host)).collect::<Result<_, _>>()?;
+    let mut nodes = Nodes::prepare(context, &site, "east", hosts)?;
     nodes.start_all()?;
     let formed = nodes.wait_ready()?;
     let user = nodes.user(&site.host()?, "camera")?;
-    let mut albums: Vec<Album> = nodes.register_at_each("gallery")?.chunks(1).map(Album::new).collect();
+    let mut albums: Vec<ImageSet> = nodes.register_at_each("gallery")?.chunks(1).map(ImageSet::new).collect();
     // All three albums are sent at once, and then received at once.
     let mut round = |meanwhile: &mut dyn FnMut() -> Result<(), Problem>| {
-        let sends = albums.iter_mut().map(|album| album.start_send(&user, &LENGTHS, ""));
+        let sends = albums.iter_mut().map(|image_set| image_set.start_send(&user, &LENGTHS, ""));
         let sends = sends.collect::<Result<Vec<_>, _>>()?;
         meanwhile()?;
-        albums.iter_mut().zip(sends).try_for_each(|(album, send)| album.finish_send(send, PATIENCE))?;
-        let inboxes = albums.iter().map(|album| album.start_inbox(&user, 0)).collect::<Result<Vec<_>, _>>()?;
-        albums.iter_mut().zip(inboxes).try_for_each(|(album, inbox)| album.finish_inbox(inbox, 0, PATIENCE))
+        albums.iter_mut().zip(sends).try_for_each(|(image_set, send)| image_set.finish_send(send, TIMEOUT))?;
+        let inboxes = albums.iter().map(|image_set| image_set.start_inbox(&user, 0)).collect::<Result<Vec<_>, _>>()?;
+        albums.iter_mut().zip(inboxes).try_for_each(|(image_set, inbox)| image_set.finish_inbox(inbox, 0, TIMEOUT))
     };
 
-    let (start, length) = (Instant::now(), Duration::from_secs(bed.short_or_full(20, 180)));
+    let (start, length) = (Instant::now(), Duration::from_secs(context.short_or_full(20, 180)));
     while start.elapsed() < length {
         round(&mut || Ok(()))?;
         check_calm(&nodes, &formed)?;
@@ -43,7 +43,7 @@ pub fn far_nodes(bed: &Bed) -> Result<String, Problem> {
     let leader = formed.leader.0;
     let mut failover = Duration::ZERO;
     round(&mut || {
-        nodes.wait_for("pictures are under way", PATIENCE, |nodes| {
+        nodes.wait_for("pictures are under way", TIMEOUT, |nodes| {
             ensure(nodes.status(leader)?.cores.iter().any(|core| core.uploads > 0), || "no upload".into())
         })?;
         let start = Instant::now();
@@ -56,8 +56,8 @@ pub fn far_nodes(bed: &Bed) -> Result<String, Problem> {
     let whole = nodes.wait_ready()?;
     round(&mut || Ok(()))?;
     check_calm(&nodes, &whole)?;
-    wait_empty(&mut nodes, PATIENCE)?;
-    let count: usize = albums.iter().map(Album::count).sum();
+    wait_empty(&mut nodes, TIMEOUT)?;
+    let count: usize = albums.iter().map(ImageSet::count).sum();
     Ok(format!("{count} pictures; term {} under load; a new leader and ring after {failover:.1?}", formed.term))
 }
 

@@ -23,7 +23,7 @@ use cluster::{Problem, problem};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::ensure;
-use crate::line::{Line, Shape};
+use crate::line::{EmulatedLink, LinkProfile};
 
 /// A network namespace.
 #[derive(Clone, Debug)]
@@ -50,10 +50,10 @@ impl Site {
     }
 
     /// Another site, at the end of a slow line from this one.
-    pub fn second(&self, shape: Shape) -> Result<(Site, Arc<Line>), Problem> {
-        let (router, line) = self.slow_host_at(Ipv4Addr::new(10, 86, 1, 1), shape)?;
+    pub fn second(&self, profile: LinkProfile) -> Result<(Site, Arc<EmulatedLink>), Problem> {
+        let (router, uplink) = self.slow_host_at(Ipv4Addr::new(10, 86, 1, 1), profile)?;
         self.router.ip_commands(&format!("route add 10.86.1.0/24 dev {}", router.device))?;
-        Ok((Site::around(router)?, line))
+        Ok((Site::around(router)?, uplink))
     }
 
     fn around(router: Host) -> Result<Site, Problem> {
@@ -71,15 +71,15 @@ impl Site {
     }
 
     /// A new host on a slow line.
-    pub fn slow_host(&self, shape: Shape) -> Result<(Host, Arc<Line>), Problem> {
-        self.slow_host_at(self.next_ip(), shape)
+    pub fn slow_host(&self, profile: LinkProfile) -> Result<(Host, Arc<EmulatedLink>), Problem> {
+        self.slow_host_at(self.next_ip(), profile)
     }
 
-    fn slow_host_at(&self, ip: Ipv4Addr, shape: Shape) -> Result<(Host, Arc<Line>), Problem> {
+    fn slow_host_at(&self, ip: Ipv4Addr, profile: LinkProfile) -> Result<(Host, Arc<EmulatedLink>), Problem> {
         let host = Host::make(ip)?;
-        let line = self.router.inside(|| Line::lay("new", &host.device, shape))?;
+        let uplink = self.router.inside(|| EmulatedLink::start("new", &host.device, profile))?;
         self.connect(&host)?;
-        Ok((host, line))
+        Ok((host, uplink))
     }
 
     /// Gives a host a new address. Nobody has the old one any more.
@@ -100,7 +100,7 @@ impl Site {
         Ipv4Addr::new(10, 86, self.router.ip.octets()[2], self.last.get())
     }
 
-    /// Hands the router's device `new` to the host, where it is called `line`.
+    /// Hands the router's device `new` to the host, where it is called `uplink`.
     fn connect(&self, host: &Host) -> Result<(), Problem> {
         self.router.ip_commands(&format!("link set new netns {}\nlink set {} up", host.path(), host.device))?;
         host.ip_commands("link set lo up\nlink set new name line\nlink set line up")?;

@@ -22,7 +22,7 @@ const PACKETS_MAX: usize = 8192;
 
 /// What a line does to packets, in each direction.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct LinkProfile {
     pub kilobits_per_second: u64,
     /// On an idle line.
     pub round_trip: Duration,
@@ -31,22 +31,22 @@ pub struct Shape {
     pub queue: Duration,
 }
 
-impl Shape {
+impl LinkProfile {
     /// The worst line that clients and links must work on.
-    pub const SATELLITE: Shape = Shape::new(128, 600, 2, 1000);
+    pub const SATELLITE: LinkProfile = LinkProfile::new(128, 600, 2, 1000);
     /// From a node to the router. Two nodes are two such lines apart: 300 ms.
-    pub const FAR: Shape = Shape::new(20_000, 150, 0, 50);
+    pub const FAR: LinkProfile = LinkProfile::new(20_000, 150, 0, 50);
     /// For a line that is no longer meant to be slow.
-    pub const QUICK: Shape = Shape::new(200_000, 2, 0, 50);
+    pub const QUICK: LinkProfile = LinkProfile::new(200_000, 2, 0, 50);
 
     /// A mobile connection of this rate.
-    pub const fn mobile(kilobits_per_second: u64) -> Shape {
-        Shape::new(kilobits_per_second, 80, 0, 300)
+    pub const fn mobile(kilobits_per_second: u64) -> LinkProfile {
+        LinkProfile::new(kilobits_per_second, 80, 0, 300)
     }
 
-    const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> Shape {
+    const fn new(kilobits_per_second: u64, round_trip_ms: u64, loss_percent: u64, queue_ms: u64) -> LinkProfile {
         let (round_trip, queue) = (Duration::from_millis(round_trip_ms), Duration::from_millis(queue_ms));
-        Shape { kilobits_per_second, round_trip, loss_percent, queue }
+        LinkProfile { kilobits_per_second, round_trip, loss_percent, queue }
     }
 
     /// How long these bytes occupy the line.
@@ -64,39 +64,40 @@ pub enum Direction {
 
 /// A line that carries packets until the process ends.
 #[derive(Debug)]
-pub struct Line {
-    shape: Mutex<Shape>,
+pub struct EmulatedLink {
+    profile: Mutex<LinkProfile>,
     is_cut: AtomicBool,
     // By direction.
     crossed: [AtomicU64; 2],
 }
 
 /// A packet, and when it reaches the other end.
-type Flying = (Instant, Vec<u8>);
+type InFlight = (Instant, Vec<u8>);
 
-impl Line {
+impl EmulatedLink {
     /// Makes both devices in the network of this thread. They may be moved to others.
-    pub fn lay(host_device: &str, router_device: &str, shape: Shape) -> Result<Arc<Line>, Problem> {
+    pub fn start(host_device: &str, router_device: &str, profile: LinkProfile) -> Result<Arc<EmulatedLink>, Problem> {
         let open = |name: &str| {
             let device = DeviceBuilder::new().name(name).mtu(PACKET_BYTES_MAX as u16).build_sync();
             device.map(Arc::new).map_err(problem(format!("cannot make the device {name}")))
         };
         let (host, router) = (open(host_device)?, open(router_device)?);
-        let line = Arc::new(Line { shape: Mutex::new(shape), is_cut: false.into(), crossed: Default::default() });
+        let link =
+            Arc::new(EmulatedLink { profile: Mutex::new(profile), is_cut: false.into(), crossed: Default::default() });
         for (direction, source, target) in
             [(Direction::Up, host.clone(), router.clone()), (Direction::Down, router, host)]
         {
             let (entry, exit) = mpsc::sync_channel(PACKETS_MAX);
-            let (taking, giving) = (line.clone(), line.clone());
+            let (taking, giving) = (link.clone(), link.clone());
             thread::spawn(move || taking.take_packets(&source, &entry, direction));
             thread::spawn(move || giving.give_packets(&exit, &target, direction));
         }
-        Ok(line)
+        Ok(link)
     }
 
     /// Packets that enter from now on get this shape.
-    pub fn reshape(&self, shape: Shape) {
-        *self.shape.lock().unwrap_or_else(PoisonError::into_inner) = shape;
+    pub fn set_profile(&self, profile: LinkProfile) {
+        *self.profile.lock().unwrap_or_else(PoisonError::into_inner) = profile;
     }
 
     /// All packets vanish silently until `mend`.
@@ -113,25 +114,25 @@ impl Line {
         self.crossed[direction as usize].load(Ordering::Acquire)
     }
 
-    fn take_packets(&self, source: &SyncDevice, entry: &SyncSender<Flying>, direction: Direction) {
+    fn take_packets(&self, source: &SyncDevice, entry: &SyncSender<InFlight>, direction: Direction) {
         let mut random = Random::new(direction as u64, "loss");
         let mut packet = [0; PACKET_BYTES_MAX];
         let mut busy_until = Instant::now();
         // Reading fails when the device is removed with its host.
         while let Ok(length) = source.recv(&mut packet) {
-            let (now, shape) = (Instant::now(), *self.shape.lock().unwrap_or_else(PoisonError::into_inner));
-            if busy_until > now + shape.queue {
+            let (now, profile) = (Instant::now(), *self.profile.lock().unwrap_or_else(PoisonError::into_inner));
+            if busy_until > now + profile.queue {
                 continue;
             }
-            busy_until = busy_until.max(now) + shape.time_of(length);
-            if !random.percent(shape.loss_percent) {
+            busy_until = busy_until.max(now) + profile.time_of(length);
+            if !random.percent(profile.loss_percent) {
                 // A full line drops, too.
-                let _ = entry.try_send((busy_until + shape.round_trip / 2, packet[..length].to_vec()));
+                let _ = entry.try_send((busy_until + profile.round_trip / 2, packet[..length].to_vec()));
             }
         }
     }
 
-    fn give_packets(&self, exit: &Receiver<Flying>, target: &SyncDevice, direction: Direction) {
+    fn give_packets(&self, exit: &Receiver<InFlight>, target: &SyncDevice, direction: Direction) {
         for (arrival, packet) in exit {
             thread::sleep(arrival.saturating_duration_since(Instant::now()));
             if !self.is_cut.load(Ordering::Acquire) && target.send(&packet).is_ok() {

@@ -28,8 +28,8 @@ use clap::Parser;
 use cluster::runner::{EXIT_USAGE, Runner};
 use cluster::{Problem, ensure};
 
-use crate::line::Shape;
-use crate::slow::{Break, Way};
+use crate::line::LinkProfile;
+use crate::slow::{Break, TransferKind};
 
 /// Runs real nodes and clients in network namespaces, and checks each image.
 #[derive(Parser, Debug)]
@@ -65,14 +65,14 @@ pub struct Arguments {
 }
 
 /// What a scenario is given.
-pub struct Bed {
+pub struct ScenarioContext {
     /// The command line.
     pub arguments: Arguments,
     /// For all its files.
     pub folder: PathBuf,
 }
 
-impl Bed {
+impl ScenarioContext {
     /// The value for the form that runs.
     pub fn short_or_full<T>(&self, short: T, full: T) -> T {
         if self.arguments.runner.full { full } else { short }
@@ -85,33 +85,33 @@ pub struct Scenario {
     /// Whether it has slow lines, which need `/dev/net/tun`.
     needs_tun: bool,
     /// Returns what it saw.
-    run: fn(&Bed) -> Result<String, Problem>,
+    run: fn(&ScenarioContext) -> Result<String, Problem>,
 }
 
-const fn slow(name: &'static str, run: fn(&Bed) -> Result<String, Problem>) -> Scenario {
+const fn slow(name: &'static str, run: fn(&ScenarioContext) -> Result<String, Problem>) -> Scenario {
     Scenario { name, needs_tun: true, run }
 }
 
-const fn fast(name: &'static str, run: fn(&Bed) -> Result<String, Problem>) -> Scenario {
+const fn fast(name: &'static str, run: fn(&ScenarioContext) -> Result<String, Problem>) -> Scenario {
     Scenario { name, needs_tun: false, run }
 }
 
 /// The longest ones come first.
 const SCENARIOS: &[Scenario] = &[
-    slow("satellite-link", |bed| slow::satellite(bed, Way::Link)),
-    slow("satellite-send", |bed| slow::satellite(bed, Way::Send)),
-    slow("satellite-inbox", |bed| slow::satellite(bed, Way::Inbox)),
+    slow("satellite-link", |context| slow::satellite(context, TransferKind::Link)),
+    slow("satellite-send", |context| slow::satellite(context, TransferKind::Send)),
+    slow("satellite-inbox", |context| slow::satellite(context, TransferKind::Inbox)),
     slow("far-nodes", far::far_nodes),
-    slow("512kbit-send", |bed| slow::mobile(bed, Way::Send, Shape::mobile(512))),
-    slow("512kbit-inbox", |bed| slow::mobile(bed, Way::Inbox, Shape::mobile(512))),
-    slow("cut-send", |bed| slow::interrupted(bed, Way::Send, Break::Cut)),
-    slow("cut-inbox", |bed| slow::interrupted(bed, Way::Inbox, Break::Cut)),
-    slow("cut-link", |bed| slow::interrupted(bed, Way::Link, Break::Cut)),
-    slow("1mbit-send", |bed| slow::mobile(bed, Way::Send, Shape::mobile(1000))),
-    slow("1mbit-inbox", |bed| slow::mobile(bed, Way::Inbox, Shape::mobile(1000))),
-    slow("reset-send", |bed| slow::interrupted(bed, Way::Send, Break::Reset)),
-    slow("reset-inbox", |bed| slow::interrupted(bed, Way::Inbox, Break::Reset)),
-    slow("reset-link", |bed| slow::interrupted(bed, Way::Link, Break::Reset)),
+    slow("512kbit-send", |context| slow::mobile(context, TransferKind::Send, LinkProfile::mobile(512))),
+    slow("512kbit-inbox", |context| slow::mobile(context, TransferKind::Inbox, LinkProfile::mobile(512))),
+    slow("cut-send", |context| slow::interrupted(context, TransferKind::Send, Break::Cut)),
+    slow("cut-inbox", |context| slow::interrupted(context, TransferKind::Inbox, Break::Cut)),
+    slow("cut-link", |context| slow::interrupted(context, TransferKind::Link, Break::Cut)),
+    slow("1mbit-send", |context| slow::mobile(context, TransferKind::Send, LinkProfile::mobile(1000))),
+    slow("1mbit-inbox", |context| slow::mobile(context, TransferKind::Inbox, LinkProfile::mobile(1000))),
+    slow("reset-send", |context| slow::interrupted(context, TransferKind::Send, Break::Reset)),
+    slow("reset-inbox", |context| slow::interrupted(context, TransferKind::Inbox, Break::Reset)),
+    slow("reset-link", |context| slow::interrupted(context, TransferKind::Link, Break::Reset)),
     slow("slow-beside-fast", slow::beside_fast),
     fast("wildcard-members", addresses::wildcard_members),
     fast("wildcard-join", addresses::wildcard_join),
@@ -132,7 +132,10 @@ fn main() -> ExitCode {
     let outcome = match arguments.inside.clone() {
         Some(folder) => {
             let named = SCENARIOS.iter().chain([&SOAK]).find(|scenario| folder.ends_with(scenario.name));
-            runs::inside(named.expect("the folder has the name of its scenario"), &Bed { arguments, folder })
+            runs::inside(
+                named.expect("the folder has the name of its scenario"),
+                &ScenarioContext { arguments, folder },
+            )
         }
         None => runs::outside(if arguments.soak { &[SOAK] } else { SCENARIOS }, &arguments),
     };

@@ -11,19 +11,19 @@ use std::time::Duration;
 use client::{KeySource, Options, Routing};
 use cluster::files::tail;
 use cluster::wait::{poll, wait_for};
-use cluster::{Problem, Process, Shape, discards, node_arguments, problem};
+use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem};
 use proto::client::NodeStatus;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Ring;
 
 use crate::hosts::{Host, Site};
-use crate::{Bed, ensure};
+use crate::{ScenarioContext, ensure};
 
 /// For whatever takes a moment on a fast line. The machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const CLIENT_PORT: u16 = 7400;
 pub const PEER_PORT: u16 = 7500;
-const STATUS_PATIENCE: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// Many clusters run side by side.
 const SMALL: [&str; 3] = ["--segment-bytes=1M", "--cache-bytes=8M", "--http=off"];
@@ -33,9 +33,9 @@ static COMMANDS: AtomicU64 = AtomicU64::new(1);
 
 /// The nodes of one cluster, numbered from 1.
 pub struct Nodes<'a> {
-    bed: &'a Bed,
+    context: &'a ScenarioContext,
     name: &'static str,
-    shape: Shape,
+    profile: Shape,
     /// Whether the history is still to be turned off.
     must_stop_retaining: bool,
     pub hosts: Vec<Host>,
@@ -43,26 +43,31 @@ pub struct Nodes<'a> {
     pub flags: Vec<&'static str>,
     /// The administrator, on a fast line at the same site.
     operator: Host,
-    processes: Vec<Option<Process>>,
+    processes: Vec<Option<NodeProcess>>,
 }
 
 impl<'a> Nodes<'a> {
     /// Three nodes on fast lines, ready.
-    pub fn form(bed: &'a Bed, site: &Site, name: &'static str) -> Result<Nodes<'a>, Problem> {
-        let mut nodes = Nodes::prepare(bed, site, name, vec![site.host()?, site.host()?, site.host()?])?;
+    pub fn form(context: &'a ScenarioContext, site: &Site, name: &'static str) -> Result<Nodes<'a>, Problem> {
+        let mut nodes = Nodes::prepare(context, site, name, vec![site.host()?, site.host()?, site.host()?])?;
         nodes.start_all()?;
         Ok(nodes)
     }
 
     /// Makes the keys; starts nothing.
-    pub fn prepare(bed: &'a Bed, site: &Site, name: &'static str, hosts: Vec<Host>) -> Result<Nodes<'a>, Problem> {
+    pub fn prepare(
+        context: &'a ScenarioContext,
+        site: &Site,
+        name: &'static str,
+        hosts: Vec<Host>,
+    ) -> Result<Nodes<'a>, Problem> {
         let processes = hosts.iter().map(|_| None).collect();
-        let shape = Shape::of_run()?;
+        let profile = Shape::from_environment()?;
         let nodes = Nodes {
-            bed,
+            context,
             name,
-            shape,
-            must_stop_retaining: !shape.has_history,
+            profile,
+            must_stop_retaining: !profile.has_history,
             hosts,
             flags: SMALL.to_vec(),
             operator: site.host()?,
@@ -99,13 +104,13 @@ impl<'a> Nodes<'a> {
 
     /// Starts a node, and does not wait for it.
     pub fn start(&mut self, number: u64, flags: &[String]) -> Result<(), Problem> {
-        let mut command = self.host(number).command(&self.bed.arguments.helio);
-        command.args(node_arguments(number, self.shape.cores, self.path(&number.to_string())));
+        let mut command = self.host(number).command(&self.context.arguments.helio);
+        command.args(node_arguments(number, self.profile.cores, self.path(&number.to_string())));
         command.args(["--key", &self.path(&format!("keys/node-{number}.pem"))]).args(&self.flags).args(flags);
         command.args(self.further_drives(number).map(|drive| format!("--drive={drive}")));
-        command.env("RUST_LOG", discards::with_errors(self.bed.arguments.log.as_deref().unwrap_or("info")));
+        command.env("RUST_LOG", discards::with_errors(self.context.arguments.log.as_deref().unwrap_or("info")));
         let log = PathBuf::from(self.path(&format!("{number}.log")));
-        let process = Process::start(&mut command, &log).map_err(problem(format!("cannot start node {number}")))?;
+        let process = NodeProcess::start(&mut command, &log).map_err(problem(format!("cannot start node {number}")))?;
         self.processes[number as usize - 1] = Some(process);
         Ok(())
     }
@@ -118,7 +123,7 @@ impl<'a> Nodes<'a> {
     /// SIGTERM, and waits for the end.
     pub fn stop(&mut self, number: u64) -> Result<(), Problem> {
         let mut process = self.take(number);
-        let ended = process.terminate().and_then(|()| process.wait(PATIENCE)).map_err(problem("SIGTERM"))?;
+        let ended = process.terminate().and_then(|()| process.wait(TIMEOUT)).map_err(problem("SIGTERM"))?;
         ensure(ended.is_some_and(|status| status.success()), || format!("node {number} after SIGTERM: {ended:?}"))
     }
 
@@ -129,22 +134,22 @@ impl<'a> Nodes<'a> {
     }
 
     fn further_drives(&self, number: u64) -> impl Iterator<Item = String> {
-        (2..=self.shape.drives).map(move |drive| self.path(&format!("{number}-drive{drive}")))
+        (2..=self.profile.drives).map(move |drive| self.path(&format!("{number}-drive{drive}")))
     }
 
-    fn take(&mut self, number: u64) -> Process {
+    fn take(&mut self, number: u64) -> NodeProcess {
         self.processes[number as usize - 1].take().expect("the node runs")
     }
 
     pub fn process_id(&self, number: u64) -> Option<u32> {
-        self.processes[number as usize - 1].as_ref().map(Process::id)
+        self.processes[number as usize - 1].as_ref().map(NodeProcess::id)
     }
 
     /// Asks a node on its own host, so that no line is in the way.
     pub fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
         let (address, key) = (self.address(number, CLIENT_PORT), KeySource::File(self.path("keys/admin.pem").into()));
         self.host(number).inside(|| {
-            client::status_of(&address, Some(&key), ClusterId::UNKNOWN, STATUS_PATIENCE)
+            client::status_of(&address, Some(&key), ClusterId::UNKNOWN, STATUS_TIMEOUT)
                 .map_err(problem(format!("status of node {number}")))
         })
     }
@@ -152,12 +157,12 @@ impl<'a> Nodes<'a> {
     /// Waits until the running nodes count exactly each other as up, and have the same ring and leader. Returns what one says.
     pub fn wait_ready(&mut self) -> Result<NodeStatus, Problem> {
         let running: Vec<NodeId> = self.numbers().filter(|&at| self.process_id(at).is_some()).map(NodeId).collect();
-        let status = self.wait_for("the nodes are ready", PATIENCE, |nodes| {
+        let status = self.wait_for("the nodes are ready", TIMEOUT, |nodes| {
             let mut all = running.iter().map(|node| nodes.status(node.0)).collect::<Result<Vec<_>, _>>()?;
             for status in &all {
                 let (node, leader) = (status.node, status.leader);
                 let up: Vec<NodeId> = status.ring.members().iter().filter(|one| one.up).map(|one| one.node).collect();
-                ensure(up == running && !status.healing, || format!("{node} heals, or counts {up:?} as up"))?;
+                ensure(up == running && !status.is_repairing_log, || format!("{node} heals, or counts {up:?} as up"))?;
                 let agrees = leader == all[0].leader && status.ring.epoch() == all[0].ring.epoch();
                 ensure(agrees && running.contains(&leader), || format!("{node} knows {leader} as leader"))?;
             }
@@ -179,10 +184,10 @@ impl<'a> Nodes<'a> {
     pub fn wait_for<T>(
         &mut self,
         what: &str,
-        patience: Duration,
+        timeout: Duration,
         mut condition: impl FnMut(&Self) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
-        wait_for(what, patience, POLL, || self.check_alive().map(|()| condition(self)))
+        wait_for(what, timeout, POLL, || self.check_alive().map(|()| condition(self)))
     }
 
     /// Fails if a node has ended by itself.
@@ -197,7 +202,7 @@ impl<'a> Nodes<'a> {
 
     pub fn administrator(&self) -> User<'a> {
         let nodes = self.numbers().map(|number| self.address(number, CLIENT_PORT)).collect();
-        User { bed: self.bed, host: self.operator.clone(), key: self.path("keys/admin.pem").into(), nodes }
+        User { context: self.context, host: self.operator.clone(), key: self.path("keys/admin.pem").into(), nodes }
     }
 
     /// A client on `host` with a new key, which may send and receive under any name.
@@ -234,7 +239,7 @@ impl<'a> Nodes<'a> {
 
     /// A file or folder of this cluster.
     pub fn path(&self, file: &str) -> String {
-        format!("{}/{}-{file}", self.bed.folder.display(), self.name)
+        format!("{}/{}-{file}", self.context.folder.display(), self.name)
     }
 }
 
@@ -242,7 +247,7 @@ impl Drop for Nodes<'_> {
     /// Kills all at once, so that none logs the end of another.
     fn drop(&mut self) {
         for process in self.processes.iter().flatten() {
-            let _ = process.strike();
+            let _ = process.send_kill();
         }
     }
 }
@@ -256,7 +261,7 @@ pub fn name_at(ring: &Ring, stem: &str, rank: usize, node: u64) -> String {
 /// Somebody on a host, with a key and the addresses of nodes.
 #[derive(Clone)]
 pub struct User<'a> {
-    pub bed: &'a Bed,
+    pub context: &'a ScenarioContext,
     pub host: Host,
     pub key: PathBuf,
     pub nodes: Vec<String>,
@@ -265,20 +270,20 @@ pub struct User<'a> {
 impl User<'_> {
     /// Starts `helio`.
     pub fn start(&self, arguments: &[&str]) -> Result<Running, Problem> {
-        let stem = self.bed.folder.join(format!("command-{}", COMMANDS.fetch_add(1, Ordering::Relaxed)));
+        let stem = self.context.folder.join(format!("command-{}", COMMANDS.fetch_add(1, Ordering::Relaxed)));
         let create = |ending| File::create(stem.with_extension(ending)).map_err(problem(stem.display()));
-        let mut command: Command = self.host.command(&self.bed.arguments.helio);
+        let mut command: Command = self.host.command(&self.context.arguments.helio);
         command.args(arguments).env("HELIO_KEY", &self.key).env("HELIO_NODES", self.nodes.join(","));
-        command.env("XDG_STATE_HOME", self.bed.folder.join("state"));
-        command.envs(self.bed.arguments.log.iter().map(|filter| ("RUST_LOG", filter)));
-        let process = Process::spawn(command.stdout(create("out")?).stderr(create("err")?));
+        command.env("XDG_STATE_HOME", self.context.folder.join("state"));
+        command.envs(self.context.arguments.log.iter().map(|filter| ("RUST_LOG", filter)));
+        let process = NodeProcess::spawn(command.stdout(create("out")?).stderr(create("err")?));
         let title = format!("helio {} at {}", arguments[0], self.host.ip);
         Ok(Running { process: process.map_err(problem(&title))?, title, stem })
     }
 
     /// Runs `helio`, and returns its output.
     pub fn run(&self, arguments: &[&str]) -> Result<String, Problem> {
-        self.start(arguments)?.finish(PATIENCE)
+        self.start(arguments)?.finish(TIMEOUT)
     }
 
     pub fn register(&self, names: &[String]) -> Result<(), Problem> {
@@ -288,13 +293,13 @@ impl User<'_> {
     /// For the client library, on a thread that has entered the host.
     pub fn options(&self, routing: Routing) -> Options {
         let key = Some(KeySource::File(self.key.clone()));
-        Options { key, routing, deadline: Some(PATIENCE), ..Options::new(self.nodes.clone()) }
+        Options { key, routing, deadline: Some(TIMEOUT), ..Options::new(self.nodes.clone()) }
     }
 }
 
 /// A command that was started.
 pub struct Running {
-    process: Process,
+    process: NodeProcess,
     title: String,
     stem: PathBuf,
 }
@@ -305,13 +310,13 @@ impl Running {
     }
 
     /// Waits until it ends with code 0, and returns its output.
-    pub fn finish(mut self, patience: Duration) -> Result<String, Problem> {
-        poll(patience, POLL / 5, || self.has_ended(), |has_ended| *has_ended);
+    pub fn finish(mut self, timeout: Duration) -> Result<String, Problem> {
+        poll(timeout, POLL / 5, || self.has_ended(), |has_ended| *has_ended);
         let read = |ending| fs::read_to_string(self.stem.with_extension(ending)).unwrap_or_default();
         let end = match self.process.ended().map_err(problem(&self.title))? {
             Some(status) if status.success() => return Ok(read("out")),
             Some(status) => status.to_string(),
-            None => format!("still runs after {patience:.0?}"),
+            None => format!("still runs after {timeout:.0?}"),
         };
         Err(Problem(format!("{}: {end}: {}", self.title, tail(&self.stem.with_extension("err"), 4).join(" | "))))
     }

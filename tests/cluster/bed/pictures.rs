@@ -5,27 +5,27 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use cluster::ledger::{Findings, bytes_of};
-use cluster::{Ledger, Problem, Received, problem};
+use cluster::ledger::{LedgerFindings, bytes_of};
+use cluster::{ArrivedImage, Ledger, Problem, problem};
 use proto::ids::InboxSeq;
 use serde_json::Value;
 
 use crate::ensure;
-use crate::nodes::{PATIENCE, Running, User};
+use crate::nodes::{Running, TIMEOUT, User};
 
 /// No two pictures of a run have the same name or bytes.
-static PICTURES: AtomicU64 = AtomicU64::new(1);
+static IMAGES_MADE: AtomicU64 = AtomicU64::new(1);
 
 /// Notes a new picture in the ledger, and returns its number there. Names sort in the order in which pictures were made.
 pub fn make(ledger: &mut Ledger, length: usize, receivers: &[String]) -> usize {
-    let number = PICTURES.fetch_add(1, Ordering::Relaxed);
+    let number = IMAGES_MADE.fetch_add(1, Ordering::Relaxed);
     ledger.begin(&format!("{number:09}.raw"), receivers, bytes_of(number, length))
 }
 
 /// As `Ledger::judge`, for pictures of one session: they come in the order in which they were made, even if many were in flight.
 /// `before` is the last place that the receiver had before.
-pub fn judge(ledger: &Ledger, receiver: &str, before: InboxSeq, received: &[Received]) -> Findings {
-    let mut found = ledger.judge(receiver, received);
+pub fn judge(ledger: &Ledger, receiver: &str, before: InboxSeq, received: &[ArrivedImage]) -> LedgerFindings {
+    let mut found = ledger.findings(receiver, received);
     if let Some(first) = received.first().filter(|first| first.seq.0 != before.0 + 1) {
         found.gaps += 1;
         found.first.get_or_insert_with(|| format!("{receiver}: place {} follows {before}", first.seq));
@@ -38,18 +38,18 @@ pub fn judge(ledger: &Ledger, receiver: &str, before: InboxSeq, received: &[Rece
 }
 
 /// What was sent to some receivers, one command after the other, and what they got.
-pub struct Album {
+pub struct ImageSet {
     ledger: Ledger,
     receivers: Vec<String>,
     // By receiver.
-    received: Vec<Vec<Received>>,
+    received: Vec<Vec<ArrivedImage>>,
 }
 
-impl Album {
+impl ImageSet {
     /// For receivers that are registered, and have not got anything yet.
-    pub fn new(receivers: &[String]) -> Album {
+    pub fn new(receivers: &[String]) -> ImageSet {
         let received = receivers.iter().map(|_| Vec::new()).collect();
-        Album { ledger: Ledger::new(), receivers: receivers.to_vec(), received }
+        ImageSet { ledger: Ledger::new(), receivers: receivers.to_vec(), received }
     }
 
     pub fn count(&self) -> usize {
@@ -62,7 +62,7 @@ impl Album {
         for &length in lengths {
             let number = make(&mut self.ledger, length, &self.receivers);
             let sent = &self.ledger.sent()[number];
-            let file = user.bed.folder.join(&sent.name);
+            let file = user.context.folder.join(&sent.name);
             fs::write(&file, &*sent.bytes).map_err(problem(file.display()))?;
             files.push(file.display().to_string());
         }
@@ -74,8 +74,8 @@ impl Album {
     }
 
     /// Waits for `helio send`. Its success means that all pictures so far must arrive.
-    pub fn finish_send(&mut self, running: Running, patience: Duration) -> Result<(), Problem> {
-        running.finish(patience)?;
+    pub fn finish_send(&mut self, running: Running, timeout: Duration) -> Result<(), Problem> {
+        running.finish(timeout)?;
         (0..self.count()).for_each(|number| self.ledger.accepted(number));
         Ok(())
     }
@@ -83,19 +83,19 @@ impl Album {
     /// Sends new pictures on a fast line.
     pub fn send(&mut self, user: &User<'_>, lengths: &[usize]) -> Result<(), Problem> {
         let running = self.start_send(user, lengths, "")?;
-        self.finish_send(running, PATIENCE)
+        self.finish_send(running, TIMEOUT)
     }
 
     /// Starts to receive what waits for the receiver with this index.
     pub fn start_inbox(&self, user: &User<'_>, receiver: usize) -> Result<Running, Problem> {
         let name = &self.receivers[receiver];
-        let out = user.bed.folder.join(format!("inbox-{name}"));
+        let out = user.context.folder.join(format!("inbox-{name}"));
         user.start(&["inbox", name, "--json", "--out", &out.display().to_string()])
     }
 
     /// Waits for `helio inbox`, and checks that the receiver now has every picture: once, whole, and in order.
-    pub fn finish_inbox(&mut self, running: Running, receiver: usize, patience: Duration) -> Result<(), Problem> {
-        for line in running.finish(patience)?.lines() {
+    pub fn finish_inbox(&mut self, running: Running, receiver: usize, timeout: Duration) -> Result<(), Problem> {
+        for line in running.finish(timeout)?.lines() {
             let received = received_of(line).ok_or_else(|| Problem(format!("not a file that was received: {line}")))?;
             self.received[receiver].push(received);
         }
@@ -107,19 +107,19 @@ impl Album {
     pub fn receive(&mut self, user: &User<'_>) -> Result<(), Problem> {
         (0..self.receivers.len()).try_for_each(|receiver| {
             let running = self.start_inbox(user, receiver)?;
-            self.finish_inbox(running, receiver, PATIENCE)
+            self.finish_inbox(running, receiver, TIMEOUT)
         })
     }
 }
 
 /// Reads the file that a line of `helio inbox --json` names.
-fn received_of(line: &str) -> Option<Received> {
-    let told: Value = serde_json::from_str(line).ok()?;
-    Some(Received {
-        seq: InboxSeq(told["seq"].as_u64()?),
-        image: told["image"].as_str()?.parse().ok()?,
-        name: told["name"].as_str()?.to_owned(),
-        bytes: fs::read(PathBuf::from(told["path"].as_str()?)).ok()?,
+fn received_of(line: &str) -> Option<ArrivedImage> {
+    let event: Value = serde_json::from_str(line).ok()?;
+    Some(ArrivedImage {
+        seq: InboxSeq(event["seq"].as_u64()?),
+        image: event["image"].as_str()?.parse().ok()?,
+        name: event["name"].as_str()?.to_owned(),
+        bytes: fs::read(PathBuf::from(event["path"].as_str()?)).ok()?,
         at: Instant::now(),
     })
 }

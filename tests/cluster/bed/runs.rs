@@ -25,7 +25,7 @@ use cluster::{Problem, Shape, discards, problem};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tempfile::TempDir;
 
-use crate::{Arguments, Bed, Scenario, ensure};
+use crate::{Arguments, Scenario, ScenarioContext, ensure};
 
 const POLL: Duration = Duration::from_millis(50);
 /// Between the starts of two scenarios: forming a cluster keeps a CPU and the disk busy for a moment.
@@ -55,7 +55,7 @@ pub fn outside(scenarios: &'static [Scenario], arguments: &Arguments) -> Result<
         folder.disable_cleanup(true);
         println!("files are in {}", folder.path().display());
     }
-    let jobs_of_user = (JOBS_OF_USER / usize::from(Shape::of_run()?.cores)).max(1);
+    let jobs_of_user = (JOBS_OF_USER / usize::from(Shape::from_environment()?.cores)).max(1);
     let jobs = arguments.jobs.map_or(if is_root() { scenarios.len() } else { jobs_of_user }, usize::from);
     let start_next = Mutex::new(Instant::now());
     let run = Arc::new(Run { folder, is_soak: arguments.soak, stop, start_next });
@@ -118,9 +118,9 @@ impl Run {
 }
 
 /// The inner half: runs one scenario.
-pub fn inside(scenario: &Scenario, bed: &Bed) -> Result<ExitCode, Problem> {
+pub fn inside(scenario: &Scenario, context: &ScenarioContext) -> Result<ExitCode, Problem> {
     ensure(std::process::id() == 1, || "--inside is only for the namespaces that this program makes".to_owned())?;
-    let discarded = (!bed.arguments.keep).then(|| bed.folder.clone());
+    let discarded = (!context.arguments.keep).then(|| context.folder.clone());
     thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         // The outer half removes the files, too, unless it has died.
@@ -137,15 +137,15 @@ pub fn inside(scenario: &Scenario, bed: &Bed) -> Result<ExitCode, Problem> {
         print(panic);
         std::process::exit(1);
     }));
-    let outcome = (scenario.run)(bed);
-    match logs_in(&bed.folder).iter().try_for_each(|log| discards::check(log)).and(outcome) {
+    let outcome = (scenario.run)(context);
+    match logs_in(&context.folder).iter().try_for_each(|log| discards::check(log)).and(outcome) {
         Ok(seen) => {
             println!("{seen}");
             Ok(ExitCode::SUCCESS)
         }
         Err(problem) => {
             println!("{problem}");
-            show_logs(&bed.folder, LOG_TAIL_LINES);
+            show_logs(&context.folder, LOG_TAIL_LINES);
             Ok(ExitCode::FAILURE)
         }
     }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use cluster::Problem;
 
 use crate::hosts::{Host, Site};
-use crate::line::{Direction, Line, Shape};
-use crate::nodes::{Nodes, PATIENCE, Running, User};
-use crate::pictures::Album;
-use crate::{Bed, ensure};
+use crate::line::{Direction, EmulatedLink, LinkProfile};
+use crate::nodes::{Nodes, Running, TIMEOUT, User};
+use crate::pictures::ImageSet;
+use crate::{ScenarioContext, ensure};
 
 const KIB: usize = 1 << 10;
 /// A transfer may take this many times as long as its bytes occupy the line, and `PATIENCE` more.
@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// What crosses the slow line.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum TransferKind {
     /// `helio send`.
     Send,
     /// `helio inbox`.
@@ -44,21 +44,21 @@ pub enum Break {
 }
 
 /// 128 kbit/s, a round trip of 600 ms, and 2 % loss.
-pub fn satellite(bed: &Bed, way: Way) -> Result<String, Problem> {
-    let lengths = bed.short_or_full([400 * KIB, 1, 30 * KIB], [2200 * KIB, 1, 300 * KIB]);
-    Transfer::start(bed, way, Shape::SATELLITE, &lengths)?.finish().map(|seen| seen.to_string())
+pub fn satellite(context: &ScenarioContext, way: TransferKind) -> Result<String, Problem> {
+    let lengths = context.short_or_full([400 * KIB, 1, 30 * KIB], [2200 * KIB, 1, 300 * KIB]);
+    Transfer::start(context, way, LinkProfile::SATELLITE, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
 /// Pictures of several chunks, each of which takes many seconds.
-pub fn mobile(bed: &Bed, way: Way, shape: Shape) -> Result<String, Problem> {
-    let lengths = bed.short_or_full([2100 * KIB, 100 * KIB], [12_000 * KIB, 2048 * KIB]);
-    Transfer::start(bed, way, shape, &lengths)?.finish().map(|seen| seen.to_string())
+pub fn mobile(context: &ScenarioContext, way: TransferKind, profile: LinkProfile) -> Result<String, Problem> {
+    let lengths = context.short_or_full([2100 * KIB, 100 * KIB], [12_000 * KIB, 2048 * KIB]);
+    Transfer::start(context, way, profile, &lengths)?.finish().map(|seen| seen.to_string())
 }
 
 /// A picture is interrupted twice, late in its first chunk and late in a further one. What had arrived does not cross again.
-pub fn interrupted(bed: &Bed, way: Way, kind: Break) -> Result<String, Problem> {
-    let (length, moments) = bed.short_or_full((2500 * KIB, [900, 1950]), (12_000 * KIB, [900, 9100]));
-    let mut transfer = Transfer::start(bed, way, Shape::mobile(2000), &[length])?;
+pub fn interrupted(context: &ScenarioContext, way: TransferKind, kind: Break) -> Result<String, Problem> {
+    let (length, moments) = context.short_or_full((2500 * KIB, [900, 1950]), (12_000 * KIB, [900, 9100]));
+    let mut transfer = Transfer::start(context, way, LinkProfile::mobile(2000), &[length])?;
     let mut interruptions = 0;
     for moment in moments {
         if transfer.wait_crossed(moment << 10)? {
@@ -75,8 +75,8 @@ pub fn interrupted(bed: &Bed, way: Way, kind: Break) -> Result<String, Problem> 
 
 /// Pictures on their way over a slow line.
 struct Transfer<'a> {
-    way: Way,
-    line: Arc<Line>,
+    way: TransferKind,
+    uplink: Arc<EmulatedLink>,
     /// Those that connect across the line.
     callers: Vec<Host>,
     /// The cluster of the receiver, and the one that sends to it over a link.
@@ -84,71 +84,89 @@ struct Transfer<'a> {
     west: Option<Nodes<'a>>,
     /// A client on a fast line to `east`.
     near: User<'a>,
-    album: Album,
+    image_set: ImageSet,
     command: Running,
     bytes: u64,
     crossed_before: u64,
     start: Instant,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// What a transfer cost.
-struct Seen {
+struct TransferCost {
     bytes: u64,
     crossed: u64,
     time: Duration,
 }
 
-impl std::fmt::Display for Seen {
+impl std::fmt::Display for TransferCost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} KiB in {:.0?}; {} KiB crossed the line", self.bytes >> 10, self.time, self.crossed >> 10)
     }
 }
 
-impl Way {
+impl TransferKind {
     fn direction(self) -> Direction {
-        if self == Way::Inbox { Direction::Down } else { Direction::Up }
+        if self == TransferKind::Inbox { Direction::Down } else { Direction::Up }
     }
 }
 
 impl<'a> Transfer<'a> {
-    fn start(bed: &'a Bed, way: Way, shape: Shape, lengths: &[usize]) -> Result<Transfer<'a>, Problem> {
+    fn start(
+        context: &'a ScenarioContext,
+        way: TransferKind,
+        profile: LinkProfile,
+        lengths: &[usize],
+    ) -> Result<Transfer<'a>, Problem> {
         let site = Site::first()?;
-        let east = Nodes::form(bed, &site, "east")?;
+        let east = Nodes::form(context, &site, "east")?;
         let receivers = ["gallery".to_owned()];
         east.administrator().register(&receivers)?;
         let near = east.user(&site.host()?, "near")?;
-        let (far, line, west) = if way == Way::Link {
-            let (site, line) = site.second(shape)?;
-            let west = Nodes::form(bed, &site, "west")?;
+        let (far, uplink, west) = if way == TransferKind::Link {
+            let (site, uplink) = site.second(profile)?;
+            let west = Nodes::form(context, &site, "west")?;
             west.link_to(&east)?;
             west.administrator().register(&["gallery@east".to_owned()])?;
-            (west.user(&site.host()?, "far")?, line, Some(west))
+            (west.user(&site.host()?, "far")?, uplink, Some(west))
         } else {
-            let (host, line) = site.slow_host(shape)?;
-            (east.user(&host, "far")?, line, None)
+            let (host, uplink) = site.slow_host(profile)?;
+            (east.user(&host, "far")?, uplink, None)
         };
         let callers = west.as_ref().map_or_else(|| vec![far.host.clone()], |west| west.hosts.clone());
-        let mut album = Album::new(&receivers);
-        let (start, crossed_before) = (Instant::now(), line.crossed(way.direction()));
+        let mut image_set = ImageSet::new(&receivers);
+        let (start, crossed_before) = (Instant::now(), uplink.crossed(way.direction()));
         let command = match way {
-            Way::Send => album.start_send(&far, lengths, "")?,
-            Way::Link => album.start_send(&far, lengths, "@east")?,
-            Way::Inbox => album.send(&near, lengths).and_then(|()| album.start_inbox(&far, 0))?,
+            TransferKind::Send => image_set.start_send(&far, lengths, "")?,
+            TransferKind::Link => image_set.start_send(&far, lengths, "@east")?,
+            TransferKind::Inbox => image_set.send(&near, lengths).and_then(|()| image_set.start_inbox(&far, 0))?,
         };
         let bytes: usize = lengths.iter().sum();
-        let (bytes, patience) = (bytes as u64, shape.time_of(bytes) * SLOWDOWN_MAX + PATIENCE);
-        Ok(Transfer { way, line, callers, east, west, near, album, command, bytes, crossed_before, start, patience })
+        let (bytes, timeout) = (bytes as u64, profile.time_of(bytes) * SLOWDOWN_MAX + TIMEOUT);
+        Ok(Transfer {
+            way,
+            uplink,
+            callers,
+            east,
+            west,
+            near,
+            image_set,
+            command,
+            bytes,
+            crossed_before,
+            start,
+            timeout,
+        })
     }
 
     fn crossed(&self) -> u64 {
-        self.line.crossed(self.way.direction()) - self.crossed_before
+        self.uplink.crossed(self.way.direction()) - self.crossed_before
     }
 
     /// Waits until so many bytes have crossed. False if the command ends or hangs before; `finish` then says why.
     fn wait_crossed(&mut self, bytes: u64) -> Result<bool, Problem> {
         while self.crossed() < bytes {
-            if self.start.elapsed() > self.patience || self.way != Way::Link && self.command.has_ended() {
+            if self.start.elapsed() > self.timeout || self.way != TransferKind::Link && self.command.has_ended() {
                 return Ok(false);
             }
             self.east.check_alive()?;
@@ -160,9 +178,9 @@ impl<'a> Transfer<'a> {
     fn interrupt(&self, kind: Break) -> Result<(), Problem> {
         match kind {
             Break::Cut => {
-                self.line.cut();
+                self.uplink.cut();
                 thread::sleep(CUT);
-                self.line.mend();
+                self.uplink.mend();
             }
             Break::Reset => {
                 let reset = self.callers.iter().map(|host| host.reset_connections("10.86.0.0/24"));
@@ -174,28 +192,32 @@ impl<'a> Transfer<'a> {
     }
 
     /// Waits for the end, and checks the pictures.
-    fn finish(self) -> Result<Seen, Problem> {
-        let Transfer { way, line, mut east, west, near, mut album, command, bytes, start, .. } = self;
-        let left = || self.patience.saturating_sub(start.elapsed());
+    fn finish(self) -> Result<TransferCost, Problem> {
+        let Transfer { way, uplink, mut east, west, near, mut image_set, command, bytes, start, .. } = self;
+        let left = || self.timeout.saturating_sub(start.elapsed());
         let sent = match way {
-            Way::Inbox => album.finish_inbox(command, 0, left()),
-            Way::Send | Way::Link => album.finish_send(command, left()),
+            TransferKind::Inbox => image_set.finish_inbox(command, 0, left()),
+            TransferKind::Send | TransferKind::Link => image_set.finish_send(command, left()),
         };
         let arrived = sent.and_then(|()| west.map_or(Ok(()), |mut west| wait_empty(&mut west, left())));
-        let seen = Seen { bytes, crossed: line.crossed(way.direction()) - self.crossed_before, time: start.elapsed() };
+        let seen = TransferCost {
+            bytes,
+            crossed: uplink.crossed(way.direction()) - self.crossed_before,
+            time: start.elapsed(),
+        };
         arrived.map_err(|problem| Problem(format!("not {seen}: {problem}")))?;
         ensure(seen.crossed >= bytes, || format!("{seen}: the pictures went another way"))?;
-        if way != Way::Inbox {
-            album.receive(&near)?;
+        if way != TransferKind::Inbox {
+            image_set.receive(&near)?;
         }
-        wait_empty(&mut east, PATIENCE)?;
+        wait_empty(&mut east, TIMEOUT)?;
         Ok(seen)
     }
 }
 
 /// Waits until a cluster has delivered everything, and knows it.
-pub fn wait_empty(nodes: &mut Nodes<'_>, patience: Duration) -> Result<(), Problem> {
-    nodes.wait_for("all images are acknowledged", patience, |nodes| {
+pub fn wait_empty(nodes: &mut Nodes<'_>, timeout: Duration) -> Result<(), Problem> {
+    nodes.wait_for("all images are acknowledged", timeout, |nodes| {
         let all = nodes.numbers().map(|number| nodes.status(number)).collect::<Result<Vec<_>, _>>()?;
         let relays: Vec<_> = all.iter().flat_map(|status| &status.relays).filter(|relay| !relay.up).collect();
         let waiting = all.iter().map(|status| status.undelivered).max().unwrap_or(0);
@@ -205,43 +227,44 @@ pub fn wait_empty(nodes: &mut Nodes<'_>, patience: Duration) -> Result<(), Probl
 
 /// Each node has a slow sender and a slow receiver in the middle of large pictures. A fast client with the same key does not
 /// wait for them, although it moves more bytes than the nodes' windows and caches hold.
-pub fn beside_fast(bed: &Bed) -> Result<String, Problem> {
+pub fn beside_fast(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::form(bed, &site, "east")?;
+    let mut nodes = Nodes::form(context, &site, "east")?;
     let fast = nodes.user(&site.host()?, "cameras")?;
     let mut slow = Vec::new();
     let (receiving, sending) = (nodes.register_at_each("slow-receiver")?, nodes.register_at_each("slow-sender")?);
     for (receiver, target) in receiving.into_iter().zip(sending) {
-        let (host, line) = site.slow_host(Shape { loss_percent: 0, ..Shape::SATELLITE })?;
+        let (host, uplink) = site.slow_host(LinkProfile { loss_percent: 0, ..LinkProfile::SATELLITE })?;
         let user = User { host, ..fast.clone() };
-        let (mut down, mut up) = (Album::new(&[receiver]), Album::new(&[target]));
+        let (mut down, mut up) = (ImageSet::new(&[receiver]), ImageSet::new(&[target]));
         down.send(&fast, &[3000 * KIB; 4])?;
         let (inbox, send) = (down.start_inbox(&user, 0)?, up.start_send(&user, &[3000 * KIB; 4], "")?);
-        slow.push((line, down, inbox, up, send));
+        slow.push((uplink, down, inbox, up, send));
     }
-    nodes.wait_for("the slow clients are under way", PATIENCE, |_| {
-        let crossed = slow.iter().flat_map(|(line, ..)| [line.crossed(Direction::Up), line.crossed(Direction::Down)]);
+    nodes.wait_for("the slow clients are under way", TIMEOUT, |_| {
+        let crossed =
+            slow.iter().flat_map(|(uplink, ..)| [uplink.crossed(Direction::Up), uplink.crossed(Direction::Down)]);
         ensure(crossed.min() >= Some(32 << 10), || "a line has carried less than 32 KiB".into())
     })?;
-    let mut albums: Vec<Album> = nodes.register_at_each("fast")?.chunks(1).map(Album::new).collect();
+    let mut albums: Vec<ImageSet> = nodes.register_at_each("fast")?.chunks(1).map(ImageSet::new).collect();
     let mut longest = Duration::ZERO;
-    for _ in 0..bed.short_or_full(6, 24) {
-        for album in &mut albums {
+    for _ in 0..context.short_or_full(6, 24) {
+        for image_set in &mut albums {
             let start = Instant::now();
-            album.send(&fast, &[2500 * KIB, 4 * KIB, 1500 * KIB])?;
+            image_set.send(&fast, &[2500 * KIB, 4 * KIB, 1500 * KIB])?;
             let (sent, start) = (start.elapsed(), Instant::now());
-            album.receive(&fast)?;
+            image_set.receive(&fast)?;
             longest = longest.max(sent).max(start.elapsed());
             ensure(longest <= FAST_MAX, || format!("a fast command took {longest:.1?}"))?;
         }
     }
     // The slow clients get their pictures through, too. On their lines that would take a quarter of an hour.
-    for (line, mut down, inbox, mut up, send) in slow {
-        line.reshape(Shape::QUICK);
-        down.finish_inbox(inbox, 0, PATIENCE)?;
-        up.finish_send(send, PATIENCE)?;
+    for (uplink, mut down, inbox, mut up, send) in slow {
+        uplink.set_profile(LinkProfile::QUICK);
+        down.finish_inbox(inbox, 0, TIMEOUT)?;
+        up.finish_send(send, TIMEOUT)?;
         up.receive(&fast)?;
     }
-    wait_empty(&mut nodes, PATIENCE)?;
+    wait_empty(&mut nodes, TIMEOUT)?;
     Ok(format!("the longest fast command took {longest:.1?}"))
 }

@@ -23,11 +23,11 @@ use proto::ids::NodeId;
 
 use self::flows::Plan;
 use self::meter::{Meter, Route};
-use self::shelves::Shelves;
+use self::shelves::Backlogs;
 use crate::hosts::Site;
-use crate::nodes::{Nodes, PATIENCE};
+use crate::nodes::{Nodes, TIMEOUT};
 use crate::slow::wait_empty;
-use crate::{Bed, ensure};
+use crate::{ScenarioContext, ensure};
 
 /// 20 GB in 30 minutes.
 const MEGABYTES_PER_HOUR: u64 = 40_000;
@@ -44,13 +44,13 @@ struct Usage {
 }
 
 /// Runs the soak, prints its table, and fails unless every bar holds.
-pub fn soak(bed: &Bed) -> Result<String, Problem> {
-    let length = Duration::from_secs(bed.arguments.seconds);
-    let bytes = bed.arguments.megabytes.unwrap_or(MEGABYTES_PER_HOUR * length.as_secs() / 3600) * 1_000_000;
+pub fn soak(context: &ScenarioContext) -> Result<String, Problem> {
+    let length = Duration::from_secs(context.arguments.seconds);
+    let bytes = context.arguments.megabytes.unwrap_or(MEGABYTES_PER_HOUR * length.as_secs() / 3600) * 1_000_000;
     println!("soak: {length:?}, at least {} MB", bytes / 1_000_000);
     let site = Site::first()?;
-    let mut west = Nodes::prepare(bed, &site, "west", vec![site.host()?, site.host()?, site.host()?])?;
-    let mut east = Nodes::prepare(bed, &site, "east", vec![site.host()?])?;
+    let mut west = Nodes::prepare(context, &site, "west", vec![site.host()?, site.host()?, site.host()?])?;
+    let mut east = Nodes::prepare(context, &site, "east", vec![site.host()?])?;
     west.flags = vec!["--http", HTTP_ADDRESS];
     west.start_all()?;
     east.start_all()?;
@@ -61,20 +61,20 @@ pub fn soak(bed: &Bed) -> Result<String, Problem> {
     east.stop_retaining()?;
 
     let meter = Meter::new();
-    let shelves = Shelves::fill(&mut west, &site, &meter)?;
-    let flows = flows::prepare(&mut west, &east, &site, &shelves, Plan { bytes, length })?;
+    let backlogs = Backlogs::fill(&mut west, &site, &meter)?;
+    let flows = flows::prepare(&mut west, &east, &site, &backlogs, Plan { bytes, length })?;
     let usages = thread::scope(|scope| {
         for flow in flows {
             scope.spawn(|| flow.run(&meter).unwrap_or_else(|problem| meter.abort(&problem)));
         }
-        let usages = conduct(&mut west, &shelves, &meter, length).inspect_err(|problem| meter.abort(problem));
+        let usages = conduct(&mut west, &backlogs, &meter, length).inspect_err(|problem| meter.abort(problem));
         meter.stop();
         usages.ok()
     });
     if usages.is_some() {
         // An image that is left over now was stored twice.
-        let emptied = shelves.empty(&meter).and_then(|()| wait_empty(&mut west, PATIENCE));
-        emptied.and_then(|()| wait_empty(&mut east, PATIENCE)).unwrap_or_else(|problem| meter.abort(&problem));
+        let emptied = backlogs.empty(&meter).and_then(|()| wait_empty(&mut west, TIMEOUT));
+        emptied.and_then(|()| wait_empty(&mut east, TIMEOUT)).unwrap_or_else(|problem| meter.abort(&problem));
     }
 
     let mut missed = meter.report(bytes);
@@ -86,7 +86,7 @@ pub fn soak(bed: &Bed) -> Result<String, Problem> {
 /// Leads through the three thirds, and returns what the nodes used in the last two.
 fn conduct(
     nodes: &mut Nodes<'_>,
-    shelves: &Shelves<'_>,
+    backlogs: &Backlogs<'_>,
     meter: &Meter,
     length: Duration,
 ) -> Result<[Vec<Usage>; 2], Problem> {
@@ -96,7 +96,7 @@ fn conduct(
         lose(nodes, meter, number)?;
     }
     // The images have survived the loss of all their first holders. New ones lie where the ring puts them again.
-    shelves.renew(meter)?;
+    backlogs.renew(meter)?;
     watch(nodes, meter, (length / 3).saturating_sub(start.elapsed()))?;
     meter.say("measuring memory and descriptors");
     let before = watch(nodes, meter, length / 3)?;
@@ -109,17 +109,17 @@ fn lose(nodes: &mut Nodes<'_>, meter: &Meter, number: u64) -> Result<(), Problem
     meter.on_down(number);
     nodes.kill(number)?;
     nodes.wipe(number)?;
-    let witness = nodes.wait_ready()?.leader.0;
+    let leader = nodes.wait_ready()?.leader.0;
     let (mut lacking, mut since) = (0, Instant::now());
     nodes.administrator().run(&["cluster", "gone", &number.to_string()])?;
-    nodes.wait_for("the images get new copies", PATIENCE * 2, |nodes| {
-        let status = nodes.status(witness)?;
+    nodes.wait_for("the images get new copies", TIMEOUT * 2, |nodes| {
+        let status = nodes.status(leader)?;
         ensure(status.gone.contains(&NodeId(number)), || "the node is not gone".into())?;
-        if status.few_copies < lacking {
-            meter.note_many(Route::Recopy, number, since, lacking - status.few_copies);
+        if status.under_replicated < lacking {
+            meter.note_many(Route::Recopy, number, since, lacking - status.under_replicated);
             since = Instant::now();
         }
-        lacking = status.few_copies;
+        lacking = status.under_replicated;
         ensure(lacking == 0, || format!("{lacking} lack one"))
     })?;
     nodes.start(number, &[nodes.members(), vec!["--rejoin".to_owned()]].concat())?;

@@ -9,20 +9,20 @@ use cluster::ledger::bytes_of;
 
 use crate::hosts::Site;
 use crate::nodes::Nodes;
-use crate::{Bed, ensure};
+use crate::{ScenarioContext, ensure};
 
 const HTTP: &str = "127.0.0.1:7480";
 const PIECE_BYTES: usize = 700 << 10;
 
 /// Each request of an upload reaches another node, as behind a balancer. Then the node of a second upload is cut off.
-pub fn tus_relay(bed: &Bed) -> Result<String, Problem> {
+pub fn tus_relay(context: &ScenarioContext) -> Result<String, Problem> {
     let site = Site::first()?;
-    let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
+    let mut nodes = Nodes::prepare(context, &site, "east", vec![site.host()?, site.host()?, site.host()?])?;
     nodes.flags.retain(|flag| !flag.starts_with("--http"));
     nodes.start_all()?;
     nodes.administrator().register(&["gallery".to_owned()])?;
     let bearer = format!("Bearer {}", token_in(nodes.user(&site.host()?, "camera")?.key)?);
-    let at = |node: u64, line: &str, (name, value): (&str, usize), body: &[u8], status: u16| {
+    let at = |node: u64, request: &str, (name, value): (&str, usize), body: &[u8], status: u16| {
         let headers = [
             ("Authorization", bearer.as_str()),
             ("Tus-Resumable", "1.0.0"),
@@ -30,12 +30,12 @@ pub fn tus_relay(bed: &Bed) -> Result<String, Problem> {
             (name, &value.to_string()),
         ];
         let address: SocketAddr = HTTP.parse().expect("a constant");
-        let answer = nodes.host(node).inside(|| ask(address, line, &headers, body))?;
-        let said = || format!("{line} at node {node}: {} {}", answer.status, String::from_utf8_lossy(&answer.body));
+        let answer = nodes.host(node).inside(|| ask(address, request, &headers, body))?;
+        let said = || format!("{request} at node {node}: {} {}", answer.status, String::from_utf8_lossy(&answer.body));
         ensure(answer.status == status, said).map(|()| answer)
     };
 
-    let bytes = bytes_of(1, bed.short_or_full(6, 60) * PIECE_BYTES);
+    let bytes = bytes_of(1, context.short_or_full(6, 60) * PIECE_BYTES);
     let create =
         || place_of(&at(1, "POST /v1/uploads?from=camera&to=gallery", ("Upload-Length", bytes.len()), b"", 201)?);
     let patch = format!("PATCH {}", create()?);

@@ -6,7 +6,7 @@ use client::Routing;
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Problem, Setup};
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped, three_nodes};
+use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, shaped, three_nodes};
 
 /// Sends one more image.
 fn send_one(cluster: &Cluster, ledger: &mut Ledger, name: &str) {
@@ -16,7 +16,7 @@ fn send_one(cluster: &Cluster, ledger: &mut Ledger, name: &str) {
 
 /// Waits until every node is up, and all know each one by the addresses in its configuration.
 fn wait_recorded(cluster: &mut Cluster) {
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     let recorded = |cluster: &mut Cluster| {
         for number in cluster.running() {
             for member in cluster.status(number)?.ring.members() {
@@ -29,7 +29,7 @@ fn wait_recorded(cluster: &mut Cluster) {
         }
         Ok(())
     };
-    cluster.wait_for("the addresses are recorded", PATIENCE, recorded).unwrap();
+    cluster.wait_for("the addresses are recorded", TIMEOUT, recorded).unwrap();
 }
 
 /// Stops all nodes, and starts them at new addresses. Each list of members has the new addresses only of the nodes up to its own.
@@ -46,7 +46,7 @@ fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm()
     let setup = Setup { nodes: 3, spare: 1, ..shaped() };
     let (mut cluster, mut ledger) = (Cluster::start(setup).unwrap(), Ledger::default());
     cluster.join_node(4).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     register(&cluster, &["gallery"]);
     send_one(&cluster, &mut ledger, "before");
     move_all(&mut cluster);
@@ -101,7 +101,7 @@ fn nodes_may_swap_their_addresses() {
 fn address_at_which_a_node_is_not_reached_is_named_on_both_sides() {
     let mut cluster = Cluster::start(Setup { nodes: 1, spare: 1, ..shaped() }).unwrap();
     cluster.join_node(2).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     cluster.stop_all().unwrap();
     // Node 2 moves, and says that it is where nothing listens.
     cluster.move_node(2, true).unwrap();
@@ -121,5 +121,5 @@ fn address_at_which_a_node_is_not_reached_is_named_on_both_sides() {
         let is_named = status.contains(&format!("may not reach it at {wrong}"));
         if is_named { Ok(()) } else { Err(Problem(status)) }
     };
-    cluster.wait_for("the address is named", PATIENCE, named).unwrap();
+    cluster.wait_for("the address is named", TIMEOUT, named).unwrap();
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::Routing;
 use cluster::Ledger;
 
-use crate::setup::{PATIENCE, helio_words, receive_and_check, register, run, send, three_nodes, three_nodes_with};
+use crate::setup::{TIMEOUT, helio_words, receive_and_check, register, run, send, three_nodes, three_nodes_with};
 
 #[test]
 fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() {
@@ -34,9 +34,9 @@ fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() 
     cluster.until_report("a few have their copy", |status| {
         status["few_copies"].as_u64().is_some_and(|left| left + 10 < lacking)
     });
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     cluster.kill(second).unwrap();
-    let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "archive", 1, PATIENCE).unwrap();
+    let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "archive", 1, TIMEOUT).unwrap();
     assert_eq!(received[0].bytes.len(), 20_000);
 }
 
@@ -44,7 +44,7 @@ fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() 
 fn node_that_is_loading_is_not_given_up() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
-    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
     let slow = leader % 3 + 1;
     cluster.kill(slow).unwrap();
     // The start waits for this file as for a very large one.
@@ -62,7 +62,7 @@ fn node_that_is_loading_is_not_given_up() {
     let aside = cluster.folder().join("fifo");
     fs::rename(&file, &aside).unwrap();
     fs::File::open(&aside).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     std::thread::sleep(Duration::from_secs(1));
     cluster.kill(slow).unwrap();
     cluster.until_status(leader, "the dead node is gone", |status| !status.gone.is_empty());

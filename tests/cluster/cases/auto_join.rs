@@ -6,7 +6,7 @@ use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
 
 use crate::rejoin::wait_whole;
-use crate::setup::{PATIENCE, helio_words, receive_and_check, register, send, shaped, wait_enabled};
+use crate::setup::{TIMEOUT, helio_words, receive_and_check, register, send, shaped, wait_enabled};
 
 const AUTO_JOIN: [&str; 1] = ["--auto-join"];
 
@@ -17,7 +17,7 @@ fn start_with_images(settings: &[&str]) -> (Cluster, Ledger, u64) {
     for number in 1..=3 {
         cluster.start_node_with(number, &AUTO_JOIN).unwrap();
     }
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     wait_enabled(&mut cluster, 1);
     register(&cluster, &["gallery"]);
     let sender = cluster.camera(Routing::Any);
@@ -58,7 +58,7 @@ fn new_directory_does_not_replace_one_with_last_copies() {
     let paths = cluster.drive_paths(victim);
     paths.iter().for_each(|path| fs::rename(path, path.with_extension("away")).unwrap());
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
-    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+    assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(5));
     cluster.until_logged(victim, "has the last copies of");
 
     cluster.wipe(victim).unwrap();
@@ -83,7 +83,7 @@ fn node_that_starts_before_its_cluster_ends_and_then_rejoins() {
     for number in (1..=3).filter(|number| *number != victim) {
         cluster.start_node_with(number, &AUTO_JOIN).unwrap();
     }
-    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+    assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(5));
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
     wait_whole(&mut cluster, victim, 2);
     receive_and_check(&cluster, &ledger, "gallery");

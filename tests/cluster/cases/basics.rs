@@ -6,7 +6,7 @@ use client::{Routing, Sender};
 use cluster::Ledger;
 use cluster::ledger::bytes_of;
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{TIMEOUT, cluster, helio, receive_and_check, register, send};
 
 #[test]
 fn an_image_crosses_the_cluster_through_each_node() {
@@ -49,7 +49,7 @@ fn an_image_for_several_receivers_reaches_each_in_order() {
     register(&cluster, &receivers);
     let mut ledger = Ledger::new();
     for number in cluster.numbers() {
-        let sender = Sender::connect(cluster.options_of(number, PATIENCE), "camera").unwrap();
+        let sender = Sender::connect(cluster.options_of(number, TIMEOUT), "camera").unwrap();
         for image in 0..5 {
             send(&sender, &mut ledger, &format!("to-all-{number}-{image}"), &receivers, 10_000 + image);
             send(&sender, &mut ledger, &format!("to-one-{number}-{image}"), &receivers[image % 4..=image % 4], 700);

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use client::{Image, Routing, SendError};
-use cluster::{Cluster, Ledger, Problem, Process};
+use cluster::{Cluster, Ledger, NodeProcess, Problem};
 use proto::error::Refusal;
 
-use crate::setup::{HELIO, PATIENCE, hand_over, helio, receive_and_check, register, send, settle, shaped};
+use crate::setup::{HELIO, TIMEOUT, hand_over, helio, receive_and_check, register, send, settle, shaped};
 
 /// One node, so that no peer has another copy of a page.
 fn lone_node(memory: &str) -> Cluster {
@@ -20,7 +20,7 @@ fn lone_node(memory: &str) -> Cluster {
     cluster
 }
 
-fn until_trouble(cluster: &mut Cluster, state: &str, kind: &str) {
+fn until_issue(cluster: &mut Cluster, state: &str, kind: &str) {
     cluster.until_report(kind, |status| {
         status["health"]["state"] == state && status["health"]["troubles"][0]["kind"] == kind
     });
@@ -32,12 +32,12 @@ fn full_memory_is_announced_and_refuses_images_while_restarting_and_receiving_wo
     let mut ledger = Ledger::new();
     let camera = cluster.camera(Routing::Any);
     let mut send_all = |numbers: std::ops::Range<u32>| {
-        let flying: Vec<_> =
+        let in_flight: Vec<_> =
             numbers.map(|number| hand_over(&camera, &mut ledger, &format!("{number}"), &["gallery"], 10)).collect();
-        flying.into_iter().map(|flying| settle(flying, &mut ledger)).fold(None, |_, outcome| outcome.err())
+        in_flight.into_iter().map(|in_flight| settle(in_flight, &mut ledger)).fold(None, |_, outcome| outcome.err())
     };
     assert!((0..6).all(|batch| send_all(batch * 100..batch * 100 + 100).is_none()));
-    until_trouble(&mut cluster, "degraded", "image_memory");
+    until_issue(&mut cluster, "degraded", "image_memory");
     send_all(600..700);
     let refused = send_all(700..701).unwrap();
     assert!(
@@ -46,7 +46,7 @@ fn full_memory_is_announced_and_refuses_images_while_restarting_and_receiving_wo
     );
     cluster.kill(1).unwrap();
     cluster.bring_up(1, &[]);
-    until_trouble(&mut cluster, "stopped", "image_memory");
+    until_issue(&mut cluster, "stopped", "image_memory");
     receive_and_check(&cluster, &ledger, "gallery");
     send(&cluster.camera(Routing::Any), &mut ledger, "again", &["gallery"], 10);
 }
@@ -60,7 +60,7 @@ fn full_share_of_keys_refuses_only_new_keys() {
     let first = keyed(0).unwrap();
     let refused = (1..200).find_map(|key| keyed(key).err()).unwrap();
     assert!(matches!(refused, SendError::Refused { refusal: Refusal::NoSpace, .. }), "{refused}");
-    until_trouble(&mut cluster, "degraded", "key_memory");
+    until_issue(&mut cluster, "degraded", "key_memory");
     assert_eq!(keyed(0).unwrap().image, first.image);
     send(&cluster.camera(Routing::Any), &mut Ledger::new(), "without a key", &["gallery"], 10);
     let folder = tempfile::tempdir().unwrap();
@@ -68,7 +68,8 @@ fn full_share_of_keys_refuses_only_new_keys() {
     let mut command = cluster.client_command(HELIO);
     command.args(["send", "--to", "gallery", "--remove", "--watch"]).arg(folder.path());
     let _watcher =
-        Process::start(command.env("XDG_STATE_HOME", cluster.folder()), &cluster.folder().join("watcher.log")).unwrap();
+        NodeProcess::start(command.env("XDG_STATE_HOME", cluster.folder()), &cluster.folder().join("watcher.log"))
+            .unwrap();
     cluster.until("a new watcher sends", |_| folder.path().join("watched.png").exists(), |exists| !exists);
 }
 
@@ -111,9 +112,9 @@ fn image_whose_name_no_node_has_waits_until_an_operator_gives_the_name_up() {
     cluster.bring_up(1, &[]);
     let node = cluster.address(1).client.clone();
     assert_ne!(helio(&node, &["peek", "gallery", "--timeout", "1"]).code, 0);
-    until_trouble(&mut cluster, "degraded", "stranded");
+    until_issue(&mut cluster, "degraded", "stranded");
     helio(&node, &["cluster", "give-up", "1", "--yes"]).ok();
-    let received = cluster::ledger::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 1, PATIENCE).unwrap();
+    let received = cluster::ledger::receive(cluster.options(Routing::Any, TIMEOUT), "gallery", 1, TIMEOUT).unwrap();
     assert_eq!((&*received[0].name, &received[0].bytes), ("", &*ledger.sent()[0].bytes));
 }
 
@@ -129,7 +130,7 @@ fn node_without_its_page_files_changes_nothing_until_they_are_back() {
             .for_each(|name| fs::rename(from.join(&name), to.join(name)).unwrap());
     };
     carry(&snapshots, &aside);
-    let Problem(said) = cluster.start_node(1).and_then(|()| cluster.wait_ready(PATIENCE).map(drop)).unwrap_err();
+    let Problem(said) = cluster.start_node(1).and_then(|()| cluster.wait_ready(TIMEOUT).map(drop)).unwrap_err();
     assert!(said.contains(".pages are missing. Nothing was changed"), "{said}");
     carry(&aside, &snapshots);
     cluster.bring_up(1, &[]);

@@ -9,7 +9,7 @@ use proto::client::NodeStatus;
 use proto::ring::{core_of, first_serving_core, serving_core};
 
 use crate::setup::{
-    PATIENCE, hand_over, helio_words, link_words, receive_and_check, register, send, settle, shaped, start,
+    TIMEOUT, hand_over, helio_words, link_words, receive_and_check, register, send, settle, shaped, start,
 };
 
 /// Names of receivers, so many that each serving core of a node is the home of some.
@@ -31,14 +31,14 @@ fn receive_all(cluster: &Cluster, ledger: &Ledger, receivers: &[&str]) {
 
 /// Sends images to a new pool. A worker must get each one once, with its bytes.
 fn check_pool(cluster: &Cluster, images: usize) {
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     let mut client = Client::new(options.clone()).unwrap();
     client.configure("detect", true, Rules::default(), "").unwrap();
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let mut ledger = Ledger::new();
-    let flying: Vec<_> =
+    let in_flight: Vec<_> =
         (0..images).map(|image| hand_over(&sender, &mut ledger, &format!("{image:03}"), &["detect"], 20_000)).collect();
-    flying.into_iter().for_each(|flying| drop(settle(flying, &mut ledger).unwrap()));
+    in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
 
     let mut seen = Vec::new();
     let mut worker = Worker::open(options, "detect").unwrap();
@@ -86,16 +86,16 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
     register(&west, &["gallery@east"]);
     let mut ledgers: Vec<Ledger> = (0..CAMERAS).map(|_| Ledger::new()).collect();
     for round in 0..3 {
-        let mut flying = Vec::new();
+        let mut in_flight = Vec::new();
         for (camera, ledger) in ledgers.iter_mut().enumerate() {
-            let sender = Sender::connect(west.options(Routing::Any, PATIENCE), &format!("camera-{camera}")).unwrap();
+            let sender = Sender::connect(west.options(Routing::Any, TIMEOUT), &format!("camera-{camera}")).unwrap();
             let name = |image| format!("{camera}-{round}-{image}");
             let images =
                 (0..=camera % 3).map(|image| hand_over(&sender, ledger, &name(image), &["gallery@east"], 3000));
             let images: Vec<_> = images.collect();
-            flying.push((sender, images));
+            in_flight.push((sender, images));
         }
-        for ((_sender, images), ledger) in flying.into_iter().zip(&mut ledgers) {
+        for ((_sender, images), ledger) in in_flight.into_iter().zip(&mut ledgers) {
             images.into_iter().for_each(|image| drop(settle(image, ledger).unwrap()));
         }
         match round {
@@ -108,7 +108,7 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
 
     let count = ledgers.iter().map(|ledger| ledger.sent().len()).sum();
     west.until_status(1, "the outboxes are empty", |status| status.undelivered == 0);
-    let received = cluster::receive(east.options(Routing::Any, PATIENCE), "gallery", count, PATIENCE).unwrap();
+    let received = cluster::receive(east.options(Routing::Any, TIMEOUT), "gallery", count, TIMEOUT).unwrap();
     for (camera, ledger) in ledgers.iter().enumerate() {
         let own = received.iter().filter(|image| image.name.starts_with(&format!("{camera}-")));
         let found: Vec<_> = own.map(|image| (&image.name, &image.bytes)).collect();
@@ -128,7 +128,7 @@ fn nodes_with_one_four_and_eight_cores_serve_a_pool_and_survive_the_loss_of_each
     register(&cluster, &names);
     for victim in cluster.numbers() {
         let mut ledger = Ledger::new();
-        let sender = Sender::connect(cluster.options_of(victim, PATIENCE), "camera").unwrap();
+        let sender = Sender::connect(cluster.options_of(victim, TIMEOUT), "camera").unwrap();
         send(&sender, &mut ledger, &format!("{victim}-all"), &names, 1_100_000);
         for name in &names {
             send(&sender, &mut ledger, &format!("{victim}-{name}"), &[name], 3000);
@@ -147,9 +147,9 @@ fn small_images_reach_the_leader_in_batches_and_leave_core_0_alone() {
     let is_wanted = |name: &String| ring.home(name).unwrap().node != leader && core_of(name, 4).0 == 0;
     let name = (0..).map(|number| format!("r{number}")).find(is_wanted).unwrap();
     register(&cluster, &[&name]);
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     let frames = || {
-        let report = report_of(&cluster.address(leader.0).client, options.key.as_ref(), id, PATIENCE).unwrap();
+        let report = report_of(&cluster.address(leader.0).client, options.key.as_ref(), id, TIMEOUT).unwrap();
         report.condition.frames as usize
     };
     let (sender, mut ledger) = (Sender::connect(options.clone(), "camera").unwrap(), Ledger::new());
@@ -159,8 +159,8 @@ fn small_images_reach_the_leader_in_batches_and_leave_core_0_alone() {
         assert!(counts.len() < 10, "frames of each burst: {counts:?}");
         let (before, burst) = (frames(), counts.len());
         let begin = |image| hand_over(&sender, &mut ledger, &format!("{burst}{image:03}"), &[&name], 1000);
-        let flying: Vec<_> = (0..IMAGES).map(begin).collect();
-        flying.into_iter().for_each(|flying| drop(settle(flying, &mut ledger).unwrap()));
+        let in_flight: Vec<_> = (0..IMAGES).map(begin).collect();
+        in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
         counts.push(frames() - before);
     }
     assert!((1..=3).all(|node| cluster.status(node).unwrap().cores[0].image_bytes == 0));

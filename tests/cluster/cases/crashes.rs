@@ -5,14 +5,14 @@ use std::time::Duration;
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger};
 
-use crate::setup::{PATIENCE, cluster, hand_over, receive_and_check, register, send, settle, three_nodes};
+use crate::setup::{TIMEOUT, cluster, hand_over, receive_and_check, register, send, settle, three_nodes};
 
 /// Enough for every node to be home of some (checked).
 const RECEIVERS: [&str; 6] = ["gallery", "archive", "press", "museum", "office", "cellar"];
 
 fn send_to_each(cluster: &Cluster, ledger: &mut Ledger, round: &str) {
     for number in cluster.running() {
-        let sender = Sender::connect(cluster.options_of(number, PATIENCE), "camera").unwrap();
+        let sender = Sender::connect(cluster.options_of(number, TIMEOUT), "camera").unwrap();
         for receiver in RECEIVERS {
             send(&sender, ledger, &format!("{round}-{number}-{receiver}"), &[receiver], 3000);
         }
@@ -61,15 +61,15 @@ fn sender_goes_on_elsewhere_when_its_node_dies_in_the_middle() {
     register(&cluster, &RECEIVERS);
     let mut ledger = Ledger::new();
     for victim in cluster.numbers() {
-        let mut options = cluster.options(Routing::Any, PATIENCE);
+        let mut options = cluster.options(Routing::Any, TIMEOUT);
         let first = cluster.address(victim).client.clone();
         options.nodes.sort_by_key(|address| *address != first);
         let sender = Sender::connect(options, "camera").unwrap();
-        let flying: Vec<_> = (0..4)
+        let in_flight: Vec<_> = (0..4)
             .map(|image| hand_over(&sender, &mut ledger, &format!("{victim}-{image}"), &RECEIVERS[..3], 6 << 20))
             .collect();
         cluster.kill(victim).unwrap();
-        for image in flying {
+        for image in in_flight {
             settle(image, &mut ledger).unwrap();
         }
         cluster.bring_up(victim, &[]);
@@ -86,15 +86,15 @@ fn leader_killed_again_and_again_under_load_loses_and_doubles_nothing() {
     let mut ledger = Ledger::new();
     let sender = cluster.camera(Routing::Rotate);
     for round in 0..4 {
-        let flying: Vec<_> = (0..40)
+        let in_flight: Vec<_> = (0..40)
             .map(|image| {
                 let receiver = RECEIVERS[image % RECEIVERS.len()];
                 hand_over(&sender, &mut ledger, &format!("{round}-{image}"), &[receiver], 20_000 + image)
             })
             .collect();
-        let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+        let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
         cluster.kill(leader).unwrap();
-        for image in flying {
+        for image in in_flight {
             settle(image, &mut ledger).unwrap();
         }
         cluster.bring_up(leader, &[]);

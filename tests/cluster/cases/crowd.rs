@@ -3,11 +3,11 @@
 use std::net::TcpStream;
 
 use client::Sender;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::process::allow_files;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, receive_and_check, register, send, shaped};
+use crate::setup::{TIMEOUT, receive_and_check, register, send, shaped};
 
 /// Maximum open files of each node.
 const LIMIT: usize = 200;
@@ -21,14 +21,15 @@ fn crowd_at_both_ports_leaves_descriptors_for_files() {
     let mut setup = Setup { cores: 1, ..shaped() };
     // Sets the soft and the hard limit: a node would raise the soft one to the hard one.
     let prefix = ["sh", "-c", &format!("ulimit -n {LIMIT} && exec \"$@\""), "sh"].map(str::to_owned).to_vec();
-    setup.places = (0..setup.nodes).map(|_| Place { prefix: prefix.clone(), ..Place::default() }).collect();
+    setup.places =
+        (0..setup.nodes).map(|_| NodeLocation { prefix: prefix.clone(), ..NodeLocation::default() }).collect();
     let mut cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let senders: Vec<Sender> = cluster
         .numbers()
         .into_iter()
-        .map(|number| Sender::connect(cluster.options_of(number, PATIENCE), "camera").unwrap())
+        .map(|number| Sender::connect(cluster.options_of(number, TIMEOUT), "camera").unwrap())
         .collect();
     let mut crowd = Vec::new();
     for number in cluster.numbers() {

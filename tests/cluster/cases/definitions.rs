@@ -5,37 +5,37 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 
 use cluster::keyring::token_in;
-use cluster::{Cluster, Problem, Process, Setup};
-use proto::members::{ClusterChange, Settings};
+use cluster::{Cluster, NodeProcess, Problem, Setup};
+use proto::members::{ClusterChange, ClusterSettings};
 
-use crate::setup::{PATIENCE, Ran, run, shaped, start, wait_enabled};
+use crate::setup::{Ran, TIMEOUT, run, shaped, start, wait_enabled};
 
 const CAMERAS: usize = 30;
 const MANUAL: &str = include_str!("../../../docs/definitions.md");
 
 /// A cluster with keys, and an operator who works in its folder.
-struct Site {
+struct Fixture {
     cluster: Cluster,
 }
 
-impl Site {
-    fn new() -> Site {
-        Site::of(shaped())
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::from_setup(shaped())
     }
 
-    fn of(setup: Setup) -> Site {
-        let site = Site { cluster: start(Setup { makes_keys: true, has_history: true, ..setup }, &[]) };
-        site.write("cat.png", "a picture");
-        site
+    fn from_setup(setup: Setup) -> Fixture {
+        let fixture = Fixture { cluster: start(Setup { makes_keys: true, has_history: true, ..setup }, &[]) };
+        fixture.write("cat.png", "a picture");
+        fixture
     }
 
     /// The far side of a link, whose nodes are not the subject.
-    fn small() -> Site {
-        Site::of(Setup { nodes: 1, ..shaped() })
+    fn small() -> Fixture {
+        Fixture::from_setup(Setup { nodes: 1, ..shaped() })
     }
 
     /// Its nodes have just met. It chooses its defaults soon after its first election.
-    fn forming() -> Site {
+    fn forming() -> Fixture {
         let mut setup = Setup { nodes: 3, has_history: true, log: "info".into(), ..shaped() };
         setup.settings.push("memory_bytes = \"1G\"".to_owned());
         let mut cluster = Cluster::prepare(setup).unwrap();
@@ -44,7 +44,7 @@ impl Site {
             let look = |cluster: &Cluster| cluster.log_tail(number, 1000);
             cluster.until("the cluster has formed", look, |log| log.contains("formed a new cluster"));
         }
-        Site { cluster }
+        Fixture { cluster }
     }
 
     fn helio(&self, words: &str) -> Ran {
@@ -96,7 +96,7 @@ impl Site {
     }
 
     /// Makes a key for `other`, and links this cluster from there.
-    fn link_from(&self, other: &Site, name: &str, key: &str) {
+    fn link_from(&self, other: &Fixture, name: &str, key: &str) {
         self.helio(&format!("keys client linked --link --out {}", other.path(key))).ok();
         other.helio(&format!("link add {name} {} --access {key}", self.cluster.address(1).client)).ok();
     }
@@ -108,11 +108,11 @@ impl Site {
         let secret = self.cluster.key_file("s3.secret").unwrap();
         let words = format!("gateway --http {http} --s3 {s3} --s3-secret {}", secret.display());
         let mut command = self.cluster.helio_command(words.split(' '));
-        let _gateway = Process::start(&mut command, self.path("gateway.log").as_ref()).unwrap();
+        let _gateway = NodeProcess::start(&mut command, self.path("gateway.log").as_ref()).unwrap();
         let bearer = format!("Bearer {}", token_in(self.path("scanner.pem")).unwrap());
         let line = "POST /v1/images?from=scanner&to=scans&name=a.png";
         let post = |_: &mut Cluster| cluster::http::ask(http, line, &[("Authorization", &bearer)], b"a scan");
-        let answer = self.cluster.wait_for("the gateway answers", PATIENCE, post).unwrap();
+        let answer = self.cluster.wait_for("the gateway answers", TIMEOUT, post).unwrap();
         assert!(answer.status < 300, "{answer:?}");
 
         let credentials = self.read("scanner.s3");
@@ -130,7 +130,7 @@ fn many(count: usize, table: fn(usize) -> String) -> String {
 }
 
 /// Everything that a file can define.
-fn set_up_everything(west: &Site, east: &Site) {
+fn set_up_everything(west: &Fixture, east: &Fixture) {
     east.helio("register archive").ok();
     east.link_from(west, "east", "west.pem");
     let secret = west.cluster.key_file("s3.secret").unwrap();
@@ -159,16 +159,16 @@ fn set_up_everything(west: &Site, east: &Site) {
 
 #[test]
 fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
-    let mut west = Site::new();
-    let mut east = Site::small();
+    let mut west = Fixture::new();
+    let mut east = Fixture::small();
     set_up_everything(&west, &east);
     west.link_from(&east, "west", "east.pem");
     east.helio("register scans@west").ok();
     // A certificate is admitted unless its revocation is known.
     let keys = west.cluster.key_file("admin.pem").unwrap().parent().unwrap().display().to_string();
     west.all(&[&format!("keys node 9 --dir {keys}"), &format!("keys revoke --file {keys}/node-9.pem")]);
-    let send = |site: &Site, camera: usize| {
-        site.helio(&format!("send cat.png --from camera-{camera} --to line --key camera-{camera}.pem"))
+    let send = |fixture: &Fixture, camera: usize| {
+        fixture.helio(&format!("send cat.png --from camera-{camera} --to line --key camera-{camera}.pem"))
     };
     send(&west, 0).ok();
     east.wait_for_images("archive", 1);
@@ -189,7 +189,7 @@ fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
     let mut killed = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let mut client = west.cluster.client();
     let has_begun = |_: &mut Cluster| client.inbox("detect").map_err(|error| Problem(error.to_string()));
-    west.cluster.wait_for("it has begun", PATIENCE, has_begun).unwrap();
+    west.cluster.wait_for("it has begun", TIMEOUT, has_begun).unwrap();
     killed.kill().unwrap();
     killed.wait().unwrap();
     west.follow("definitions apply definitions.toml --access east=west.pem").ok();
@@ -219,8 +219,8 @@ fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
 
 #[test]
 fn export_has_no_secret_and_is_whole_or_refused() {
-    let west = Site::new();
-    let east = Site::small();
+    let west = Fixture::new();
+    let east = Fixture::small();
     east.link_from(&west, "east", "west.pem");
     west.all(&["register vault --seal", "keys client camera", "keys client operator --admin"]);
     let text = west.export();
@@ -244,8 +244,8 @@ fn export_has_no_secret_and_is_whole_or_refused() {
 
 #[test]
 fn receiver_behind_a_link_that_nothing_names_is_exported() {
-    let west = Site::small();
-    let east = Site::small();
+    let west = Fixture::small();
+    let east = Fixture::small();
     east.helio("register vault --seal").ok();
     east.link_from(&west, "east", "west.pem");
     west.helio("register vault@east").ok();
@@ -255,8 +255,8 @@ fn receiver_behind_a_link_that_nothing_names_is_exported() {
 
 #[test]
 fn file_of_the_manual_applies_once_and_follows_edits() {
-    let west = Site::new();
-    let east = Site::small();
+    let west = Fixture::new();
+    let east = Fixture::small();
     east.helio(&format!("keys client west --link --out {}", west.path("west.pem"))).ok();
     let example = MANUAL.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     let text = example.replace("10.1.0.1:7400", &east.cluster.address(1).client);
@@ -279,13 +279,13 @@ fn file_of_the_manual_applies_once_and_follows_edits() {
 
 #[test]
 fn mistakes_are_refused_with_their_line_before_anything_changes() {
-    let site = Site::new();
-    site.all(&["register plain", "register vault --seal"]);
-    let before = site.export();
+    let fixture = Fixture::new();
+    fixture.all(&["register plain", "register vault --seal"]);
+    let before = fixture.export();
     let key = format!("[[key]]\nname = \"a\"\nid = \"{}\"", "ab".repeat(32));
     let revokes_first = format!("{key}\nrevoked = true\n[settings]\nimage_bytes_max = \"2G\"");
     let link = |number: u128, id: u128| {
-        let address = &site.cluster.address(1).client;
+        let address = &fixture.cluster.address(1).client;
         format!("[link.l{number}]\naddresses = \"{address}\"\ncluster = \"{id:032x}\"\nimage_bytes_max = 9\n")
     };
     for (text, code, expected) in [
@@ -318,18 +318,18 @@ fn mistakes_are_refused_with_their_line_before_anything_changes() {
         (&many(4097, |n| format!("[inbox.p{n}]\npool = true\n")), 3, "4097 pools"),
         (&Vec::from_iter((1..=65).map(|n| link(n, n))).concat(), 3, "65 links"),
         (&[link(1, 7), link(2, 7)].concat(), 3, "already leads to that cluster"),
-        (&link(1, site.cluster.status(1).unwrap().cluster.0), 3, "this cluster itself"),
+        (&link(1, fixture.cluster.status(1).unwrap().cluster.0), 3, "this cluster itself"),
     ] {
-        site.apply(&format!("[inbox.first]\n{text}\n"), "").fails(code, expected);
+        fixture.apply(&format!("[inbox.first]\n{text}\n"), "").fails(code, expected);
     }
-    site.apply("", "--prune --yes").fails(2, "defines nothing");
-    assert_eq!(site.export(), before);
+    fixture.apply("", "--prune --yes").fails(2, "defines nothing");
+    assert_eq!(fixture.export(), before);
 }
 
 #[test]
 fn definitions_remove_nothing_without_prune_and_no_image_without_consent() {
-    let site = Site::new();
-    site.all(&[
+    let fixture = Fixture::new();
+    fixture.all(&[
         "register gallery --max-images 100",
         "register old",
         "route add line --to gallery",
@@ -338,28 +338,28 @@ fn definitions_remove_nothing_without_prune_and_no_image_without_consent() {
         "keys client operator --admin",
         "send cat.png --label a=b --to line",
     ]);
-    let before = site.export();
+    let before = fixture.export();
     let text = "[inbox.gallery]\n[[route.line.rule]]\nto = \"gallery\"\n";
-    let kept = site.apply(text, "--yes").ok().stdout;
+    let kept = fixture.apply(text, "--yes").ok().stdout;
     assert_eq!(kept.lines().filter(|line| line.starts_with("keep")).count(), 5, "{kept}");
-    site.apply(text, "--prune").fails(3, "1 key would be revoked for good; up to 1 image would be deleted");
-    site.apply(text, "--prune --yes --dry-run").ok();
-    site.apply(text, "--prune --yes --key operator.pem").fails(3, "would lose its rights");
-    assert_eq!((site.export(), site.cluster.waiting("old")), (before, 1));
+    fixture.apply(text, "--prune").fails(3, "1 key would be revoked for good; up to 1 image would be deleted");
+    fixture.apply(text, "--prune --yes --dry-run").ok();
+    fixture.apply(text, "--prune --yes --key operator.pem").fails(3, "would lose its rights");
+    assert_eq!((fixture.export(), fixture.cluster.waiting("old")), (before, 1));
 
-    site.apply(text, "--prune --yes").ok();
-    let after = site.export();
+    fixture.apply(text, "--prune --yes").ok();
+    let after = fixture.export();
     assert!(["inbox.old", "former", "max_images", "operator"].iter().all(|word| !after.contains(word)), "{after}");
-    assert_eq!(site.cluster.waiting("gallery"), 1);
+    assert_eq!(fixture.cluster.waiting("gallery"), 1);
 }
 
 #[test]
 fn definitions_that_tighten_limits_need_consent() {
-    let site = Site::new();
-    site.all(&["register waits --retain-for 7d", "register seen", "register vault --seal"]);
-    (0..3).for_each(|_| site.all(&["send cat.png --to waits,seen"]));
-    site.helio("inbox seen --out seen").ok();
-    let before = site.export();
+    let fixture = Fixture::new();
+    fixture.all(&["register waits --retain-for 7d", "register seen", "register vault --seal"]);
+    (0..3).for_each(|_| fixture.all(&["send cat.png --to waits,seen"]));
+    fixture.helio("inbox seen --out seen").ok();
+    let before = fixture.export();
     for text in [
         "[inbox.waits]\nkeep_for = \"1m\"",
         "[inbox.waits]\nmax_images = 1\nwhen_full = \"drop-oldest\"",
@@ -368,106 +368,106 @@ fn definitions_that_tighten_limits_need_consent() {
         "[inbox.seen]\nkeep_for = \"1m\"",
         "[settings]\nretain_for = \"off\"",
     ] {
-        site.apply(&format!("{text}\n[inbox.new]"), "").fails(3, "would be deleted. Nothing was changed: add --yes");
+        fixture.apply(&format!("{text}\n[inbox.new]"), "").fails(3, "would be deleted. Nothing was changed: add --yes");
     }
     let seal = format!("[inbox.vault]\nseal = \"{}\"", seal::Keys::generate().public());
-    site.apply(&seal, "").fails(3, "another public key");
-    assert_eq!(site.export(), before);
+    fixture.apply(&seal, "").fails(3, "another public key");
+    assert_eq!(fixture.export(), before);
 
     // The inbox has its own retention before the default ends.
-    site.apply("[settings]\nretain_for = \"off\"\n[inbox.seen]\nretain_for = \"7d\"", "").ok();
-    assert_eq!(site.helio("find seen --json").ok().stdout.lines().count(), 3);
+    fixture.apply("[settings]\nretain_for = \"off\"\n[inbox.seen]\nretain_for = \"7d\"", "").ok();
+    assert_eq!(fixture.helio("find seen --json").ok().stdout.lines().count(), 3);
     // A postponed limit is exported, and a file corrects it.
-    site.helio("register waits --ttl 1m").ok();
-    assert!(site.export().contains("keep_for = \"1m\""));
-    site.apply("[inbox.waits]\nkeep_for = 0", "").ok();
-    assert!(!site.export().contains("keep_for"));
-    site.apply("[inbox.seen]\nretain_for = \"off\"", "--yes").ok();
-    assert!(site.export().contains("[inbox.seen]\nretain_for = \"off\""));
+    fixture.helio("register waits --ttl 1m").ok();
+    assert!(fixture.export().contains("keep_for = \"1m\""));
+    fixture.apply("[inbox.waits]\nkeep_for = 0", "").ok();
+    assert!(!fixture.export().contains("keep_for"));
+    fixture.apply("[inbox.seen]\nretain_for = \"off\"", "--yes").ok();
+    assert!(fixture.export().contains("[inbox.seen]\nretain_for = \"off\""));
 }
 
 #[test]
 fn older_file_does_not_undo_a_revocation() {
-    let site = Site::new();
-    site.all(&["register gallery", "keys client camera"]);
-    let older = site.export();
-    site.helio("keys revoke camera").ok();
-    site.apply(&format!("{older}[inbox.new]"), "").fails(3, "stays revoked");
-    assert_eq!(site.cluster.waiting("new"), 0);
-    site.apply(&format!("{older}revoked = true"), "").ok();
-    assert!(site.apply(&format!("{older}revoked = true"), "").ok().stdout.ends_with("nothing changes\n"));
-    assert!(site.apply(&older, "").ok().stderr.contains("stays revoked"));
-    site.helio("list --key camera.pem").fails(3, "revoked");
+    let fixture = Fixture::new();
+    fixture.all(&["register gallery", "keys client camera"]);
+    let older = fixture.export();
+    fixture.helio("keys revoke camera").ok();
+    fixture.apply(&format!("{older}[inbox.new]"), "").fails(3, "stays revoked");
+    assert_eq!(fixture.cluster.waiting("new"), 0);
+    fixture.apply(&format!("{older}revoked = true"), "").ok();
+    assert!(fixture.apply(&format!("{older}revoked = true"), "").ok().stdout.ends_with("nothing changes\n"));
+    assert!(fixture.apply(&older, "").ok().stderr.contains("stays revoked"));
+    fixture.helio("list --key camera.pem").fails(3, "revoked");
 }
 
 #[test]
 fn definitions_hold_that_are_applied_while_the_cluster_forms() {
-    let site = Site::forming();
+    let fixture = Fixture::forming();
     // Both seem to be there before the cluster has chosen its defaults.
-    site.apply("[settings]\nretain_for = \"off\"\ninbox_images_max = 100000", "").ok();
-    site.helio("cluster upgraded").ok();
-    let settings = site.helio("cluster set --json").ok().stdout;
+    fixture.apply("[settings]\nretain_for = \"off\"\ninbox_images_max = 100000", "").ok();
+    fixture.helio("cluster upgraded").ok();
+    let settings = fixture.helio("cluster set --json").ok().stdout;
     assert!(settings.contains("\"retain_for_ms\":0"), "{settings}");
-    assert!(site.export().contains("inbox_images_max = 100000\n"));
+    assert!(fixture.export().contains("inbox_images_max = 100000\n"));
 }
 
 #[test]
 fn definitions_hold_or_fail_if_a_founder_dies_while_the_cluster_forms() {
-    let mut site = Site::forming();
-    site.cluster.kill(3).unwrap();
-    let applied = site.apply("[settings]\nretain_for = \"off\"", "");
-    site.cluster.start_node(3).unwrap();
-    wait_enabled(&mut site.cluster, 3);
-    let holds = site.export().contains("retain_for = \"off\"");
+    let mut fixture = Fixture::forming();
+    fixture.cluster.kill(3).unwrap();
+    let applied = fixture.apply("[settings]\nretain_for = \"off\"", "");
+    fixture.cluster.start_node(3).unwrap();
+    wait_enabled(&mut fixture.cluster, 3);
+    let holds = fixture.export().contains("retain_for = \"off\"");
     assert_eq!(applied.code, if holds { 0 } else { 4 }, "{applied:?}");
 }
 
 #[test]
 fn library_reads_and_sets_what_holds_while_the_cluster_forms() {
-    let site = Site::forming();
-    let client = || site.cluster.client();
-    let limit = Settings { inbox_images_max: Some(100_000), ..Settings::default() };
+    let fixture = Fixture::forming();
+    let client = || fixture.cluster.client();
+    let limit = ClusterSettings { inbox_images_max: Some(100_000), ..ClusterSettings::default() };
     std::thread::scope(|scope| {
         scope.spawn(|| assert_ne!(client().histories().unwrap().default_ms, 0));
         client().change_cluster(ClusterChange::Set(limit)).unwrap();
     });
-    assert!(site.export().contains("inbox_images_max = 100000\n"));
+    assert!(fixture.export().contains("inbox_images_max = 100000\n"));
 }
 
 #[test]
 fn limit_within_the_coming_default_is_granted_while_the_cluster_forms() {
-    let site = Site::forming();
+    let fixture = Fixture::forming();
     std::thread::scope(|scope| {
-        scope.spawn(|| site.helio("register large --max-images 200000").ok());
-        site.apply("[inbox.larger]\nmax_images = 300000", "").ok();
+        scope.spawn(|| fixture.helio("register large --max-images 200000").ok());
+        fixture.apply("[inbox.larger]\nmax_images = 300000", "").ok();
     });
 }
 
 #[test]
 fn copies_of_a_file_do_not_follow_its_voters() {
-    let site = Site::of(Setup { nodes: 5, cores: 1, ..shaped() });
-    site.helio("cluster set --voters 5").ok();
+    let fixture = Fixture::from_setup(Setup { nodes: 5, cores: 1, ..shaped() });
+    fixture.helio("cluster set --voters 5").ok();
     let text = "[settings]\ncopies = 3\nvoters = 3";
-    site.apply(text, "").ok();
-    assert_eq!(site.apply(text, "").ok().stdout, "nothing changes\n");
+    fixture.apply(text, "").ok();
+    assert_eq!(fixture.apply(text, "").ok().stdout, "nothing changes\n");
 }
 
 #[test]
 fn full_memory_refuses_new_inboxes_beforehand_and_none_of_its_remedies() {
     let mut setup = Setup { nodes: 1, ..shaped() };
     setup.settings.push("memory_bytes = \"64K\"".to_owned());
-    let site = Site::of(setup);
-    site.all(&["register gallery --retain-for 7d", "keys client camera", "send cat.png --to gallery --label a=b"]);
-    site.helio("send cat.png --to gallery").ok();
-    let before = site.export();
+    let fixture = Fixture::from_setup(setup);
+    fixture.all(&["register gallery --retain-for 7d", "keys client camera", "send cat.png --to gallery --label a=b"]);
+    fixture.helio("send cat.png --to gallery").ok();
+    let before = fixture.export();
     let inboxes = |count| many(count, |n| format!("[inbox.i{n}]\n"));
-    let refused = site.apply(&inboxes(200), "").fails(9, "Nothing was changed").stderr;
-    assert_eq!(site.export(), before);
-    let room = refused.split_once("room for ").unwrap().1.split(' ').next().unwrap().parse().unwrap();
-    site.apply(&inboxes(room), "").ok();
-    site.helio("register further").fails(9, "memory");
+    let refused = fixture.apply(&inboxes(200), "").fails(9, "Nothing was changed").stderr;
+    assert_eq!(fixture.export(), before);
+    let capacity = refused.split_once("room for ").unwrap().1.split(' ').next().unwrap().parse().unwrap();
+    fixture.apply(&inboxes(capacity), "").ok();
+    fixture.helio("register further").fails(9, "memory");
 
-    site.apply("[inbox.gallery]\nmax_images = 5\n[inbox.i0]\nretain_for = \"off\"", "").ok();
-    site.all(&["keys revoke camera", "cluster set --retain-for off", "register gallery --retain-for off"]);
-    site.all(&["erase gallery --label a=b --yes", "drop gallery 2 --yes", "unregister i0", "register further"]);
+    fixture.apply("[inbox.gallery]\nmax_images = 5\n[inbox.i0]\nretain_for = \"off\"", "").ok();
+    fixture.all(&["keys revoke camera", "cluster set --retain-for off", "register gallery --retain-for off"]);
+    fixture.all(&["erase gallery --label a=b --yes", "drop gallery 2 --yes", "unregister i0", "register further"]);
 }

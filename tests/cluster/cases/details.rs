@@ -7,7 +7,7 @@ use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::WAITING_PAGE;
 
-use crate::setup::{PATIENCE, cluster};
+use crate::setup::{TIMEOUT, cluster};
 
 fn picture() -> Arc<MemorySource> {
     Arc::new(MemorySource(Arc::new(b"a picture".to_vec())))
@@ -26,7 +26,7 @@ fn largest(number: u64) -> Description {
 fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
     const IMAGES: u64 = 1500;
     let mut cluster = cluster();
-    let (options, to) = (cluster.options(Routing::Any, PATIENCE), ["gallery".to_owned()]);
+    let (options, to) = (cluster.options(Routing::Any, TIMEOUT), ["gallery".to_owned()]);
     Client::new(options.clone()).unwrap().register("gallery").unwrap();
     // The cluster is new, and may not have enabled its version yet.
     let sender = Sender::connect(options.clone(), "camera").unwrap();
@@ -43,7 +43,7 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
     assert_eq!((page.images.len(), &page.images[6].details), (WAITING_PAGE, largest(7).details()));
     let mut inbox = Inbox::open(options, "gallery").unwrap();
     for number in 1..=IMAGES {
-        let head = inbox.receive(PATIENCE).unwrap().unwrap().head;
+        let head = inbox.receive(TIMEOUT).unwrap().unwrap().head;
         assert_eq!(Description::new(&head.name, head.details), Ok(largest(number)));
         inbox.acknowledge(head.seq).unwrap();
     }
@@ -52,7 +52,7 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
 #[test]
 fn retry_is_the_same_image_unless_its_path_or_labels_differ() {
     let cluster = cluster();
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let (keys, kept) = (seal::Keys::generate(), tempfile::tempdir().unwrap());
     let mut client = Client::new(options.clone()).unwrap();
     client.register("gallery").unwrap();
@@ -87,7 +87,7 @@ fn retry_is_the_same_image_unless_its_path_or_labels_differ() {
     }
 
     // Nodes know nothing about a sealed image; its receiver gets what the first attempt said.
-    let sealed = Inbox::open(options, "vault").unwrap().receive(PATIENCE).unwrap().unwrap();
+    let sealed = Inbox::open(options, "vault").unwrap().receive(TIMEOUT).unwrap().unwrap();
     assert_eq!((sealed.head.name.as_str(), &sealed.head.details), (seal::OUTER_NAME, &Details::default()));
     let details = sealed.open(&keys).unwrap().head.details;
     assert_eq!((details.path(), details.label("a"), details.modified_ns()), (Some("x/a.png"), Some("1"), Some(1)));

@@ -11,7 +11,7 @@ use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup, node_arguments};
 use proto::ring::serving_core;
 
-use crate::setup::{HELIO, PATIENCE, cluster_with, helio, register, run, shaped, start, three_nodes};
+use crate::setup::{HELIO, TIMEOUT, cluster_with, helio, register, run, shaped, start, three_nodes};
 
 #[test]
 fn mistakes_of_a_sender_are_one_line_each() {
@@ -83,8 +83,8 @@ fn without_a_majority_every_command_says_so_and_shows_each_node() {
     {
         assert!(status.stdout.contains(part), "expected {part:?}: {status:?}");
     }
-    let told: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap();
-    assert_eq!((&told["leader"], &told["majority"]), (&serde_json::Value::Null, &serde_json::Value::Bool(false)));
+    let report: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap();
+    assert_eq!((&report["leader"], &report["majority"]), (&serde_json::Value::Null, &serde_json::Value::Bool(false)));
 }
 
 #[test]
@@ -230,6 +230,6 @@ fn a_data_directory_without_its_marker_is_not_mistaken_for_a_foreign_one() {
     let path = data.to_str().unwrap();
     helio("", &["log", "verify", path]).fails(14, "the marker file is damaged or gone");
     cluster.start_node(1).unwrap();
-    assert_eq!(cluster.process(1).wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(5));
+    assert_eq!(cluster.process(1).wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(5));
     fs::rename(data.join("log/HELIOGRAPH"), data.join("HELIOGRAPH")).unwrap();
 }

@@ -16,10 +16,10 @@ fn thousand_images_at_once_for_the_maximum_number_of_receivers() {
     register(&cluster, &names);
     let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
-    let flying: Vec<_> =
+    let in_flight: Vec<_> =
         (0..IMAGES).map(|image| hand_over(&sender, &mut ledger, &format!("image-{image}"), &names, 1000)).collect();
-    for flying in flying {
-        settle(flying, &mut ledger).unwrap();
+    for in_flight in in_flight {
+        settle(in_flight, &mut ledger).unwrap();
     }
     cluster.check_alive().unwrap();
     for name in [names[0], names[RECEIVERS - 1]] {

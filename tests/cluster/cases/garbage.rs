@@ -9,7 +9,7 @@ use cluster::{Cluster, Ledger, Setup};
 use proto::codec::Encoder;
 use samples::Message;
 
-use crate::setup::{PATIENCE, cluster, receive_and_check, register, send, shaped, start};
+use crate::setup::{TIMEOUT, cluster, receive_and_check, register, send, shaped, start};
 
 /// Bytes of one connection's garbage.
 const GARBAGE_BYTES: usize = 1 << 20;
@@ -46,7 +46,7 @@ fn throw_and_wait(address: &str, bytes: &[u8]) {
 fn serves_still(cluster: &mut Cluster, ledger: &mut Ledger, name: &str) {
     cluster.check_alive().unwrap();
     for number in cluster.numbers() {
-        let sender = Sender::connect(cluster.options_of(number, PATIENCE), "camera").unwrap();
+        let sender = Sender::connect(cluster.options_of(number, TIMEOUT), "camera").unwrap();
         send(&sender, ledger, &format!("{name}-{number}"), &["gallery"], 50_000);
     }
 }

@@ -8,17 +8,17 @@ use std::time::Duration;
 use client::{Client, Ending, Fault, Image, MemorySource, Options, Outcome, Routing, Sender, Worker};
 use cluster::Cluster;
 
-use crate::setup::{PATIENCE, Ran, cluster_with, names, run};
+use crate::setup::{Ran, TIMEOUT, cluster_with, names, run};
 
 /// A cluster with the pool `detect` and the receiver `review`.
-pub struct Ground(Cluster);
+pub struct Fixture(Cluster);
 
-impl Ground {
-    pub fn new() -> Ground {
-        let ground = Ground(cluster_with(&["image_bytes_max = 1048576"]));
-        ground.helio("register detect --pool --attempts 1 --attempt-time 60s", &[]);
-        ground.helio("register review", &[]);
-        ground
+impl Fixture {
+    pub fn new() -> Fixture {
+        let fixture = Fixture(cluster_with(&["image_bytes_max = 1048576"]));
+        fixture.helio("register detect --pool --attempts 1 --attempt-time 60s", &[]);
+        fixture.helio("register review", &[]);
+        fixture
     }
 
     pub fn helio(&self, words: &str, more: &[&str]) -> Ran {
@@ -26,7 +26,7 @@ impl Ground {
     }
 
     pub fn options(&self) -> Options {
-        self.0.options(Routing::Home, PATIENCE)
+        self.0.options(Routing::Home, TIMEOUT)
     }
 
     fn send(&self, to: &str) {
@@ -57,104 +57,104 @@ fn source(bytes: &[u8]) -> Arc<MemorySource> {
 
 #[test]
 fn result_is_what_the_command_writes_into_a_pipe() {
-    let ground = Ground::new();
-    let mut results = client::Inbox::open(ground.options(), "review").unwrap();
+    let fixture = Fixture::new();
+    let mut results = client::Inbox::open(fixture.options(), "review").unwrap();
     for (script, expected) in [
         ("cat; printf checked >/dev/stdout", b"picturechecked".to_vec()),
         ("cat; (sleep 0.3; printf late) 2>&- &", b"picturelate".to_vec()),
         ("head -c 200000 /dev/zero >&2; head -c 1048576 /dev/zero &", vec![0; 1 << 20]),
     ] {
-        ground.work(WITH_RESULT, script);
-        assert!(results.receive(PATIENCE).unwrap().unwrap().bytes == expected, "{script}");
+        fixture.work(WITH_RESULT, script);
+        assert!(results.receive(TIMEOUT).unwrap().unwrap().bytes == expected, "{script}");
     }
 }
 
 #[test]
 fn command_without_a_whole_result_leaves_its_image_in_the_pool() {
-    let ground = Ground::new();
+    let fixture = Fixture::new();
     for (script, reason) in [
         ("true", "wrote no result"),
         ("cat; exit 1", "exit status: 1"),
         ("cat; kill -9 $$", "signal: 9"),
         ("head -c 9000000 /dev/zero", "too large"),
     ] {
-        let said = ground.work(WITH_RESULT, script);
+        let said = fixture.work(WITH_RESULT, script);
         assert!(said.contains(reason), "{said}");
     }
-    ground.helio("register detect --attempt-time 1s", &[]);
-    let said = ground.work(WITH_RESULT, "cat; sleep 60 &");
+    fixture.helio("register detect --attempt-time 1s", &[]);
+    let said = fixture.work(WITH_RESULT, "cat; sleep 60 &");
     assert!(said.contains("killed after 1 s"), "{said}");
-    assert_eq!([ground.waiting("detect"), ground.waiting("review")], [5, 0]);
+    assert_eq!([fixture.waiting("detect"), fixture.waiting("review")], [5, 0]);
 }
 
 #[test]
 fn children_of_a_command_are_waited_for_but_a_daemon_is_not() {
-    let ground = Ground::new();
-    ground.work("work detect", "(sleep 0.3; cat '{}') >copy &");
-    assert_eq!(fs::read(ground.0.folder().join("copy")).unwrap(), b"picture");
+    let fixture = Fixture::new();
+    fixture.work("work detect", "(sleep 0.3; cat '{}') >copy &");
+    assert_eq!(fs::read(fixture.0.folder().join("copy")).unwrap(), b"picture");
     // This one lives until the worker closes its standard error.
-    ground.work("work detect", "setsid sh -c 'while echo >&2; do sleep 0.05; done' >/dev/null &");
-    assert_eq!(ground.waiting("detect"), 0);
+    fixture.work("work detect", "setsid sh -c 'while echo >&2; do sleep 0.05; done' >/dev/null &");
+    assert_eq!(fixture.waiting("detect"), 0);
 }
 
 #[test]
 fn job_that_could_not_be_read_is_not_finished() {
-    let ground = Ground::new();
-    ground.send("detect");
-    let mut worker = ground.worker("detect", "review");
-    let mut job = worker.take(PATIENCE).unwrap().unwrap();
+    let fixture = Fixture::new();
+    fixture.send("detect");
+    let mut worker = fixture.worker("detect", "review");
+    let mut job = worker.take(TIMEOUT).unwrap().unwrap();
     let mut too_small = [0; 3];
     assert!(worker.read(&mut job, BufWriter::new(&mut too_small[..])).is_err());
     assert_eq!(worker.done(&job).unwrap(), Ending::Superseded);
     assert_eq!(worker.finish(&job, Outcome::result_from(source(b"pic"))).unwrap(), Ending::Superseded);
-    assert_eq!(ground.waiting("detect"), 1);
+    assert_eq!(fixture.waiting("detect"), 1);
 }
 
 #[test]
 fn job_finishes_no_image_of_another_pool() {
-    let ground = Ground::new();
-    ground.helio("register other --pool", &[]);
-    ground.send("detect");
-    ground.send("other");
-    let job = ground.worker("detect", "review").take(PATIENCE).unwrap().unwrap();
-    let mut other = ground.worker("other", "review");
-    assert_eq!(other.take(PATIENCE).unwrap().unwrap().head.seq, job.head.seq);
+    let fixture = Fixture::new();
+    fixture.helio("register other --pool", &[]);
+    fixture.send("detect");
+    fixture.send("other");
+    let job = fixture.worker("detect", "review").take(TIMEOUT).unwrap().unwrap();
+    let mut other = fixture.worker("other", "review");
+    assert_eq!(other.take(TIMEOUT).unwrap().unwrap().head.seq, job.head.seq);
     assert!(other.done(&job).is_err());
     assert!(other.finish(&job, Outcome::result_from(source(b"result"))).is_err());
-    assert_eq!(ground.waiting("other"), 1);
+    assert_eq!(fixture.waiting("other"), 1);
 }
 
 #[test]
 fn empty_result_fails_the_attempt_even_if_it_would_be_sealed() {
-    let ground = Ground::new();
-    ground.helio("register vault --seal --seal-key vault.key", &[]);
+    let fixture = Fixture::new();
+    fixture.helio("register vault --seal --seal-key vault.key", &[]);
     for to in ["review", "vault"] {
-        ground.send("detect");
-        let mut worker = ground.worker("detect", to);
-        let job = worker.take(PATIENCE).unwrap().unwrap();
+        fixture.send("detect");
+        let mut worker = fixture.worker("detect", to);
+        let job = worker.take(TIMEOUT).unwrap().unwrap();
         assert!(
             matches!(worker.finish(&job, Outcome::result_from(source(b""))), Ok(Ending::Fault(Fault::Failed(_)))),
             "{to}"
         );
     }
-    assert_eq!(ground.waiting("detect"), 2);
+    assert_eq!(fixture.waiting("detect"), 2);
 }
 
 #[test]
 fn function_that_returns_nothing_for_its_receivers_causes_one_warning() {
-    let ground = Ground::new();
-    let log = ground.0.folder().join("warnings");
+    let fixture = Fixture::new();
+    let log = fixture.0.folder().join("warnings");
     for (mut worker, warnings) in [
-        (ground.worker("detect", "review"), 1),
-        (ground.worker("detect", "review").with_optional_results(), 0),
-        (Worker::open(ground.options(), "detect").unwrap(), 0),
+        (fixture.worker("detect", "review"), 1),
+        (fixture.worker("detect", "review").with_optional_results(), 0),
+        (Worker::open(fixture.options(), "detect").unwrap(), 0),
     ] {
-        ground.send("detect");
-        ground.send("detect");
+        fixture.send("detect");
+        fixture.send("detect");
         let subscriber = tracing_subscriber::fmt().with_writer(fs::File::create(&log).unwrap()).finish();
         let work = || worker.run_until_idle(Duration::from_millis(100), |_, _| Ok(None));
         tracing::subscriber::with_default(subscriber, work).unwrap();
         assert_eq!(fs::read_to_string(&log).unwrap().matches("returned nothing").count(), warnings);
-        assert_eq!(ground.waiting("detect"), 0);
+        assert_eq!(fixture.waiting("detect"), 0);
     }
 }

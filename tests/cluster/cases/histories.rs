@@ -5,7 +5,7 @@ use std::fs;
 use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, cluster_with, helio, receive_and_check, register, send, shaped, start};
+use crate::setup::{TIMEOUT, cluster_with, helio, receive_and_check, register, send, shaped, start};
 
 /// Starts these nodes, and has them accept so many images.
 fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
@@ -20,7 +20,7 @@ fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usi
 
 fn exit_code_of(cluster: &mut Cluster, number: u64) -> Option<i32> {
     cluster.start_node(number).unwrap();
-    cluster.wait_ended(number, PATIENCE).unwrap().code()
+    cluster.wait_ended(number, TIMEOUT).unwrap().code()
 }
 
 fn wait_verdict(cluster: &mut Cluster, part: &str) {
@@ -28,7 +28,7 @@ fn wait_verdict(cluster: &mut Cluster, part: &str) {
 }
 
 #[test]
-fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
+fn contradicted_node_keeps_its_images_for_salvage_and_rejoins() {
     // The data directory is copied as a whole node.
     let mut cluster = start(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
@@ -59,7 +59,7 @@ fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
     receive_and_check(&new, &first, "gallery");
 
     cluster.start_node_with(2, &["--rejoin"]).unwrap();
-    cluster.process(2).wait(PATIENCE).unwrap();
+    cluster.process(2).wait(TIMEOUT).unwrap();
     assert_eq!(cluster.take_ended(2).unwrap().expect("it has rejoined").code(), Some(5));
     assert!(cluster.log_tail(2, 3).contains("the last copies of 10 images"), "{}", cluster.log_tail(2, 20));
     cluster.start_node_with(2, &["--rejoin", "--lose"]).unwrap();

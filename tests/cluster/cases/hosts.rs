@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use cluster::{Cluster, Process, Setup};
+use cluster::{Cluster, NodeProcess, Setup};
 use rustix::io::Errno;
 
-use crate::setup::{HELIO, PATIENCE, run, shaped};
+use crate::setup::{HELIO, TIMEOUT, run, shaped};
 
 const IO_URING_SETUP: u32 = 425;
 const IO_URING_ENTER: u32 = 426;
@@ -28,7 +28,7 @@ fn commands(cluster: &Cluster, prefix: &str) -> [Command; 2] {
 }
 
 fn check_refusal(cluster: &Cluster, prefix: &str, remedy: &str) {
-    for mut command in commands(cluster, &format!("{prefix} timeout {}", PATIENCE.as_secs())) {
+    for mut command in commands(cluster, &format!("{prefix} timeout {}", TIMEOUT.as_secs())) {
         // A node of the tests ends when its standard input closes.
         let (input, _open) = std::io::pipe().unwrap();
         command.stdin(input);
@@ -43,7 +43,7 @@ fn soft_limit_of_locked_memory_is_raised_and_a_hard_one_gets_its_remedy() {
     check_refusal(&cluster, "ulimit -l 64 &&", "--ulimit memlock=");
     let [mut node, doctor] = commands(&cluster, "ulimit -S -l 64 && exec");
     run(doctor).ok();
-    let _node = Process::start(&mut node, &cluster.folder().join("node.txt")).unwrap();
+    let _node = NodeProcess::start(&mut node, &cluster.folder().join("node.txt")).unwrap();
     cluster.client().register("gallery").unwrap();
 }
 
@@ -51,7 +51,7 @@ fn soft_limit_of_locked_memory_is_raised_and_a_hard_one_gets_its_remedy() {
 fn node_adds_no_cores_that_its_locked_memory_could_not_start() {
     let mut cluster = Cluster::start(Setup { nodes: 1, cores: 1, ..shaped() }).unwrap();
     cluster.stop(1).unwrap();
-    let [mut node, _] = commands(&cluster, &format!("ulimit -l 512 && timeout {}", PATIENCE.as_secs()));
+    let [mut node, _] = commands(&cluster, &format!("ulimit -l 512 && timeout {}", TIMEOUT.as_secs()));
     let (input, _open) = std::io::pipe().unwrap();
     node.args(["--cores", "12"]).stdin(input);
     let ran = run(node);

@@ -11,7 +11,7 @@ use cluster::{Cluster, Ledger, Problem, json_lines};
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
+use crate::setup::{HELIO, TIMEOUT, cluster, helio, receive_and_check, register, send, three_nodes};
 
 /// What `helio list` prints at a node.
 fn list(nodes: &str, pattern: &str) -> Vec<Value> {
@@ -42,8 +42,8 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
         send(&sender, &mut ledger, &format!("{number}.png"), &["gallery", "archive"], 100_000 * number);
     }
     let found = &list(&nodes[2], "gall*")[0];
-    let told = ["name", "images", "bytes", "received_upto", "last"].map(|key| found[key].clone());
-    assert_eq!(json!(told), json!(["gallery", 3, 600_000, 0, 3]), "{found:#}");
+    let fields = ["name", "images", "bytes", "received_upto", "last"].map(|key| found[key].clone());
+    assert_eq!(json!(fields), json!(["gallery", 3, 600_000, 0, 3]), "{found:#}");
     assert_eq!(list(&nodes[1], "cam-*").len(), 3);
     let table = helio(&nodes[0], &["list"]).ok().stdout;
     assert!(table.contains("1-3") && table.ends_with("5 names, 6 images waiting, 1,200,000 bytes\n"), "{table}");
@@ -85,7 +85,7 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
 fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
-    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
     let first = cluster.address(leader).client.clone();
     assert_eq!(list(&first, "*").len(), 1);
     let others: Vec<u64> = cluster.numbers().into_iter().filter(|&number| number != leader).collect();
@@ -95,7 +95,7 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     assert!(outdated.code == 4 && outdated.stdout.contains("gallery"), "{outdated:?}");
     assert!(outdated.stderr.contains("recent changes may be missing"), "{outdated:?}");
 
-    let mut client = Client::new(cluster.options_of(leader, PATIENCE)).unwrap();
+    let mut client = Client::new(cluster.options_of(leader, TIMEOUT)).unwrap();
     cluster.until("the node has no leader", |_| client.inboxes("", "").unwrap(), |page| !page.contact);
     for words in [["cluster", "list"], ["cluster", "set"], ["link", "list"], ["keys", "list"]] {
         if words[0] != "keys" || cluster.administrator().is_some() {
@@ -107,13 +107,13 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     let waiting = [&["list"][..], &["route", "list"]].map(|words| {
         let mut command = cluster::command_at(HELIO, &first);
         let mut child = command.args(words).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut told, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
-        told.read_line(&mut line).unwrap();
+        let (mut stderr, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        stderr.read_line(&mut line).unwrap();
         assert!(line.contains("trying again"), "{words:?}: {line}");
-        (child, told)
+        (child, stderr)
     });
     cluster.start_node(others[0]).unwrap();
-    for (mut child, _told) in waiting {
+    for (mut child, _stderr) in waiting {
         assert!(child.wait().unwrap().success());
     }
 }
@@ -122,7 +122,7 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
 fn receiver_continues_after_images_that_are_deleted_while_it_receives() {
     let cluster = cluster();
     register(&cluster, &["gallery"]);
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let mut ledger = Ledger::new();
     let length = 3 << 20;
@@ -130,22 +130,22 @@ fn receiver_continues_after_images_that_are_deleted_while_it_receives() {
         send(&sender, &mut ledger, &format!("{number}.png"), &["gallery"], length);
     }
     let mut inbox = Inbox::open(options.clone(), "gallery").unwrap();
-    assert_eq!(inbox.receive(PATIENCE).unwrap().unwrap().head.seq, InboxSeq(1));
+    assert_eq!(inbox.receive(TIMEOUT).unwrap().unwrap().head.seq, InboxSeq(1));
     let mut client = Client::new(options).unwrap();
     let found = client.inbox("gallery").unwrap();
     let dropped = client.drop_images(&found, InboxSeq(11), |_| {}).unwrap();
     assert_eq!((dropped.images, dropped.bytes, dropped.left.images), (11, 11 * length as u64, 1));
     let mut last = 1;
     while last < 12 {
-        let delivery = inbox.receive(PATIENCE).unwrap().expect("the last image is still there");
+        let delivery = inbox.receive(TIMEOUT).unwrap().expect("the last image is still there");
         assert!(delivery.head.seq.0 > last, "{:?} after {last}", delivery.head);
         last = delivery.head.seq.0;
         inbox.acknowledge(delivery.head.seq).unwrap();
     }
-    assert!(inbox.flush(PATIENCE).unwrap());
+    assert!(inbox.flush(TIMEOUT).unwrap());
     assert_eq!(client.inbox("gallery").unwrap().images, 0);
     client.unregister(&found, false, |_| {}).unwrap();
-    let error = inbox.receive(PATIENCE).unwrap_err().to_string();
+    let error = inbox.receive(TIMEOUT).unwrap_err().to_string();
     assert!(error.contains("gallery") && error.contains("registered"), "{error}");
 }
 
@@ -154,7 +154,7 @@ fn sender_is_told_when_all_receivers_have_an_image_even_if_a_node_dies() {
     let mut cluster = three_nodes();
     let receivers = ["gallery", "archive", "press", "museum"];
     register(&cluster, &receivers);
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let mut ledger = Ledger::new();
     let records = send(&sender, &mut ledger, "one.png", &receivers, 5000).records;
@@ -165,7 +165,7 @@ fn sender_is_told_when_all_receivers_have_an_image_even_if_a_node_dies() {
     }
     assert_eq!(client.wait_settled(&records, Duration::from_millis(300)).unwrap().missing, 1);
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.wait_settled(&records, PATIENCE).unwrap().missing);
+        let waiting = scope.spawn(|| client.wait_settled(&records, TIMEOUT).unwrap().missing);
         // Node 1 is the one that the client asks.
         cluster.kill(1).unwrap();
         receive_and_check(&cluster, &ledger, receivers[0]);
@@ -189,7 +189,7 @@ fn send_waits_for_the_receivers_on_request() {
         let waiting =
             scope.spawn(|| send("gallery,archive", &["--wait", "received", "--timeout", "60", "--json"]).ok());
         for (receiver, count) in [("gallery", 1), ("archive", 2)] {
-            cluster::receive(cluster.options(Routing::Any, PATIENCE), receiver, count, PATIENCE).unwrap();
+            cluster::receive(cluster.options(Routing::Any, TIMEOUT), receiver, count, TIMEOUT).unwrap();
         }
         let ran = waiting.join().unwrap();
         let last: Value = serde_json::from_str(ran.stdout.lines().last().unwrap()).unwrap();
@@ -205,7 +205,7 @@ fn waiting_images_are_looked_at_from_every_node_and_stay() {
     let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     // Its receiver is connected all the time, and does not notice.
-    let mut inbox = Inbox::open(cluster.options(Routing::Any, PATIENCE), "gallery").unwrap();
+    let mut inbox = Inbox::open(cluster.options(Routing::Any, TIMEOUT), "gallery").unwrap();
     for (name, length) in [("small.png", 1000), ("large.png", 3_000_000)] {
         send(&sender, &mut ledger, name, &["gallery"], length);
         for (number, address) in nodes.iter().enumerate() {
@@ -221,7 +221,7 @@ fn waiting_images_are_looked_at_from_every_node_and_stay() {
     helio(&nodes[0], &["peek", "gallery", "1"]).fails(2, "--out FILE");
     helio(&nodes[1], &["peek", "nobody"]).fails(3, "not registered");
     for place in 1..=2 {
-        assert_eq!(inbox.receive(PATIENCE).unwrap().unwrap().head.seq, InboxSeq(place));
+        assert_eq!(inbox.receive(TIMEOUT).unwrap().unwrap().head.seq, InboxSeq(place));
     }
     drop(inbox);
     receive_and_check(&cluster, &ledger, "gallery");

@@ -9,11 +9,11 @@ use std::process::{Child, Stdio};
 use client::{Receipt, Routing, Sender};
 use cluster::files::files;
 use cluster::wait::until;
-use cluster::{Cluster, Ledger, Problem, Process, json_lines};
+use cluster::{Cluster, Ledger, NodeProcess, Problem, json_lines};
 use proto::ids::ImageId;
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes, wait_settled};
+use crate::setup::{HELIO, TIMEOUT, cluster, helio, receive_and_check, register, send, three_nodes, wait_settled};
 
 /// Images sent in each round while the log is followed.
 const IMAGES: usize = 20;
@@ -82,7 +82,7 @@ fn a_dump_shows_what_was_asked_for() {
 
 /// `helio log dump --follow` of a node's directory, with its output in a file. Ends when it is dropped.
 struct Following {
-    process: Process,
+    process: NodeProcess,
     out: std::path::PathBuf,
 }
 
@@ -90,7 +90,7 @@ impl Following {
     fn start(data: &str, out: &Path, arguments: &[&str]) -> Following {
         let mut command = cluster::command(HELIO);
         command.args(["log", "dump", data, "--follow", "--json"]).args(arguments);
-        Following { process: Process::start(&mut command, out).unwrap(), out: out.to_owned() }
+        Following { process: NodeProcess::start(&mut command, out).unwrap(), out: out.to_owned() }
     }
 
     /// The complete lines shown so far.
@@ -102,7 +102,7 @@ impl Following {
     /// SIGINT; returns the exit code and everything shown.
     fn interrupt(mut self) -> (i32, String) {
         self.process.interrupt().unwrap();
-        let status = self.process.wait(PATIENCE).unwrap().expect("it ends");
+        let status = self.process.wait(TIMEOUT).unwrap().expect("it ends");
         (status.code().unwrap_or(-1), fs::read_to_string(&self.out).unwrap())
     }
 }
@@ -112,7 +112,7 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "scanner").unwrap();
+    let sender = Sender::connect(cluster.options(Routing::Home, TIMEOUT), "scanner").unwrap();
     let kept = send(&sender, &mut ledger, "kept.png", &["archive"], 70_000);
     drop(sender);
     let followed: Vec<(u64, Following)> = cluster
@@ -133,7 +133,7 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         until("the images are followed", || images(&ready.shown()).len() >= (round + 1) * IMAGES);
         // Fills more than a segment, in steps smaller than the log that is kept: one step late, a reader misses nothing.
         for _ in 0..4 {
-            cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 300, PATIENCE).unwrap();
+            cluster::probes::commit(&cluster.options(Routing::Any, TIMEOUT), 300, TIMEOUT).unwrap();
             wait_settled(&mut cluster);
             for (number, following) in &followed {
                 let upto = cluster.status(*number).unwrap().committed.0;
@@ -189,26 +189,26 @@ fn a_log_whose_begin_is_gone_is_told_with_a_snapshot(cluster: &Cluster, late: Im
     let all: Vec<String> = cluster.numbers().into_iter().map(|number| data(cluster, number)).collect();
     let ran = helio("", &["log", "dump", &all[0], "--client", "gallery", "--kind", "ready"]).ok();
     assert!(ran.stdout.contains("image-late") && ran.stdout.contains(" is \"gallery\""), "{ran:?}");
-    let told = trace(&late.to_string(), &all);
-    let note = told["notes"][0].as_str().unwrap();
+    let traced = trace(&late.to_string(), &all);
+    let note = traced["notes"][0].as_str().unwrap();
     // Which of them it is depends on when the last snapshots were made.
     let reasons = ["what happened before is not in the log", "a snapshot covers them"];
-    assert!(note.starts_with("entries below ") && reasons.iter().any(|reason| note.ends_with(reason)), "{told:#}");
-    assert_eq!(events(&told, "freed").len(), 1, "{told:#}");
+    assert!(note.starts_with("entries below ") && reasons.iter().any(|reason| note.ends_with(reason)), "{traced:#}");
+    assert_eq!(events(&traced, "freed").len(), 1, "{traced:#}");
 
-    let told = trace(&kept.image.to_string(), &all);
-    let snapshot = events(&told, "snapshot")[0];
-    assert!(events(&told, "ready").is_empty(), "{told:#}");
+    let traced = trace(&kept.image.to_string(), &all);
+    let snapshot = events(&traced, "snapshot")[0];
+    assert!(events(&traced, "ready").is_empty(), "{traced:#}");
     let waiting = &snapshot["waiting"][0];
     assert_eq!((&waiting["ready"], waiting["holders"].as_array().unwrap().len()), (&kept.index.0.into(), 2));
     let receiver = &waiting["receivers"][0];
-    assert_eq!((&receiver["name"], &receiver["seq"]), (&"archive".into(), &1.into()), "{told:#}");
+    assert_eq!((&receiver["name"], &receiver["seq"]), (&"archive".into(), &1.into()), "{traced:#}");
     assert_eq!(
-        (&told["name"], &told["bytes"], &told["sender"]),
+        (&traced["name"], &traced["bytes"], &traced["sender"]),
         (&"kept.png".into(), &70_000.into(), &"scanner".into())
     );
-    for directory in told["directories"].as_array().unwrap() {
-        assert!(!directory["lacks"].to_string().contains("as holder"), "{told:#}");
+    for directory in traced["directories"].as_array().unwrap() {
+        assert!(!directory["lacks"].to_string().contains("as holder"), "{traced:#}");
     }
     // Bad snapshots are reported, and without them nothing is known of the record.
     for number in cluster.numbers() {
@@ -217,9 +217,9 @@ fn a_log_whose_begin_is_gone_is_told_with_a_snapshot(cluster: &Cluster, late: Im
             file.write_all_at(&[0xee; 40], 700).unwrap();
         }
     }
-    let told = trace(&kept.image.to_string(), &all);
-    assert!(events(&told, "snapshot").is_empty(), "{told:#}");
-    assert!(told["directories"][0]["lacks"].to_string().contains("snapshot"), "{told:#}");
+    let traced = trace(&kept.image.to_string(), &all);
+    assert!(events(&traced, "snapshot").is_empty(), "{traced:#}");
+    assert!(traced["directories"][0]["lacks"].to_string().contains("snapshot"), "{traced:#}");
 }
 
 #[test]
@@ -271,22 +271,25 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     // While the nodes run: accepted, not yet received, and its holders have all bytes. Nodes add records of their own at any time, also
     // between the readings of two logs.
     let equal_logs = |_: &mut Cluster| {
-        let told = trace(&image, &all);
-        let is_equal = (1..all.len()).all(|at| told["directories"][at]["last"] == told["directories"][0]["last"]);
-        if is_equal { Ok(told) } else { Err(Problem(format!("{told:#}"))) }
+        let traced = trace(&image, &all);
+        let is_equal = (1..all.len()).all(|at| traced["directories"][at]["last"] == traced["directories"][0]["last"]);
+        if is_equal { Ok(traced) } else { Err(Problem(format!("{traced:#}"))) }
     };
-    let told = cluster.wait_for("logs of one length", PATIENCE, equal_logs).unwrap();
-    assert_eq!((&told["found"], &told["name"], &told["sender"]), (&true.into(), &"cat.png".into(), &"camera".into()));
-    assert_eq!(events(&told, "session")[0]["index"], receipt.image.session.0, "{told:#}");
-    let ready = events(&told, "ready")[0];
+    let traced = cluster.wait_for("logs of one length", TIMEOUT, equal_logs).unwrap();
+    assert_eq!(
+        (&traced["found"], &traced["name"], &traced["sender"]),
+        (&true.into(), &"cat.png".into(), &"camera".into())
+    );
+    assert_eq!(events(&traced, "session")[0]["index"], receipt.image.session.0, "{traced:#}");
+    let ready = events(&traced, "ready")[0];
     assert_eq!((&ready["index"], &ready["receivers"][0]["name"]), (&receipt.index.0.into(), &"gallery".into()));
-    assert_eq!(ready["receivers"][0]["seq"], 2, "{told:#}");
-    assert!(events(&told, "acked").is_empty() && events(&told, "freed").is_empty(), "{told:#}");
+    assert_eq!(ready["receivers"][0]["seq"], 2, "{traced:#}");
+    assert!(events(&traced, "acked").is_empty() && events(&traced, "freed").is_empty(), "{traced:#}");
     for holder in &receipt.holders {
         let node = holder.address.node.0;
-        let directory = &told["directories"][node as usize - 1];
-        assert_eq!((&directory["node"], &directory["lacks"]), (&node.into(), &Value::Array(Vec::new())), "{told:#}");
-        assert_eq!(directory["cores"][0]["bytes"], length, "{told:#}");
+        let directory = &traced["directories"][node as usize - 1];
+        assert_eq!((&directory["node"], &directory["lacks"]), (&node.into(), &Value::Array(Vec::new())), "{traced:#}");
+        assert_eq!(directory["cores"][0]["bytes"], length, "{traced:#}");
         check_chunks(&directory["cores"][0]["chunks"]);
     }
 
@@ -295,11 +298,11 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     send(&sender, &mut ledger, "after.png", &["archive"], 700);
     wait_settled(&mut cluster);
     cluster.stop_all().unwrap();
-    let told = trace(&image, &all);
-    let (acked, freed) = (events(&told, "acked"), events(&told, "freed"));
-    assert_eq!((acked.len(), freed.len()), (1, 1), "{told:#}");
+    let traced = trace(&image, &all);
+    let (acked, freed) = (events(&traced, "acked"), events(&traced, "freed"));
+    assert_eq!((acked.len(), freed.len()), (1, 1), "{traced:#}");
     assert_eq!((&acked[0]["receiver"]["name"], acked[0]["upto"].as_u64() >= Some(2)), (&"gallery".into(), true));
-    assert_eq!((&freed[0]["ready"], &acked[0]["committed"]), (&receipt.index.0.into(), &true.into()), "{told:#}");
+    assert_eq!((&freed[0]["ready"], &acked[0]["committed"]), (&receipt.index.0.into(), &true.into()), "{traced:#}");
     let text = helio("", &["trace", &image, "--data", &all[0]]).ok().stdout;
     assert!(text.contains("gallery") && text.contains("freed") && text.contains("ready for"), "{text}");
     a_damaged_log_says_what_it_lacks(&cluster, &image, receipt.index.0, &all);
@@ -325,12 +328,12 @@ fn a_damaged_log_says_what_it_lacks(cluster: &Cluster, image: &str, index: u64, 
     let path = cluster.data_path(1).join("log").join(segment);
     let file = File::options().write(true).open(path).unwrap();
     file.write_all_at(&[0xee; 40], at["offset"].as_u64().unwrap()).unwrap();
-    let told = trace(image, all);
+    let traced = trace(image, all);
     let nodes: Vec<u64> =
-        events(&told, "ready")[0]["nodes"].as_array().unwrap().iter().filter_map(Value::as_u64).collect();
-    assert_eq!(nodes, [2, 3], "{told:#}");
-    assert_eq!(events(&told, "freed").len(), 1, "{told:#}");
-    let lacks = told["directories"][0]["lacks"].to_string();
+        events(&traced, "ready")[0]["nodes"].as_array().unwrap().iter().filter_map(Value::as_u64).collect();
+    assert_eq!(nodes, [2, 3], "{traced:#}");
+    assert_eq!(events(&traced, "freed").len(), 1, "{traced:#}");
+    let lacks = traced["directories"][0]["lacks"].to_string();
     assert!(lacks.contains("damaged at segment") && lacks.contains(&format!("lacks entries {index},")), "{lacks}");
     // Its chunks may still be there: freeing them writes nothing.
     let alone = helio("", &["trace", image, "--data", &all[0]]).stdout;

@@ -178,7 +178,7 @@ fn skipped_repeated_or_interrupted_step_never_drops_the_new_authority() {
     home.helio(&step("drop")).ok();
     for file in ["own/admin.pem", "own/node-1.pem", "own/camera.pem"] {
         assert_eq!(home.key(file).authorities(), new, "{file}");
-        assert_eq!(home.key(file).fault_of_certificate(), None);
+        assert_eq!(home.key(file).certificate_problem(), None);
     }
 }
 

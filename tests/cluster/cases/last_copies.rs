@@ -10,7 +10,7 @@ use cluster::ledger::receive_some;
 use cluster::{Cluster, Ledger, Setup, Shape};
 
 use crate::rejoin::{listing, wait_whole};
-use crate::setup::{HELIO, PATIENCE, receive_and_check, register, send, shape, shaped, start, wait_enabled};
+use crate::setup::{HELIO, TIMEOUT, receive_and_check, register, send, shape, shaped, start, wait_enabled};
 
 /// Also returns the nodes that store the images. One is larger than a connection's credit.
 fn with_images(setup: Setup, settings: &[&str]) -> (Cluster, Ledger, Vec<u64>) {
@@ -55,7 +55,7 @@ fn two_absent_nodes_do_not_rely_on_each_other() {
     cluster.start_node_with(holders[0], &["--auto-join"]).unwrap();
     cluster.start_node_with(holders[1], &["--rejoin"]).unwrap();
     for &number in &holders[..2] {
-        assert_eq!(cluster.wait_ended(number, PATIENCE).unwrap().code(), Some(5));
+        assert_eq!(cluster.wait_ended(number, TIMEOUT).unwrap().code(), Some(5));
         cluster.until_logged(number, "has the last copies of");
     }
     let doubt = format!("copies on n{}", holders[1]);
@@ -80,7 +80,7 @@ fn copies_that_went_bad_unnoticed_do_not_count_and_the_refusal_changes_no_drive(
     }
     let files = chunk_files(&cluster, victim);
     cluster.start_node_with(victim, &["--rejoin"]).unwrap();
-    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+    assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(5));
     cluster.until_logged(victim, &format!("copies on n{} cannot be relied on", holders[1]));
 
     unmount(&cluster.data_path(victim));
@@ -88,7 +88,7 @@ fn copies_that_went_bad_unnoticed_do_not_count_and_the_refusal_changes_no_drive(
     for _ in 0..2 {
         cluster.clear_log(victim).unwrap();
         cluster.start_node_with(victim, &["--auto-join"]).unwrap();
-        assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+        assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(5));
         cluster.until_logged(victim, "has the last copies of");
     }
     mount(&cluster.data_path(victim));
@@ -105,7 +105,7 @@ fn empty_mount_point_is_not_taken_for_a_new_disk() {
     unmount(&cluster.data_path(2));
     fs::create_dir(cluster.data_path(2)).unwrap();
     cluster.start_node_with(2, &["--auto-join"]).unwrap();
-    assert_eq!(cluster.wait_ended(2, PATIENCE).unwrap().code(), Some(5));
+    assert_eq!(cluster.wait_ended(2, TIMEOUT).unwrap().code(), Some(5));
     cluster.until_logged(2, "if its volume is not mounted");
     assert_eq!(listing(&cluster.data_path(2)), []);
     cluster.start_node_with(2, &["--auto-join", "--new"]).unwrap();
@@ -115,9 +115,9 @@ fn empty_mount_point_is_not_taken_for_a_new_disk() {
 #[test]
 fn former_volume_gives_back_what_is_wanted_and_nothing_that_was_erased() {
     let (mut cluster, ledger, holders) =
-        with_images(Setup::of_shape(HELIO, Shape { nodes: 3, cores: 4, has_keys: true, ..shape() }), &["copies = 1"]);
+        with_images(Setup::from_shape(HELIO, Shape { nodes: 3, cores: 4, has_keys: true, ..shape() }), &["copies = 1"]);
     let victim = holders[0];
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "secret").unwrap();
+    let sender = Sender::connect(cluster.options(Routing::Any, TIMEOUT), "secret").unwrap();
     let erased = send(&sender, &mut Ledger::new(), "erased", &["gallery"], 5000).image;
     cluster.kill(victim).unwrap();
     let former = Vec::from_iter(cluster.drive_paths(victim).iter().map(|path| unmount(path)));
@@ -143,7 +143,7 @@ fn former_volume_gives_back_what_is_wanted_and_nothing_that_was_erased() {
     lengths.retain(|length| *length > 0);
     assert_eq!(lengths, [20_000, 1, 11 << 20], "{found:?}");
     // The erased one keeps its place, without bytes.
-    let received = receive_some(cluster.options(Routing::Any, PATIENCE), "gallery", 3, PATIENCE).unwrap();
+    let received = receive_some(cluster.options(Routing::Any, TIMEOUT), "gallery", 3, TIMEOUT).unwrap();
     ledger.check("gallery", &received[..3]).unwrap();
 }
 
@@ -192,7 +192,7 @@ fn node_that_is_removed_with_its_last_copies_says_to_take_them_back() {
     let removed = cluster.helio(&format!("cluster remove {victim} --lose")).ok();
     assert!(removed.stderr.contains("is given up, although"), "{removed:?}");
     cluster.start_node(victim).unwrap();
-    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(0));
+    assert_eq!(cluster.wait_ended(victim, TIMEOUT).unwrap().code(), Some(0));
     cluster.until_logged(victim, "take-back` on it before you delete it");
     cluster.helio(&take_back).ok();
     receive_and_check(&cluster, &ledger, "gallery");

@@ -7,7 +7,7 @@ use client::Routing;
 use cluster::{Cluster, Problem, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, cluster, clusters, helio, helio_words, link_words, shaped, start};
+use crate::setup::{HELIO, TIMEOUT, cluster, clusters, helio, helio_words, link_words, shaped, start};
 
 /// What `helio link list` prints for the only link.
 fn listed(nodes: &str) -> Value {
@@ -23,7 +23,7 @@ fn link(west: &str, east: &Cluster) {
 
 /// Receives `count` images in `cluster` and returns their names.
 fn names(cluster: &Cluster, count: usize) -> Vec<String> {
-    let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "gallery", count, PATIENCE).unwrap();
+    let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "gallery", count, TIMEOUT).unwrap();
     received.into_iter().map(|image| image.name).collect()
 }
 
@@ -35,8 +35,8 @@ fn image_that_is_dropped_from_an_outbox_does_not_count_as_received() {
     east.stop_all().unwrap();
     let image = client::Image::from_bytes(b"a picture".to_vec(), "a.png").to(["gallery@east"]);
     let receipt = west.camera(Routing::Any).send(image).unwrap();
-    helio(nodes, &["link", "drop", &proto::links::queue_of("gallery@east", "camera"), "1", "--yes"]).ok();
-    let settled = west.client().wait_settled(&receipt.records, PATIENCE).unwrap();
+    helio(nodes, &["link", "drop", &proto::links::inbox_for("gallery@east", "camera"), "1", "--yes"]).ok();
+    let settled = west.client().wait_settled(&receipt.records, TIMEOUT).unwrap();
     assert_eq!((settled.missing, settled.deleted), (0, 1));
 }
 
@@ -86,7 +86,7 @@ fn senders_hear_that_too_much_waits_in_the_other_cluster() {
         accepted += 1;
         Err(Problem(format!("{accepted} images are accepted")))
     };
-    let sent = west.wait_for("an image is refused", PATIENCE, refused).unwrap();
+    let sent = west.wait_for("an image is refused", TIMEOUT, refused).unwrap();
     sent.fails(9, "too much waits for \"gallery@east\" in its cluster");
     assert!(accepted >= 2);
     assert_eq!(names(&east, accepted).len(), accepted);
@@ -126,10 +126,10 @@ fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
     let stopped = |_: &mut Cluster| {
         let list = listed(&nodes);
         let answers = list["outboxes"].as_array().unwrap().iter().filter_map(|outbox| outbox["answer"].as_str());
-        let is_told = answers.into_iter().any(|answer| answer.contains("helio link reset"));
-        if is_told { Ok(()) } else { Err(Problem(list.to_string())) }
+        let is_reported = answers.into_iter().any(|answer| answer.contains("helio link reset"));
+        if is_reported { Ok(()) } else { Err(Problem(list.to_string())) }
     };
-    west.wait_for("the list names the remedy", PATIENCE, stopped).unwrap();
+    west.wait_for("the list names the remedy", TIMEOUT, stopped).unwrap();
     helio_words(&nodes, &format!("link reset east {}", link_words(&east))).ok();
     assert_eq!(names(&east, 1), ["later.png"]);
 }
@@ -152,20 +152,20 @@ fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
     helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
     let mut work = east.client_command(HELIO);
     work.args(["work", "gallery", "--follow", "--result-to", "gallery@west", "--", "cat"]);
-    let _worker = cluster::Process::start(&mut work, &east.folder().join("worker.log")).unwrap();
+    let _worker = cluster::NodeProcess::start(&mut work, &east.folder().join("worker.log")).unwrap();
     assert_eq!(names(&west, 1), ["a.png"]);
 }
 
 #[test]
 fn outbox_survives_a_wrong_address_and_the_removal_of_its_link() {
-    let [west, mut east, stranger] = clusters();
+    let [west, mut east, foreign] = clusters();
     let nodes = &west.address(1).client;
     link(nodes, &east);
     east.stop_all().unwrap();
     let picture = west.folder().join("only.png");
     fs::write(&picture, "a picture").unwrap();
     helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
-    helio_words(nodes, &format!("link add east {}", link_words(&stranger))).fails(3, "reset");
+    helio_words(nodes, &format!("link add east {}", link_words(&foreign))).fails(3, "reset");
     helio(nodes, &["link", "forget", "east"]).ok();
     assert!(helio(nodes, &["link", "remove", "east"]).ok().stdout.contains("1 image still to be sent"));
     east.start_all().unwrap();

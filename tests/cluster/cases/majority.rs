@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::setup::{PATIENCE, helio, register, three_nodes};
+use crate::setup::{TIMEOUT, helio, register, three_nodes};
 
 #[test]
 fn nothing_is_accepted_until_there_is_a_majority_again() {
@@ -12,7 +12,7 @@ fn nothing_is_accepted_until_there_is_a_majority_again() {
     let path = cluster.folder().join("cat.png");
     fs::write(&path, [3u8; 20_000]).unwrap();
     let path = path.to_str().unwrap().to_owned();
-    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
     let follower = cluster.running().into_iter().find(|&number| number != leader).unwrap();
     cluster.kill(leader).unwrap();
     cluster.kill(follower).unwrap();
@@ -35,7 +35,7 @@ fn nothing_is_accepted_until_there_is_a_majority_again() {
 #[test]
 fn leader_that_is_asked_to_end_hands_leadership_over_first() {
     let mut cluster = three_nodes();
-    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
     assert!(cluster.stop(leader).unwrap().success());
     let log = fs::read_to_string(cluster.log_path(leader)).unwrap();
     assert!(log.contains("handing leadership over") && log.contains("it ends"), "{log}");

@@ -3,10 +3,10 @@
 use std::fs;
 
 use client::{Image, Options, Routing};
-use cluster::{Cluster, Problem, Process, Setup, node_arguments};
+use cluster::{Cluster, NodeProcess, Problem, Setup, node_arguments};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, helio, one_node, shaped, three_nodes_with};
+use crate::setup::{HELIO, TIMEOUT, helio, one_node, shaped, three_nodes_with};
 
 fn status(nodes: &str) -> Value {
     serde_json::from_str(&helio(nodes, &["status", "--json"]).ok().stdout).unwrap()
@@ -43,7 +43,7 @@ fn images_of_a_lost_node_get_new_copies_and_survive_the_next_loss() {
     wait(&mut cluster, "node 3 to be up", &|status| status["nodes"][2]["up"] == true);
     cluster.kill(1).unwrap();
     for (name, count) in [("gallery", 3), ("archive", 3), ("attic", 2)] {
-        let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), name, count, PATIENCE).unwrap();
+        let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), name, count, TIMEOUT).unwrap();
         assert_eq!(received.len(), count);
     }
 }
@@ -66,7 +66,7 @@ fn settings_change_while_the_cluster_runs() {
 }
 
 /// Starts a spare node that is to join the cluster of node 1. It has flags in place of a configuration, and any ports.
-fn join(cluster: &Cluster, number: u64) -> Process {
+fn join(cluster: &Cluster, number: u64) -> NodeProcess {
     let mut command = cluster::command(HELIO);
     command.args(node_arguments(number, cluster.cores(number), cluster.data_path(number))).arg("--exit-with-parent");
     command.args(["--join", &cluster.address(1).client, "--client", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
@@ -77,7 +77,7 @@ fn join(cluster: &Cluster, number: u64) -> Process {
     if let Some(key) = cluster.key_file(&format!("node-{number}.pem")) {
         command.arg("--key").arg(key);
     }
-    Process::start(&mut command, &cluster.log_path(number)).unwrap()
+    NodeProcess::start(&mut command, &cluster.log_path(number)).unwrap()
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
                 members.filter(|node| node["up"] == true).map(|node| node["node"].as_u64().unwrap()).collect();
             if found == up { Ok(()) } else { Err(Problem(status.to_string())) }
         };
-        cluster.wait_for("the nodes", PATIENCE, look).unwrap();
+        cluster.wait_for("the nodes", TIMEOUT, look).unwrap();
     };
     let picture = cluster.folder().join("a.png");
     fs::write(&picture, vec![7; 300_000]).unwrap();
@@ -135,7 +135,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     let _third = join(&cluster, 3);
     wait(&mut cluster, &[1, 2, 3]);
     for name in &names {
-        assert_eq!(cluster::receive(cluster.options(Routing::Any, PATIENCE), name, 2, PATIENCE).unwrap().len(), 2);
+        assert_eq!(cluster::receive(cluster.options(Routing::Any, TIMEOUT), name, 2, TIMEOUT).unwrap().len(), 2);
     }
 }
 
@@ -154,7 +154,7 @@ fn new_node_reaches_every_voter_of_a_cluster_of_three() {
             let found = status["nodes"].as_array().unwrap().iter().filter(|node| is_whole(node)).count();
             if found as u64 == node { Ok(()) } else { Err(Problem(status.to_string())) }
         };
-        cluster.wait_for("the new node", PATIENCE, look).unwrap();
+        cluster.wait_for("the new node", TIMEOUT, look).unwrap();
     }
 }
 
@@ -181,7 +181,7 @@ fn node_with_weight_0_serves_nobody_and_stores_nothing_new() {
     }
     assert_eq!(status(&nodes)["nodes"][1]["images"], 0);
     for name in &names {
-        assert_eq!(cluster::receive(cluster.options(Routing::Any, PATIENCE), name, 3, PATIENCE).unwrap().len(), 3);
+        assert_eq!(cluster::receive(cluster.options(Routing::Any, TIMEOUT), name, 3, TIMEOUT).unwrap().len(), 3);
     }
 }
 
@@ -192,7 +192,7 @@ fn wait(cluster: &mut Cluster, nodes: &str, what: &str, is_so: impl Fn(&Value) -
         let status: Value = serde_json::from_str(&run.stdout).unwrap_or_default();
         if run.code == 0 && is_so(&status) { Ok(()) } else { Err(Problem(format!("{status} {}", run.stderr))) }
     };
-    cluster.wait_for(what, PATIENCE, look).unwrap();
+    cluster.wait_for(what, TIMEOUT, look).unwrap();
 }
 
 fn voters(status: &Value) -> Vec<u64> {
@@ -238,9 +238,9 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
     for name in names {
         let options = Options {
             nodes: others.split(',').map(str::to_owned).collect(),
-            ..cluster.options(Routing::Home, PATIENCE)
+            ..cluster.options(Routing::Home, TIMEOUT)
         };
-        assert_eq!(cluster::receive(options, name, 4, PATIENCE).unwrap().len(), 4);
+        assert_eq!(cluster::receive(options, name, 4, TIMEOUT).unwrap().len(), 4);
     }
 }
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use cluster::address::{free_ports, own_address};
 use cluster::wait::soon;
-use cluster::{Cluster, Process, Setup, node_arguments};
+use cluster::{Cluster, NodeProcess, Setup, node_arguments};
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio, run, shape, shaped};
+use crate::setup::{HELIO, Ran, TIMEOUT, helio, run, shape, shaped};
 
 /// A command for a small node at free ports, with its client address. As in a first trial, it has no key and one drive.
 fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
@@ -28,11 +28,11 @@ fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
 fn serves((mut command, client): (Command, String), folder: &Path) -> String {
     let log = folder.join("log");
     let _ = fs::remove_file(&log);
-    let mut process = Process::start(command.arg("--exit-with-parent"), &log).unwrap();
+    let mut process = NodeProcess::start(command.arg("--exit-with-parent"), &log).unwrap();
     let is_over = soon(|| helio(&client, &["status"]).code == 0 || process.ended().unwrap().is_some());
     assert!(is_over && process.ended().unwrap().is_none(), "{}", fs::read_to_string(&log).unwrap());
     process.terminate().unwrap();
-    assert!(process.wait(PATIENCE).unwrap().unwrap().success());
+    assert!(process.wait(TIMEOUT).unwrap().unwrap().success());
     cluster::discards::check(&log).unwrap();
     fs::read_to_string(&log).unwrap()
 }
@@ -82,7 +82,7 @@ fn a_node_that_formed_a_cluster_of_its_own_is_named_in_both_logs() {
     let config = fs::read_to_string(cluster.config_path(1)).unwrap();
     fs::write(cluster.config_path(1), config.split("[[members]]").next().unwrap()).unwrap();
     cluster.start_node(1).unwrap();
-    cluster.wait_for("node 1 is alone", PATIENCE, |cluster| cluster.status(1)).unwrap();
+    cluster.wait_for("node 1 is alone", TIMEOUT, |cluster| cluster.status(1)).unwrap();
     cluster.start_node(2).unwrap();
     for number in [1, 2] {
         let part = "of which n2 is not a member. If n1 formed it by mistake, stop n1, delete its data directory";
@@ -117,7 +117,7 @@ fn an_unreachable_node_is_reported_at_once_and_tried_again() {
     BufReader::new(child.stderr.take().unwrap()).read_line(&mut line).unwrap();
     assert!(since.elapsed() < Duration::from_secs(5), "{:?}", since.elapsed());
     assert!(line.contains(&client) && line.contains("refused") && line.contains("trying again for "), "{line}");
-    let _node = Process::start(command.arg("--exit-with-parent"), &folder.path().join("log")).unwrap();
+    let _node = NodeProcess::start(command.arg("--exit-with-parent"), &folder.path().join("log")).unwrap();
     assert!(child.wait().unwrap().success());
 }
 

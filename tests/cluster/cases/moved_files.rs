@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use self::power::{Disk, Survivor};
-use self::site::{Answer, RECORD, Site, Step, Times};
+use self::site::{Answer, Fixture, RECORD, Step, Times};
 use crate::setup::HELIO;
 
 /// The receiver may have removed it first.
@@ -19,17 +19,17 @@ fn remove(file: &Path) {
 }
 
 /// Kills a receiver at that step, and moves each file away as soon as it appears.
-fn kill(site: &Site, at: usize) -> usize {
-    site.receive_in_steps(HELIO, |step| {
-        site.move_away();
+fn kill(fixture: &Fixture, at: usize) -> usize {
+    fixture.receive_in_steps(HELIO, |step| {
+        fixture.move_away();
         step.kill_at(at)
     })
 }
 
 /// Kills a receiver when it has recorded its drafts and renamed one.
-fn kill_after_a_rename(site: &Site) -> usize {
+fn kill_after_a_rename(fixture: &Fixture) -> usize {
     let mut has_renamed = false;
-    let steps = site.receive_in_steps(HELIO, |step| {
+    let steps = fixture.receive_in_steps(HELIO, |step| {
         let answer = if has_renamed { Answer::Kill } else { Answer::Go };
         has_renamed |= step.call == "renameat2";
         answer
@@ -39,14 +39,14 @@ fn kill_after_a_rename(site: &Site) -> usize {
 }
 
 /// Runs a receiver until `ask` kills it, and cuts the power then.
-fn cut_power(site: &Site, disk: Disk, survivor: Survivor, ask: impl FnMut(&Step) -> Answer) -> usize {
-    let (disk, steps) = follow(site, disk, ask);
+fn cut_power(fixture: &Fixture, disk: Disk, survivor: Survivor, ask: impl FnMut(&Step) -> Answer) -> usize {
+    let (disk, steps) = follow(fixture, disk, ask);
     disk.cut(survivor);
     steps
 }
 
-fn follow(site: &Site, mut disk: Disk, mut ask: impl FnMut(&Step) -> Answer) -> (Disk, usize) {
-    let steps = site.receive_in_steps(HELIO, |step| {
+fn follow(fixture: &Fixture, mut disk: Disk, mut ask: impl FnMut(&Step) -> Answer) -> (Disk, usize) {
+    let steps = fixture.receive_in_steps(HELIO, |step| {
         let answer = ask(step);
         if answer == Answer::Go {
             disk.on_step(step);
@@ -58,57 +58,59 @@ fn follow(site: &Site, mut disk: Disk, mut ask: impl FnMut(&Step) -> Answer) -> 
 
 #[test]
 fn receiver_that_is_killed_at_each_step_delivers_each_image_once() {
-    let site = Site::new("", "");
-    site.at_each_step(Times::Once, |at| kill(&site, at));
+    let fixture = Fixture::new("", "");
+    fixture.at_each_step(Times::Once, |at| kill(&fixture, at));
 }
 
 #[test]
 fn sealed_images_with_sidecars_come_once_although_their_folders_are_moved_away() {
-    let site = Site::new("--seal", "--layout {sender}/{path} --sidecar json");
-    site.at_each_step(Times::Once, |at| kill(&site, at));
+    let fixture = Fixture::new("--seal", "--layout {sender}/{path} --sidecar json");
+    fixture.at_each_step(Times::Once, |at| kill(&fixture, at));
 }
 
 #[test]
 fn second_kill_at_each_step_of_the_recovery_repeats_nothing() {
-    let site = Site::new("", "");
-    site.at_each_step(Times::Once, |at| {
-        kill_after_a_rename(&site);
-        kill(&site, at)
+    let fixture = Fixture::new("", "");
+    fixture.at_each_step(Times::Once, |at| {
+        kill_after_a_rename(&fixture);
+        kill(&fixture, at)
     });
 }
 
 #[test]
 fn folder_of_a_pool_does_not_get_a_moved_image_again() {
-    let site = Site::new("--pool --lease 1s --retry-after 10ms", "");
-    site.round(0, Times::Once, || kill_after_a_rename(&site));
+    let fixture = Fixture::new("--pool --lease 1s --retry-after 10ms", "");
+    fixture.round(0, Times::Once, || kill_after_a_rename(&fixture));
 }
 
 #[test]
 fn power_cut_at_each_step_loses_and_repeats_nothing() {
-    let site = Site::new("", "");
+    let fixture = Fixture::new("", "");
     for survivor in [Survivor::Record, Survivor::Names] {
-        site.at_each_step(Times::Once, |at| cut_power(&site, Disk::new(&site.out), survivor, |step| step.kill_at(at)));
+        fixture.at_each_step(Times::Once, |at| {
+            cut_power(&fixture, Disk::new(&fixture.out), survivor, |step| step.kill_at(at))
+        });
     }
 }
 
 #[test]
 fn power_cut_while_a_start_removes_drafts_loses_nothing() {
-    let site = Site::new("", "");
-    site.at_each_step(Times::Once, |at| {
+    let fixture = Fixture::new("", "");
+    fixture.at_each_step(Times::Once, |at| {
         let first_rename = |step: &Step| if step.call == "renameat2" { Answer::Kill } else { Answer::Go };
-        let (disk, _) = follow(&site, Disk::new(&site.out), first_rename);
-        cut_power(&site, disk, Survivor::Names, |step| step.kill_at(at))
+        let (disk, _) = follow(&fixture, Disk::new(&fixture.out), first_rename);
+        cut_power(&fixture, disk, Survivor::Names, |step| step.kill_at(at))
     });
 }
 
 #[test]
 fn failed_step_and_a_power_cut_after_its_cleanup_lose_nothing() {
-    let site = Site::new("", "");
+    let fixture = Fixture::new("", "");
     // A full Btrfs refuses even to overwrite the record.
     for stays_full in [false, true] {
-        site.at_each_step(Times::AtLeastOnce, |at| {
+        fixture.at_each_step(Times::AtLeastOnce, |at| {
             let mut is_cleaning = false;
-            cut_power(&site, Disk::new(&site.out), Survivor::Names, |step| {
+            cut_power(&fixture, Disk::new(&fixture.out), Survivor::Names, |step| {
                 if step.number == at || step.number > at && stays_full && step.file.ends_with(RECORD) {
                     return Answer::Fail;
                 }
@@ -122,12 +124,12 @@ fn failed_step_and_a_power_cut_after_its_cleanup_lose_nothing() {
 
 #[test]
 fn failed_rename_loses_and_repeats_nothing() {
-    let site = Site::new("", "");
+    let fixture = Fixture::new("", "");
     for failing in 0..3 {
-        site.round(failing, Times::Once, || {
+        fixture.round(failing, Times::Once, || {
             let mut renames = 0;
-            let steps = site.receive_in_steps(HELIO, |step| {
-                site.move_away();
+            let steps = fixture.receive_in_steps(HELIO, |step| {
+                fixture.move_away();
                 renames += usize::from(step.call == "renameat2");
                 if step.call == "renameat2" && renames > failing { Answer::Fail } else { Answer::Go }
             });
@@ -139,14 +141,14 @@ fn failed_rename_loses_and_repeats_nothing() {
 
 #[test]
 fn rm_of_the_partial_files_loses_nothing() {
-    let site = Site::new("", "");
+    let fixture = Fixture::new("", "");
     // The shell's order: one file before each step, until the receiver and `rm` are killed.
-    site.at_each_step(Times::AtLeastOnce, |at| {
+    fixture.at_each_step(Times::AtLeastOnce, |at| {
         let mut listed = Vec::new();
-        site.receive_in_steps(HELIO, |step| {
-            site.move_away();
+        fixture.receive_in_steps(HELIO, |step| {
+            fixture.move_away();
             if step.number == at {
-                listed = site.partials();
+                listed = fixture.partials();
             }
             listed.get(step.number.wrapping_sub(at)).inspect(|file| remove(file));
             if step.number < at + 2 { Answer::GoOrGiveUp } else { Answer::Kill }
@@ -156,23 +158,23 @@ fn rm_of_the_partial_files_loses_nothing() {
 
 #[test]
 fn sweep_that_takes_only_the_drafts_loses_and_repeats_nothing() {
-    let site = Site::new("", "");
-    site.at_each_step(Times::Once, |at| {
-        let steps = kill(&site, at);
-        site.partials().iter().filter(|file| file.is_file()).for_each(|file| remove(file));
+    let fixture = Fixture::new("", "");
+    fixture.at_each_step(Times::Once, |at| {
+        let steps = kill(&fixture, at);
+        fixture.partials().iter().filter(|file| file.is_file()).for_each(|file| remove(file));
         steps
     });
 }
 
 #[test]
 fn sweep_beside_a_running_receiver_loses_nothing() {
-    let site = Site::new("", "");
-    site.at_each_step(Times::AtLeastOnce, |at| {
-        site.receive_in_steps(HELIO, |step| {
+    let fixture = Fixture::new("", "");
+    fixture.at_each_step(Times::AtLeastOnce, |at| {
+        fixture.receive_in_steps(HELIO, |step| {
             if step.number != at {
                 return Answer::Go;
             }
-            site.partials().iter().for_each(|file| remove(file));
+            fixture.partials().iter().for_each(|file| remove(file));
             Answer::GoOrGiveUp
         })
     });
@@ -180,24 +182,24 @@ fn sweep_beside_a_running_receiver_loses_nothing() {
 
 #[test]
 fn release_in_between_loses_nothing() {
-    let site = Site::new("", "");
+    let fixture = Fixture::new("", "");
     let released = std::env::var("HELIO_RELEASED").unwrap_or_else(|_| HELIO.to_owned());
     // It continues whatever this version left, and repeats nothing if the files stay.
-    site.at_each_step(Times::Once, |at| {
-        let steps = site.receive_in_steps(HELIO, |step| step.kill_at(at));
-        site.receive_in_steps(&released, |_| Answer::Go);
+    fixture.at_each_step(Times::Once, |at| {
+        let steps = fixture.receive_in_steps(HELIO, |step| step.kill_at(at));
+        fixture.receive_in_steps(&released, |_| Answer::Go);
         steps
     });
     // It is killed itself.
-    site.at_each_step(Times::AtLeastOnce, |at| {
-        kill_after_a_rename(&site);
-        site.move_away();
-        site.receive_in_steps(&released, |step| step.kill_at(at))
+    fixture.at_each_step(Times::AtLeastOnce, |at| {
+        kill_after_a_rename(&fixture);
+        fixture.move_away();
+        fixture.receive_in_steps(&released, |step| step.kill_at(at))
     });
     // This version continues whatever it left.
-    site.at_each_step(Times::Once, |at| {
-        let steps = site.receive_in_steps(&released, |step| step.kill_at(at));
-        site.receive_in_steps(HELIO, |_| Answer::Go);
+    fixture.at_each_step(Times::Once, |at| {
+        let steps = fixture.receive_in_steps(&released, |step| step.kill_at(at));
+        fixture.receive_in_steps(HELIO, |_| Answer::Go);
         steps
     });
 }

@@ -12,7 +12,7 @@ use cluster::files::change_byte;
 use cluster::{Cluster, Ledger, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, Ran, hand_over, register, run, send, settle, shaped};
+use crate::setup::{HELIO, Ran, TIMEOUT, hand_over, register, run, send, settle, shaped};
 
 const GUIDE: &str = include_str!("../../../docs/inspecting.md");
 /// Enough for every core to have one.
@@ -38,7 +38,7 @@ impl OldNode {
                 let length = if inbox == "gallery" { 2_200_000 } else { 30_000 };
                 send(&sender, &mut ledger, &format!("{inbox}-{round}.png"), &[inbox], length);
             }
-            cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 1000, PATIENCE).unwrap();
+            cluster::probes::commit(&cluster.options(Routing::Any, TIMEOUT), 1000, TIMEOUT).unwrap();
         }
         let image = send(&sender, &mut ledger, "cat.png", &["gallery"], 5000).image.to_string();
         drop(sender);

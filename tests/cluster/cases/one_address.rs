@@ -8,13 +8,13 @@ use std::{fs, iter, thread};
 
 use client::{Inbox, KeySource, Options, Routing, Sender};
 use cluster::address::{free_ports, own_address};
-use cluster::{Cluster, Ledger, Process, Setup};
-use proto::client::{ClientRequest, Target};
+use cluster::{Cluster, Ledger, NodeProcess, Setup};
+use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};
 use proto::limits::PROTOCOL_VERSION_MIN;
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, helio_words, link_words, register, send, shaped};
+use crate::setup::{HELIO, TIMEOUT, cluster, helio, helio_words, link_words, register, send, shaped};
 
 /// Passes each connection to the next of its targets, until it is dropped.
 struct Balancer {
@@ -66,7 +66,7 @@ impl Hidden {
             hole.set_nonblocking(true).unwrap();
             cluster.start_node_with(number, &["--advertise-client", &hole.local_addr().unwrap().to_string()]).unwrap();
         }
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.wait_ready(TIMEOUT).unwrap();
         // A new cluster begins with the addresses in `members`, at which the nodes can be reached.
         let advertised: Vec<String> = holes.iter().map(|hole| hole.local_addr().unwrap().to_string()).collect();
         cluster.until_all("all nodes know the advertised addresses", |status| {
@@ -78,7 +78,7 @@ impl Hidden {
     }
 
     fn options(&self) -> Options {
-        Options { nodes: vec![self.way.address.to_string()], ..self.cluster.options(Routing::Home, PATIENCE) }
+        Options { nodes: vec![self.way.address.to_string()], ..self.cluster.options(Routing::Home, TIMEOUT) }
     }
 
     /// Registers a receiver for each node, with its home there.
@@ -103,7 +103,7 @@ impl Hidden {
         }
         assert_eq!(self.dials(), 1);
         for name in names {
-            ledger.check(name, &cluster::receive(self.options(), name, 3, PATIENCE).unwrap()).unwrap();
+            ledger.check(name, &cluster::receive(self.options(), name, 3, TIMEOUT).unwrap()).unwrap();
         }
         assert!(self.dials() <= names.len());
     }
@@ -111,7 +111,7 @@ impl Hidden {
 
 /// Takes the next image, and returns its name.
 fn take(inbox: &mut Inbox) -> String {
-    let head = inbox.receive(PATIENCE).unwrap().expect("an image").head;
+    let head = inbox.receive(TIMEOUT).unwrap().expect("an image").head;
     inbox.acknowledge(head.seq).unwrap();
     head.name
 }
@@ -126,8 +126,8 @@ fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
 
     // One receiver at a time, whether it is passed on or not.
     let mut passed = Inbox::open(hidden.options(), name).unwrap();
-    let direct = Inbox::open(hidden.cluster.options_of(2, PATIENCE), name).unwrap();
-    let error = passed.receive(PATIENCE).map(drop).unwrap_err().to_string();
+    let direct = Inbox::open(hidden.cluster.options_of(2, TIMEOUT), name).unwrap();
+    let error = passed.receive(TIMEOUT).map(drop).unwrap_err().to_string();
     assert!(error.contains("a newer receiver"), "{error}");
     drop(direct);
 
@@ -139,7 +139,7 @@ fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
     send(&sender, &mut ledger, "away", &[name], 100);
     assert_eq!(take(&mut inbox), "away");
     hidden.cluster.process(2).resume().unwrap();
-    hidden.cluster.wait_ready(PATIENCE).unwrap();
+    hidden.cluster.wait_ready(TIMEOUT).unwrap();
     send(&sender, &mut ledger, "back", &[name], 100);
     assert_eq!(take(&mut inbox), "back");
 }
@@ -156,7 +156,7 @@ fn commands_gateway_and_link_work_through_one_address() {
 
     let start = |arguments: &[&str]| {
         let log = folder.join(format!("{}.log", arguments[0]));
-        Process::start(cluster::command_at(HELIO, &way).args(arguments), &log).unwrap()
+        NodeProcess::start(cluster::command_at(HELIO, &way).args(arguments), &log).unwrap()
     };
     let _inbox = start(&["inbox", name, "--follow", "--out", out.to_str().unwrap()]);
     helio(&way, &["send", picture, "--to", name, "--wait", "received"]).ok();
@@ -166,7 +166,7 @@ fn commands_gateway_and_link_work_through_one_address() {
     let _gateway = start(&["gateway", "--http", &http.to_string()]);
     hidden.cluster.authorize(http).unwrap();
     let mut west = cluster();
-    west.wait_for("the gateway listens", PATIENCE, |_| cluster::http::ask(http, "GET /livez", &[], b"")).unwrap();
+    west.wait_for("the gateway listens", TIMEOUT, |_| cluster::http::ask(http, "GET /livez", &[], b"")).unwrap();
     let ask = |line: &str, body: &[u8]| cluster::http::ask(http, line, &[], body).unwrap();
     assert_eq!(ask("GET /readyz", b"").status, 200);
     assert!(ask("PUT /v1/inboxes/web", b"").status < 300);
@@ -183,7 +183,7 @@ fn commands_gateway_and_link_work_through_one_address() {
         let count = files.filter(|file| !file.starts_with('.') && file.ends_with("a.png")).count();
         if count == 2 { Ok(()) } else { Err(cluster::Problem(format!("{count} pictures"))) }
     };
-    west.wait_for("the picture has crossed the link", PATIENCE, arrived).unwrap();
+    west.wait_for("the picture has crossed the link", TIMEOUT, arrived).unwrap();
 }
 
 #[test]
@@ -194,22 +194,22 @@ fn client_behind_a_balancer_keeps_exactly_the_rights_of_its_key() {
 
     let file = hidden.cluster.client_key(&names[1], &[]).unwrap().unwrap();
     // Node 1 is the home of neither name.
-    let options = Options { key: Some(KeySource::File(file)), ..hidden.cluster.options_of(1, PATIENCE) };
+    let options = Options { key: Some(KeySource::File(file)), ..hidden.cluster.options_of(1, TIMEOUT) };
     let error = Inbox::open(options.clone(), &names[2]).map(drop).unwrap_err().to_string();
     assert!(error.contains("may not receive"), "{error}");
     let mut inbox = Inbox::open(options, &names[1]).unwrap();
     helio(&hidden.cluster.address(1).client, &["keys", "revoke", &names[1]]).ok();
-    let error = inbox.receive(PATIENCE).map(drop).unwrap_err().to_string();
+    let error = inbox.receive(TIMEOUT).map(drop).unwrap_err().to_string();
     assert!(error.contains("revoked"), "{error}");
 
     // Only a node can vouch for an administrator.
     let credentials = [&b"pass"[..], &2u64.to_le_bytes(), &[2], &[0; 32]].concat();
     let (version_min, version_max, cluster) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MIN, ClusterId::UNKNOWN);
-    let hello = ClientRequest::Hello { version_min, version_max, cluster, target: Target::Any, credentials };
+    let hello = ClientRequest::Hello { version_min, version_max, cluster, target: CoreSelector::Any, credentials };
     let mut bytes = Vec::new();
     encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);
     let mut stream = TcpStream::connect(&hidden.cluster.address(1).peer).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(&bytes).unwrap();
     assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the connection is closed without an answer");
 }

@@ -6,16 +6,16 @@ use client::shell::worker::{Outcome, Output};
 use client::{Client, Description, Details, Ending, Image, RouteRule, Sender, Worker};
 use proto::ids::InboxSeq;
 
-use crate::handlers::Ground;
-use crate::setup::PATIENCE;
+use crate::handlers::Fixture;
+use crate::setup::TIMEOUT;
 
-const PICTURE: &[u8] = b"raw picture";
+const IMAGE: &[u8] = b"raw picture";
 
-impl Ground {
+impl Fixture {
     fn shoot(&self, to: &str) {
         let details = Details::default().with_path("day/cat.raw").unwrap().with_modified_ns(7);
         let details = details.with_content_type("image/x-raw").unwrap().with_label("line", "3").unwrap();
-        let image = Image::from_bytes(PICTURE.to_vec(), "").description(Description::new("", details).unwrap());
+        let image = Image::from_bytes(IMAGE.to_vec(), "").description(Description::new("", details).unwrap());
         Sender::connect(self.options(), "camera").unwrap().send(image.to([to])).unwrap();
     }
 
@@ -44,40 +44,40 @@ impl Ground {
     }
 
     fn first_bytes(&self, name: &str) -> Vec<u8> {
-        client::Inbox::open(self.options(), name).unwrap().receive(PATIENCE).unwrap().unwrap().bytes
+        client::Inbox::open(self.options(), name).unwrap().receive(TIMEOUT).unwrap().unwrap().bytes
     }
 }
 
 #[test]
 fn origin_time_and_labels_last_through_a_chain_of_pools() {
-    let ground = Ground::new();
-    ground.helio("register crop --pool --attempts 1", &[]);
-    ground.helio("register count --pool --attempts 1", &[]);
-    ground.route("next", "crop");
-    ground.shoot("detect");
+    let fixture = Fixture::new();
+    fixture.helio("register crop --pool --attempts 1", &[]);
+    fixture.helio("register count --pool --attempts 1", &[]);
+    fixture.route("next", "crop");
+    fixture.shoot("detect");
     let script = r#"echo spoilt >{}; echo '{"line": 4, "box": {"x": 0.5}, "@type": "image/x-cat"}'"#;
-    ground.drain("detect --pass-on --result-to next --label model=v2", script);
-    assert_eq!(ground.listed("crop"), ["day/cat.raw camera 7 image/x-cat box.x=0.5 line=4 model=v2"]);
+    fixture.drain("detect --pass-on --result-to next --label model=v2", script);
+    assert_eq!(fixture.listed("crop"), ["day/cat.raw camera 7 image/x-cat box.x=0.5 line=4 model=v2"]);
 
     let script = r#"cat; echo "model=$HELIO_IMAGE_ORIGIN" >$HELIO_RESULT_LABELS; cd $HELIO_OUTPUTS
         cp {} a; echo GIF89a >b.png; printf 'line=5\r\n@name=ear.png' >b.png.labels"#;
-    ground.drain("crop --result-to count --outputs-to review --result-name {stem}.json", script);
-    assert_eq!(ground.listed("count"), ["day/cat.json camera 7 application/json box.x=0.5 line=4 model=camera"]);
+    fixture.drain("crop --result-to count --outputs-to review --result-name {stem}.json", script);
+    assert_eq!(fixture.listed("count"), ["day/cat.json camera 7 application/json box.x=0.5 line=4 model=camera"]);
 
-    let mut worker = ground.worker("count", "review");
+    let mut worker = fixture.worker("count", "review");
     worker.run_until_idle(Duration::from_millis(100), |_, _| Ok(Some(b"1".to_vec()))).unwrap();
     let expected = [
         "day/a camera 7 box.x=0.5 line=4 model=v2 output=1 output_of=crop",
         "day/ear.png camera 7 image/gif box.x=0.5 line=5 model=v2 output=2 output_of=crop",
         "day/cat.json camera 7 box.x=0.5 line=4 model=camera",
     ];
-    assert_eq!(ground.listed("review"), expected);
-    assert_eq!(ground.first_bytes("review"), PICTURE);
+    assert_eq!(fixture.listed("review"), expected);
+    assert_eq!(fixture.first_bytes("review"), IMAGE);
 }
 
 #[test]
 fn image_stays_unless_all_that_its_command_made_is_accepted() {
-    let ground = Ground::new();
+    let fixture = Fixture::new();
     let pass = "--pass-on --result-to review";
     let cases = [
         (pass, "echo loading", "line 1 has no '='"),
@@ -88,59 +88,59 @@ fn image_stays_unless_all_that_its_command_made_is_accepted() {
         ("--jobs 1", "cp {} $HELIO_OUTPUTS", "needs --result-to"),
     ];
     for (flags, script, reason) in cases {
-        ground.shoot("detect");
-        let said = ground.drain(&format!("detect {flags}"), script);
+        fixture.shoot("detect");
+        let said = fixture.drain(&format!("detect {flags}"), script);
         assert!(said.contains(reason), "{said}");
     }
-    let mut worker = ground.worker("detect", "review");
+    let mut worker = fixture.worker("detect", "review");
     for receiver in ["nobody", "no name"] {
-        ground.shoot("detect");
-        let job = worker.take(PATIENCE).unwrap().unwrap();
+        fixture.shoot("detect");
+        let job = worker.take(TIMEOUT).unwrap().unwrap();
         let ending = worker.finish(&job, Outcome::pass_on().output(Output::new(vec![1]).to([receiver])));
         assert!(matches!(ending, Ok(Ending::Fault(_))), "{ending:?}");
     }
-    assert_eq!(ground.waiting("detect"), cases.len() as u64 + 2);
-    assert_eq!(ground.waiting("review"), 0);
+    assert_eq!(fixture.waiting("detect"), cases.len() as u64 + 2);
+    assert_eq!(fixture.waiting("review"), 0);
 }
 
 #[test]
 fn outputs_that_come_back_to_their_pool_get_none_of_their_own() {
-    let ground = Ground::new();
-    ground.helio("register other --pool", &[]);
-    ground.route("line", "detect");
-    let refusal = Worker::open(ground.options(), "line").unwrap_err().to_string();
+    let fixture = Fixture::new();
+    fixture.helio("register other --pool", &[]);
+    fixture.route("line", "detect");
+    let refusal = Worker::open(fixture.options(), "line").unwrap_err().to_string();
     assert!(refusal.contains("is a route"), "{refusal}");
-    ground.shoot("line");
-    let crop = || ground.drain("detect --outputs-to line,other", "cp {} $HELIO_OUTPUTS");
+    fixture.shoot("line");
+    let crop = || fixture.drain("detect --outputs-to line,other", "cp {} $HELIO_OUTPUTS");
     assert!(crop().contains("would never end"));
-    ground.drain("other --result-to line", "cat");
+    fixture.drain("other --result-to line", "cat");
     assert!(crop().contains("would never end"));
-    assert_eq!([ground.waiting("detect"), ground.waiting("other")], [2, 0]);
+    assert_eq!([fixture.waiting("detect"), fixture.waiting("other")], [2, 0]);
 }
 
 #[test]
 fn sealed_picture_and_its_details_come_out_only_on_request() {
-    let ground = Ground::new();
+    let fixture = Fixture::new();
     for pool in ["first", "second"] {
-        ground.helio(&format!("register {pool} --pool --attempts 1 --seal --seal-key {pool}.key"), &[]);
+        fixture.helio(&format!("register {pool} --pool --attempts 1 --seal --seal-key {pool}.key"), &[]);
     }
-    ground.shoot("detect");
-    ground.drain("detect --pass-on --result-to first", "echo a=1");
-    ground.drain("first --seal-key first.key --pass-on --result-to second", "echo b=2");
-    assert_eq!(ground.listed("second"), [seal::OUTER_NAME]);
+    fixture.shoot("detect");
+    fixture.drain("detect --pass-on --result-to first", "echo a=1");
+    fixture.drain("first --seal-key first.key --pass-on --result-to second", "echo b=2");
+    assert_eq!(fixture.listed("second"), [seal::OUTER_NAME]);
 
     let words = "second --seal-key second.key --pass-on --result-to review";
-    assert!(ground.drain(words, "true").contains("only to sealed inboxes"));
-    assert_eq!(ground.waiting("review"), 0);
-    ground.helio("retry second --all", &[]);
-    ground.drain(&format!("{words} --reveal-details"), "true");
-    assert_eq!(ground.listed("review"), ["day/cat.raw camera 7 image/x-raw a=1 b=2 line=3"]);
-    assert_eq!(ground.first_bytes("review"), PICTURE);
+    assert!(fixture.drain(words, "true").contains("only to sealed inboxes"));
+    assert_eq!(fixture.waiting("review"), 0);
+    fixture.helio("retry second --all", &[]);
+    fixture.drain(&format!("{words} --reveal-details"), "true");
+    assert_eq!(fixture.listed("review"), ["day/cat.raw camera 7 image/x-raw a=1 b=2 line=3"]);
+    assert_eq!(fixture.first_bytes("review"), IMAGE);
 
-    ground.shoot("first");
+    fixture.shoot("first");
     let words = "first --seal-key first.key --result-to detect --result-name {stem}.txt --label c=3";
-    ground.drain(words, "echo 1 | tee $HELIO_OUTPUTS/a");
-    assert_eq!(ground.listed("detect"), ["a camera c=3 output=1 output_of=first", "result.txt camera text/plain c=3"]);
+    fixture.drain(words, "echo 1 | tee $HELIO_OUTPUTS/a");
+    assert_eq!(fixture.listed("detect"), ["a camera c=3 output=1 output_of=first", "result.txt camera text/plain c=3"]);
 }
 
 #[test]
@@ -152,37 +152,37 @@ fn second_attempt_loses_no_output_whatever_their_order_or_names() {
         ("a=blank", "a=blank b=blank", "blank blank"),
         ("b=blank", "a=blank b=blank", "blank blank blank"),
     ] {
-        let ground = Ground::new();
-        ground.helio("register done", &[]);
-        ground.helio("route add line --label never=set --to done", &[]);
-        ground.shoot("detect");
+        let fixture = Fixture::new();
+        fixture.helio("register done", &[]);
+        fixture.helio("route add line --label never=set --to done", &[]);
+        fixture.shoot("detect");
         for (crops, result_to) in [(first, "line"), (second, "done")] {
             let script = format!("for crop in {crops}; do printf ${{crop#*=}} >$HELIO_OUTPUTS/${{crop%=*}}; done");
-            ground.drain(&format!("detect --pass-on --result-to {result_to} --outputs-to review"), &script);
-            ground.helio("retry detect --all", &[]);
+            fixture.drain(&format!("detect --pass-on --result-to {result_to} --outputs-to review"), &script);
+            fixture.helio("retry detect --all", &[]);
         }
-        let count = ground.waiting("review");
-        let mut inbox = client::Inbox::open(ground.options(), "review").unwrap();
-        let crops = (0..count).map(|_| String::from_utf8(inbox.receive(PATIENCE).unwrap().unwrap().bytes).unwrap());
+        let count = fixture.waiting("review");
+        let mut inbox = client::Inbox::open(fixture.options(), "review").unwrap();
+        let crops = (0..count).map(|_| String::from_utf8(inbox.receive(TIMEOUT).unwrap().unwrap().bytes).unwrap());
         assert_eq!(Vec::from_iter(crops).join(" "), expected, "{first}, then {second}");
-        assert_eq!([ground.waiting("detect"), ground.waiting("done")], [0, 1]);
+        assert_eq!([fixture.waiting("detect"), fixture.waiting("done")], [0, 1]);
     }
 }
 
 #[test]
 fn second_attempt_loses_no_sealed_output() {
-    let ground = Ground::new();
-    ground.helio("register vault --seal --seal-key vault.key", &[]);
+    let fixture = Fixture::new();
+    fixture.helio("register vault --seal --seal-key vault.key", &[]);
     // The first route waits until the new cluster has enabled protocol 14.
-    ground.route("line", "review");
-    ground.shoot("detect");
+    fixture.route("line", "review");
+    fixture.shoot("detect");
     for (bytes, is_done, waiting) in [(2 << 20, false, 20), (1, true, 41)] {
-        let mut worker = ground.worker("detect", "vault");
-        let job = worker.take(PATIENCE).unwrap().unwrap();
+        let mut worker = fixture.worker("detect", "vault");
+        let job = worker.take(TIMEOUT).unwrap().unwrap();
         let outputs = (0..20).map(|number| Output::new(vec![number]));
         let ending = worker.finish(&job, outputs.fold(Outcome::result(vec![0; bytes]), Outcome::output)).unwrap();
         assert_eq!(ending == Ending::Done, is_done, "{ending:?}");
-        assert_eq!(ground.waiting("vault"), waiting);
-        ground.helio("retry detect --all", &[]);
+        assert_eq!(fixture.waiting("vault"), waiting);
+        fixture.helio("retry detect --all", &[]);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::{Options, Routing, Sender};
 use cluster::Ledger;
 
-use crate::setup::{PATIENCE, cluster, hand_over, is_full, receive_and_check, register, settle};
+use crate::setup::{TIMEOUT, cluster, hand_over, is_full, receive_and_check, register, settle};
 
 const PAUSE: Duration = Duration::from_millis(150);
 const RECEIVERS: [&str; 3] = ["gallery", "archive", "press"];
@@ -20,12 +20,12 @@ fn load(options: Options, done: &AtomicBool) -> Ledger {
     let sender = Sender::connect(options, "camera").unwrap();
     while !done.load(Ordering::Acquire) {
         let from = ledger.sent().len();
-        let flying: Vec<_> = (from..from + FLYING)
+        let in_flight: Vec<_> = (from..from + FLYING)
             .map(|image| {
                 hand_over(&sender, &mut ledger, &format!("image-{image}"), &RECEIVERS[image % 3..=image % 3], 9000)
             })
             .collect();
-        for image in flying {
+        for image in in_flight {
             settle(image, &mut ledger).unwrap();
         }
     }
@@ -38,7 +38,7 @@ fn nodes_paused_under_load_neither_hang_nor_lose_images() {
     let mut cluster = cluster();
     register(&cluster, &RECEIVERS);
     let done = Arc::new(AtomicBool::new(false));
-    let options = cluster.options(Routing::Rotate, PATIENCE);
+    let options = cluster.options(Routing::Rotate, TIMEOUT);
     let is_done = done.clone();
     let loader = std::thread::spawn(move || load(options, &is_done));
     for _ in 0..rounds {
@@ -49,7 +49,7 @@ fn nodes_paused_under_load_neither_hang_nor_lose_images() {
             cluster.process(number).resume().unwrap();
         }
     }
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     done.store(true, Ordering::Release);
     let ledger = loader.join().unwrap();
     assert!(ledger.sent().len() >= FLYING, "the load sent nothing");

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use client::Routing;
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Ledger, Process, Setup};
+use cluster::{Cluster, Ledger, NodeProcess, Setup};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, hand_over, helio, register, settle, shaped, start};
+use crate::setup::{HELIO, Ran, TIMEOUT, cluster, hand_over, helio, register, settle, shaped, start};
 
 fn nodes(cluster: &Cluster) -> String {
     cluster.client_addresses().join(",")
@@ -21,11 +21,11 @@ fn inbox(cluster: &Cluster, name: &str, directory: &Path) -> Ran {
 }
 
 /// `helio inbox NAME --follow --out DIRECTORY`, printing into `NAME.out` in the folder of the cluster.
-fn follow(cluster: &Cluster, name: &str, directory: &Path) -> (Process, PathBuf) {
+fn follow(cluster: &Cluster, name: &str, directory: &Path) -> (NodeProcess, PathBuf) {
     let printed = cluster.folder().join(format!("{name}.out"));
     let mut command = cluster.client_command(HELIO);
     command.args(["inbox", name, "--follow", "--out"]).arg(directory);
-    (Process::start(&mut command, &printed).unwrap(), printed)
+    (NodeProcess::start(&mut command, &printed).unwrap(), printed)
 }
 
 /// Sends an image for each number to `receiver`; the number determines its content. All have the same name.
@@ -156,7 +156,7 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
     sent.extend(send(&cluster, "a", 20..22, 5000));
     stored(&mut cluster, &out, sent.len());
     receiver.terminate().unwrap();
-    assert!(receiver.wait(PATIENCE).unwrap().is_some());
+    assert!(receiver.wait(TIMEOUT).unwrap().is_some());
     sent.extend(send(&cluster, "a", 30..32, 5000));
     inbox(&cluster, "a", &out).ok();
     assert!(contents(&out) == sent, "{} of {} images", files(&out).len(), sent.len());
@@ -176,7 +176,7 @@ fn receiver_whose_directory_was_moved_stops_and_mixes_nothing() {
     let for_a = send(&cluster, "a", 10..15, 5_000_000);
     printed(&mut cluster, &log_of_b, 5);
     assert!(contents(&live) == for_b, "{:?}", files(&live));
-    let status = of_a.wait(PATIENCE).unwrap().expect("it stops");
+    let status = of_a.wait(TIMEOUT).unwrap().expect("it stops");
     let said = fs::read_to_string(&log_of_a).unwrap();
     assert!(status.code() == Some(10) && said.contains("L: was moved or removed"), "{status}: {said}");
     of_b.kill().unwrap();
@@ -211,7 +211,7 @@ fn receiver_that_follows_says_that_its_cluster_was_formed_anew() {
     send(&cluster, "a", 0..1, 5000);
     printed(&mut cluster, &log, 1);
     form_anew(&mut cluster);
-    let status = receiver.wait(PATIENCE).unwrap().expect("it ends");
+    let status = receiver.wait(TIMEOUT).unwrap().expect("it ends");
     let said = fs::read_to_string(&log).unwrap();
     assert!(status.code() == Some(3) && said.contains("another cluster"), "{status}: {said}");
 }
@@ -224,10 +224,10 @@ fn receiver_that_is_killed_again_and_again_gets_each_image_once() {
     fs::create_dir(&out).unwrap();
     let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
-    let flying: Vec<_> = (0..400)
+    let in_flight: Vec<_> = (0..400)
         .map(|number| hand_over(&sender, &mut ledger, &format!("{number}"), &["a"], 2000 + number * 300))
         .collect();
-    flying.into_iter().for_each(|flying| drop(settle(flying, &mut ledger).unwrap()));
+    in_flight.into_iter().for_each(|in_flight| drop(settle(in_flight, &mut ledger).unwrap()));
     let sent: BTreeSet<Vec<u8>> = ledger.sent().iter().map(|sent| sent.bytes.to_vec()).collect();
     let mut kills = 0;
     while files(&out).len() < sent.len() {

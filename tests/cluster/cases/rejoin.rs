@@ -6,13 +6,14 @@ use client::Routing;
 use cluster::files::tree;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, send_many, shape, shaped, start, three_nodes};
+use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, send_many, shape, shaped, start, three_nodes};
 
 /// Waits until the node has healed, with this incarnation.
 pub fn wait_whole(cluster: &mut Cluster, number: u64, incarnation: u32) {
-    cluster.wait_ready(PATIENCE).unwrap();
-    cluster
-        .until_status(number, "the node has healed", |status| !status.healing && status.incarnation.0 == incarnation);
+    cluster.wait_ready(TIMEOUT).unwrap();
+    cluster.until_status(number, "the node has healed", |status| {
+        !status.is_repairing_log && status.incarnation.0 == incarnation
+    });
 }
 
 /// All paths in a directory, with the lengths of the files.

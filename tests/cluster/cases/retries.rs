@@ -7,13 +7,13 @@ use client::{Options, Routing};
 use cluster::wait::{eventually, poll};
 use cluster::{Cluster, Setup};
 use proto::checksum::{crc32, crc64};
-use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::setup::{PATIENCE, register, shaped, start, three_nodes};
+use crate::setup::{TIMEOUT, register, shaped, start, three_nodes};
 
 /// The final answer of a node to a `Begin` and its bytes.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,10 +23,10 @@ enum Verdict {
 }
 
 fn connect(cluster: &Cluster, number: u64) -> (Connection, ClusterId) {
-    connect_to(cluster, number, &Target::Any)
+    connect_to(cluster, number, &CoreSelector::Any)
 }
 
-fn connect_to(cluster: &Cluster, number: u64, target: &Target) -> (Connection, ClusterId) {
+fn connect_to(cluster: &Cluster, number: u64, target: &CoreSelector) -> (Connection, ClusterId) {
     let address = &cluster.address(number).client;
     let key = cluster.administrator();
     let open = || Connection::open(address, key.as_ref(), target.clone(), ClusterId::UNKNOWN, Duration::from_secs(5));
@@ -36,7 +36,7 @@ fn connect_to(cluster: &Cluster, number: u64, target: &Target) -> (Connection, C
 
 fn next(connection: &mut Connection) -> ClientReply {
     let mut body = Vec::new();
-    connection.receive(&mut body, Some(PATIENCE)).unwrap().expect("an answer in time")
+    connection.receive(&mut body, Some(TIMEOUT)).unwrap().expect("an answer in time")
 }
 
 /// Of the only session of each cluster.
@@ -63,13 +63,13 @@ fn attempt(cluster: &Cluster, number: u64, image: ImageId, receivers: &[&str], b
         let (mut connection, id) = connect(cluster, number);
         attempt_on(&mut connection, id, image, receivers, bytes)
     };
-    poll(PATIENCE, Duration::ZERO, once, |verdict| !matches!(verdict, Verdict::Refused(why) if why.is_transient()))
+    poll(TIMEOUT, Duration::ZERO, once, |verdict| !matches!(verdict, Verdict::Refused(why) if why.is_transient()))
 }
 
 fn announce(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) {
     let fingerprint = Fingerprint { length: bytes.len() as u64, checksum: crc64(bytes) };
     let begin = Begin {
-        witness: 0,
+        proof: 0,
         key: KEY,
         cluster: id,
         image,
@@ -83,7 +83,7 @@ fn announce(connection: &mut Connection, id: ClusterId, image: ImageId, receiver
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
@@ -94,7 +94,7 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
     announce(connection, id, image, receivers, bytes);
     loop {
         match next(connection) {
-            ClientReply::BeginAnswer { resume_from, .. } if resume_from < bytes.len() as u64 => {
+            ClientReply::BeginReply { resume_from, .. } if resume_from < bytes.len() as u64 => {
                 let head = ChunkHead { image, offset: resume_from, crc32: crc32(&bytes[resume_from as usize..]) };
                 connection.send(&ClientRequest::Chunk(head), &bytes[resume_from as usize..]).unwrap();
                 connection.flush().unwrap();
@@ -107,9 +107,9 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
     }
 }
 
-fn inbox(cluster: &Cluster, receiver: &str, count: usize) -> Vec<cluster::Received> {
-    let options: Options = cluster.options(Routing::Any, PATIENCE);
-    cluster::receive(options, receiver, count, PATIENCE).unwrap()
+fn inbox(cluster: &Cluster, receiver: &str, count: usize) -> Vec<cluster::ArrivedImage> {
+    let options: Options = cluster.options(Routing::Any, TIMEOUT);
+    cluster::receive(options, receiver, count, TIMEOUT).unwrap()
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn an_image_id_that_is_sent_again_is_answered_but_not_delivered_twice() {
     assert_eq!(attempt(&cluster, 3, image, &receivers, &bytes[..10]), Verdict::Refused(Refusal::DifferentBytes));
 
     // After a change of leader, and after a restart of every process.
-    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let leader = cluster.wait_leader(TIMEOUT).unwrap().0;
     cluster.kill(leader).unwrap();
     let survivor = cluster.running()[0];
     assert_eq!(attempt(&cluster, survivor, image, &receivers, &bytes), first, "after the leader died");
@@ -201,7 +201,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
         }
     };
     announce(&mut connection);
-    while !matches!(next(&mut connection), ClientReply::BeginAnswer { .. }) {}
+    while !matches!(next(&mut connection), ClientReply::BeginReply { .. }) {}
     unregister(&cluster, "gallery");
     assert_eq!(refusal(&mut connection), Refusal::UnknownReceiver, "before its bytes were sent");
     register(&cluster, &["gallery"]);
@@ -213,10 +213,10 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
 
 /// Announces an image at one core, and sends its first chunk if that is asked for. Returns from where it was to send.
 fn begin_at(cluster: &Cluster, node: u64, core: u16, image: ImageId, bytes: &[u8]) -> (Connection, u64) {
-    let (mut connection, id) = connect_to(cluster, node, &Target::Core(CoreId(core)));
+    let (mut connection, id) = connect_to(cluster, node, &CoreSelector::Core(CoreId(core)));
     announce(&mut connection, id, image, &["gallery"], bytes);
     loop {
-        if let ClientReply::BeginAnswer { resume_from, .. } = next(&mut connection) {
+        if let ClientReply::BeginReply { resume_from, .. } = next(&mut connection) {
             if resume_from == 0 {
                 let chunk = &bytes[..bytes.len().min(CHUNK_BYTES_MAX)];
                 connection
@@ -258,7 +258,7 @@ fn upload_that_moves_between_cores_repeats_no_chunk_of_a_large_image_and_leaves_
     for (image, bytes) in [(first, &large), (second, &small)] {
         assert!(matches!(attempt(&cluster, 2, image, &["gallery"], bytes), Verdict::Accepted(_)));
     }
-    let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 2, PATIENCE).unwrap();
+    let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "gallery", 2, TIMEOUT).unwrap();
     assert!(received.iter().map(|image| &image.bytes).eq([&large, &small]));
     wait_stored(&mut cluster, 0);
 }

@@ -14,90 +14,90 @@ use client::Routing;
 use cluster::json_lines;
 use serde_json::Value;
 
-use self::site::{MODIFIED_NS, Site, files, flip, overwrite, salvage, send_as, shell, text};
-use crate::setup::{HELIO, PATIENCE, helio_words, link_words};
+use self::site::{Fixture, MODIFIED_NS, files, flip, overwrite, salvage, send_as, shell, text};
+use crate::setup::{HELIO, TIMEOUT, helio_words, link_words};
 
 const COMPAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");
 
 #[test]
-fn single_node_that_cannot_start_names_salvage_which_saves_its_pictures() {
-    let mut site = Site::new(1);
-    site.send("old", &["gallery"], &[3000; 3]);
-    site.receive("gallery");
-    site.send("new", &["gallery"], &[3000; 5]);
-    site.helio(&["salvage", "node1", "--out", "out"]).fails(5, "stop its node");
-    site.stop();
-    assert!(flip(&site.path("node1/log"), b"old/1.png", 0) > 0);
-    assert_eq!(flip(&site.path("node1"), &site.sent["new/2.png"], -500), 1, "its only slot");
+fn single_node_that_cannot_start_names_salvage_which_saves_its_images() {
+    let mut fixture = Fixture::new(1);
+    fixture.send("old", &["gallery"], &[3000; 3]);
+    fixture.receive("gallery");
+    fixture.send("new", &["gallery"], &[3000; 5]);
+    fixture.helio(&["salvage", "node1", "--out", "out"]).fails(5, "stop its node");
+    fixture.stop();
+    assert!(flip(&fixture.path("node1/log"), b"old/1.png", 0) > 0);
+    assert_eq!(flip(&fixture.path("node1"), &fixture.sent["new/2.png"], -500), 1, "its only slot");
     for loss in ["true", "rm vote", "rm identity", "echo >HELIOGRAPH"] {
-        shell(&site.path("node1"), loss);
-        site.helio(&["log", "verify", "node1"]).fails(14, "`helio salvage node1 --out");
-        site.helio(&["log", "repair", "node1", "--yes"]).fails(14, "helio salvage");
-        site.cluster.refused_start(1, &[]).fails(5, "helio salvage");
-        site.cluster.refused_start(1, &["--rejoin"]).fails(5, "helio salvage");
-        let saved = site.salvage(&site.directories(), &[]);
-        assert_eq!(saved.certain, site.waiting);
+        shell(&fixture.path("node1"), loss);
+        fixture.helio(&["log", "verify", "node1"]).fails(14, "`helio salvage node1 --out");
+        fixture.helio(&["log", "repair", "node1", "--yes"]).fails(14, "helio salvage");
+        fixture.cluster.refused_start(1, &[]).fails(5, "helio salvage");
+        fixture.cluster.refused_start(1, &["--rejoin"]).fails(5, "helio salvage");
+        let saved = fixture.salvage(&fixture.directories(), &[]);
+        assert_eq!(saved.certain, fixture.waiting);
         saved.ran.fails(12, "is damaged or missing");
     }
-    site.helio(&["salvage", "node1", "--out", "new/../node1/out"]).fails(2, "must not change");
-    site.helio(&["salvage", "absent", "--out", "out"]).fails(5, "name a directory");
-    site.helio(&["salvage", "gallery", "--out", "out"]).fails(5, "nothing to read");
-    assert!(!site.path("out").exists());
+    fixture.helio(&["salvage", "node1", "--out", "new/../node1/out"]).fails(2, "must not change");
+    fixture.helio(&["salvage", "absent", "--out", "out"]).fails(5, "name a directory");
+    fixture.helio(&["salvage", "gallery", "--out", "out"]).fails(5, "nothing to read");
+    assert!(!fixture.path("out").exists());
 }
 
 #[test]
-fn survivor_of_three_gives_its_pictures_and_damaged_nodes_complete_each_other() {
-    let mut site = Site::new(3);
-    site.helio(&["cluster", "set", "--copies", "3"]).ok();
-    site.send("large", &["gallery"], &[3 << 20, 100]);
-    site.stop();
-    let directories = site.directories();
-    let saved = site.salvage(&directories[..1], &[]);
-    assert_eq!(saved.certain, site.waiting);
+fn survivor_of_three_gives_its_images_and_damaged_nodes_complete_each_other() {
+    let mut fixture = Fixture::new(3);
+    fixture.helio(&["cluster", "set", "--copies", "3"]).ok();
+    fixture.send("large", &["gallery"], &[3 << 20, 100]);
+    fixture.stop();
+    let directories = fixture.directories();
+    let saved = fixture.salvage(&directories[..1], &[]);
+    assert_eq!(saved.certain, fixture.waiting);
     saved.ran.fails(12, "only 1 of 3 voters");
     for (number, directory) in directories.iter().enumerate() {
-        assert_eq!(flip(directory, &site.sent["large/0.png"][number << 20..][..100], 7), 1);
+        assert_eq!(flip(directory, &fixture.sent["large/0.png"][number << 20..][..100], 7), 1);
     }
-    let ran = site.helio(&["salvage", "node1", "--dry-run"]).fails(16, "1 picture intact, 1 without");
+    let ran = fixture.helio(&["salvage", "node1", "--dry-run"]).fails(16, "1 picture intact, 1 without");
     assert!(ran.stdout.contains("gallery: lost: \"large/0.png\" from camera"), "{ran:?}");
     for (directory, word) in directories.iter().zip(["gallery", "large/0.png", "camera"]) {
         assert!(flip(&directory.join("log"), word.as_bytes(), 0) > 0);
     }
-    let saved = site.salvage(&directories, &[]);
-    assert_eq!(saved.certain, site.waiting);
+    let saved = fixture.salvage(&directories, &[]);
+    assert_eq!(saved.certain, fixture.waiting);
     saved.ran.ok();
 }
 
 #[test]
 fn damaged_snapshot_costs_only_its_damaged_pieces() {
-    let mut site = Site::new(1);
-    site.send("kept", &["gallery"], &[500; 3]);
-    (0..3).for_each(|_| site.fill_log());
-    site.stop();
+    let mut fixture = Fixture::new(1);
+    fixture.send("kept", &["gallery"], &[500; 3]);
+    (0..3).for_each(|_| fixture.fill_log());
+    fixture.stop();
     for (at, code) in [(20, 0), (600, 12)] {
-        let mut all = files(&site.path("node1/snapshots"));
+        let mut all = files(&fixture.path("node1/snapshots"));
         all.retain(|path| !text(path).ends_with("-b.pages"));
         all.iter().for_each(|path| overwrite(path, at, b"damage"));
-        let saved = site.salvage(&site.directories(), &[]);
-        assert!(saved.all == site.waiting && saved.ran.code == code, "{saved:?}");
+        let saved = fixture.salvage(&fixture.directories(), &[]);
+        assert!(saved.all == fixture.waiting && saved.ran.code == code, "{saved:?}");
     }
 }
 
 #[test]
 fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates() {
-    let mut site = Site::new(1);
-    site.helio(&["register", ".."]).ok();
+    let mut fixture = Fixture::new(1);
+    fixture.helio(&["register", ".."]).ok();
     let long = "x".repeat(255);
     let paths = ["a.png", "a.png", "a.png/b.png", "link/c.png", "mine.png", ".heliograph-inbox", &long, &long, ".a/.b"];
-    paths.iter().for_each(|path| send_as(&site.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture"));
-    site.stop();
-    shell(&site.path(""), "mkdir -p top/out/gallery top/beside; echo mine >top/out/gallery/mine.png");
-    symlink(site.path("top/beside"), site.path("top/out/gallery/link")).unwrap();
-    let run = || json_lines(&site.helio(&["salvage", "node1", "--out", "top/out", "--json"]).ok().stdout);
+    paths.iter().for_each(|path| send_as(&fixture.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture"));
+    fixture.stop();
+    shell(&fixture.path(""), "mkdir -p top/out/gallery top/beside; echo mine >top/out/gallery/mine.png");
+    symlink(fixture.path("top/beside"), fixture.path("top/out/gallery/link")).unwrap();
+    let run = || json_lines(&fixture.helio(&["salvage", "node1", "--out", "top/out", "--json"]).ok().stdout);
     let first = run();
-    let out = site.path("top/out");
+    let out = fixture.path("top/out");
     assert_eq!(json_lines(&fs::read_to_string(out.join("@salvaged.jsonl")).unwrap()), first);
-    let all = files(&site.path("top"));
+    let all = files(&fixture.path("top"));
     assert!(all.len() == 2 * paths.len() + 2 && all.iter().all(|file| file.starts_with(&out)), "{all:?}");
     assert_eq!(fs::read(out.join("gallery/mine.png")).unwrap(), b"mine\n");
     assert_eq!(fs::read(out.join("gallery/_a/_b")).unwrap(), b"picture");
@@ -107,19 +107,19 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
     {
         shell(&out, mishap);
         assert_eq!(run(), first, "{mishap}");
-        assert_eq!(files(&site.path("top")), all, "{mishap}");
+        assert_eq!(files(&fixture.path("top")), all, "{mishap}");
     }
 }
 
 #[test]
-fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() {
-    let mut east = Site::new(1);
+fn new_cluster_gets_each_image_once_and_in_order_although_salvage_is_killed() {
+    let mut east = Fixture::new(1);
     let words = format!("link add east {}", link_words(&east.cluster));
-    let link = |site: &Site| {
-        helio_words(&site.nodes(), &words).ok();
-        site.helio(&["register", "gallery@east"]).ok();
+    let link = |fixture: &Fixture| {
+        helio_words(&fixture.nodes(), &words).ok();
+        fixture.helio(&["register", "gallery@east"]).ok();
     };
-    let mut old = Site::new(1);
+    let mut old = Fixture::new(1);
     link(&old);
     old.helio(&["register", "vault", "--seal"]).ok();
     old.send("many", &["gallery", "album"], &[2000; 20]);
@@ -127,7 +127,7 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
     old.send("secret", &["vault"], &[3000]);
     old.send("failed", &["detect"], &[3000]);
     old.helio(&["work", "detect", "--", "sh", "-c", "exit 65"]);
-    let mut new = Site::bare(1);
+    let mut new = Fixture::bare(1);
     link(&new);
     east.stop();
     old.send("far", &["gallery@east"], &[3000; 2]);
@@ -144,9 +144,9 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
         child.kill().unwrap();
         child.wait().unwrap();
     }
-    let told = json_lines(&new.helio(&arguments).ok().stdout);
-    assert_eq!(told.len(), old.waiting.len());
-    assert!(told.iter().any(|line| line["stage"] == "failed"));
+    let report = json_lines(&new.helio(&arguments).ok().stdout);
+    assert_eq!(report.len(), old.waiting.len());
+    assert!(report.iter().any(|line| line["stage"] == "failed"));
     let album = json_lines(&new.helio(&["peek", "album", "--json"]).ok().stdout);
     let order: Vec<&str> = album.iter().map(|line| line["labels"]["of"].as_str().unwrap()).collect();
     assert_eq!(order, Vec::from_iter((0..20).map(|number| format!("many/{number}.png"))));
@@ -156,37 +156,37 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
     new.sent = old.sent;
     new.waiting = old.waiting;
     ["gallery", "album", "detect", "vault"].into_iter().for_each(|name| new.receive(name));
-    let far = cluster::receive(east.cluster.options(Routing::Any, PATIENCE), "gallery", 2, PATIENCE).unwrap();
+    let far = cluster::receive(east.cluster.options(Routing::Any, TIMEOUT), "gallery", 2, TIMEOUT).unwrap();
     assert_eq!([&far[0].name, &far[1].name], ["0.png", "1.png"]);
     new.helio(&arguments).ok();
     assert_eq!(new.helio(&["peek", "album", "--json"]).ok().stdout, "");
 }
 
 #[test]
-fn no_picture_of_either_history_is_missed() {
-    let mut site = Site::new(1);
-    site.stop();
-    shell(&site.path(""), "cp -r node1 backup");
-    site.start(&[1]);
-    site.send("first", &["gallery"], &[1000; 3]);
-    site.stop();
-    let first = std::mem::take(&mut site.waiting);
-    shell(&site.path(""), "mv node1 other; mv backup node1; mkdir bare; cp -r other/core-* bare");
-    site.start(&[1]);
-    site.send("second", &["gallery"], &[1000; 4]);
-    site.receive("gallery");
-    site.send("third", &["gallery"], &[1000]);
+fn no_image_of_either_history_is_missed() {
+    let mut fixture = Fixture::new(1);
+    fixture.stop();
+    shell(&fixture.path(""), "cp -r node1 backup");
+    fixture.start(&[1]);
+    fixture.send("first", &["gallery"], &[1000; 3]);
+    fixture.stop();
+    let first = std::mem::take(&mut fixture.waiting);
+    shell(&fixture.path(""), "mv node1 other; mv backup node1; mkdir bare; cp -r other/core-* bare");
+    fixture.start(&[1]);
+    fixture.send("second", &["gallery"], &[1000; 4]);
+    fixture.receive("gallery");
+    fixture.send("third", &["gallery"], &[1000]);
     // First the logs show the fork. Then snapshots hide it, and are done with the ids of the first history.
     for _ in 0..2 {
-        site.stop();
-        let saved = site.salvage(&[site.path("node1"), site.path("other")], &[]);
-        assert!(saved.all.is_superset(&first) && saved.all.is_superset(&site.waiting), "{saved:?}");
-        let saved = site.salvage(&[site.path("node1"), site.path("bare")], &[]);
-        assert!(first.union(&site.waiting).all(|picture| saved.has(picture)), "{saved:?}");
-        site.start(&[1]);
-        (0..3).for_each(|_| site.fill_log());
+        fixture.stop();
+        let saved = fixture.salvage(&[fixture.path("node1"), fixture.path("other")], &[]);
+        assert!(saved.all.is_superset(&first) && saved.all.is_superset(&fixture.waiting), "{saved:?}");
+        let saved = fixture.salvage(&[fixture.path("node1"), fixture.path("bare")], &[]);
+        assert!(first.union(&fixture.waiting).all(|picture| saved.has(picture)), "{saved:?}");
+        fixture.start(&[1]);
+        (0..3).for_each(|_| fixture.fill_log());
     }
-    assert_eq!(site.salvage(&[site.path("other")], &[]).certain, first);
+    assert_eq!(fixture.salvage(&[fixture.path("other")], &[]).certain, first);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use cluster::files::files;
 use cluster::{Cluster, Problem};
 use memchr::memmem;
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, clusters, helio, helio_words, link_words, run};
+use crate::setup::{HELIO, Ran, TIMEOUT, cluster, clusters, helio, helio_words, link_words, run};
 
 /// In the picture and in its name.
 const MARKER: &str = "meadow-at-dawn";
@@ -60,7 +60,7 @@ fn is_stored(cluster: &Cluster, wanted: &str) -> bool {
 }
 
 #[test]
-fn no_node_stores_a_picture_or_its_name_that_was_sealed() {
+fn no_node_stores_an_image_or_its_name_that_was_sealed() {
     let cluster = cluster();
     let (camera, gallery) = (Machine::new(&cluster, "camera"), Machine::new(&cluster, "gallery"));
     gallery.seal("gallery");
@@ -129,7 +129,7 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
 }
 
 #[test]
-fn cluster_that_claims_another_id_gets_no_picture_that_should_be_sealed() {
+fn cluster_that_claims_another_id_gets_no_image_that_should_be_sealed() {
     let [honest, lying] = clusters();
     let (mut camera, thief) = (Machine::new(&honest, "camera"), Machine::new(&lying, "thief"));
     Machine::new(&honest, "gallery").seal("gallery");
@@ -196,7 +196,7 @@ fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there()
         let is_there = gallery.home.join("in/000000000001-a.png").exists();
         is_there.then_some(()).ok_or_else(|| Problem("nothing came".to_owned()))
     };
-    west.wait_for("the image arrives", PATIENCE, receive).unwrap();
+    west.wait_for("the image arrives", TIMEOUT, receive).unwrap();
     assert_eq!(gallery.received("000000000001-a.png"), picture(1000));
     assert!(!is_stored(&west, MARKER) && !is_stored(&east, MARKER));
 }
@@ -234,7 +234,7 @@ fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
         let images = east.client().inbox("gallery").unwrap().images;
         (images == 1).then_some(()).ok_or_else(|| Problem("nothing came".to_owned()))
     };
-    west.wait_for("the sealed image arrives", PATIENCE, has_come).unwrap();
+    west.wait_for("the sealed image arrives", TIMEOUT, has_come).unwrap();
     gallery.helio(&["inbox", "gallery", "--out", "in"]).ok();
     assert_eq!(gallery.received("000000000001-000000000001-a.png"), picture(1000));
     assert!(!is_stored(&east, MARKER));

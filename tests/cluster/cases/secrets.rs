@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::{Client, KeySource, Options, Routing};
 use cluster::{Cluster, Problem, Setup};
 
-use crate::setup::{PATIENCE, register, run, shaped, start};
+use crate::setup::{TIMEOUT, register, run, shaped, start};
 
 fn wait_for_lines(cluster: &mut Cluster, text: &str, count: usize) {
     for number in cluster.numbers() {
@@ -86,7 +86,7 @@ fn s3_upload_with_its_bucket_in_an_unknown_host_reaches_no_other_receiver() {
 fn dropped_authority_ends_the_open_connections_of_its_keys() {
     let mut cluster = start(Setup { nodes: 3, makes_keys: true, log: "info".into(), ..shaped() }, &[]);
     let file = cluster.key_file("admin.pem").unwrap();
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let key = Some(KeySource::Text(fs::read_to_string(&file).unwrap().into()));
     let mut former = Client::new(Options { key, deadline: Some(Duration::from_secs(8)), ..options.clone() }).unwrap();
     let mut renewed = Client::new(options).unwrap();
@@ -97,7 +97,7 @@ fn dropped_authority_ends_the_open_connections_of_its_keys() {
         wait_for_lines(&mut cluster, "new connections use the new key", count);
     }
     let is_refused = |_: &mut Cluster| former.status().err().ok_or_else(|| Problem("it is served".to_owned()));
-    cluster.wait_for("the former key is refused", PATIENCE, is_refused).unwrap();
+    cluster.wait_for("the former key is refused", TIMEOUT, is_refused).unwrap();
     renewed.register("gallery").unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use cluster::Cluster;
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, register, run};
+use crate::setup::{HELIO, TIMEOUT, cluster, helio, register, run};
 
 /// A cluster with a receiver.
 fn with_gallery() -> Cluster {
@@ -32,7 +32,7 @@ fn a_file_that_is_being_rewritten_fails_with_gallery() {
             let file = File::options().write(true).open(path("changing.png")).unwrap();
             let mut content = 0u8;
             let start = Instant::now();
-            while !is_over.load(Ordering::Acquire) && start.elapsed() < PATIENCE {
+            while !is_over.load(Ordering::Acquire) && start.elapsed() < TIMEOUT {
                 content = content.wrapping_add(1);
                 file.write_all_at(&vec![content; length], 0).unwrap();
             }

@@ -7,7 +7,7 @@ use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
 use proto::ring::first_serving_core;
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped};
+use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, shaped};
 
 const IMAGE_BYTES: usize = 100_000;
 
@@ -41,7 +41,7 @@ fn refused(cluster: &Cluster, drives: &[&str], expected: &str) -> String {
 fn wait_stored(cluster: &mut Cluster, is_right: impl Fn(&[u64]) -> bool) {
     cluster.until_status(1, "the drives hold the images", |status| {
         let images: Vec<u64> = status.drives.iter().map(|drive| drive.image_bytes / IMAGE_BYTES as u64).collect();
-        is_right(&images) && status.drives.iter().all(|drive| drive.room_bytes > 0)
+        is_right(&images) && status.drives.iter().all(|drive| drive.free_bytes > 0)
     });
 }
 
@@ -57,7 +57,7 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     send(&sender, &mut ledger, "before", &["gallery"], IMAGE_BYTES);
     cluster.stop(1).unwrap();
     start(&mut cluster, 1, &["b", "c"], &[]);
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     // Any data core may serve this sender.
     let data_cores = usize::from(first_serving_core(cluster.cores(1)).0)..usize::from(cluster.cores(1));
     let has_files = |core: &proto::client::CoreStatus| core.chunk_files >= 3;
@@ -87,7 +87,7 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     let id = &said.split_once("--forget-drive ").unwrap().1[..16];
     fs::rename(drive(&cluster, "c"), drive(&cluster, "moved")).unwrap();
     start(&mut cluster, 1, &["b", "moved"], &["--forget-drive", id]);
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     wait_stored(&mut cluster, |images| images.iter().sum::<u64>() == 13 && images[1] >= 4);
     receive_and_check(&cluster, &ledger, "gallery");
     wait_stored(&mut cluster, |images| images == [0, 0, 0]);
@@ -111,7 +111,7 @@ fn polling_node_has_its_cpu_for_the_event_loop_alone_and_works() {
     let mut cluster = prepare(Setup { nodes: 1, cores: 1, ..shaped() }, &["flush = \"mmap\""]);
     cluster.refused_start(1, &["--cpus", "1023"]).fails(7, "cannot run on CPU 1023");
     start(&mut cluster, 1, &[], &["--cpus", &cpu, "--poll"]);
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.wait_ready(TIMEOUT).unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let sender = cluster.camera(Routing::Any);

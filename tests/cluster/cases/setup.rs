@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use client::{Image, MemorySource, PendingImage, Receipt, SendError, Sender};
-pub use cluster::wait::PATIENCE;
+pub use cluster::wait::TIMEOUT;
 use cluster::{Cluster, Ledger, Problem, Setup, Shape};
 pub use cluster::{Ran, run};
 use proto::versions::Version;
@@ -18,7 +18,7 @@ pub fn is_full() -> bool {
 
 /// The shape of this run.
 pub fn shape() -> Shape {
-    Shape::of_run().unwrap()
+    Shape::from_environment().unwrap()
 }
 
 /// A setup with that shape. A test pins a dimension with `Setup { drives: 1, ..shaped() }`, and says why.
@@ -70,7 +70,7 @@ pub fn start(mut setup: Setup, settings: &[&str]) -> Cluster {
 
 /// Waits until a node knows that this build's version is enabled.
 pub fn wait_enabled(cluster: &mut Cluster, number: u64) {
-    cluster.until_status(number, "the version is enabled", |status| status.enabled == Version::OWN);
+    cluster.until_status(number, "the version is enabled", |status| status.enabled == Version::CURRENT);
 }
 
 /// Registers the names.
@@ -87,32 +87,32 @@ pub fn names(names: &[&str]) -> Vec<String> {
 }
 
 /// An image handed over, with its number in the ledger.
-pub struct Flying {
+pub struct InFlight {
     pub number: usize,
     pub pending: PendingImage,
 }
 
 /// Hands an image of `length` bytes over; its name determines its content.
-pub fn hand_over(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[&str], length: usize) -> Flying {
+pub fn hand_over(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[&str], length: usize) -> InFlight {
     let seed = name.bytes().fold(7, |seed: u64, byte| seed.wrapping_mul(131).wrapping_add(u64::from(byte)));
     let bytes = cluster::ledger::bytes_of(seed, length);
     let receivers = names(receivers);
     let number = ledger.begin(name, &receivers, bytes.clone());
     let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(name).to(&receivers)).unwrap();
-    Flying { number, pending }
+    InFlight { number, pending }
 }
 
 /// Waits for an image and notes it.
-pub fn settle(flying: Flying, ledger: &mut Ledger) -> Result<Receipt, SendError> {
-    let receipt = flying.pending.wait()?;
-    ledger.accepted(flying.number);
+pub fn settle(in_flight: InFlight, ledger: &mut Ledger) -> Result<Receipt, SendError> {
+    let receipt = in_flight.pending.wait()?;
+    ledger.accepted(in_flight.number);
     Ok(receipt)
 }
 
 /// Hands an image over and waits until it is accepted.
 pub fn send(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[&str], length: usize) -> Receipt {
-    let flying = hand_over(sender, ledger, name, receivers, length);
-    settle(flying, ledger).unwrap()
+    let in_flight = hand_over(sender, ledger, name, receivers, length);
+    settle(in_flight, ledger).unwrap()
 }
 
 /// Sends `count` images to `gallery`, each in a session of its own.
@@ -124,8 +124,8 @@ pub fn send_many(cluster: &Cluster, ledger: &mut Ledger, stem: &str, count: usiz
 
 /// Receives all images that are due for `receiver`, and checks them.
 pub fn receive_and_check(cluster: &Cluster, ledger: &Ledger, receiver: &str) {
-    let options = cluster.options(client::Routing::Any, PATIENCE);
-    let received = cluster::ledger::receive_some(options, receiver, ledger.due(receiver), PATIENCE).unwrap();
+    let options = cluster.options(client::Routing::Any, TIMEOUT);
+    let received = cluster::ledger::receive_some(options, receiver, ledger.due(receiver), TIMEOUT).unwrap();
     ledger.check(receiver, &received).unwrap();
 }
 
@@ -163,5 +163,5 @@ pub fn wait_settled(cluster: &mut Cluster) {
         }
         Err(Problem(format!("committed {committed:?}")))
     };
-    cluster.wait_for("the logs are equal", PATIENCE, settled).unwrap();
+    cluster.wait_for("the logs are equal", TIMEOUT, settled).unwrap();
 }

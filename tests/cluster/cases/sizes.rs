@@ -8,11 +8,11 @@ use std::thread;
 
 use cluster::address::{free_ports, own_address};
 use cluster::wait::soon;
-use cluster::{Cluster, Problem, Process, Setup, Shape};
+use cluster::{Cluster, NodeProcess, Problem, Setup, Shape};
 use proto::ids::ImageId;
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, helio, register};
+use crate::setup::{HELIO, TIMEOUT, helio, register};
 
 const LARGE: [&str; 4] = ["--machine-cpus", "64", "--machine-memory-bytes", "256G"];
 const SMALL: [&str; 4] = ["--machine-cpus", "1", "--machine-memory-bytes", "512M"];
@@ -21,18 +21,18 @@ const MIB: u64 = 1 << 20;
 const CROWD: usize = 96;
 
 /// One node with its gateway.
-struct Site {
+struct Fixture {
     cluster: Cluster,
     http: SocketAddr,
     /// What `helio doctor` said before the start.
     doctor: Value,
 }
 
-impl Site {
+impl Fixture {
     /// The node has these flags, and otherwise its defaults.
-    fn start(machine: &[&str]) -> Site {
+    fn start(machine: &[&str]) -> Fixture {
         let http = free_address();
-        let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, cores: 0, ..Shape::PLAIN });
+        let mut setup = Setup::from_shape(HELIO, Shape { nodes: 1, cores: 0, ..Shape::PLAIN });
         setup.settings = vec![format!("http = \"{http}\""), "segment_bytes = \"1M\"".to_owned()];
         setup.checks_discards = true;
         let mut cluster = Cluster::prepare(setup).unwrap();
@@ -40,7 +40,7 @@ impl Site {
         let doctor = helio("", &[&["doctor", "--json", "--config", config.to_str().unwrap()], machine].concat()).ok();
         cluster.bring_up(1, machine);
         register(&cluster, &["gallery"]);
-        Site { cluster, http, doctor: serde_json::from_str(&doctor.stdout).unwrap() }
+        Fixture { cluster, http, doctor: serde_json::from_str(&doctor.stdout).unwrap() }
     }
 
     /// Checks that the node logs what `helio doctor` said, and runs with it. Returns its cores.
@@ -61,23 +61,20 @@ impl Site {
             let parts = ["image_bytes_max", "key_bytes_max"].map(|part| status["memory"][part].as_u64());
             parts.into_iter().sum::<Option<u64>>().ok_or_else(|| Problem(status.to_string()))
         };
-        assert_eq!(
-            self.doctor["memory_bytes"],
-            self.cluster.wait_for("the budget is known", PATIENCE, budget).unwrap()
-        );
+        assert_eq!(self.doctor["memory_bytes"], self.cluster.wait_for("the budget is known", TIMEOUT, budget).unwrap());
         loops.len() as u64
     }
 
     /// Starts `helio gateway`, and checks its threads and its memory for bodies. Its folder for files does not exist, so it
     /// accepts only what it keeps in memory.
-    fn check_gateway(&mut self, flags: &[&str], threads: u64, memory_bytes: u64) -> (Process, SocketAddr) {
+    fn check_gateway(&mut self, flags: &[&str], threads: u64, memory_bytes: u64) -> (NodeProcess, SocketAddr) {
         let address = free_address();
         let log = self.cluster.folder().join(format!("gateway-{address}.log"));
         let mut command = self.cluster.client_command(HELIO);
         command.args(["gateway", "--log", "info", "--http", &address.to_string()]).args(flags);
-        let process = Process::start(command.env("TMPDIR", self.cluster.folder().join("absent")), &log).unwrap();
+        let process = NodeProcess::start(command.env("TMPDIR", self.cluster.folder().join("absent")), &log).unwrap();
         let is_live = |_: &mut Cluster| cluster::http::ask(address, "GET /livez", &[], b"");
-        self.cluster.wait_for("the gateway listens", PATIENCE, is_live).unwrap();
+        self.cluster.wait_for("the gateway listens", TIMEOUT, is_live).unwrap();
         let sizes = ["http_threads", "http_memory_bytes"].map(|name| logged(&log, "sizes of the gateway", name));
         assert_eq!(sizes, [threads, memory_bytes], "{flags:?}");
         check_threads(process.id(), threads);
@@ -132,9 +129,9 @@ fn sessions(gateway: SocketAddr) -> usize {
 
 #[test]
 fn node_and_gateway_grow_on_a_machine_with_64_cpus_and_256_gb() {
-    let mut site = Site::start(&LARGE);
-    let cores = site.check_node();
-    let Site { doctor, http, .. } = &site;
+    let mut fixture = Fixture::start(&LARGE);
+    let cores = fixture.check_node();
+    let Fixture { doctor, http, .. } = &fixture;
     // The limits of this user may cost cores, but never silently.
     let warning = format!("limits give a new node {cores} cores, although its CPUs and memory would serve 32");
     assert_eq!(cores < 32, doctor["findings"].to_string().contains(&warning), "{doctor}");
@@ -146,39 +143,39 @@ fn node_and_gateway_grow_on_a_machine_with_64_cpus_and_256_gb() {
         "uploads": 1024, "decoders": 8, "s3_index_bytes": 4096 * MIB });
     assert_eq!(doctor["gateway"], expected);
     let beside = *http;
-    let (_gateway, alone) = site.check_gateway(&LARGE, 64, 1024 * MIB);
+    let (_gateway, alone) = fixture.check_gateway(&LARGE, 64, 1024 * MIB);
     for gateway in [beside, alone] {
-        site.cluster.until("a busy sender uses several connections", |_| sessions(gateway), |count| *count > 1);
+        fixture.cluster.until("a busy sender uses several connections", |_| sessions(gateway), |count| *count > 1);
     }
 }
 
 #[test]
 fn node_and_gateway_stay_small_in_a_small_container_unless_sizes_are_set() {
-    let mut site = Site::start(&SMALL);
-    assert_eq!(site.check_node(), 1);
-    assert_eq!(site.doctor["memory_bytes"], 61 * MIB);
-    assert_eq!(site.doctor["connections_max"], 4096);
-    assert_eq!(site.doctor["gateway"]["http_threads"], 2);
-    assert_eq!(site.doctor["gateway"]["http_memory_bytes"], 32 * MIB);
-    assert_eq!(sessions(site.http), 1);
-    site.check_gateway(&SMALL, 2, 32 * MIB);
+    let mut fixture = Fixture::start(&SMALL);
+    assert_eq!(fixture.check_node(), 1);
+    assert_eq!(fixture.doctor["memory_bytes"], 61 * MIB);
+    assert_eq!(fixture.doctor["connections_max"], 4096);
+    assert_eq!(fixture.doctor["gateway"]["http_threads"], 2);
+    assert_eq!(fixture.doctor["gateway"]["http_memory_bytes"], 32 * MIB);
+    assert_eq!(sessions(fixture.http), 1);
+    fixture.check_gateway(&SMALL, 2, 32 * MIB);
     let set = ["--http-threads", "5", "--http-memory-bytes", "96M", "--http-connections-max", "7"];
-    site.check_gateway(&[&SMALL[..], &set].concat(), 5, 96 * MIB);
+    fixture.check_gateway(&[&SMALL[..], &set].concat(), 5, 96 * MIB);
     helio("127.0.0.1:1", &["gateway", "--http-memory-bytes", "512"]).fails(2, "must be at least 32M");
 
     // The node takes the same settings.
-    assert!(site.cluster.stop(1).unwrap().success());
-    site.cluster.clear_log(1).unwrap();
-    site.cluster.bring_up(1, &set);
-    check_threads(site.cluster.process(1).id(), 5);
+    assert!(fixture.cluster.stop(1).unwrap().success());
+    fixture.cluster.clear_log(1).unwrap();
+    fixture.cluster.bring_up(1, &set);
+    check_threads(fixture.cluster.process(1).id(), 5);
     let sizes = ["http_memory_bytes", "http_connections_max"]
-        .map(|name| logged(&site.cluster.log_path(1), "sizes of the gateway", name));
+        .map(|name| logged(&fixture.cluster.log_path(1), "sizes of the gateway", name));
     assert_eq!(sizes, [96 * MIB, 7]);
 }
 
 #[test]
 fn far_more_cores_than_cpus_can_be_forced() {
-    let mut cluster = Cluster::prepare(Setup::of_shape(HELIO, Shape { nodes: 1, cores: 5, ..Shape::PLAIN })).unwrap();
+    let mut cluster = Cluster::prepare(Setup::from_shape(HELIO, Shape { nodes: 1, cores: 5, ..Shape::PLAIN })).unwrap();
     cluster.bring_up(1, &["--machine-cpus", "1"]);
     assert_eq!(cluster.status(1).unwrap().ring.members()[0].cores, 5);
     assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains("5 cores will wait for each other"));
@@ -186,7 +183,7 @@ fn far_more_cores_than_cpus_can_be_forced() {
 
 #[test]
 fn doctor_names_sizes_that_cannot_hold() {
-    let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, cores: 2, ..Shape::PLAIN });
+    let mut setup = Setup::from_shape(HELIO, Shape { nodes: 1, cores: 2, ..Shape::PLAIN });
     setup.settings = vec![format!("http = \"{}\"", free_address()), "http_memory_bytes = \"3G\"".to_owned()];
     let mut cluster = Cluster::prepare(setup).unwrap();
     cluster.bring_up(1, &["--machine-memory-bytes", "4G"]);

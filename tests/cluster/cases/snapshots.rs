@@ -7,7 +7,7 @@ use client::Routing;
 use cluster::files::{change_byte, files_with};
 use cluster::{Cluster, Ledger, Problem};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, send_many, three_nodes};
+use crate::setup::{TIMEOUT, cluster, helio, receive_and_check, register, send, send_many, three_nodes};
 
 /// The files with this extension in a folder of the node's data directory, ascending.
 fn files(cluster: &Cluster, number: u64, folder: &str, extension: &str) -> Vec<PathBuf> {
@@ -48,7 +48,7 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
         let (here, there) = (cluster.status(away)?, cluster.status(1)?);
         if here.applied >= there.applied { Ok(()) } else { Err(Problem(format!("{here:?}"))) }
     };
-    cluster.wait_for("the node to catch up", PATIENCE, level).unwrap();
+    cluster.wait_for("the node to catch up", TIMEOUT, level).unwrap();
     assert!(
         cluster.log_tail(away, 300).contains("after a snapshot of another node"),
         "{}",
@@ -59,7 +59,7 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
     // The node also starts from that snapshot.
     cluster.kill(away).unwrap();
     cluster.start_node(away).unwrap();
-    cluster.wait_leader(PATIENCE).unwrap();
+    cluster.wait_leader(TIMEOUT).unwrap();
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.bring_up(other, &[]);
     cluster.check_alive().unwrap();
@@ -85,7 +85,7 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
     inspect().fails(13, "does without it");
     assert!(verify().ok().stdout.contains("damaged, and not used"), "{:?}", verify());
     cluster.bring_up(victim, &[]);
-    assert!(!cluster.status(victim).unwrap().healing);
+    assert!(!cluster.status(victim).unwrap().is_repairing_log);
     // Entries that a good snapshot covers may be bad.
     cluster.stop(victim).unwrap();
     flip(&files(&cluster, victim, "log", "seg")[0], 900);
@@ -96,7 +96,7 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
     fs::remove_file(cluster.data_path(victim).join("log/rounds")).unwrap();
     assert!(matches!(verify().code, 12 | 13), "{:?}", verify());
     cluster.start_node(victim).unwrap();
-    cluster.until_status(victim, "the log to be whole again", |status| !status.healing);
+    cluster.until_status(victim, "the log to be whole again", |status| !status.is_repairing_log);
     // Bad snapshots are removed when there are good ones.
     fill_log(&cluster, 2 << 20);
     let good: Vec<PathBuf> = files(&cluster, victim, "snapshots", "snap");
@@ -108,7 +108,7 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
     }
     assert_eq!(verify().code, 13, "{:?}", verify());
     cluster.bring_up(victim, &[]);
-    cluster.until_status(victim, "the log to be whole again", |status| !status.healing);
+    cluster.until_status(victim, "the log to be whole again", |status| !status.is_repairing_log);
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
 }

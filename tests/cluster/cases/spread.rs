@@ -9,24 +9,24 @@ use client::session::SessionFailure;
 use client::{ClientError, Inbox, ProbeLoad, ProbePlan, Routing, Sender, Worker};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Setup, Shape};
-use proto::client::Target;
-use proto::ids::Address;
+use proto::client::CoreSelector;
+use proto::ids::CoreAddress;
 
-use crate::setup::{HELIO, PATIENCE, helio_words, receive_and_check, register, send, start, wait_enabled};
+use crate::setup::{HELIO, TIMEOUT, helio_words, receive_and_check, register, send, start, wait_enabled};
 
 const CAMERAS: usize = 12;
 
 fn setup(nodes: u64, cores: u16) -> Setup {
-    Setup { nodes, cores, makes_keys: true, checks_discards: true, ..Setup::of_shape(HELIO, Shape::PLAIN) }
+    Setup { nodes, cores, makes_keys: true, checks_discards: true, ..Setup::from_shape(HELIO, Shape::PLAIN) }
 }
 
 fn cameras(cluster: &Cluster) -> Vec<Sender> {
-    let connect = |number| Sender::connect(cluster.options(Routing::Home, PATIENCE), &format!("camera-{number}"));
+    let connect = |number| Sender::connect(cluster.options(Routing::Home, TIMEOUT), &format!("camera-{number}"));
     (0..CAMERAS).map(|number| connect(number).unwrap()).collect()
 }
 
 /// Each camera sends one image. Returns how many of them each core stores.
-fn round(cameras: &[Sender], ledger: &mut Ledger, to: &str, length: usize) -> BTreeMap<Address, usize> {
+fn round(cameras: &[Sender], ledger: &mut Ledger, to: &str, length: usize) -> BTreeMap<CoreAddress, usize> {
     let mut stored = BTreeMap::new();
     for camera in cameras {
         let receipt = send(camera, ledger, &format!("{to}-{:03}", ledger.sent().len()), &[to], length);
@@ -35,7 +35,7 @@ fn round(cameras: &[Sender], ledger: &mut Ledger, to: &str, length: usize) -> BT
     stored
 }
 
-fn cores_in(stored: &BTreeMap<Address, usize>) -> Vec<u16> {
+fn cores_in(stored: &BTreeMap<CoreAddress, usize>) -> Vec<u16> {
     Vec::from_iter(stored.keys().map(|address| address.core.0).collect::<BTreeSet<_>>())
 }
 
@@ -61,7 +61,7 @@ fn cameras_of_one_inbox_pool_or_route_use_all_data_cores() {
         assert_eq!(cores_in(&round(&cameras(&cluster), &mut pooled, to, 20_000)), [1, 2, 3], "{to}");
     }
     let mut seen = Vec::new();
-    let mut worker = Worker::open(cluster.options(Routing::Home, PATIENCE), "detect").unwrap();
+    let mut worker = Worker::open(cluster.options(Routing::Home, TIMEOUT), "detect").unwrap();
     let worked = worker.run_until_idle(Duration::from_millis(200), |job, bytes| {
         seen.push((job.head.name.clone(), bytes.to_vec()));
         Ok(None)
@@ -78,12 +78,12 @@ fn receiver_among_many_cameras_ends_the_one_before_it_and_stops_no_upload_by_sta
     let cameras = cameras(&cluster);
     let mut ledger = Ledger::new();
     round(&cameras, &mut ledger, "archive", 1000);
-    let open = || Inbox::open(cluster.options(Routing::Any, PATIENCE), "archive").unwrap();
+    let open = || Inbox::open(cluster.options(Routing::Any, TIMEOUT), "archive").unwrap();
     let mut newest = open();
     // Each finds another core to have the fewest connections than the one before it.
     for _ in 0..4 {
         let mut older = std::mem::replace(&mut newest, open());
-        let error = std::iter::from_fn(|| older.receive(PATIENCE).transpose()).find_map(Result::err);
+        let error = std::iter::from_fn(|| older.receive(TIMEOUT).transpose()).find_map(Result::err);
         assert!(matches!(error, Some(ClientError::Session(SessionFailure::Superseded { .. }))), "{error:?}");
     }
     (0..12).for_each(|_| drop(round(&cameras, &mut ledger, "archive", 1 << 20)));
@@ -110,19 +110,19 @@ fn gateway_reaches_its_own_node_without_tcp_and_that_judges_each_token() {
 
     let SocketAddr::V4(port) = cluster.address(1).client.parse().unwrap() else { panic!("tests use IPv4") };
     let established = format!(" {:08X}:{:04X} 01 ", u32::from_ne_bytes(port.ip().octets()), port.port());
-    let _control = Sender::connect(cluster.options(Routing::Any, PATIENCE), "native").unwrap();
+    let _control = Sender::connect(cluster.options(Routing::Any, TIMEOUT), "native").unwrap();
     let by_tcp = fs::read_to_string("/proc/net/tcp").unwrap().matches(&established).count();
     let all: u64 = cluster.status(1).unwrap().cores.iter().map(|core| core.connections).sum();
     assert!((1..CAMERAS).contains(&by_tcp) && all > CAMERAS as u64, "{by_tcp} of {all} connections");
-    let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "archive", CAMERAS, PATIENCE).unwrap();
+    let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "archive", CAMERAS, TIMEOUT).unwrap();
     assert!(received[0].bytes == *bytes);
 }
 
 #[test]
 fn administrator_measures_commits_without_a_rate_limit() {
     let cluster = start(setup(1, 4), &[]);
-    let mut load = ProbeLoad::connect(&cluster.options(Routing::Any, PATIENCE), Target::Any).unwrap();
-    let plan = ProbePlan { in_flight: 64, payload_bytes: 100, duration: PATIENCE, count_max: Some(2000) };
+    let mut load = ProbeLoad::connect(&cluster.options(Routing::Any, TIMEOUT), CoreSelector::Any).unwrap();
+    let plan = ProbePlan { in_flight: 64, payload_bytes: 100, duration: TIMEOUT, count_max: Some(2000) };
     let report = load.run(&plan, |_| {}).unwrap();
     assert_eq!((report.committed, report.refused), (2000, 0));
 }
@@ -160,7 +160,7 @@ fn nodes_get_more_cores_by_a_restart_wherever_the_power_fails_and_never_fewer() 
     assert!(cluster.stop(1).unwrap().success());
     let mut check_refusal = |expected: &str| {
         cluster.start_node(1).unwrap();
-        assert_ne!(cluster.wait_ended(1, PATIENCE).unwrap().code(), Some(0));
+        assert_ne!(cluster.wait_ended(1, TIMEOUT).unwrap().code(), Some(0));
         let log = cluster.log_tail(1, 20);
         assert!(log.contains(expected) && !log.contains("panicked"), "{log}");
     };

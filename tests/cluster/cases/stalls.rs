@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Client, Routing, Sender};
 use cluster::{Ledger, Setup};
-use proto::client::{ChunkHead, ClientRequest, Target};
+use proto::client::{ChunkHead, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, ImageId, InboxSeq, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -50,7 +50,7 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
         version_min,
         version_max,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Client("gallery".to_owned()), // They crowd the core that the sender needs.
+        target: CoreSelector::Client("gallery".to_owned()), // They crowd the core that the sender needs.
         credentials,
     };
     let image = ImageId { session: SessionId(1), sequence: Sequence(1) };
@@ -81,11 +81,11 @@ fn bytes_that_wait_for_a_silent_holder_do_not_keep_their_senders_credit() {
     let home = cluster.status(1).unwrap().ring.home("gallery").unwrap().node;
     let other = holders.iter().map(|holder| holder.address.node).find(|node| *node != home).unwrap();
     cluster.process(other.0).pause().unwrap();
-    let flying: Vec<_> = (0..10)
+    let in_flight: Vec<_> = (0..10)
         .map(|image| hand_over(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], 4 << 20))
         .collect();
-    for flying in flying {
-        settle(flying, &mut ledger).unwrap();
+    for in_flight in in_flight {
+        settle(in_flight, &mut ledger).unwrap();
     }
     cluster.process(other.0).resume().unwrap();
     receive_and_check(&cluster, &ledger, "gallery");

@@ -6,11 +6,11 @@ use client::Routing;
 use cluster::{Cluster, Ledger, Problem};
 use serde_json::Value;
 
-use crate::setup::{PATIENCE, cluster, helio, is_full, receive_and_check, register, send, three_nodes};
+use crate::setup::{TIMEOUT, cluster, helio, is_full, receive_and_check, register, send, three_nodes};
 
 const IMAGE_BYTES: usize = 1 << 20;
 /// A node reports what it holds twice a second, and asks about bytes it cannot judge after some seconds.
-const FREED_PATIENCE: Duration = Duration::from_secs(20);
+const FREED_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn log_stat(cluster: &Cluster, number: u64) -> Value {
     let data = cluster.data_path(number);
@@ -45,7 +45,7 @@ fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an
     }
     let all = (images * IMAGE_BYTES) as u64;
     cluster
-        .wait_for("exactly two nodes report the bytes", PATIENCE, |cluster| {
+        .wait_for("exactly two nodes report the bytes", TIMEOUT, |cluster| {
             let mut held = held(cluster)?;
             held.sort_unstable();
             if held == [0, all, all] { Ok(()) } else { Err(Problem(format!("{held:?}, expected 0, {all}, {all}"))) }
@@ -60,7 +60,7 @@ fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an
     }
     receive_and_check(&cluster, &ledger, "gallery");
     cluster
-        .wait_for("the bytes are freed", PATIENCE, |cluster| {
+        .wait_for("the bytes are freed", TIMEOUT, |cluster| {
             let held = held(cluster)?;
             if held.iter().all(|&bytes| bytes == 0) { Ok(()) } else { Err(Problem(format!("still held: {held:?}"))) }
         })
@@ -83,11 +83,11 @@ fn freed_bytes_stay_freed_when_the_nodes_start_again() {
             let sender = cluster.camera(Routing::Any);
             send(&sender, &mut ledger, &format!("image-{round}-{image}"), &["gallery"], 240_512);
         }
-        let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 6, PATIENCE).unwrap();
+        let received = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "gallery", 6, TIMEOUT).unwrap();
         assert_eq!(received.len(), 6);
-        cluster.wait_for("the bytes are freed", FREED_PATIENCE, is_free).unwrap();
+        cluster.wait_for("the bytes are freed", FREED_TIMEOUT, is_free).unwrap();
         cluster.stop_all().unwrap();
         cluster.bring_up_all();
-        cluster.wait_for("the bytes are free after the start", FREED_PATIENCE, is_free).unwrap();
+        cluster.wait_for("the bytes are free after the start", FREED_TIMEOUT, is_free).unwrap();
     }
 }

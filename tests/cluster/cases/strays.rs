@@ -9,9 +9,9 @@ use cluster::{Cluster, Setup};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 
-use crate::setup::{PATIENCE, shaped, start};
+use crate::setup::{TIMEOUT, shaped, start};
 
-struct Site {
+struct Fixture {
     stray: Cluster,
     real: Cluster,
     /// Clients begin at the stray one.
@@ -19,13 +19,13 @@ struct Site {
 }
 
 /// One node each, so that one address decides.
-fn site() -> Site {
+fn fixture() -> Fixture {
     let real = start(Setup { nodes: 1, cores: 2, ..shaped() }, &[]);
     let keys = real.key_file("admin.pem").map(|file| file.parent().unwrap().to_owned());
     let stray = start(Setup { nodes: 1, cores: 1, keys, ..shaped() }, &[]);
     let nodes = [stray.client_addresses(), real.client_addresses()].concat();
-    let options = Options { nodes, ..real.options(Routing::Any, PATIENCE) };
-    Site { stray, real, options }
+    let options = Options { nodes, ..real.options(Routing::Any, TIMEOUT) };
+    Fixture { stray, real, options }
 }
 
 fn id(cluster: &Cluster) -> ClusterId {
@@ -42,7 +42,7 @@ fn is_unknown<T>(outcome: Result<T, SendError>) -> bool {
 
 #[test]
 fn new_clients_move_to_the_cluster_that_knows_their_receiver() {
-    let Site { stray: _stray, real, options } = site();
+    let Fixture { stray: _stray, real, options } = fixture();
     real.client().register("gallery").unwrap();
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let receipt = sender.send(image("gallery").idempotency_key("first")).unwrap();
@@ -61,13 +61,13 @@ fn new_clients_move_to_the_cluster_that_knows_their_receiver() {
     });
 
     let mut inbox = Inbox::open(options, "gallery").unwrap();
-    assert_eq!(inbox.receive(PATIENCE).unwrap().unwrap().head.image, receipt.image);
+    assert_eq!(inbox.receive(TIMEOUT).unwrap().unwrap().head.image, receipt.image);
     assert_eq!(inbox.cluster(), id(&real));
 }
 
 #[test]
 fn clients_with_a_success_or_an_id_of_their_cluster_never_move() {
-    let Site { stray, real, options } = site();
+    let Fixture { stray, real, options } = fixture();
     real.client().register("gallery").unwrap();
     stray.client().register("trial").unwrap();
     let connect = || Sender::connect(options.clone(), "camera").unwrap();
@@ -85,7 +85,7 @@ fn clients_with_a_success_or_an_id_of_their_cluster_never_move() {
 
 #[test]
 fn clients_that_began_during_an_outage_find_their_cluster_later_even_if_the_stray_one_is_gone() {
-    let Site { mut stray, mut real, options } = site();
+    let Fixture { mut stray, mut real, options } = fixture();
     real.client().register("gallery").unwrap();
     real.stop(1).unwrap();
     let options = Options { deadline: Some(Duration::from_secs(5)), ..options };

@@ -5,29 +5,29 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use client::{Image, Routing};
-use cluster::{Cluster, Problem, Process};
+use cluster::{Cluster, NodeProcess, Problem};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, run};
+use crate::setup::{HELIO, Ran, TIMEOUT, cluster, run};
 
 /// An ordered inbox and a pool.
 pub const RECEIVERS: [&str; 2] = ["gallery", "pool"];
 
 /// A cluster with the `RECEIVERS`.
-pub struct Site {
+pub struct Fixture {
     cluster: Cluster,
     /// The user's home and working directory.
     pub home: PathBuf,
 }
 
-impl Site {
-    pub fn new(home: &Path) -> Site {
-        Site::on(cluster(), home)
+impl Fixture {
+    pub fn new(home: &Path) -> Fixture {
+        Fixture::on(cluster(), home)
     }
 
-    pub fn on(cluster: Cluster, home: &Path) -> Site {
-        let site = Site { cluster, home: home.to_owned() };
-        site.shell("helio register gallery && helio register pool --pool --attempts 1").ok();
-        site
+    pub fn on(cluster: Cluster, home: &Path) -> Fixture {
+        let fixture = Fixture { cluster, home: home.to_owned() };
+        fixture.shell("helio register gallery && helio register pool --pool --attempts 1").ok();
+        fixture
     }
 
     /// A script that finds `helio`.
@@ -72,16 +72,16 @@ impl Site {
     pub fn change_while_receiving(&mut self, receiver: &str, out: &str, change: &str) {
         let log = self.home.join("receiver.log");
         let mut command = self.command(&format!("exec helio inbox {receiver} --follow --out '{out}'"));
-        let mut process = Process::start(&mut command, &log).unwrap();
+        let mut process = NodeProcess::start(&mut command, &log).unwrap();
         self.send(receiver);
         let is_empty = |cluster: &mut Cluster| match cluster.waiting(receiver) {
             0 => Ok(()),
             _ => Err(Problem(fs::read_to_string(&log).unwrap())),
         };
-        self.cluster.wait_for("the image is received", PATIENCE, is_empty).unwrap();
+        self.cluster.wait_for("the image is received", TIMEOUT, is_empty).unwrap();
         self.shell(change).ok();
         self.send(receiver);
-        let code = process.wait(PATIENCE).unwrap().and_then(|status| status.code());
+        let code = process.wait(TIMEOUT).unwrap().and_then(|status| status.code());
         assert_eq!(code, Some(10), "{change}: {}", fs::read_to_string(&log).unwrap());
         assert_eq!(self.waiting(receiver), 1, "{change}");
     }

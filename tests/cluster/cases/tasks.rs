@@ -9,17 +9,17 @@ use proto::ids::InboxSeq;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::setup::{PATIENCE, cluster, three_nodes};
+use crate::setup::{TIMEOUT, cluster, three_nodes};
 
 fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { timeout(4 * PATIENCE, test).await.unwrap() });
+    runtime.block_on(async { timeout(4 * TIMEOUT, test).await.unwrap() });
 }
 
 #[test]
 fn tasks_send_and_receive_in_order_although_calls_are_cancelled_and_a_node_dies() {
     let mut cluster = three_nodes();
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     let picture = |number: u64| bytes_of(number, if number.is_multiple_of(5) { 9 << 20 } else { 5000 });
     run(async {
         let mut client = AsyncClient::new(options.clone()).unwrap();
@@ -29,14 +29,14 @@ fn tasks_send_and_receive_in_order_although_calls_are_cancelled_and_a_node_dies(
         let receiving = tokio::spawn(async move {
             for number in 0..12 {
                 let delivery = loop {
-                    if let Ok(delivery) = timeout(Duration::from_millis(1), inbox.receive(PATIENCE)).await {
+                    if let Ok(delivery) = timeout(Duration::from_millis(1), inbox.receive(TIMEOUT)).await {
                         break delivery.unwrap().unwrap();
                     }
                 };
                 assert!(delivery.bytes == *picture(number), "image {number}");
                 inbox.acknowledge(delivery.head.seq).unwrap();
             }
-            assert!(inbox.flush(PATIENCE).await.unwrap());
+            assert!(inbox.flush(TIMEOUT).await.unwrap());
         });
         let sender = AsyncSender::connect(options, "camera").await.unwrap();
         for number in 0..12 {
@@ -56,7 +56,7 @@ fn tasks_send_and_receive_in_order_although_calls_are_cancelled_and_a_node_dies(
 #[test]
 fn image_with_a_key_arrives_once_and_wakes_all_who_wait_on_one_connection() {
     let cluster = cluster();
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     run(async {
         let connection = SharedConnection::new(options.clone()).unwrap();
         connection.client().register("gallery").await.unwrap();
@@ -70,7 +70,7 @@ fn image_with_a_key_arrives_once_and_wakes_all_who_wait_on_one_connection() {
         for _ in 0..10 {
             let mut client = connection.client();
             watchers.spawn(async move {
-                while client.watch("gallery", InboxSeq(0), PATIENCE).await.unwrap().images.is_empty() {}
+                while client.watch("gallery", InboxSeq(0), TIMEOUT).await.unwrap().images.is_empty() {}
                 client.peek("gallery", InboxSeq(1), 0).await.unwrap()
             });
         }
@@ -89,7 +89,7 @@ fn image_with_a_key_arrives_once_and_wakes_all_who_wait_on_one_connection() {
 #[test]
 fn async_worker_outlives_a_future_that_hangs_and_one_that_panics() {
     let cluster = cluster();
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = cluster.options(Routing::Home, TIMEOUT);
     run(async {
         let mut client = AsyncClient::new(options.clone()).unwrap();
         let rules = Rules { attempts: Some(1), attempt_ms: Some(2000), ..Rules::default() };

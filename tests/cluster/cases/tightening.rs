@@ -9,25 +9,25 @@ use cluster::Cluster;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster};
+use crate::setup::{HELIO, Ran, TIMEOUT, cluster};
 
 /// A cluster in which three images wait for `gallery`.
-struct Ground {
+struct Fixture {
     cluster: Cluster,
     client: Client,
 }
 
-impl Ground {
-    fn new() -> Ground {
+impl Fixture {
+    fn new() -> Fixture {
         let cluster = cluster();
-        let options = cluster.options(Routing::Any, PATIENCE);
+        let options = cluster.options(Routing::Any, TIMEOUT);
         let mut client = Client::new(options.clone()).unwrap();
         client.register("gallery").unwrap();
         let sender = Sender::connect(options, "camera").unwrap();
         for number in 0..3 {
             sender.send(Image::from_bytes(vec![number], "a.png").to(["gallery"])).unwrap();
         }
-        Ground { cluster, client }
+        Fixture { cluster, client }
     }
 
     fn helio(&self, words: &str) -> Ran {
@@ -66,68 +66,68 @@ impl Ground {
 
 #[test]
 fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
-    let mut ground = Ground::new();
-    ground.says("register other --ttl 6m", &["waited for 6 minutes", "no waiting image"]);
-    ground.says("register gallery --ttl 1s", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
-    ground.says("list", &["in 10 minutes: keeps for 1s"]);
-    ground.cluster.stop_all().unwrap();
-    ground.cluster.bring_up_all();
-    let found = ground.listed();
+    let mut fixture = Fixture::new();
+    fixture.says("register other --ttl 6m", &["waited for 6 minutes", "no waiting image"]);
+    fixture.says("register gallery --ttl 1s", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
+    fixture.says("list", &["in 10 minutes: keeps for 1s"]);
+    fixture.cluster.stop_all().unwrap();
+    fixture.cluster.bring_up_all();
+    let found = fixture.listed();
     assert_eq!(
         json!([found["images"], found["rules"]["keep_for_ms"], found["postponed"]["rules"]["keep_for_ms"]]),
         json!([3, null, 1000])
     );
 
-    ground.says("register gallery --ttl 1d", &["waited for 1 day", "no waiting image"]);
-    let found = ground.listed();
+    fixture.says("register gallery --ttl 1d", &["waited for 1 day", "no waiting image"]);
+    let found = fixture.listed();
     assert_eq!(
         json!([found["images"], found["rules"]["keep_for_ms"], found["postponed"]]),
         json!([3, 86_400_000, null])
     );
 
-    let inbox = ground.client.inbox("gallery").unwrap();
+    let inbox = fixture.client.inbox("gallery").unwrap();
     let change = Rules { keep_ms: Some(1000), ..Rules::default() };
-    ground.client.postpone_limits(Some(&inbox), change, Duration::from_secs(1)).unwrap();
-    ground.wait_until_left(0);
+    fixture.client.postpone_limits(Some(&inbox), change, Duration::from_secs(1)).unwrap();
+    fixture.wait_until_left(0);
 }
 
 #[test]
 fn ttl_needs_its_own_flag_and_a_clear_unit() {
-    let ground = Ground::new();
+    let fixture = Fixture::new();
     for (flag, remedy) in
         [("--ttl 7", "unit is unclear"), ("--ttl 6M", "unit is unclear"), ("--keep-for 7d", "--ttl 7d")]
     {
-        let ran = ground.helio(&format!("register gallery --yes {flag}"));
+        let ran = fixture.helio(&format!("register gallery --yes {flag}"));
         assert!(ran.code == 2 && ran.stderr.contains(remedy), "{ran:?}");
     }
-    assert_eq!(ground.listed()["rules"]["keep_for_ms"], json!(null));
+    assert_eq!(fixture.listed()["rules"]["keep_for_ms"], json!(null));
 }
 
 #[test]
 fn limit_that_deletes_needs_a_yes_on_a_terminal() {
-    let mut ground = Ground::new();
+    let mut fixture = Fixture::new();
     let words = "register gallery --max-images 2 --when-full drop-oldest";
-    assert_eq!([ground.answering(words, "n"), ground.answering(words, "")], [Some(3); 2]);
-    let found = ground.listed();
+    assert_eq!([fixture.answering(words, "n"), fixture.answering(words, "")], [Some(3); 2]);
+    let found = fixture.listed();
     assert_eq!(json!([found["rules"]["max_images"], found["postponed"]]), json!([null, null]));
-    assert_eq!(ground.answering(words, "y"), Some(0));
-    ground.wait_until_left(2);
-    ground.says("register gallery --max-images 1 --yes", &["beyond 1 image, the oldest images are deleted", "1 of 2"]);
-    ground.wait_until_left(1);
+    assert_eq!(fixture.answering(words, "y"), Some(0));
+    fixture.wait_until_left(2);
+    fixture.says("register gallery --max-images 1 --yes", &["beyond 1 image, the oldest images are deleted", "1 of 2"]);
+    fixture.wait_until_left(1);
 }
 
 #[test]
 fn lower_limit_of_the_cluster_is_postponed_if_an_inbox_would_drop() {
-    let mut ground = Ground::new();
-    ground.says("cluster set --inbox-images-max 1", &["no waiting image", "inbox-images-max 1\n"]);
-    ground.helio("cluster set --inbox-images-max 50").ok();
-    ground.helio("register gallery --when-full drop-oldest").ok();
-    ground.says(
+    let mut fixture = Fixture::new();
+    fixture.says("cluster set --inbox-images-max 1", &["no waiting image", "inbox-images-max 1\n"]);
+    fixture.helio("cluster set --inbox-images-max 50").ok();
+    fixture.helio("register gallery --when-full drop-oldest").ok();
+    fixture.says(
         "cluster set --inbox-images-max 1",
         &["gallery: this deletes 2 of 3", "10 more minutes", "inbox-images-max 50\n"],
     );
-    ground.says("list", &["for every inbox, in 10 minutes: at most 1 image"]);
-    ground.helio("cluster set --inbox-images-max 2 --yes").ok();
-    ground.wait_until_left(2);
-    assert_eq!(ground.client.postponed_limits().unwrap(), []);
+    fixture.says("list", &["for every inbox, in 10 minutes: at most 1 image"]);
+    fixture.helio("cluster set --inbox-images-max 2 --yes").ok();
+    fixture.wait_until_left(2);
+    assert_eq!(fixture.client.postponed_limits().unwrap(), []);
 }

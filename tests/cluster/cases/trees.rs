@@ -46,18 +46,18 @@ const WORDS: [&str; 24] = [
 ];
 
 /// A cluster with the receiver `gallery`, and a user whose home is the working directory.
-pub struct Desk {
+pub struct Fixture {
     pub cluster: Cluster,
     pub home: PathBuf,
 }
 
-impl Desk {
-    pub fn new() -> Desk {
+impl Fixture {
+    pub fn new() -> Fixture {
         let cluster = cluster();
         register(&cluster, &["gallery"]);
         let home = cluster.folder().join("home");
         fs::create_dir(&home).unwrap();
-        Desk { cluster, home }
+        Fixture { cluster, home }
     }
 
     /// Runs `helio` with the words of `line`.
@@ -123,7 +123,7 @@ fn check_printable(ran: &Ran) {
     assert!(!ran.stdout.contains(is_obeyed) && !ran.stderr.contains(is_obeyed), "{ran:?}");
 }
 
-fn check_tree(sender: &Desk, to: &str, receiver: &Desk) {
+fn check_tree(sender: &Fixture, to: &str, receiver: &Fixture) {
     let count = sender.fill_card();
     let sent = sender.helio(format!("send -r card --hidden --label line=3 --to {to} --wait accepted")).ok();
     check_printable(&sent);
@@ -153,25 +153,25 @@ fn check_tree(sender: &Desk, to: &str, receiver: &Desk) {
 
 #[test]
 fn tree_arrives_with_its_names_and_times() {
-    let desk = Desk::new();
-    check_tree(&desk, "gallery", &desk);
+    let fixture = Fixture::new();
+    check_tree(&fixture, "gallery", &fixture);
 }
 
 #[test]
 fn sealed_tree_arrives_with_its_names_and_times() {
-    let desk = Desk::new();
-    desk.helio("register gallery --seal").ok();
-    check_tree(&desk, "gallery", &desk);
-    desk.write("secret/plans/a.jpg", "a");
-    desk.helio("send -r secret --label line=3 --to gallery").ok();
-    let seen = lines(&desk.helio("peek gallery --json").ok()).remove(0);
+    let fixture = Fixture::new();
+    fixture.helio("register gallery --seal").ok();
+    check_tree(&fixture, "gallery", &fixture);
+    fixture.write("secret/plans/a.jpg", "a");
+    fixture.helio("send -r secret --label line=3 --to gallery").ok();
+    let seen = lines(&fixture.helio("peek gallery --json").ok()).remove(0);
     assert_eq!([&seen["path"], &seen["modified"], &seen["labels"]], [&Value::Null, &Value::Null, &json!({})]);
-    assert!(desk.helio("peek gallery --label line=3").ok().stderr.contains("1 sealed image not listed"));
+    assert!(fixture.helio("peek gallery --label line=3").ok().stderr.contains("1 sealed image not listed"));
 }
 
 #[test]
 fn tree_crosses_a_link_with_its_names_and_times() {
-    let (west, east) = (Desk::new(), Desk::new());
+    let (west, east) = (Fixture::new(), Fixture::new());
     west.helio(format!("link add east {}", link_words(&east.cluster))).ok();
     west.helio("register gallery@east").ok();
     check_tree(&west, "gallery@east", &east);
@@ -179,9 +179,9 @@ fn tree_crosses_a_link_with_its_names_and_times() {
 
 #[test]
 fn paths_are_those_of_cp() {
-    let desk = Desk::new();
+    let fixture = Fixture::new();
     for path in ["card/DCIM/a.jpg", "other/b.jpg"] {
-        desk.write(path, path);
+        fixture.write(path, path);
     }
     for (arguments, expected) in [
         ("card", "DCIM/a.jpg"),
@@ -191,30 +191,30 @@ fn paths_are_those_of_cp() {
         ("card/DCIM/ other", "DCIM/a.jpg other/b.jpg"),
         ("card/. other/b.jpg", "DCIM/a.jpg b.jpg"),
     ] {
-        let ran = desk.helio(format!("send -r {arguments} --to gallery --json")).ok();
+        let ran = fixture.helio(format!("send -r {arguments} --to gallery --json")).ok();
         assert_eq!(field(&ran, "relative_path").join(" "), expected, "{arguments}");
     }
-    let ran = desk.helio("inbox gallery --out out --keep-paths").ok();
+    let ran = fixture.helio("inbox gallery --out out --keep-paths").ok();
     assert!(ran.stderr.contains("out/DCIM/a~2.jpg: renamed; it was sent as DCIM/a.jpg"), "{ran:?}");
-    assert_eq!(desk.tree("out").len(), 8);
+    assert_eq!(fixture.tree("out").len(), 8);
 }
 
 #[test]
 fn details_are_shown_and_labels_filter() {
-    let desk = Desk::new();
-    desk.write("card/DCIM/a.jpg", "a");
-    desk.helio("send -r card --to gallery --label line=3 --label note=\x1b[2J\n").ok();
-    desk.helio("send -r card --to gallery --label line=4 --content-type image/x-raw").ok();
-    desk.write("\u{202e}\u{9b}", "a");
-    desk.helio("register other").ok();
-    let image = field(&desk.helio("send \u{202e}\u{9b} --to other --json").ok(), "image").remove(0);
+    let fixture = Fixture::new();
+    fixture.write("card/DCIM/a.jpg", "a");
+    fixture.helio("send -r card --to gallery --label line=3 --label note=\x1b[2J\n").ok();
+    fixture.helio("send -r card --to gallery --label line=4 --content-type image/x-raw").ok();
+    fixture.write("\u{202e}\u{9b}", "a");
+    fixture.helio("register other").ok();
+    let image = field(&fixture.helio("send \u{202e}\u{9b} --to other --json").ok(), "image").remove(0);
     for line in ["log dump ../node1", &format!("trace {image} --data ../node1")] {
-        check_printable(&desk.helio(line).ok());
-        check_printable(&desk.helio(format!("{line} --json")).ok());
+        check_printable(&fixture.helio(line).ok());
+        check_printable(&fixture.helio(format!("{line} --json")).ok());
     }
-    desk.helio("send -r card --to gallery --label line").fails(2, "--label line");
+    fixture.helio("send -r card --to gallery --label line").fails(2, "--label line");
     let places = |filter: &str| -> Vec<Value> {
-        lines(&desk.helio(format!("peek gallery --json {filter}")).ok())
+        lines(&fixture.helio(format!("peek gallery --json {filter}")).ok())
             .iter()
             .map(|line| line["place"].clone())
             .collect()
@@ -222,8 +222,8 @@ fn details_are_shown_and_labels_filter() {
     assert_eq!(places("--label line=4"), [2]);
     assert_eq!(places("--label line=3 --label note=\x1b[2J\n"), [1]);
     assert!(places("--label line=4 --label note=").is_empty());
-    let listed = desk.helio("peek gallery").ok();
-    let received = desk.helio("inbox gallery --out out").ok();
+    let listed = fixture.helio("peek gallery").ok();
+    let received = fixture.helio("inbox gallery --out out").ok();
     for ran in [&listed, &received] {
         check_printable(ran);
         for part in
@@ -233,23 +233,23 @@ fn details_are_shown_and_labels_filter() {
         }
     }
     // Without --keep-paths, neither paths nor times are restored.
-    let (files, sent) = (desk.tree("out"), desk.tree("card").pop_first().unwrap().1.1);
+    let (files, sent) = (fixture.tree("out"), fixture.tree("card").pop_first().unwrap().1.1);
     assert!(files[Path::new("000000000001-a.jpg")].1 > sent);
 }
 
 #[test]
 fn whatever_is_left_out_renamed_or_refused_is_named_with_its_path() {
-    let desk = Desk::new();
-    desk.helio("cluster set --image-bytes-max 1048576").ok();
+    let fixture = Fixture::new();
+    fixture.helio("cluster set --image-bytes-max 1048576").ok();
     let deep = format!("in/{}deep.jpg", format!("{}/", "d".repeat(250)).repeat(5));
     for path in [&b"in/M\xfcller/\x97\\.jpg"[..], b"in/AC\\DC.jpg", b"in/a/.hidden", b"nas/b.jpg", deep.as_bytes()] {
-        desk.write(path, "picture");
+        fixture.write(path, "picture");
     }
-    desk.write("in/a/large.jpg", vec![1; 2 << 20]);
-    fs::create_dir(desk.home.join("in/a/empty")).unwrap();
-    symlink("../../nas", desk.home.join("in/a/linked")).unwrap();
-    symlink("../unmounted.jpg", desk.home.join("in/a/gone.jpg")).unwrap();
-    let ran = desk.helio("send -r in --to gallery --json");
+    fixture.write("in/a/large.jpg", vec![1; 2 << 20]);
+    fs::create_dir(fixture.home.join("in/a/empty")).unwrap();
+    symlink("../../nas", fixture.home.join("in/a/linked")).unwrap();
+    symlink("../unmounted.jpg", fixture.home.join("in/a/gone.jpg")).unwrap();
+    let ran = fixture.helio("send -r in --to gallery --json");
     assert_eq!(ran.code, 10, "{ran:?}");
     for part in [
         "in/M\\xfcller: the name is not UTF-8 of up to 255 bytes, so it is sent as M%FCller",
@@ -266,17 +266,17 @@ fn whatever_is_left_out_renamed_or_refused_is_named_with_its_path() {
     }
     let refused = lines(&ran).into_iter().filter(|line| line["accepted"] == false);
     assert_eq!(refused.map(|line| line["path"].clone()).collect::<Vec<_>>(), ["in/a/gone.jpg", "in/a/large.jpg"]);
-    let ran = desk.helio("inbox gallery --out out").ok();
+    let ran = fixture.helio("inbox gallery --out out").ok();
     assert!(ran.stderr.contains("out/000000000001-DC.jpg: renamed; it was sent as AC\\DC.jpg"), "{ran:?}");
-    assert_eq!(desk.tree("out").len(), 3);
+    assert_eq!(fixture.tree("out").len(), 3);
 }
 
 #[test]
 fn no_command_panics_on_a_path_that_is_not_text() {
-    let desk = Desk::new();
-    desk.write(b"\xff/\xfe.jpg", "picture");
-    symlink(desk.cluster.data_path(1), desk.home.join(OsStr::from_bytes(b"\xff/data"))).unwrap();
-    let image = field(&desk.helio(b"send \xff/\xfe.jpg --to gallery --json").ok(), "image").remove(0);
+    let fixture = Fixture::new();
+    fixture.write(b"\xff/\xfe.jpg", "picture");
+    symlink(fixture.cluster.data_path(1), fixture.home.join(OsStr::from_bytes(b"\xff/data"))).unwrap();
+    let image = field(&fixture.helio(b"send \xff/\xfe.jpg --to gallery --json").ok(), "image").remove(0);
     let trace = [b"trace ", image.as_bytes(), b" --data \xff/data"].concat();
     for line in [
         &b"send \xff/missing --to gallery"[..],
@@ -290,7 +290,7 @@ fn no_command_panics_on_a_path_that_is_not_text() {
         &trace,
     ] {
         for ending in [&b" --json"[..], b""] {
-            let ran = desk.helio([line, ending].concat());
+            let ran = fixture.helio([line, ending].concat());
             assert!(
                 !matches!(ran.code, 2 | 101) && !ran.stderr.contains("panicked"),
                 "{}: {ran:?}",
@@ -302,8 +302,8 @@ fn no_command_panics_on_a_path_that_is_not_text() {
 
 #[test]
 fn file_that_is_being_written_is_never_cut_silently() {
-    let desk = Desk::new();
-    let mut file = desk.write("scan.tif", "");
+    let fixture = Fixture::new();
+    let mut file = fixture.write("scan.tif", "");
     file.write_all(b"start").unwrap();
     let ran = thread::scope(|scope| {
         // Its pauses are longer than those after which a closed file is sent.
@@ -313,19 +313,19 @@ fn file_that_is_being_written_is_never_cut_silently() {
                 file.write_all(b" more").unwrap();
             }
         });
-        desk.helio("send scan.tif --to gallery --json")
+        fixture.helio("send scan.tif --to gallery --json")
     });
     assert!(if ran.code == 0 { lines(&ran)[0]["bytes"] == 15 } else { ran.stdout.is_empty() }, "{ran:?}");
 
     // However long ago its writer has paused.
-    let file = desk.write("card/open.tif", "half");
-    desk.write("card/shut.tif", "whole");
-    let ran = desk.helio("send card --to gallery");
+    let file = fixture.write("card/open.tif", "half");
+    fixture.write("card/shut.tif", "whole");
+    let ran = fixture.helio("send card --to gallery");
     assert!(ran.stdout.contains("shut.tif") && !ran.stdout.contains("open.tif"), "{ran:?}");
     assert!(ran.code == 10 && ran.stderr.contains("open.tif: a program has it open for writing"), "{ran:?}");
     drop(file);
-    let sidecar = desk.write("card/open.json", "{}");
-    desk.helio("send card/open.tif --sidecar json --to gallery").fails(10, "its sidecar open for writing");
+    let sidecar = fixture.write("card/open.json", "{}");
+    fixture.helio("send card/open.tif --sidecar json --to gallery").fails(10, "its sidecar open for writing");
     drop(sidecar);
-    desk.helio("send card/open.tif --sidecar json --to gallery").ok();
+    fixture.helio("send card/open.tif --sidecar json --to gallery").ok();
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use cluster::Cluster;
-use cluster::nodes::READY_PATIENCE;
+use cluster::nodes::READY_TIMEOUT;
 use serde_json::Value;
 
 use crate::setup::{HELIO, Ran, cluster_with, helio, run, shaped};
@@ -45,7 +45,7 @@ fn node_with_keys(editor: Editor, folder: &Path) -> Cluster {
         save(editor, &path);
     }
     cluster.start_all().unwrap();
-    cluster.wait_ready(READY_PATIENCE).unwrap();
+    cluster.wait_ready(READY_TIMEOUT).unwrap();
     cluster
 }
 

@@ -12,18 +12,18 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use cluster::wait::soon;
-use cluster::{Cluster, Process};
+use cluster::{Cluster, NodeProcess};
 
-use crate::setup::{PATIENCE, Ran, cluster_with, register, run};
+use crate::setup::{Ran, TIMEOUT, cluster_with, register, run};
 
-pub struct Ground(pub Cluster);
+pub struct Fixture(pub Cluster);
 
-impl Ground {
-    pub fn new(settings: &[&str]) -> Ground {
-        let ground = Ground(cluster_with(settings));
-        register(&ground.0, &["archive"]);
-        fs::create_dir(ground.path("in")).unwrap();
-        ground
+impl Fixture {
+    pub fn new(settings: &[&str]) -> Fixture {
+        let fixture = Fixture(cluster_with(settings));
+        register(&fixture.0, &["archive"]);
+        fs::create_dir(fixture.path("in")).unwrap();
+        fixture
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -38,11 +38,11 @@ impl Ground {
         run(self.command(words))
     }
 
-    pub fn watch(&self, more: &str) -> Process {
+    pub fn watch(&self, more: &str) -> NodeProcess {
         let words = format!("send in --watch --to archive --journal journal --settle 100ms --scan-every 200ms {more}");
         // The figures of an earlier watcher must not count.
         let _ = fs::remove_file(self.path("journal/metrics.prom"));
-        Process::start(&mut self.command(&words), &self.path("watcher.txt")).unwrap()
+        NodeProcess::start(&mut self.command(&words), &self.path("watcher.txt")).unwrap()
     }
 
     /// Writes a file with the time `second`.
@@ -58,12 +58,12 @@ impl Ground {
         fs::read_to_string(self.path("watcher.txt")).unwrap()
     }
 
-    pub fn until(&mut self, what: &str, is_so: impl Fn(&Ground) -> bool) {
+    pub fn until(&mut self, what: &str, is_so: impl Fn(&Fixture) -> bool) {
         assert!(soon(|| is_so(self)), "waited in vain: {what}\n{}", self.said());
     }
 
     pub fn until_said(&mut self, text: &str) {
-        self.until(text, |ground| ground.said().contains(text));
+        self.until(text, |fixture| fixture.said().contains(text));
     }
 
     fn metric(&self, name: &str) -> Option<f64> {
@@ -77,14 +77,14 @@ impl Ground {
     }
 
     pub fn until_metric(&mut self, name: &str, value: u32) {
-        self.until(&format!("{name} is {value}"), |ground| ground.metric(name) == Some(value.into()));
+        self.until(&format!("{name} is {value}"), |fixture| fixture.metric(name) == Some(value.into()));
     }
 
     /// Until whole scans have begun and ended, and nothing is left to do.
     fn until_idle(&mut self) {
         let scans = self.metric("scans_total").unwrap_or(0.0);
-        self.until("the watcher is idle", |ground| {
-            ground.metric("scans_total") > Some(scans + 4.0) && ground.metric("backlog_files") == Some(0.0)
+        self.until("the watcher is idle", |fixture| {
+            fixture.metric("scans_total") > Some(scans + 4.0) && fixture.metric("backlog_files") == Some(0.0)
         });
     }
 
@@ -109,181 +109,184 @@ impl Ground {
     }
 }
 
-pub fn end(mut watcher: Process) {
+pub fn end(mut watcher: NodeProcess) {
     watcher.terminate().unwrap();
-    assert_eq!(watcher.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(0));
+    assert_eq!(watcher.wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(0));
 }
 
 #[test]
 fn file_that_stays_is_sent_once_and_a_new_one_under_its_name_is_sent_too() {
-    let mut ground = Ground::new(&[]);
+    let mut fixture = Fixture::new(&[]);
     for (second, name) in (1..).zip(["z.jpg", "b/c.JPG", "a.jpg", ".hidden.jpg", "d.jpg.part", "e.txt", "skip/f.jpg"]) {
-        ground.write(name, "one", second);
+        fixture.write(name, "one", second);
     }
-    std::os::unix::fs::symlink("a.jpg", ground.path("in/link.jpg")).unwrap();
+    std::os::unix::fs::symlink("a.jpg", fixture.path("in/link.jpg")).unwrap();
     std::thread::sleep(Duration::from_millis(150));
     let flags = "-r --include *.jpg --include *.part --exclude skip";
-    let watcher = ground.watch(flags);
-    ground.until_idle();
-    assert_eq!(ground.arrived(), ["z.jpg=one", "b/c.JPG=one", "a.jpg=one"]);
-    assert_eq!(ground.said().matches("link.jpg: left out").count(), 1);
-    ground.helio("send in --watch --to archive --journal journal").fails(5, "another process");
+    let watcher = fixture.watch(flags);
+    fixture.until_idle();
+    assert_eq!(fixture.arrived(), ["z.jpg=one", "b/c.JPG=one", "a.jpg=one"]);
+    assert_eq!(fixture.said().matches("link.jpg: left out").count(), 1);
+    fixture.helio("send in --watch --to archive --journal journal").fails(5, "another process");
     watcher.kill().unwrap();
 
     // The first has other bytes with the same length and time. The second is the same file with another stamp.
-    ground.write("a.jpg", "two", 3);
-    fs::set_permissions(ground.path("in/z.jpg"), fs::Permissions::from_mode(0o600)).unwrap();
-    let watcher = ground.watch(flags);
-    ground.until_idle();
-    assert_eq!(ground.arrived(), ["a.jpg=two"]);
-    assert!(ground.metric("last_success_timestamp_seconds") > Some(1e9));
+    fixture.write("a.jpg", "two", 3);
+    fs::set_permissions(fixture.path("in/z.jpg"), fs::Permissions::from_mode(0o600)).unwrap();
+    let watcher = fixture.watch(flags);
+    fixture.until_idle();
+    assert_eq!(fixture.arrived(), ["a.jpg=two"]);
+    assert!(fixture.metric("last_success_timestamp_seconds") > Some(1e9));
 
-    fs::remove_file(ground.path("in/z.jpg")).unwrap();
-    ground.until_idle();
-    ground.write("z.jpg", "one", 1);
-    ground.until_idle();
-    fs::write(ground.path("in").join(std::ffi::OsStr::from_bytes(b"M\xfcller.jpg")), "new").unwrap();
-    ground.until_idle();
-    assert_eq!(ground.arrived(), ["z.jpg=one", "M%FCller.jpg=new"]);
+    fs::remove_file(fixture.path("in/z.jpg")).unwrap();
+    fixture.until_idle();
+    fixture.write("z.jpg", "one", 1);
+    fixture.until_idle();
+    fs::write(fixture.path("in").join(std::ffi::OsStr::from_bytes(b"M\xfcller.jpg")), "new").unwrap();
+    fixture.until_idle();
+    assert_eq!(fixture.arrived(), ["z.jpg=one", "M%FCller.jpg=new"]);
     end(watcher);
-    ground.helio("send in --to archive -r --include *.txt --include f.*  --exclude skip").ok();
-    assert_eq!(ground.arrived(), ["e.txt=one"]);
+    fixture.helio("send in --to archive -r --include *.txt --include f.*  --exclude skip").ok();
+    assert_eq!(fixture.arrived(), ["e.txt=one"]);
 }
 
 #[test]
 fn file_that_was_accepted_before_the_journal_said_so_is_not_sent_again_when_sessions_have_expired() {
-    let mut ground = Ground::new(&["session_idle_seconds = 1"]);
-    ground.helio("register archive --seal").ok();
-    ground.write("a.jpg", "one", 1);
-    let watcher = ground.watch("--label line=3");
-    ground.until_metric("accepted_total", 1);
+    let mut fixture = Fixture::new(&["session_idle_seconds = 1"]);
+    fixture.helio("register archive --seal").ok();
+    fixture.write("a.jpg", "one", 1);
+    let watcher = fixture.watch("--label line=3");
+    fixture.until_metric("accepted_total", 1);
     watcher.kill().unwrap();
-    let journal = File::options().write(true).open(ground.path("journal/journal")).unwrap();
+    let journal = File::options().write(true).open(fixture.path("journal/journal")).unwrap();
     journal.set_len(journal.metadata().unwrap().len() - 1).unwrap();
-    ground.0.until_status(1, "only the track is left", |status| status.sessions == 1);
-    let watcher = ground.watch("--remove");
-    ground.until("it is removed", |ground| ground.left("in").is_empty());
-    assert!(ground.said().contains("was accepted earlier"), "{}", ground.said());
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    fixture.0.until_status(1, "only the track is left", |status| status.sessions == 1);
+    let watcher = fixture.watch("--remove");
+    fixture.until("it is removed", |fixture| fixture.left("in").is_empty());
+    assert!(fixture.said().contains("was accepted earlier"), "{}", fixture.said());
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
     end(watcher);
-    ground.0.until_status(1, "no track is left", |status| status.sessions == 0);
+    fixture.0.until_status(1, "no track is left", |status| status.sessions == 0);
 }
 
 #[test]
 fn half_of_a_file_never_arrives() {
-    let mut ground = Ground::new(&[]);
-    let mut writer = File::create(ground.path("in/open.jpg")).unwrap();
+    let mut fixture = Fixture::new(&[]);
+    let mut writer = File::create(fixture.path("in/open.jpg")).unwrap();
     writer.write_all(b"half").unwrap();
-    let watcher = ground.watch("--remove --limit-rate 2M");
-    ground.until("some scans have passed", |ground| ground.metric("scans_total") > Some(4.0));
+    let watcher = fixture.watch("--remove --limit-rate 2M");
+    fixture.until("some scans have passed", |fixture| fixture.metric("scans_total") > Some(4.0));
     writer.write_all(b" and rest").unwrap();
     drop(writer);
-    ground.until_idle();
-    assert_eq!(ground.arrived(), ["open.jpg=half and rest"]);
+    fixture.until_idle();
+    assert_eq!(fixture.arrived(), ["open.jpg=half and rest"]);
 
     // More than the credit, so that its end is read when the first bytes have crossed the line.
-    let journal_bytes = |ground: &Ground| fs::metadata(ground.path("journal/journal")).unwrap().len();
-    let before = journal_bytes(&ground);
-    ground.write("large.jpg", &"x".repeat(40 << 20), 1);
-    ground.until("it is under way", |ground| journal_bytes(ground) > before);
-    ground.write("large.jpg", "small", 2);
-    ground.until_idle();
-    assert_eq!((ground.arrived(), ground.left("in")), (vec!["large.jpg=small".to_owned()], vec![]));
+    let journal_bytes = |fixture: &Fixture| fs::metadata(fixture.path("journal/journal")).unwrap().len();
+    let before = journal_bytes(&fixture);
+    fixture.write("large.jpg", &"x".repeat(40 << 20), 1);
+    fixture.until("it is under way", |fixture| journal_bytes(fixture) > before);
+    fixture.write("large.jpg", "small", 2);
+    fixture.until_idle();
+    assert_eq!((fixture.arrived(), fixture.left("in")), (vec!["large.jpg=small".to_owned()], vec![]));
     end(watcher);
 }
 
 #[test]
 fn truncated_image_waits_for_its_rest_unless_the_camera_is_faulty() {
-    let mut ground = Ground::new(&[]);
+    let mut fixture = Fixture::new(&[]);
     let whole = include_bytes!("../../../tools/images/grace_hopper.jpg");
     let (half, rest) = whole.split_at(whole.len() / 2);
-    fs::write(ground.path("in/resumed.jpg"), half).unwrap();
-    fs::write(ground.path("in/faulty"), half).unwrap();
-    fs::write(ground.path("in/padded.jpg"), [&whole[..], &[0; 99]].concat()).unwrap();
-    let watcher = ground.watch("--remove");
-    ground.until_said("resumed.jpg: passed over: the JPEG is truncated");
-    ground.until_metric("passed_over_files", 2);
-    File::options().append(true).open(ground.path("in/resumed.jpg")).unwrap().write_all(rest).unwrap();
-    ground.until("the whole ones are removed", |ground| ground.left("in") == ["faulty"]);
+    fs::write(fixture.path("in/resumed.jpg"), half).unwrap();
+    fs::write(fixture.path("in/faulty"), half).unwrap();
+    fs::write(fixture.path("in/padded.jpg"), [&whole[..], &[0; 99]].concat()).unwrap();
+    let watcher = fixture.watch("--remove");
+    fixture.until_said("resumed.jpg: passed over: the JPEG is truncated");
+    fixture.until_metric("passed_over_files", 2);
+    File::options().append(true).open(fixture.path("in/resumed.jpg")).unwrap().write_all(rest).unwrap();
+    fixture.until("the whole ones are removed", |fixture| fixture.left("in") == ["faulty"]);
     end(watcher);
 
-    let mut command = ground.command("send in --watch --remove --to archive --journal journal --settle 100ms");
-    let watcher = Process::start(command.env("HELIO_ALLOW_TRUNCATED", "1"), &ground.path("watcher.txt")).unwrap();
-    ground.until("the faulty one is removed", |ground| ground.left("in").is_empty());
+    let mut command = fixture.command("send in --watch --remove --to archive --journal journal --settle 100ms");
+    let watcher = NodeProcess::start(command.env("HELIO_ALLOW_TRUNCATED", "1"), &fixture.path("watcher.txt")).unwrap();
+    fixture.until("the faulty one is removed", |fixture| fixture.left("in").is_empty());
     end(watcher);
-    ground.helio("inbox archive --out out --keep-paths").ok();
-    assert_eq!(ground.left("out"), [".heliograph-inbox", "faulty", "padded.jpg", "resumed.jpg"]);
-    assert_eq!(fs::read(ground.path("out/resumed.jpg")).unwrap(), whole);
+    fixture.helio("inbox archive --out out --keep-paths").ok();
+    assert_eq!(fixture.left("out"), [".heliograph-inbox", "faulty", "padded.jpg", "resumed.jpg"]);
+    assert_eq!(fs::read(fixture.path("out/resumed.jpg")).unwrap(), whole);
 
-    let mut plain = ground.command("send out/faulty --to archive");
+    let mut plain = fixture.command("send out/faulty --to archive");
     plain.env("HELIO_ALLOW_TRUNCATED", "1");
     run(plain).ok();
 }
 
 #[test]
 fn sidecar_that_was_alone_long_before_its_image_must_change_even_after_a_restart() {
-    let mut ground = Ground::new(&[]);
+    let mut fixture = Fixture::new(&[]);
     for name in ["stale.json", "early.json", "pair.json"] {
-        ground.write(name, r#"{"n":1}"#, 1);
+        fixture.write(name, r#"{"n":1}"#, 1);
     }
-    ground.write("pair.jpg", "x", 5000);
+    fixture.write("pair.jpg", "x", 5000);
     let flags = "--sidecar json --include *.jpg --remove";
-    let watcher = ground.watch(flags);
-    ground.until_idle();
-    ground.write("early.jpg", "x", 601);
-    ground.write("stale.jpg", "x", 602);
-    ground.until_said("stale.json cannot be used: it was there alone");
-    ground.until("the others are sent", |ground| ground.left("in") == ["stale.jpg", "stale.json"]);
+    let watcher = fixture.watch(flags);
+    fixture.until_idle();
+    fixture.write("early.jpg", "x", 601);
+    fixture.write("stale.jpg", "x", 602);
+    fixture.until_said("stale.json cannot be used: it was there alone");
+    fixture.until("the others are sent", |fixture| fixture.left("in") == ["stale.jpg", "stale.json"]);
     watcher.kill().unwrap();
-    assert_eq!(ground.arrived(), ["pair.jpg=x", "early.jpg=x"]);
+    assert_eq!(fixture.arrived(), ["pair.jpg=x", "early.jpg=x"]);
 
-    let watcher = ground.watch(flags);
-    ground.until_metric("passed_over_files", 1);
-    ground.write("stale.json", r#"{"n":2}"#, 603);
-    ground.until("it is sent", |ground| ground.left("in").is_empty());
+    let watcher = fixture.watch(flags);
+    fixture.until_metric("passed_over_files", 1);
+    fixture.write("stale.json", r#"{"n":2}"#, 603);
+    fixture.until("it is sent", |fixture| fixture.left("in").is_empty());
     end(watcher);
-    assert!(ground.helio("peek archive --json").ok().stdout.contains(r#""n":"2""#));
+    assert!(fixture.helio("peek archive --json").ok().stdout.contains(r#""n":"2""#));
 }
 
 #[test]
 fn limited_rate_is_kept() {
-    let ground = Ground::new(&[]);
-    ground.write("a.jpg", &"x".repeat(300 << 10), 1);
+    let fixture = Fixture::new(&[]);
+    fixture.write("a.jpg", &"x".repeat(300 << 10), 1);
     let since = Instant::now();
-    ground.helio("send in --to archive --limit-rate 100K --timeout 2").ok();
+    fixture.helio("send in --to archive --limit-rate 100K --timeout 2").ok();
     assert!(since.elapsed() > Duration::from_millis(2900));
-    assert!(ground.helio("send in --to archive --limit-rate 100").stderr.contains("at least 8K"));
+    assert!(fixture.helio("send in --to archive --limit-rate 100").stderr.contains("at least 8K"));
 }
 
 #[test]
 fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over() {
-    let mut ground = Ground::new(&["image_bytes_max = 1024"]);
-    ground.helio("register archive --max-images 1").ok();
-    ground.write("empty.jpg", "", 1);
-    ground.write("large.jpg", &"x".repeat(2000), 2);
-    ground.write("a/1.jpg", "one", 3);
-    let watcher = ground.watch("-r --move-to in/sent --timeout 1");
-    ground.until("it is moved", |ground| ground.path("in/sent/a/1.jpg").exists());
-    ground.write("a/1.jpg", "two", 4);
-    ground.until_metric("held_up", 1);
-    assert_eq!((ground.metric("passed_over_files"), ground.metric("oldest_timestamp_seconds")), (Some(2.0), Some(4.0)));
-    ground.helio("register archive --max-images 0").ok();
-    ground.until_idle();
+    let mut fixture = Fixture::new(&["image_bytes_max = 1024"]);
+    fixture.helio("register archive --max-images 1").ok();
+    fixture.write("empty.jpg", "", 1);
+    fixture.write("large.jpg", &"x".repeat(2000), 2);
+    fixture.write("a/1.jpg", "one", 3);
+    let watcher = fixture.watch("-r --move-to in/sent --timeout 1");
+    fixture.until("it is moved", |fixture| fixture.path("in/sent/a/1.jpg").exists());
+    fixture.write("a/1.jpg", "two", 4);
+    fixture.until_metric("held_up", 1);
+    assert_eq!(
+        (fixture.metric("passed_over_files"), fixture.metric("oldest_timestamp_seconds")),
+        (Some(2.0), Some(4.0))
+    );
+    fixture.helio("register archive --max-images 0").ok();
+    fixture.until_idle();
 
-    ground.0.kill_together(&ground.0.numbers()).unwrap();
-    ground.write("new.jpg", "four", 6);
-    ground.until_metric("held_up", 1);
-    ground.write("old.jpg", "three", 5);
-    let scans = ground.metric("scans_total").unwrap();
-    ground.until("it has tried several times", |ground| ground.metric("scans_total") > Some(scans + 15.0));
-    ground.0.start_all().unwrap();
-    ground.until_idle();
-    let mut arrived = ground.arrived();
+    fixture.0.kill_together(&fixture.0.numbers()).unwrap();
+    fixture.write("new.jpg", "four", 6);
+    fixture.until_metric("held_up", 1);
+    fixture.write("old.jpg", "three", 5);
+    let scans = fixture.metric("scans_total").unwrap();
+    fixture.until("it has tried several times", |fixture| fixture.metric("scans_total") > Some(scans + 15.0));
+    fixture.0.start_all().unwrap();
+    fixture.until_idle();
+    let mut arrived = fixture.arrived();
     arrived.sort();
     assert_eq!(arrived, ["a/1.jpg=one", "a/1.jpg=two", "new.jpg=four", "old.jpg=three"]);
-    assert_eq!(ground.left("in"), ["a", "empty.jpg", "large.jpg", "sent"]);
-    assert_eq!(ground.left("in/sent/a"), ["1.jpg", "1~4.jpg"]);
-    let said = ground.said();
+    assert_eq!(fixture.left("in"), ["a", "empty.jpg", "large.jpg", "sent"]);
+    assert_eq!(fixture.left("in/sent/a"), ["1.jpg", "1~4.jpg"]);
+    let said = fixture.said();
     for (part, count) in [("waiting, and", 2), ("takes images again", 2), ("passed over", 2)] {
         assert_eq!(said.matches(part).count(), count, "{said}");
     }
@@ -292,22 +295,22 @@ fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over(
 
 #[test]
 fn folder_that_is_replaced_is_reported_and_its_files_are_remembered() {
-    let mut ground = Ground::new(&[]);
-    ground.write("a.jpg", "one", 1);
-    let watcher = ground.watch("");
-    ground.until_idle();
-    fs::rename(ground.path("in"), ground.path("away")).unwrap();
-    ground.until_metric("folder_missing", 1);
-    ground.write("b.jpg", "two", 2);
-    ground.until_idle();
-    fs::remove_dir_all(ground.path("in")).unwrap();
-    fs::rename(ground.path("away"), ground.path("in")).unwrap();
-    ground.until_idle();
-    assert_eq!(ground.arrived(), ["a.jpg=one", "b.jpg=two"]);
-    assert!(ground.said().contains("is gone") && ground.metric("folder_changes_total") == Some(2.0));
+    let mut fixture = Fixture::new(&[]);
+    fixture.write("a.jpg", "one", 1);
+    let watcher = fixture.watch("");
+    fixture.until_idle();
+    fs::rename(fixture.path("in"), fixture.path("away")).unwrap();
+    fixture.until_metric("folder_missing", 1);
+    fixture.write("b.jpg", "two", 2);
+    fixture.until_idle();
+    fs::remove_dir_all(fixture.path("in")).unwrap();
+    fs::rename(fixture.path("away"), fixture.path("in")).unwrap();
+    fixture.until_idle();
+    assert_eq!(fixture.arrived(), ["a.jpg=one", "b.jpg=two"]);
+    assert!(fixture.said().contains("is gone") && fixture.metric("folder_changes_total") == Some(2.0));
     end(watcher);
-    ground.helio("send in out --watch --to archive").fails(2, "one directory");
-    ground.helio("send none --watch --to archive").fails(10, "cannot be watched");
-    ground.helio("send in --watch --to archive --journal journal --move-to in").fails(2, "choose another");
-    assert_eq!(ground.helio("send in --remove --to archive").code, 2);
+    fixture.helio("send in out --watch --to archive").fails(2, "one directory");
+    fixture.helio("send none --watch --to archive").fails(10, "cannot be watched");
+    fixture.helio("send in --watch --to archive --journal journal --move-to in").fails(2, "choose another");
+    assert_eq!(fixture.helio("send in --remove --to archive").code, 2);
 }

@@ -14,26 +14,26 @@ const DEVICE_BYTES: u64 = 3 << 30;
 const INSIDE: &str = "HELIO_DAMAGES_INSIDE";
 
 /// A folder that is removed when this value is dropped.
-pub struct Ground {
+pub struct Fixture {
     // First, so that it is unmounted first.
     device: Option<Device>,
     folder: TempDir,
 }
 
-impl Ground {
+impl Fixture {
     /// In memory if there is room: the syncs of ten thousand starts take long on a disk.
-    pub fn new() -> Result<Ground, Problem> {
+    pub fn new() -> Result<Fixture, Problem> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("heliograph-damages-");
         let memory = Path::new("/dev/shm");
-        let is_refused = |found: &disk::machine::Finding| found.severity == disk::machine::Severity::Refusal;
+        let is_refused = |found: &disk::machine::MachineIssue| found.severity == disk::machine::Severity::Refusal;
         if disk::machine::free_bytes(memory).is_ok_and(|free| free >= MEMORY_BYTES_MIN)
             && let Ok(folder) = builder.tempdir_in(memory)
             && !disk::machine::check(folder.path(), 1, 0, 1).iter().any(is_refused)
         {
-            return Ok(Ground { device: None, folder });
+            return Ok(Fixture { device: None, folder });
         }
-        Ok(Ground { device: None, folder: builder.tempdir().map_err(problem("no folder"))? })
+        Ok(Fixture { device: None, folder: builder.tempdir().map_err(problem("no folder"))? })
     }
 
     /// Puts ext4 on a loop device with these sectors into the folder, or says why that cannot be done here.

@@ -40,10 +40,10 @@ use cluster::runner::{Completion, Runner, trial};
 use cluster::{Problem, ensure, problem};
 
 use crate::damage::Damage;
-use crate::ground::Ground;
+use crate::ground::Fixture;
 use crate::table::Table;
 use crate::template::Template;
-use crate::trial::Bench;
+use crate::trial::TrialFolder;
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
@@ -109,12 +109,12 @@ fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion
     let rounds = arguments.rounds.unwrap_or(rounds);
     ensure(count > 0 || rounds > 0, || "nothing to run: raise --count or --rounds".to_owned())?;
     let flags = format!("--seed {seed} --count {count} --rounds {rounds} --sector-bytes {sector_bytes}");
-    let mut ground = Ground::new()?;
-    println!("{flags}, in {}", ground.path().display());
+    let mut fixture = Fixture::new()?;
+    println!("{flags}, in {}", fixture.path().display());
     if arguments.device {
-        ground.mount(sector_bytes);
+        fixture.mount(sector_bytes);
     }
-    let folder = &ground.path();
+    let folder = &fixture.path();
     // The rounds mostly wait for elections, so the trials run meanwhile.
     let (of_trials, of_rounds) = std::thread::scope(|scope| {
         let mut random = Random::new(seed, "rounds");
@@ -143,7 +143,7 @@ fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result
             .map(|worker| {
                 let (templates, next, table, wrong) = (&templates, &next, &table, &wrong);
                 scope.spawn(move || {
-                    let bench = Bench::new(folder.join(format!("trial-{worker}")))?;
+                    let bench = TrialFolder::new(folder.join(format!("trial-{worker}")))?;
                     loop {
                         let number = next.fetch_add(1, Ordering::Relaxed);
                         if number >= count || wrong.lock().is_ok_and(|wrong| wrong.len() >= WRONG_MAX) {
@@ -171,7 +171,7 @@ fn trials(folder: &Path, (seed, sector_bytes): (u64, u64), count: u64) -> Result
 }
 
 fn try_one(
-    bench: &Bench,
+    bench: &TrialFolder,
     templates: &[Template],
     (seed, sector_bytes): (u64, u64),
     number: u64,
@@ -202,9 +202,9 @@ fn try_one(
 
 /// Tries a kept directory.
 fn again(directory: &Path, arguments: &Arguments) -> Result<Completion, Problem> {
-    let folder = Ground::new()?;
+    let folder = Fixture::new()?;
     let view = disk::DataDirView::open(directory).map_err(problem("cannot read the directory"))?;
-    let bench = Bench::new(folder.path().join("trial"))?;
+    let bench = TrialFolder::new(folder.path().join("trial"))?;
     let who = (view.node().0, arguments.nodes);
     Template::capture(who, directory)?.lay_out(&bench.data())?;
     let outcome = bench.run(who, &mut Random::new(arguments.seed.unwrap_or(1), "again"), None)?;

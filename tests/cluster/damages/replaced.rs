@@ -10,17 +10,17 @@ use cluster::runner::Completion;
 use cluster::{Cluster, Problem, Setup, ensure, probes, problem};
 
 use crate::HELIO;
-use crate::ground::Ground;
-use crate::template::{FileKind, PATIENCE, Template};
-use crate::trial::{Bench, repair, verify};
+use crate::ground::Fixture;
+use crate::template::{FileKind, TIMEOUT, Template};
+use crate::trial::{TrialFolder, repair, verify};
 
 /// The node that lags, and the size of its cluster.
 const WHO: (u64, u64) = (3, 3);
 
 pub fn run(seed: u64) -> Result<Completion, Problem> {
-    let ground = Ground::new()?;
-    let before = lagging_node_with_snapshot(&ground.path())?;
-    let bench = Bench::new(ground.path().join("trial"))?;
+    let fixture = Fixture::new()?;
+    let before = lagging_node_with_snapshot(&fixture.path())?;
+    let bench = TrialFolder::new(fixture.path().join("trial"))?;
     let (data, ring_path) = (bench.data(), bench.data().join("log/rounds"));
     let read_ring = || fs::read(&ring_path).map_err(problem("cannot read the ring"));
     before.lay_out(&data)?;
@@ -44,9 +44,9 @@ pub fn run(seed: u64) -> Result<Completion, Problem> {
         let paths = files_with(&data.join("log"), "seg");
         paths[left..].iter().try_for_each(fs::remove_file).map_err(problem("cannot remove a segment"))?;
         let step = format!("--seed {seed}, {name} ring, {left} of {segments} segments");
-        let foreseen = verify(&data)?;
-        let is_right = foreseen.judgement() == expected && foreseen.is_whole() == (expected == "clean");
-        ensure(is_right, || format!("{step}: expected {expected}: {}", foreseen.text))?;
+        let prediction = verify(&data)?;
+        let is_right = prediction.judgement() == expected && prediction.is_whole() == (expected == "clean");
+        ensure(is_right, || format!("{step}: expected {expected}: {}", prediction.text))?;
         if let Some(wrong) = bench.run(WHO, &mut random, None)?.wrong {
             return Err(Problem(format!("{step}: {wrong}")));
         }
@@ -61,7 +61,7 @@ fn lagging_node_with_snapshot(folder: &Path) -> Result<Template, Problem> {
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
     let data = cluster.data_path(WHO.0);
-    let commit = |cluster: &Cluster, count| probes::commit(&cluster.options(Routing::Any, PATIENCE), count, PATIENCE);
+    let commit = |cluster: &Cluster, count| probes::commit(&cluster.options(Routing::Any, TIMEOUT), count, TIMEOUT);
     while files_with(&data.join("log"), "seg").len() < 3 {
         commit(&cluster, 100)?;
     }
@@ -69,7 +69,7 @@ fn lagging_node_with_snapshot(folder: &Path) -> Result<Template, Problem> {
     cluster.stop(WHO.0)?;
     let old = Template::capture(WHO, &data)?;
     cluster.start_node(WHO.0)?;
-    cluster.wait_ready(PATIENCE)?;
+    cluster.wait_ready(TIMEOUT)?;
     // It may have written a few more entries before it stopped.
     while cluster.status(WHO.0)?.snapshot_index.0 <= last.0 + 100 {
         commit(&cluster, 100)?;

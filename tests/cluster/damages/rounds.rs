@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use client::{Client, Image, MemorySource, PendingImage, Routing, Sender};
-use cluster::ledger::{Findings, bytes_of, receive_some};
+use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::{Cluster, Ledger, Problem, Setup, problem};
 
 use crate::HELIO;
 use crate::damage::Damage;
-use crate::template::{PATIENCE, Template};
+use crate::template::{TIMEOUT, Template};
 use crate::trial::verify;
 
 const IMAGES: u64 = 24;
@@ -25,7 +25,7 @@ pub fn run(folder: &Path, random: &mut Random, rounds: u64, sector_bytes: u64) -
     let mut setup = Setup { nodes: 3, drives: 1, ..Setup::shaped(HELIO) };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
-    let (mut accepted, mut stayed_out, mut found) = (0, 0, Findings::default());
+    let (mut accepted, mut stayed_out, mut found) = (0, 0, LedgerFindings::default());
     for round in 0..rounds {
         let mut report = Report::default();
         let outcome = run_one(&mut cluster, random, (round, sector_bytes), &mut report);
@@ -55,7 +55,7 @@ pub fn run(folder: &Path, random: &mut Random, rounds: u64, sector_bytes: u64) -
 struct Report {
     accepted: usize,
     is_refused: bool,
-    findings: Findings,
+    findings: LedgerFindings,
     damage: String,
 }
 
@@ -89,12 +89,14 @@ fn run_one(
             file.lay_out(&data).map_err(problem("cannot restore a file"))?;
         }
         cluster.start_node(victim)?;
-        cluster.wait_ready(PATIENCE).map(drop)
+        cluster.wait_ready(TIMEOUT).map(drop)
     };
-    if let Err(problem) = cluster.wait_ready(PATIENCE) {
+    if let Err(problem) = cluster.wait_ready(TIMEOUT) {
         // The kill may have left another log uncertain: that node votes only when every voter has answered (docs/design/log.md#healing).
-        let heals =
-            cluster.running().into_iter().any(|number| cluster.status(number).is_ok_and(|status| status.healing));
+        let heals = cluster
+            .running()
+            .into_iter()
+            .any(|number| cluster.status(number).is_ok_and(|status| status.is_repairing_log));
         if is_restored || !heals {
             return Err(problem);
         }
@@ -103,22 +105,22 @@ fn run_one(
         is_restored = true;
     }
     for name in &receivers {
-        let options = cluster.options(Routing::Any, PATIENCE);
-        let received = receive_some(options, name, ledger.due(name), PATIENCE)?;
-        report.findings.add(ledger.judge(name, &received));
+        let options = cluster.options(Routing::Any, TIMEOUT);
+        let received = receive_some(options, name, ledger.due(name), TIMEOUT)?;
+        report.findings.add(ledger.findings(name, &received));
     }
     if !is_restored {
         restore(cluster)?;
     }
-    cluster.wait_for("the log to be whole", PATIENCE, |cluster| match cluster.status(victim)? {
-        status if status.healing => Err(Problem("it heals".to_owned())),
+    cluster.wait_for("the log to be whole", TIMEOUT, |cluster| match cluster.status(victim)? {
+        status if status.is_repairing_log => Err(Problem("it heals".to_owned())),
         _ => Ok(()),
     })
 }
 
 /// Sends images to the receivers, and kills all nodes while some images are under way.
 fn load(cluster: &mut Cluster, random: &mut Random, receivers: &[String], ledger: &mut Ledger) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     for name in receivers {
         client.register(name).map_err(problem("registering"))?;

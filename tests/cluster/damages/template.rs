@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use client::{Client, Image, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use cluster::ledger::bytes_of;
-use cluster::nodes::READY_PATIENCE;
+use cluster::nodes::READY_TIMEOUT;
 use cluster::random::Random;
 use cluster::{Cluster, Problem, Setup, Shape, problem};
-use proto::client::Target;
+use proto::client::CoreSelector;
 
 use crate::HELIO;
 
@@ -19,7 +19,7 @@ use crate::HELIO;
 const BLOCK_BYTES: usize = 4096;
 const ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 /// Without news for this long, something hangs.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a file of a data directory is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,7 @@ pub enum FileKind {
 }
 
 impl FileKind {
-    fn of(path: &Path) -> FileKind {
+    fn from_path(path: &Path) -> FileKind {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         match (name.as_str(), path.extension().map(|extension| extension.to_string_lossy()).as_deref()) {
             ("HELIOGRAPH", _) => FileKind::Marker,
@@ -100,7 +100,7 @@ impl Stored {
             }
             offset += there as u64;
         }
-        Ok(Stored { kind: FileKind::of(&path), path, length, pieces })
+        Ok(Stored { kind: FileKind::from_path(&path), path, length, pieces })
     }
 
     /// Reads `length` bytes at `offset`.
@@ -166,7 +166,7 @@ impl Template {
     /// Writes all files below `directory`, and replaces old ones.
     pub fn lay_out(&self, directory: &Path) -> Result<(), Problem> {
         // Parts of a directory may be empty.
-        let cores = (0..Shape::of_run()?.cores).map(|core| format!("core-{core}"));
+        let cores = (0..Shape::from_environment()?.cores).map(|core| format!("core-{core}"));
         for folder in cores.chain(["log", "snapshots"].map(str::to_owned)) {
             fs::create_dir_all(directory.join(folder)).map_err(problem("cannot make a folder"))?;
         }
@@ -182,7 +182,7 @@ pub fn make(folder: &Path, random: &mut Random, nodes: u64, moments: u64) -> Res
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
     let receivers = ["gallery", "archive"].map(str::to_owned);
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(problem("client"))?;
+    let mut client = Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("client"))?;
     for name in &receivers {
         client.register(name).map_err(problem("registering"))?;
     }
@@ -190,7 +190,7 @@ pub fn make(folder: &Path, random: &mut Random, nodes: u64, moments: u64) -> Res
     for moment in 0..moments {
         if moment > 0 {
             cluster.start_all()?;
-            cluster.wait_ready(READY_PATIENCE)?;
+            cluster.wait_ready(READY_TIMEOUT)?;
         }
         strain(&cluster, random, moment, &receivers)?;
         cluster.kill_together(&cluster.numbers())?;
@@ -203,9 +203,9 @@ pub fn make(folder: &Path, random: &mut Random, nodes: u64, moments: u64) -> Res
 
 /// Makes several segments, snapshots and stored images, and returns while more images are under way.
 fn strain(cluster: &Cluster, random: &mut Random, moment: u64, receivers: &[String]) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
-    let mut probes = ProbeLoad::connect(&options, Target::Any).map_err(problem("probes"))?;
-    let plan = ProbePlan { in_flight: 64, payload_bytes: 1024, duration: PATIENCE, count_max: Some(3000) };
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let mut probes = ProbeLoad::connect(&options, CoreSelector::Any).map_err(problem("probes"))?;
+    let plan = ProbePlan { in_flight: 64, payload_bytes: 1024, duration: TIMEOUT, count_max: Some(3000) };
     probes.run(&plan, |_| {}).map_err(problem("probes"))?;
     let sender = Sender::connect(options.clone(), "camera").map_err(problem("sender"))?;
     let pending = (0..60).map(|image| submit(&sender, random, &format!("{moment}-{image}"), receivers));
@@ -214,10 +214,10 @@ fn strain(cluster: &Cluster, random: &mut Random, moment: u64, receivers: &[Stri
     // Some are received: their extents are free again.
     let mut inbox = Inbox::open(options, &receivers[0]).map_err(problem("inbox"))?;
     for _ in 0..random.between(1, 15) {
-        let Some(delivery) = inbox.receive(PATIENCE).map_err(problem("inbox"))? else { break };
+        let Some(delivery) = inbox.receive(TIMEOUT).map_err(problem("inbox"))? else { break };
         inbox.acknowledge(delivery.head.seq).map_err(problem("inbox"))?;
     }
-    inbox.flush(PATIENCE).map_err(problem("inbox"))?;
+    inbox.flush(TIMEOUT).map_err(problem("inbox"))?;
     for image in 60..60 + random.between(5, 40) {
         submit(&sender, random, &format!("{moment}-{image}"), receivers)?;
     }

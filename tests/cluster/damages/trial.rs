@@ -11,7 +11,7 @@ use client::{ClientError, status_of};
 use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
 use cluster::wait::poll;
-use cluster::{Problem, Process, Shape, discards, node_arguments, problem, run};
+use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem, run};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use serde_json::Value;
@@ -21,7 +21,7 @@ use crate::damage::Damage;
 use crate::template::{FileKind, Template};
 
 /// A start that takes longer hangs.
-const START_PATIENCE: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(1);
 /// Exit codes of `helio log verify`, by its judgement.
 const CODES: [(&str, i32); 7] =
@@ -42,19 +42,19 @@ pub struct Outcome {
 }
 
 /// A place where directories are tried, one after the other.
-pub struct Bench {
+pub struct TrialFolder {
     folder: PathBuf,
     ip: String,
     nobody: Vec<u16>,
     cores: u16,
 }
 
-impl Bench {
-    pub fn new(folder: PathBuf) -> Result<Bench, Problem> {
+impl TrialFolder {
+    pub fn new(folder: PathBuf) -> Result<TrialFolder, Problem> {
         fs::create_dir_all(&folder).map_err(problem("cannot make a folder"))?;
         let ip = own_address();
         let nobody = free_ports(ip, 6).map_err(problem("no ports"))?;
-        Ok(Bench { folder, ip: ip.to_string(), nobody, cores: Shape::of_run()?.cores })
+        Ok(TrialFolder { folder, ip: ip.to_string(), nobody, cores: Shape::from_environment()?.cores })
     }
 
     /// Where the directory is.
@@ -74,58 +74,64 @@ impl Bench {
 
     /// Verifies the directory, starts node `who.0` of `who.1` with it, ends the node, and verifies again.
     pub fn run(&self, who: (u64, u64), random: &mut Random, damage: Option<&Damage>) -> Result<Outcome, Problem> {
-        let mut foreseen = verify(&self.data())?;
+        let mut prediction = verify(&self.data())?;
         // Checked now, because a start that is killed may remove the evidence.
-        let is_state_lost = foreseen.is_state_lost();
+        let is_state_lost = prediction.is_state_lost();
         let is_lone = who.1 == 1;
         let mut wrong = None;
         if random.percent(30) {
             // Killed in the middle of its repairs, or of its first writes.
             let seen = self.start(who, Ending::Early(Duration::from_micros(random.between(1_000, 25_000))), false)?;
             let after = verify(&self.data())?;
-            wrong = compare_early(&foreseen, &after, &seen, is_lone)
-                .map(|wrong| format!("after an early kill: {wrong}: {}; before: {}", after.text, foreseen.text));
-            foreseen = after;
+            wrong = compare_early(&prediction, &after, &seen, is_lone)
+                .map(|wrong| format!("after an early kill: {wrong}: {}; before: {}", after.text, prediction.text));
+            prediction = after;
         } else if random.percent(30) {
             let (code, text) = repair(&self.data())?;
             let after = verify(&self.data())?;
-            wrong = compare_repaired(&foreseen, code, &after, is_lone).map(|wrong| {
-                format!("after `log repair --yes`: {wrong}: {text}{}; before: {}", after.text, foreseen.text)
+            wrong = compare_repaired(&prediction, code, &after, is_lone).map(|wrong| {
+                format!("after `log repair --yes`: {wrong}: {text}{}; before: {}", after.text, prediction.text)
             });
-            foreseen = after;
+            prediction = after;
         }
         let ending = if random.percent(50) { Ending::Kill } else { Ending::Stop };
         let seen = self.start(who, ending, is_state_lost)?;
         let after = verify(&self.data())?;
         let wrong = wrong
-            .or_else(|| compare(&foreseen, &seen, damage, is_lone))
+            .or_else(|| compare(&prediction, &seen, damage, is_lone))
             .or_else(|| {
-                compare_after(&foreseen, &after, is_lone)
+                compare_after(&prediction, &after, is_lone)
                     .map(|wrong| format!("after the start: {wrong}: {}", after.text))
             })
-            .map(|wrong| format!("{wrong}; `log verify` said: {}; the node said: {}", foreseen.summary(), seen.log));
+            .map(|wrong| format!("{wrong}; `log verify` said: {}; the node said: {}", prediction.summary(), seen.log));
         Ok(Outcome {
-            judgement: foreseen.judgement().to_owned(),
-            is_repaired: !foreseen.repairs().is_empty(),
-            said: format!("{}\n{}", foreseen.text, seen.log),
+            judgement: prediction.judgement().to_owned(),
+            is_repaired: !prediction.repairs().is_empty(),
+            said: format!("{}\n{}", prediction.text, seen.log),
             wrong,
         })
     }
 
     /// Starts the node alone: nothing listens at the addresses of the others.
-    fn start(&self, who: (u64, u64), ending: Ending, is_state_lost: bool) -> Result<Seen, Problem> {
+    fn start(&self, who: (u64, u64), ending: Ending, is_state_lost: bool) -> Result<Observation, Problem> {
         let log = self.folder.join("node.log");
         let seen = self.run_node(who, ending, is_state_lost, &log)?;
         discards::check(&log)?;
         Ok(seen)
     }
 
-    fn run_node(&self, who: (u64, u64), ending: Ending, is_state_lost: bool, log: &Path) -> Result<Seen, Problem> {
+    fn run_node(
+        &self,
+        who: (u64, u64),
+        ending: Ending,
+        is_state_lost: bool,
+        log: &Path,
+    ) -> Result<Observation, Problem> {
         if log.exists() {
             fs::remove_file(log).map_err(problem("cannot remove the last log"))?;
         }
-        let mut process = Process::start(&mut self.command(who), log).map_err(problem("cannot start a node"))?;
-        let mut seen = Seen::default();
+        let mut process = NodeProcess::start(&mut self.command(who), log).map_err(problem("cannot start a node"))?;
+        let mut seen = Observation::default();
         if let Ending::Early(after) = ending {
             thread::sleep(after);
             process.kill().map_err(problem("cannot kill a node"))?;
@@ -138,26 +144,26 @@ impl Bench {
             Some(line.split("clients=").nth(1)?.split(' ').next()?.to_owned())
         };
         let look = || (process.ended(), fs::read_to_string(log).ok().and_then(|text| address_in(&text)));
-        let (ended, address) = poll(START_PATIENCE, POLL, look, |found| !matches!(found, (Ok(None), None)));
+        let (ended, address) = poll(START_TIMEOUT, POLL, look, |found| !matches!(found, (Ok(None), None)));
         seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
         if let Some(status) = ended.map_err(problem("a node"))? {
             seen.code = status.code().or(Some(-1));
             return Ok(seen);
         }
         let Some(address) = address else {
-            seen.trouble = Some(format!("it neither serves nor ends within {START_PATIENCE:?}"));
+            seen.error = Some(format!("it neither serves nor ends within {START_TIMEOUT:?}"));
             return Ok(seen);
         };
         seen.is_healing = is_healing(&address, is_state_lost);
         if let Some(status) = process.ended().map_err(problem("a node"))? {
-            seen.trouble = Some(format!("it ended by itself: {status}"));
+            seen.error = Some(format!("it ended by itself: {status}"));
         } else if ending == Ending::Kill {
             process.kill().map_err(problem("cannot kill a node"))?;
         } else {
             process.terminate().map_err(problem("cannot stop a node"))?;
-            match process.wait(START_PATIENCE).map_err(problem("a node"))? {
+            match process.wait(START_TIMEOUT).map_err(problem("a node"))? {
                 Some(status) if status.success() => {}
-                other => seen.trouble = Some(format!("it does not stop cleanly: {other:?}")),
+                other => seen.error = Some(format!("it does not stop cleanly: {other:?}")),
             }
         }
         seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
@@ -179,12 +185,12 @@ impl Bench {
 
 /// Asks a node whether its log heals. A node that lost its state takes no clients, because it does not know the members.
 fn is_healing(address: &str, is_state_lost: bool) -> Result<bool, String> {
-    let ask = || match status_of(address, None, ClusterId::UNKNOWN, START_PATIENCE) {
+    let ask = || match status_of(address, None, ClusterId::UNKNOWN, START_TIMEOUT) {
         Err(ClientError::Refused { refusal: Refusal::NotReady, .. }) if is_state_lost => Ok(true),
-        answer => answer.map(|status| status.healing),
+        answer => answer.map(|status| status.is_repairing_log),
     };
     // It refuses until it is ready.
-    let answer = poll(START_PATIENCE, POLL, ask, |answer| !matches!(answer, Err(ClientError::Refused { .. })));
+    let answer = poll(START_TIMEOUT, POLL, ask, |answer| !matches!(answer, Err(ClientError::Refused { .. })));
     answer.map_err(|error| error.to_string())
 }
 
@@ -201,37 +207,37 @@ enum Ending {
 
 /// What a node did.
 #[derive(Debug)]
-struct Seen {
+struct Observation {
     log: String,
     /// Its exit code, if it ended by itself.
     code: Option<i32>,
     is_healing: Result<bool, String>,
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
-impl Default for Seen {
-    fn default() -> Seen {
-        Seen { log: String::new(), code: None, is_healing: Err("it was not asked".to_owned()), trouble: None }
+impl Default for Observation {
+    fn default() -> Observation {
+        Observation { log: String::new(), code: None, is_healing: Err("it was not asked".to_owned()), error: None }
     }
 }
 
-impl Seen {
+impl Observation {
     fn repairs(&self) -> BTreeSet<&str> {
         self.log.lines().filter_map(|line| line.split("repaired: ").nth(1)).collect()
     }
 }
 
 /// What `helio log verify` said.
-pub struct Foreseen {
+pub struct Prediction {
     code: i32,
     value: Value,
     pub text: String,
 }
 
 /// Runs `helio log verify`.
-pub fn verify(data: &Path) -> Result<Foreseen, Problem> {
+pub fn verify(data: &Path) -> Result<Prediction, Problem> {
     let ran = run(cluster::command(HELIO).args(["log", "verify", "--json"]).arg(data));
-    Ok(Foreseen { code: ran.code, value: ran.stdout.parse().unwrap_or(Value::Null), text: ran.said() })
+    Ok(Prediction { code: ran.code, value: ran.stdout.parse().unwrap_or(Value::Null), text: ran.said() })
 }
 
 /// Runs `helio log repair --yes`. Returns exit code and output.
@@ -240,7 +246,7 @@ pub fn repair(data: &Path) -> Result<(i32, String), Problem> {
     Ok((ran.code, ran.said()))
 }
 
-impl Foreseen {
+impl Prediction {
     /// The judgement of the log, in one word.
     pub fn judgement(&self) -> &str {
         self.value["log"]["judgement"].as_str().unwrap_or("nothing")
@@ -283,26 +289,26 @@ impl Foreseen {
 }
 
 /// Returns where the start differs from what `helio log verify` said.
-fn compare(foreseen: &Foreseen, seen: &Seen, damage: Option<&Damage>, is_lone: bool) -> Option<String> {
-    if foreseen.text.contains("panicked") || seen.log.contains("panicked") {
+fn compare(prediction: &Prediction, seen: &Observation, damage: Option<&Damage>, is_lone: bool) -> Option<String> {
+    if prediction.text.contains("panicked") || seen.log.contains("panicked") {
         return Some("a panic".to_owned());
     }
-    if let Some(trouble) = &seen.trouble {
-        return Some(trouble.clone());
+    if let Some(error) = &seen.error {
+        return Some(error.clone());
     }
-    let known = CODES.iter().find(|(judgement, _)| *judgement == foreseen.value["judgement"]);
-    if known.is_none_or(|(_, code)| *code != foreseen.code) {
-        return Some(format!("`log verify` ended with {} and {:?}", foreseen.code, foreseen.judgement()));
+    let known = CODES.iter().find(|(judgement, _)| *judgement == prediction.value["judgement"]);
+    if known.is_none_or(|(_, code)| *code != prediction.code) {
+        return Some(format!("`log verify` ended with {} and {:?}", prediction.code, prediction.judgement()));
     }
-    if foreseen.code == 16
+    if prediction.code == 16
         && damage.is_some_and(|damage| damage.paths().all(|path| path.extension() != Some("chk".as_ref())))
     {
         return Some("`log verify` misses images in chunk files that are whole".to_owned());
     }
-    if foreseen.judgement() == "refuses" {
-        let text = foreseen.next_start().trim_start_matches("the node will refuse to start: ").split_whitespace();
+    if prediction.judgement() == "refuses" {
+        let text = prediction.next_start().trim_start_matches("the node will refuse to start: ").split_whitespace();
         let is_same = seen.log.contains(&text.collect::<Vec<_>>().join(" "))
-            || damage.is_some_and(|damage| explains_other_reason(damage, foreseen, seen));
+            || damage.is_some_and(|damage| explains_other_reason(damage, prediction, seen));
         return match seen.code {
             Some(REFUSED) if is_same => None,
             Some(REFUSED) => Some("the node refuses for another reason".to_owned()),
@@ -312,17 +318,18 @@ fn compare(foreseen: &Foreseen, seen: &Seen, damage: Option<&Damage>, is_lone: b
     if let Some(code) = seen.code {
         return Some(format!("the node should have started, but ended with {code}"));
     }
-    let mut found = format!("found {} unusable_snapshots={:?}", foreseen.next_start(), foreseen.unusable_snapshots());
-    if let Some(evidence) = foreseen.value["evidence"].as_str() {
+    let mut found =
+        format!("found {} unusable_snapshots={:?}", prediction.next_start(), prediction.unusable_snapshots());
+    if let Some(evidence) = prediction.value["evidence"].as_str() {
         found.push_str(&format!(" evidence={evidence}"));
     }
     if !seen.log.lines().any(|line| line.ends_with(&found)) {
         return Some(format!("the node should have said {found:?}"));
     }
-    if foreseen.repairs() != seen.repairs() {
+    if prediction.repairs() != seen.repairs() {
         return Some("the repairs differ".to_owned());
     }
-    let heals = matches!(foreseen.judgement(), "rot" | "uncertain");
+    let heals = matches!(prediction.judgement(), "rot" | "uncertain");
     if heals && is_lone && seen.is_healing == Ok(false) {
         return None; // A lone node is healed as soon as it leads.
     }
@@ -330,7 +337,7 @@ fn compare(foreseen: &Foreseen, seen: &Seen, damage: Option<&Damage>, is_lone: b
 }
 
 /// Whether the node is right to refuse in other words than `log verify`.
-fn explains_other_reason(damage: &Damage, foreseen: &Foreseen, seen: &Seen) -> bool {
+fn explains_other_reason(damage: &Damage, prediction: &Prediction, seen: &Observation) -> bool {
     // `log verify` takes the node's number from the marker; the node knows it from its configuration.
     if damage.file_kind == FileKind::Marker {
         return true;
@@ -338,48 +345,48 @@ fn explains_other_reason(damage: &Damage, foreseen: &Foreseen, seen: &Seen) -> b
     // Cores read their files side by side, so either of two damaged chunk files may be found first.
     let named_by = |text: &str| damage.paths().find(|path| text.contains(&format!("{}: ", path.display())));
     let refusal = seen.log.lines().last().unwrap_or_default();
-    let files = named_by(foreseen.next_start()).zip(named_by(refusal));
+    let files = named_by(prediction.next_start()).zip(named_by(refusal));
     damage.file_kind == FileKind::ChunkFile && files.is_some_and(|(one, other)| one.parent() != other.parent())
 }
 
 /// Checks the directory after a start that went as expected.
-fn compare_after(foreseen: &Foreseen, after: &Foreseen, is_lone: bool) -> Option<String> {
-    if foreseen.judgement() == "refuses" {
-        return (foreseen.value != after.value).then(|| "a node that refused to start changed something".to_owned());
+fn compare_after(prediction: &Prediction, after: &Prediction, is_lone: bool) -> Option<String> {
+    if prediction.judgement() == "refuses" {
+        return (prediction.value != after.value).then(|| "a node that refused to start changed something".to_owned());
     }
     if !after.repairs().is_empty() {
         return Some("something still has to be repaired".to_owned());
     }
-    let expected = may_follow(foreseen.judgement(), is_lone);
+    let expected = may_follow(prediction.judgement(), is_lone);
     (!expected.contains(&after.judgement())).then(|| format!("expected {expected:?}, found {:?}", after.judgement()))
 }
 
 /// Checks the directory after `log repair --yes`.
-fn compare_repaired(foreseen: &Foreseen, code: i32, after: &Foreseen, is_lone: bool) -> Option<String> {
-    let expected = if foreseen.judgement() == "refuses" { foreseen.code } else { 0 };
+fn compare_repaired(prediction: &Prediction, code: i32, after: &Prediction, is_lone: bool) -> Option<String> {
+    let expected = if prediction.judgement() == "refuses" { prediction.code } else { 0 };
     if code != expected {
         return Some(format!("it ended with {code}"));
     }
     if after.judgement() == "torn" {
         return Some("an unfinished last round is still there".to_owned());
     }
-    compare_after(foreseen, after, is_lone)
+    compare_after(prediction, after, is_lone)
 }
 
 /// Checks the directory after a start that was killed at any moment.
-fn compare_early(foreseen: &Foreseen, after: &Foreseen, seen: &Seen, is_lone: bool) -> Option<String> {
+fn compare_early(prediction: &Prediction, after: &Prediction, seen: &Observation, is_lone: bool) -> Option<String> {
     if seen.log.contains("panicked") {
         return Some("a panic".to_owned());
     }
-    if foreseen.judgement() == "refuses" {
-        return (foreseen.value != after.value).then(|| "a node that refused to start changed something".to_owned());
+    if prediction.judgement() == "refuses" {
+        return (prediction.value != after.value).then(|| "a node that refused to start changed something".to_owned());
     }
     // A log that heals may have lost segments, so that another one is the last.
-    let heals = matches!(foreseen.judgement(), "rot" | "uncertain");
-    if !heals && !without_lengths(&after.repairs()).is_subset(&without_lengths(&foreseen.repairs())) {
+    let heals = matches!(prediction.judgement(), "rot" | "uncertain");
+    if !heals && !without_lengths(&after.repairs()).is_subset(&without_lengths(&prediction.repairs())) {
         return Some("there is more to repair".to_owned());
     }
-    let expected = may_follow(foreseen.judgement(), is_lone);
+    let expected = may_follow(prediction.judgement(), is_lone);
     (!expected.contains(&after.judgement())).then(|| format!("expected {expected:?}, found {:?}", after.judgement()))
 }
 

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::ledger::Findings;
-use cluster::nodes::Place;
+use cluster::ledger::LedgerFindings;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Release, Setup, Shape, problem};
 
 use crate::HELIO;
-use crate::load::{Load, PATIENCE, Plan, Tally};
+use crate::load::{Load, Plan, TIMEOUT, Tally};
 use cluster::random::Random;
 
 /// Each core keeps such a file on each drive, so a small volume must grow with the shape.
@@ -60,7 +60,7 @@ pub struct Outcome {
     /// Images accepted and judged.
     pub accepted: usize,
     /// What is wrong with the received images.
-    pub findings: Findings,
+    pub findings: LedgerFindings,
     /// Images that should have been accepted and were not: name and error.
     pub unsettled: Vec<String>,
     /// Other things worth a line.
@@ -118,8 +118,8 @@ impl Case {
 
     /// The setup for clusters of this part, in the shape of the run. Most faults need a certain number of nodes; the others pass
     /// `shape.nodes`.
-    pub fn setup(&self, nodes: u64, places: Vec<Place>) -> Setup {
-        let mut setup = Setup::of_shape(HELIO, self.shape);
+    pub fn setup(&self, nodes: u64, places: Vec<NodeLocation>) -> Setup {
+        let mut setup = Setup::from_shape(HELIO, self.shape);
         setup.checks_discards = true;
         setup.nodes = nodes;
         setup.places = places;
@@ -146,7 +146,7 @@ impl Case {
         // The nodes' logs are shown when the part fails; the folder is removed with that of the part.
         cluster.keep_folder();
         cluster.start_all()?;
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
         Ok(cluster)
     }
 
@@ -175,8 +175,8 @@ impl Case {
     pub fn wait_back(&mut self, cluster: &mut Cluster, after: &str) -> Result<(), Problem> {
         // A node that answers has read its log.
         let answer = |cluster: &mut Cluster| cluster.running().iter().try_for_each(|&at| cluster.status(at).map(drop));
-        cluster.wait_for("all nodes serve", PATIENCE, answer).map_err(problem(format!("after {after}")))?;
-        cluster.wait_ready(PATIENCE).map(drop)
+        cluster.wait_for("all nodes serve", TIMEOUT, answer).map_err(problem(format!("after {after}")))?;
+        cluster.wait_ready(TIMEOUT).map(drop)
     }
 
     /// Settles and judges a load, once `images` were accepted in all.

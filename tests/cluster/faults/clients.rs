@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use client::shell::connection::Connection;
 use client::{Image, Inbox, MemorySource, Routing, Sender};
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Ledger, Problem, Process, Received, problem};
-use proto::client::{ClientReply, ClientRequest, Target};
+use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, problem};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, ImageId, InboxSeq};
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{PATIENCE, Plan, Tally, register};
+use crate::load::{Plan, TIMEOUT, Tally, register};
 
 /// How long a handshake or a ping may take.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// File descriptors for one busy client, and for everything else.
 const FILES_PER_CLIENT: u64 = 4;
 const FILES_APART: u64 = 512;
@@ -73,7 +73,7 @@ pub fn connections(case: &mut Case) -> Result<(), Problem> {
 
 fn open(cluster: &Cluster, number: u64) -> Result<Connection, Problem> {
     let address = &cluster.address(number).client;
-    Connection::open(address, cluster.administrator().as_ref(), Target::Any, ClusterId::UNKNOWN, ANSWER_PATIENCE)
+    Connection::open(address, cluster.administrator().as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, ANSWER_TIMEOUT)
         .map(|(connection, _)| connection)
         .map_err(|failure| Problem(format!("connecting to node {number}: {failure:?}")))
 }
@@ -82,11 +82,11 @@ fn ping(connection: &mut Connection) -> Result<(), Problem> {
     connection.send(&ClientRequest::Ping, &[]).and_then(|()| connection.flush()).map_err(problem("ping"))?;
     let mut body = Vec::new();
     loop {
-        match connection.receive(&mut body, Some(ANSWER_PATIENCE)).map_err(problem("no answer"))? {
+        match connection.receive(&mut body, Some(ANSWER_TIMEOUT)).map_err(problem("no answer"))? {
             Some(ClientReply::Pong) => return Ok(()),
             // News of the ring.
             Some(_) => {}
-            None => return Err(Problem(format!("no answer within {ANSWER_PATIENCE:?}"))),
+            None => return Err(Problem(format!("no answer within {ANSWER_TIMEOUT:?}"))),
         }
     }
 }
@@ -103,11 +103,11 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     register(&cluster, &names)?;
     let load = case.load(&cluster, Plan::usual(50))?;
     let mut ledger = Ledger::new();
-    let mut slow = Inbox::open(cluster.options(Routing::Any, PATIENCE), "slow").map_err(problem("inbox slow"))?;
+    let mut slow = Inbox::open(cluster.options(Routing::Any, TIMEOUT), "slow").map_err(problem("inbox slow"))?;
     let mut stalled = Some(open_stalled(&cluster)?);
     case.count("receiver that never reads");
     case.count("slow receiver");
-    let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "patient").map_err(problem("sender"))?;
+    let sender = Sender::connect(cluster.options(Routing::Rotate, TIMEOUT), "patient").map_err(problem("sender"))?;
     let mut taken = Vec::new();
     for image in 0..case.scale(220, 30) {
         case.check_interrupt()?;
@@ -136,27 +136,27 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     // The stalled receiver leaves, and another one takes over its inbox.
     drop(stalled.take());
     let mut tally = Tally { accepted: ledger.sent().len(), ..Tally::default() };
-    while ledger.judge("slow", &taken).lost > 0 {
-        match take(&mut slow, PATIENCE)? {
+    while ledger.findings("slow", &taken).lost > 0 {
+        match take(&mut slow, TIMEOUT)? {
             Some(received) => taken.push(received),
             None => break,
         }
     }
-    tally.findings.add(ledger.judge("slow", &taken));
-    let options = cluster.options(Routing::Any, PATIENCE);
-    let received = cluster::ledger::receive_some(options, "stalled", ledger.due("stalled"), PATIENCE)?;
-    tally.findings.add(ledger.judge("stalled", &received));
+    tally.findings.add(ledger.findings("slow", &taken));
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let received = cluster::ledger::receive_some(options, "stalled", ledger.due("stalled"), TIMEOUT)?;
+    tally.findings.add(ledger.findings("stalled", &received));
     case.outcome.add(tally);
     case.outcome.add(load.finish(case.scale(1_500, 150))?);
     cluster.check_alive()
 }
 
-fn take(inbox: &mut Inbox, patience: Duration) -> Result<Option<Received>, Problem> {
-    let Some(delivery) = inbox.receive(patience).map_err(problem("inbox slow"))? else { return Ok(None) };
+fn take(inbox: &mut Inbox, timeout: Duration) -> Result<Option<ArrivedImage>, Problem> {
+    let Some(delivery) = inbox.receive(timeout).map_err(problem("inbox slow"))? else { return Ok(None) };
     let head = delivery.head;
     inbox.acknowledge(head.seq).map_err(problem("inbox slow"))?;
     let at = Instant::now();
-    Ok(Some(Received { seq: head.seq, image: head.image, name: head.name, bytes: delivery.bytes, at }))
+    Ok(Some(ArrivedImage { seq: head.seq, image: head.image, name: head.name, bytes: delivery.bytes, at }))
 }
 
 /// Opens the inbox at its home with unlimited credit, and then does nothing.
@@ -171,7 +171,7 @@ fn open_stalled(cluster: &Cluster) -> Result<Connection, Problem> {
         };
         connection.send(&request, &[]).and_then(|()| connection.flush()).map_err(problem("opening an inbox"))?;
         let mut body = Vec::new();
-        if let Ok(Some(ClientReply::InboxOpened { .. })) = connection.receive(&mut body, Some(ANSWER_PATIENCE)) {
+        if let Ok(Some(ClientReply::InboxOpened { .. })) = connection.receive(&mut body, Some(ANSWER_TIMEOUT)) {
             return Ok(connection);
         }
     }
@@ -212,16 +212,16 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
         fs::write(&path, bytes.as_slice()).map_err(problem("cannot write an image"))?;
         let number = ledger.begin(&name, &["gallery".to_owned()], bytes);
         let mut sending = command(&cluster, &["send", "--from", "camera", "--to", "gallery"]);
-        let mut sending = Process::start(sending.arg(&path), &log).map_err(problem("helio send"))?;
+        let mut sending = NodeProcess::start(sending.arg(&path), &log).map_err(problem("helio send"))?;
         let mut receiving = command(&cluster, &["inbox", "gallery", "--follow", "--out"]);
-        let mut receiving = Process::start(receiving.arg(&out), &log).map_err(problem("helio inbox"))?;
+        let mut receiving = NodeProcess::start(receiving.arg(&out), &log).map_err(problem("helio inbox"))?;
         case.pass(5, case.scale(150, 250))?;
         match sending.ended().map_err(problem("helio send"))? {
             Some(status) if status.success() => accept(&mut ledger, number, &mut tally),
             Some(status) => return Err(Problem(format!("helio send {name}: {status}; see {}", log.display()))),
             None if round % 4 == 3 => {
                 // One in four may finish, so that there is always something to receive.
-                let status = sending.wait(PATIENCE).map_err(problem("helio send"))?;
+                let status = sending.wait(TIMEOUT).map_err(problem("helio send"))?;
                 if !status.is_some_and(|status| status.success()) {
                     return Err(Problem(format!("helio send {name}: {status:?}; see {}", log.display())));
                 }
@@ -241,9 +241,9 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     }
     // The last receiver runs until nothing comes any more.
     cluster::run(command(&cluster, &["inbox", "gallery", "--wait", "3", "--out"]).arg(&out)).result()?;
-    tally.findings = ledger.judge("gallery", &read_folder(&out)?);
+    tally.findings = ledger.findings("gallery", &read_folder(&out)?);
     case.outcome.add(tally);
-    cluster.wait_for("bytes of unfinished images are freed", PATIENCE, |cluster| {
+    cluster.wait_for("bytes of unfinished images are freed", TIMEOUT, |cluster| {
         for number in cluster.numbers() {
             let held: u64 = cluster.status(number)?.cores.iter().map(|core| core.image_bytes).sum();
             if held > 0 {
@@ -268,7 +268,7 @@ pub fn command(cluster: &Cluster, arguments: &[&str]) -> Command {
 }
 
 /// The images in the files of `helio inbox`, in the order of their names: "000000000012-image-3.png".
-pub fn read_folder(folder: &Path) -> Result<Vec<Received>, Problem> {
+pub fn read_folder(folder: &Path) -> Result<Vec<ArrivedImage>, Problem> {
     let mut received = Vec::new();
     for entry in fs::read_dir(folder).map_err(problem("the received files"))? {
         let path = entry.map_err(problem("the received files"))?.path();
@@ -280,7 +280,7 @@ pub fn read_folder(folder: &Path) -> Result<Vec<Received>, Problem> {
         let (place, name) = parts.ok_or_else(|| Problem(format!("a file {file:?} among the received ones")))?;
         let bytes = fs::read(&path).map_err(problem(format!("reading {}", path.display())))?;
         let (seq, image, at) = (InboxSeq(place), ImageId::default(), Instant::now());
-        received.push(Received { seq, image, name, bytes, at });
+        received.push(ArrivedImage { seq, image, name, bytes, at });
     }
     received.sort_by_key(|received| received.seq);
     Ok(received)

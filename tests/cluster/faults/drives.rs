@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use cluster::drive::Volume;
 use cluster::files::files_with;
 use cluster::ledger::bytes_of;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, problem};
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::ids::ClusterId;
 
 use crate::HELIO;
 use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
-use crate::load::{PATIENCE, Plan};
-use crate::verdict::{troubles, wait_troubles};
+use crate::load::{Plan, TIMEOUT};
+use crate::verdict::{health_issues, wait_for_issues};
 
 /// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;
@@ -29,31 +29,31 @@ const PICTURE_BYTES: usize = 2_200_000;
 const ALL_SECTORS: Option<&[u8]> = Some(&[]);
 
 /// A cluster whose node 1 has a further drive, or its data directory, on a volume of ours.
-struct Site {
+struct Fixture {
     cluster: Cluster, // first, so that it ends first
     volume: Option<Volume>,
     folder: PathBuf,
     sent: u64,
 }
 
-impl Site {
-    fn new(case: &Case, name: &str, nodes: u64, has_data_there: bool) -> Result<Site, Problem> {
+impl Fixture {
+    fn new(case: &Case, name: &str, nodes: u64, has_data_there: bool) -> Result<Fixture, Problem> {
         let folder = case.path(name);
         fs::create_dir(&folder).map_err(problem(name))?;
         let data = has_data_there.then(|| folder.join("mounted/node"));
-        let mut setup = case.setup(nodes, vec![Place { data, ..Place::default() }]);
+        let mut setup = case.setup(nodes, vec![NodeLocation { data, ..NodeLocation::default() }]);
         // The subject is how today's node 1 treats its drive.
         setup.others.clear();
         // The only further drive is the one that fails.
         setup.drives = 1;
         setup.settings.extend(["scrub_seconds = 1".to_owned(), format!("copies = {nodes}")]);
-        let mut site = Site { cluster: Cluster::prepare(setup)?, volume: None, folder, sent: 0 };
-        site.cluster.keep_folder();
-        site.mount(true)?;
-        (2..=nodes).try_for_each(|number| site.cluster.start_node(number))?;
-        site.start(&[])?;
-        helio(&site.cluster, &["register", "archive"])?;
-        Ok(site)
+        let mut fixture = Fixture { cluster: Cluster::prepare(setup)?, volume: None, folder, sent: 0 };
+        fixture.cluster.keep_folder();
+        fixture.mount(true)?;
+        (2..=nodes).try_for_each(|number| fixture.cluster.start_node(number))?;
+        fixture.start(&[])?;
+        helio(&fixture.cluster, &["register", "archive"])?;
+        Ok(fixture)
     }
 
     /// Ends node 1, and mounts the volume anew, so that nothing of it is cached.
@@ -83,7 +83,7 @@ impl Site {
         let mut flags = flags.to_vec();
         flags.extend((self.cluster.data_path(1) != self.path()).then_some(drive.as_str()));
         self.cluster.start_node_with(1, &flags)?;
-        self.cluster.wait_ready(PATIENCE).map(drop)
+        self.cluster.wait_ready(TIMEOUT).map(drop)
     }
 
     fn start_is_refused(&mut self, text: &str) {
@@ -119,8 +119,8 @@ impl Site {
     }
 
     /// Waits for the condition of node 1, and the number of its repairs.
-    fn wait(&mut self, what: &str, holds: impl Fn(&Condition, u64) -> bool) -> Result<Condition, Problem> {
-        self.cluster.wait_for(what, PATIENCE, |cluster| {
+    fn wait(&mut self, what: &str, holds: impl Fn(&NodeCondition, u64) -> bool) -> Result<NodeCondition, Problem> {
+        self.cluster.wait_for(what, TIMEOUT, |cluster| {
             let key = cluster.administrator();
             let report =
                 client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, Duration::from_secs(2));
@@ -139,18 +139,20 @@ impl Site {
         let condition = self.wait("images are stranded", |it, repairs| it.stranded > 0 && it.stranded == repairs)?;
         assert_eq!(Path::new(&condition.failed_drives[0].path), self.path());
         // If even its free space cannot be read, the whole drive is retired.
-        let is_explained = |it: &Condition, _| it.failed_drives.iter().any(|it| it.is_retired || !it.file.is_empty());
+        let is_explained =
+            |it: &NodeCondition, _| it.failed_drives.iter().any(|it| it.is_retired || !it.file.is_empty());
         self.wait("a file is named", is_explained)?;
-        wait_troubles(&mut self.cluster, "reads fail", &["stranded", "failed_drive"])
+        wait_for_issues(&mut self.cluster, "reads fail", &["stranded", "failed_drive"])
     }
 
     fn wait_clear(&mut self) -> Result<(), Problem> {
-        wait_troubles(&mut self.cluster, "after the remedy", &[])
+        wait_for_issues(&mut self.cluster, "after the remedy", &[])
     }
 
     /// Returns the id of the drive.
     fn wait_evacuated(&mut self) -> Result<String, Problem> {
-        let is_done = |it: &Condition, repairs| it.failed_drives.iter().any(|drive| drive.is_retired) && repairs == 0;
+        let is_done =
+            |it: &NodeCondition, repairs| it.failed_drives.iter().any(|drive| drive.is_retired) && repairs == 0;
         Ok(self.wait("the drive is retired, and its images have moved", is_done)?.failed_drives.remove(0).id)
     }
 }
@@ -161,71 +163,71 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
         case.outcome.not_run.push(format!("read errors: {reason}"));
         return Ok(());
     }
-    let mut site = Site::new(case, "images", 1, false)?;
-    site.fill()?;
-    site.volume().fail_reads(ALL_SECTORS)?;
-    site.wait_stranded()?;
-    site.volume().fail_reads(None)?;
-    site.wait_clear()?;
+    let mut fixture = Fixture::new(case, "images", 1, false)?;
+    fixture.fill()?;
+    fixture.volume().fail_reads(ALL_SECTORS)?;
+    fixture.wait_stranded()?;
+    fixture.volume().fail_reads(None)?;
+    fixture.wait_clear()?;
     case.count("drive that failed its reads, and came back");
 
-    site.break_start_of(&files_with(&site.path(), "chk")[0])?;
-    site.start(&[])?;
-    site.wait_stranded()?;
-    helio(&site.cluster, &["cluster", "give-up", "1", "--yes"])?;
-    site.wait_clear()?;
+    fixture.break_start_of(&files_with(&fixture.path(), "chk")[0])?;
+    fixture.start(&[])?;
+    fixture.wait_stranded()?;
+    helio(&fixture.cluster, &["cluster", "give-up", "1", "--yes"])?;
+    fixture.wait_clear()?;
     case.count("unreadable header that was given up, without its chunks");
 
-    site.mount(false)?;
-    site.volume().fail_reads(ALL_SECTORS)?;
-    site.start(&[])?;
-    site.wait_stranded()?;
-    site.send()?;
-    site.volume().fail_reads(None)?;
-    site.wait("the drive is read", |it, repairs| it.unreadable + repairs == 0)?;
-    site.receive_all(case)?;
+    fixture.mount(false)?;
+    fixture.volume().fail_reads(ALL_SECTORS)?;
+    fixture.start(&[])?;
+    fixture.wait_stranded()?;
+    fixture.send()?;
+    fixture.volume().fail_reads(None)?;
+    fixture.wait("the drive is read", |it, repairs| it.unreadable + repairs == 0)?;
+    fixture.receive_all(case)?;
     case.count("drive that failed at a start, and came back");
 
-    site.mount(false)?;
-    site.start(&[])?;
-    site.cluster.stop_retaining()?;
-    site.cluster.wait_for("received images are freed", PATIENCE, |cluster| {
+    fixture.mount(false)?;
+    fixture.start(&[])?;
+    fixture.cluster.stop_retaining()?;
+    fixture.cluster.wait_for("received images are freed", TIMEOUT, |cluster| {
         match cluster.status(1)?.drives[1].image_bytes {
             0 => Ok(()),
             bytes => Err(Problem(format!("{bytes} bytes"))),
         }
     })?;
-    site.fill()?;
-    site.volume().fail_reads(ALL_SECTORS)?;
-    site.wait_stranded()?;
-    let Problem(said) = helio(&site.cluster, &["cluster", "give-up", "1"]).expect_err("nobody has confirmed it");
+    fixture.fill()?;
+    fixture.volume().fail_reads(ALL_SECTORS)?;
+    fixture.wait_stranded()?;
+    let Problem(said) = helio(&fixture.cluster, &["cluster", "give-up", "1"]).expect_err("nobody has confirmed it");
     assert!(said.contains("--yes"), "{said}");
-    assert_eq!(site.cluster.status(1)?.damaged, 0);
-    site.cluster.wait_for("the images are damaged", PATIENCE, |cluster| match cluster.status(1)?.damaged {
+    assert_eq!(fixture.cluster.status(1)?.damaged, 0);
+    fixture.cluster.wait_for("the images are damaged", TIMEOUT, |cluster| match cluster.status(1)?.damaged {
         0 => helio(cluster, &["cluster", "give-up", "1", "--yes"]).and(Err(Problem("none is".into()))),
         _ => Ok(()),
     })?;
     case.count("drive whose images were given up");
-    drop(site);
+    drop(fixture);
     unreadable_log(case)
 }
 
 fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
-    let mut site = Site::new(case, "log", 1, true)?;
+    let mut fixture = Fixture::new(case, "log", 1, true)?;
     // Each record that the node writes by itself brings the log's only block back into the cache above the drive.
-    let volume = site.volume.as_ref().expect("it is mounted");
-    site.cluster.wait_for("the scrub reaches the drive", PATIENCE, |cluster| {
+    let volume = fixture.volume.as_ref().expect("it is mounted");
+    fixture.cluster.wait_for("the scrub reaches the drive", TIMEOUT, |cluster| {
         volume.fail_reads(ALL_SECTORS)?;
         let said = cluster.helio("status").stdout;
         if said.contains("degraded") { Ok(()) } else { Err(Problem(said)) }
     })?;
-    wait_troubles(&mut site.cluster, "reads of the log fail", &["log_unreadable"])?;
-    site.volume().fail_reads(None)?;
-    site.wait_clear()?;
+    wait_for_issues(&mut fixture.cluster, "reads of the log fail", &["log_unreadable"])?;
+    fixture.volume().fail_reads(None)?;
+    fixture.wait_clear()?;
     case.count("log that could not be read for a while");
-    site.send()?;
-    let view = disk::DataDirView::open(&site.path()).map_err(problem("the data directory"))?;
-    site.cluster.wait_for("the log needs a snapshot", PATIENCE, |cluster| {
+    fixture.send()?;
+    let view = disk::DataDirView::open(&fixture.path()).map_err(problem("the data directory"))?;
+    fixture.cluster.wait_for("the log needs a snapshot", TIMEOUT, |cluster| {
         outrun(cluster)?;
         if view.segments().is_ok_and(|segments| segments[0].0 > 1) {
             Ok(())
@@ -233,17 +235,17 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
             Err(Problem("it is whole".into()))
         }
     })?;
-    site.mount(false)?;
+    fixture.mount(false)?;
     let snapshot = view.snapshot_path(view.snapshots().map_err(problem("snapshots"))?[0]);
     let segment = view.segment_path(view.segments().map_err(problem("segments"))?[0]);
     for file in [snapshot, segment] {
-        site.break_start_of(&file)?;
-        site.start_is_refused("may be intact");
-        site.volume().fail_reads(None)?;
+        fixture.break_start_of(&file)?;
+        fixture.start_is_refused("may be intact");
+        fixture.volume().fail_reads(None)?;
         case.count("start with unreadable snapshots or segments");
     }
-    site.start(&[])?;
-    site.receive_all(case)
+    fixture.start(&[])?;
+    fixture.receive_all(case)
 }
 
 /// One read in the data directory never ends, while the drive does everything else.
@@ -252,30 +254,31 @@ pub fn late_reads(case: &mut Case) -> Result<(), Problem> {
         case.outcome.not_run.push(format!("reads that never end: {reason}"));
         return Ok(());
     }
-    let is_late = |it: &Condition| it.failed_drives.iter().any(|drive| drive.is_late && drive.file.ends_with(".chk"));
+    let is_late =
+        |it: &NodeCondition| it.failed_drives.iter().any(|drive| drive.is_late && drive.file.ends_with(".chk"));
     let marker = &bytes_of(0, PICTURE_BYTES)[100..][..32];
 
-    let mut site = Site::new(case, "shared", 3, true)?;
-    site.send()?;
-    site.volume().hold_read(marker)?;
-    site.wait("the read is late", |it, _| is_late(it))?;
-    site.wait("other copies have replaced its chunk", |it, repairs| is_late(it) && it.unreadable + repairs == 0)?;
-    wait_troubles(&mut site.cluster, "a read is late", &["failed_drive"])?;
-    site.send()?;
-    site.receive_all(case)?;
-    site.volume().drive().release();
-    site.wait_clear()?;
+    let mut fixture = Fixture::new(case, "shared", 3, true)?;
+    fixture.send()?;
+    fixture.volume().hold_read(marker)?;
+    fixture.wait("the read is late", |it, _| is_late(it))?;
+    fixture.wait("other copies have replaced its chunk", |it, repairs| is_late(it) && it.unreadable + repairs == 0)?;
+    wait_for_issues(&mut fixture.cluster, "a read is late", &["failed_drive"])?;
+    fixture.send()?;
+    fixture.receive_all(case)?;
+    fixture.volume().drive().release();
+    fixture.wait_clear()?;
     case.count("read that hung, beside other copies");
-    drop(site);
+    drop(fixture);
 
-    let mut site = Site::new(case, "alone", 1, true)?;
-    site.send()?;
-    site.volume().hold_read(marker)?;
-    site.wait("only its image waits", |it, _| is_late(it) && it.stranded == 1 && it.unreadable == 1)?;
-    site.volume().drive().release();
-    site.wait_clear()?;
+    let mut fixture = Fixture::new(case, "alone", 1, true)?;
+    fixture.send()?;
+    fixture.volume().hold_read(marker)?;
+    fixture.wait("only its image waits", |it, _| is_late(it) && it.stranded == 1 && it.unreadable == 1)?;
+    fixture.volume().drive().release();
+    fixture.wait_clear()?;
     case.count("read of the only copy that hung, and ended");
-    site.receive_all(case)
+    fixture.receive_all(case)
 }
 
 /// A single node may not open one of its three chunk files: while it runs, and at a start.
@@ -285,7 +288,7 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     let powerless = "setpriv --bounding-set -dac_override,-dac_read_search --inh-caps -all";
     let prefix = if rustix::process::geteuid().is_root() { powerless } else { "" };
     let prefix = prefix.split_whitespace().map(str::to_owned).collect();
-    let mut setup = case.setup(1, vec![Place { prefix, ..Place::default() }]);
+    let mut setup = case.setup(1, vec![NodeLocation { prefix, ..NodeLocation::default() }]);
     setup.others.clear();
     // So that two files fill up.
     setup.cores = 1;
@@ -296,7 +299,7 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     let restart = |cluster: &mut Cluster| {
         cluster.kill(1)?;
         cluster.start_node(1)?;
-        cluster.wait_ready(PATIENCE).map(drop)
+        cluster.wait_ready(TIMEOUT).map(drop)
     };
     restart(&mut cluster)?;
     let process = cluster.process_id(1).expect("it runs");
@@ -306,8 +309,8 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     let closed = closed.expect("a core writes to at most two files");
     let chmod = |mode| fs::set_permissions(&closed, Permissions::from_mode(mode)).map_err(problem("chmod"));
     let check_status = |cluster: &mut Cluster| {
-        wait_troubles(cluster, "a file is forbidden", &["file_forbidden", "stranded"])?;
-        let reason = troubles(cluster)?[0]["reason"].to_string();
+        wait_for_issues(cluster, "a file is forbidden", &["file_forbidden", "stranded"])?;
+        let reason = health_issues(cluster)?[0]["reason"].to_string();
         assert!(reason.contains(&*closed.to_string_lossy()), "{reason}");
         Ok::<(), Problem>(())
     };
@@ -321,14 +324,14 @@ pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
     send(&cluster, PICTURES)?;
     case.pass(3_000, 3_500)?;
     chmod(0o600)?;
-    wait_troubles(&mut cluster, "it is permitted again", &[])?;
+    wait_for_issues(&mut cluster, "it is permitted again", &[])?;
     case.count("file that was forbidden while its node ran");
 
     chmod(0)?;
     restart(&mut cluster)?;
     check_status(&mut cluster)?;
     chmod(0o600)?;
-    wait_troubles(&mut cluster, "it is permitted again", &[])?;
+    wait_for_issues(&mut cluster, "it is permitted again", &[])?;
     case.count("file that was forbidden at a start");
     receive(case, &cluster, &out, PICTURES + BATCH)
 }
@@ -340,41 +343,42 @@ pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
         return Ok(());
     }
     // Without another node, uploads must continue here, and the failed drive has the only copies.
-    let mut site = Site::new(case, "flushes", 1, false)?;
-    site.fill()?;
-    site.volume().drive().fail_flushes();
-    site.send()?;
+    let mut fixture = Fixture::new(case, "flushes", 1, false)?;
+    fixture.fill()?;
+    fixture.volume().drive().fail_flushes();
+    fixture.send()?;
     if cluster::drive::filesystem::kind() == "xfs" {
         // It shuts down when a flush of its journal fails, and reads nothing until it is mounted again.
-        let is_retired = |it: &Condition| it.failed_drives.iter().any(|drive| drive.is_retired);
-        site.wait("its images have moved, or are stranded", |it, repairs| is_retired(it) && it.stranded == repairs)?;
-        site.mount(false)?;
-        site.start(&[])?;
+        let is_retired = |it: &NodeCondition| it.failed_drives.iter().any(|drive| drive.is_retired);
+        fixture
+            .wait("its images have moved, or are stranded", |it, repairs| is_retired(it) && it.stranded == repairs)?;
+        fixture.mount(false)?;
+        fixture.start(&[])?;
     } else {
-        let id = site.wait_evacuated()?;
-        wait_troubles(&mut site.cluster, "a flush failed", &["failed_drive"])?;
-        site.mount(true)?;
-        site.start_is_refused(&format!("--forget-drive {id}"));
-        site.start(&["--forget-drive", &id])?;
+        let id = fixture.wait_evacuated()?;
+        wait_for_issues(&mut fixture.cluster, "a flush failed", &["failed_drive"])?;
+        fixture.mount(true)?;
+        fixture.start_is_refused(&format!("--forget-drive {id}"));
+        fixture.start(&["--forget-drive", &id])?;
     }
-    site.wait_clear()?;
-    site.receive_all(case)?;
+    fixture.wait_clear()?;
+    fixture.receive_all(case)?;
     case.count("drive that failed a flush, and was replaced or mounted again");
-    drop(site);
+    drop(fixture);
 
-    let mut site = Site::new(case, "hangs", 3, false)?;
-    site.fill()?;
-    let load = case.load(&site.cluster, Plan { bytes_max: 1 << 18, ..Plan::usual(20) })?;
-    site.volume().drive().hold_flush();
-    let went_on = site.wait_evacuated().and_then(|_| load.wait_accepted(10, "while a drive hangs"));
-    site.volume().drive().release(); // A process cannot end before its writes do.
+    let mut fixture = Fixture::new(case, "hangs", 3, false)?;
+    fixture.fill()?;
+    let load = case.load(&fixture.cluster, Plan { bytes_max: 1 << 18, ..Plan::usual(20) })?;
+    fixture.volume().drive().hold_flush();
+    let went_on = fixture.wait_evacuated().and_then(|_| load.wait_accepted(10, "while a drive hangs"));
+    fixture.volume().drive().release(); // A process cannot end before its writes do.
     went_on?;
     case.settle(load, 30)?;
-    site.mount(false)?;
-    site.start(&[])?;
-    site.wait_clear()?;
+    fixture.mount(false)?;
+    fixture.start(&[])?;
+    fixture.wait_clear()?;
     case.count("drive that hung, and was used again after a restart");
-    site.receive_all(case)
+    fixture.receive_all(case)
 }
 
 /// A node that never runs for `scrub_seconds` finds a wrong byte.
@@ -392,13 +396,13 @@ pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     let begun = Instant::now();
     loop {
         cluster.start_node(1)?;
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
         case.pass(1_000, 1_500)?;
         case.count("restart before a scrub could end");
         if cluster.status(1)?.damaged == 1 {
             return Ok(());
         }
-        assert!(begun.elapsed() < PATIENCE, "the wrong bytes are never found");
+        assert!(begun.elapsed() < TIMEOUT, "the wrong bytes are never found");
         cluster.kill(1)?;
     }
 }

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use client::Routing;
 use cluster::drive::{Device, Mounted};
 use cluster::network::run;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, problem};
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{PATIENCE, Plan};
+use crate::load::{Plan, TIMEOUT};
 
 /// Each filesystem, and what `helio doctor` must warn of.
 const KINDS: [(&str, Option<&str>); 4] =
@@ -67,7 +67,7 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
     let points: Vec<PathBuf> = (1..=kinds.len()).map(|number| case.path(&format!("{flush}-{number}"))).collect();
     let disks = kinds.iter().zip(&points).map(|((kind, _), point)| Disk::new(kind, 4096, point));
     let mut disks = disks.collect::<Result<Vec<_>, _>>()?;
-    let places = points.iter().map(|point| Place { data: Some(point.join("data")), ..Place::default() });
+    let places = points.iter().map(|point| NodeLocation { data: Some(point.join("data")), ..NodeLocation::default() });
     let mut setup = case.setup(kinds.len() as u64, places.collect());
     setup.settings.push(format!("flush = {flush:?}"));
     let mut cluster = case.start(setup)?;
@@ -116,11 +116,11 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
 
 /// Writes so much into the log that the nodes make snapshots, and one that is down needs one of theirs.
 pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let mut client = client::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.
     client.probe(&[0]).map_err(problem("a probe"))?;
-    cluster::probes::commit(&options, 4000, PATIENCE)
+    cluster::probes::commit(&options, 4000, TIMEOUT)
 }
 
 fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {

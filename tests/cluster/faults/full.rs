@@ -7,11 +7,11 @@ use client::{Image, MemorySource, Routing, SendError, Sender};
 use cluster::drive::{Mounted, filesystem};
 use cluster::ledger::bytes_of;
 use cluster::network::run;
-use cluster::{Ledger, Problem, Received, problem};
+use cluster::{ArrivedImage, Ledger, Problem, problem};
 use proto::error::Refusal;
 
 use crate::case::{CHUNK_FILE_BYTES, Case, Rights};
-use crate::load::{PATIENCE, Tally, register};
+use crate::load::{TIMEOUT, Tally, register};
 use cluster::random::Random;
 
 /// All nodes share it. This is for nodes with one core and one drive.
@@ -46,12 +46,12 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.start(setup)?;
     register(&cluster, &RECEIVERS.map(str::to_owned))?;
     let mut ledger = Ledger::new();
-    let mut received: Vec<Vec<Received>> = RECEIVERS.map(|_| Vec::new()).to_vec();
+    let mut received: Vec<Vec<ArrivedImage>> = RECEIVERS.map(|_| Vec::new()).to_vec();
     let mut tally = Tally::default();
     for round in 0..case.scale(5, 1) {
         let before = tally.accepted;
         let sender =
-            Sender::connect(cluster.options(Routing::Home, PATIENCE / 6), "camera").map_err(problem("sender"))?;
+            Sender::connect(cluster.options(Routing::Home, TIMEOUT / 6), "camera").map_err(problem("sender"))?;
         fill(case, &sender, &mut ledger, round, &mut tally)?;
         if tally.accepted < before + 4 {
             return Err(Problem(format!("round {round}: only {} images fitted", tally.accepted - before)));
@@ -68,13 +68,13 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
         }
         for (name, received) in RECEIVERS.iter().zip(&mut received) {
             case.check_interrupt()?;
-            let due = ledger.judge(name, received).lost;
-            let options = cluster.options(Routing::Any, PATIENCE);
-            received.extend(cluster::ledger::receive_some(options, name, due, PATIENCE)?);
+            let due = ledger.findings(name, received).lost;
+            let options = cluster.options(Routing::Any, TIMEOUT);
+            received.extend(cluster::ledger::receive_some(options, name, due, TIMEOUT)?);
         }
     }
     for (name, received) in RECEIVERS.iter().zip(&received) {
-        tally.findings.add(ledger.judge(name, received));
+        tally.findings.add(ledger.findings(name, received));
     }
     case.outcome.add(tally);
     cluster.check_alive()

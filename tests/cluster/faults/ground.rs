@@ -25,7 +25,7 @@ use crate::case::Rights;
 
 const POLL: Duration = Duration::from_millis(50);
 /// How long a part may take to clean up after the run was told to end.
-const CLEAN_PATIENCE: Duration = Duration::from_secs(30);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The rights that this run can get, and why it cannot get more.
 pub fn rights() -> (Rights, String) {
@@ -57,7 +57,7 @@ pub fn run_inside(rights: Rights, inner: &[String]) -> Result<ExitStatus, Proble
     let mut has_ended = || !matches!(child.try_wait(), Ok(None));
     poll(Duration::MAX, POLL, &mut has_ended, |has_ended| *has_ended || stop.load(Ordering::Acquire));
     drop(input);
-    if !poll(CLEAN_PATIENCE * 2, POLL, has_ended, |has_ended| *has_ended) {
+    if !poll(CLEANUP_TIMEOUT * 2, POLL, has_ended, |has_ended| *has_ended) {
         // This ends the whole process namespace.
         child.kill().map_err(problem("cannot end the run"))?;
     }
@@ -71,12 +71,12 @@ pub fn arrive(rights: Rights) -> Result<Arc<AtomicBool>, Problem> {
         cluster::network::run("ip", &["link", "set", "lo", "up"])?;
     }
     let stop = stop_flag()?;
-    let told = stop.clone();
+    let reported = stop.clone();
     thread::spawn(move || {
         let mut byte = [0u8; 1];
         while matches!(io::stdin().read(&mut byte), Ok(1)) {}
-        told.store(true, Ordering::Release);
-        thread::sleep(CLEAN_PATIENCE);
+        reported.store(true, Ordering::Release);
+        thread::sleep(CLEANUP_TIMEOUT);
         eprintln!("the run does not end by itself: its processes are killed");
         std::process::exit(1);
     });

@@ -7,8 +7,8 @@ use cluster::network::Network;
 use cluster::{Cluster, Problem, ensure};
 
 use crate::case::Case;
-use crate::load::{Load, PATIENCE, Plan};
-use crate::verdict::{troubles, wait_troubles};
+use crate::load::{Load, Plan, TIMEOUT};
+use crate::verdict::{health_issues, wait_for_issues};
 
 const NODES: u64 = 3;
 /// A busy machine hides flaps: a node does not count one that comes just after a pause of its process.
@@ -41,7 +41,7 @@ pub fn wrong_mtu(case: &mut Case) -> Result<(), Problem> {
         scene.load.wait_accepted(100, "a wrong MTU")?;
         scene.load.wait_received("a wrong MTU")?;
         scene.network.set_port_mtu(scene.victim, 9000)?;
-        wait_troubles(&mut scene.cluster, "the MTU is corrected", &[])
+        wait_for_issues(&mut scene.cluster, "the MTU is corrected", &[])
     })
 }
 
@@ -61,11 +61,11 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
     play(case, cameras(), |case, scene| {
         let others = Vec::from_iter((1..=NODES).filter(|number| *number != scene.victim));
         for flap in 1..=FLAPS_MAX {
-            scene.network.part(&[scene.victim], &others)?;
+            scene.network.partition(&[scene.victim], &others)?;
             case.count("flap");
             case.pass(2_000, 4_000)?;
             scene.network.heal()?;
-            scene.cluster.wait_ready(PATIENCE)?;
+            scene.cluster.wait_ready(TIMEOUT)?;
             case.pass(4_000, 5_000)?;
             if flap >= 2 && is_named(&scene.cluster, scene.victim, "keeps failing").is_ok() {
                 return scene.load.wait_accepted(20, "flaps");
@@ -116,14 +116,14 @@ fn play(
 impl Scene {
     fn wait_named(&mut self, cause: &str) -> Result<(), Problem> {
         let victim = self.victim;
-        self.cluster.wait_for("the status names the cause", PATIENCE, |cluster| is_named(cluster, victim, cause))
+        self.cluster.wait_for("the status names the cause", TIMEOUT, |cluster| is_named(cluster, victim, cause))
     }
 }
 
 fn is_named(cluster: &Cluster, node: u64, cause: &str) -> Result<(), Problem> {
-    let troubles = troubles(cluster)?;
-    let names_it = |trouble: &serde_json::Value| {
-        trouble["node"] == node && trouble["reason"].as_str().is_some_and(|reason| reason.contains(cause))
+    let issues = health_issues(cluster)?;
+    let names_it = |issue: &serde_json::Value| {
+        issue["node"] == node && issue["reason"].as_str().is_some_and(|reason| reason.contains(cause))
     };
-    ensure(troubles.iter().any(names_it), || format!("nothing says {cause:?} of node {node}: {troubles:?}"))
+    ensure(issues.iter().any(names_it), || format!("nothing says {cause:?} of node {node}: {issues:?}"))
 }

@@ -3,11 +3,11 @@
 use cluster::{Cluster, Problem};
 
 use crate::case::Case;
-use crate::load::{Load, PATIENCE, Plan};
+use crate::load::{Load, Plan, TIMEOUT};
 
 /// Which nodes a fault hits.
 #[derive(Clone, Copy, Debug)]
-enum Whom {
+enum VictimChoice {
     Any,
     Leader,
     Follower,
@@ -15,39 +15,39 @@ enum Whom {
     All,
 }
 
-impl Whom {
-    fn of(self, cluster: &mut Cluster, case: &mut Case) -> Result<Vec<u64>, Problem> {
+impl VictimChoice {
+    fn choose(self, cluster: &mut Cluster, case: &mut Case) -> Result<Vec<u64>, Problem> {
         let mut numbers = cluster.numbers();
         Ok(match self {
-            Whom::Any => vec![case.random.one(&numbers)],
-            Whom::Leader => vec![cluster.wait_leader(PATIENCE)?.0],
-            Whom::Follower => {
-                let leader = cluster.wait_leader(PATIENCE)?.0;
+            VictimChoice::Any => vec![case.random.one(&numbers)],
+            VictimChoice::Leader => vec![cluster.wait_leader(TIMEOUT)?.0],
+            VictimChoice::Follower => {
+                let leader = cluster.wait_leader(TIMEOUT)?.0;
                 numbers.retain(|&number| number != leader);
                 vec![case.random.one(&numbers)]
             }
-            Whom::Two => {
+            VictimChoice::Two => {
                 case.random.shuffle(&mut numbers);
                 numbers.truncate(2);
                 numbers
             }
-            Whom::All => numbers,
+            VictimChoice::All => numbers,
         })
     }
 
     fn name(self) -> &'static str {
         match self {
-            Whom::Any => "any one node",
-            Whom::Leader => "the leader",
-            Whom::Follower => "a follower",
-            Whom::Two => "two of three",
-            Whom::All => "all nodes at once",
+            VictimChoice::Any => "any one node",
+            VictimChoice::Leader => "the leader",
+            VictimChoice::Follower => "a follower",
+            VictimChoice::Two => "two of three",
+            VictimChoice::All => "all nodes at once",
         }
     }
 }
 
-fn schedule(case: &mut Case, of: &[(Whom, usize)]) -> Vec<Whom> {
-    let mut rounds: Vec<Whom> = of.iter().flat_map(|&(whom, count)| std::iter::repeat_n(whom, count)).collect();
+fn schedule(case: &mut Case, of: &[(VictimChoice, usize)]) -> Vec<VictimChoice> {
+    let mut rounds: Vec<VictimChoice> = of.iter().flat_map(|&(whom, count)| std::iter::repeat_n(whom, count)).collect();
     case.random.shuffle(&mut rounds);
     rounds
 }
@@ -55,7 +55,12 @@ fn schedule(case: &mut Case, of: &[(Whom, usize)]) -> Vec<Whom> {
 /// SIGKILL. The node loses everything under way, and sometimes stays away until the others mark it as down.
 pub fn kills(case: &mut Case) -> Result<(), Problem> {
     let counts = case.scale([30, 30, 16, 20], [2, 2, 1, 1]);
-    let rounds = [(Whom::Any, counts[0]), (Whom::Leader, counts[1]), (Whom::Two, counts[2]), (Whom::All, counts[3])];
+    let rounds = [
+        (VictimChoice::Any, counts[0]),
+        (VictimChoice::Leader, counts[1]),
+        (VictimChoice::Two, counts[2]),
+        (VictimChoice::All, counts[3]),
+    ];
     let rounds = schedule(case, &rounds);
     let images: usize = case.scale(10_000, 300);
     let mut rounds = rounds.into_iter().peekable();
@@ -73,9 +78,9 @@ pub fn kills(case: &mut Case) -> Result<(), Problem> {
     Ok(())
 }
 
-fn kill(case: &mut Case, cluster: &mut Cluster, load: &Load, whom: Whom) -> Result<(), Problem> {
+fn kill(case: &mut Case, cluster: &mut Cluster, load: &Load, whom: VictimChoice) -> Result<(), Problem> {
     load.wait_accepted(case.random.between(1, 40) as usize, "before a kill")?;
-    let victims = whom.of(cluster, case)?;
+    let victims = whom.choose(cluster, case)?;
     cluster.kill_together(&victims)?;
     case.count(&format!("kill -9 of {}", whom.name()));
     if case.random.percent(50) {
@@ -101,15 +106,19 @@ fn kill(case: &mut Case, cluster: &mut Cluster, load: &Load, whom: Whom) -> Resu
 /// SIGSTOP for longer than an election: the others take the node for dead, and then it comes back with outdated beliefs.
 pub fn pauses(case: &mut Case) -> Result<(), Problem> {
     let counts = case.scale([8, 12, 6, 6], [1, 1, 1, 1]);
-    let rounds =
-        [(Whom::Follower, counts[0]), (Whom::Leader, counts[1]), (Whom::Two, counts[2]), (Whom::All, counts[3])];
+    let rounds = [
+        (VictimChoice::Follower, counts[0]),
+        (VictimChoice::Leader, counts[1]),
+        (VictimChoice::Two, counts[2]),
+        (VictimChoice::All, counts[3]),
+    ];
     let rounds = schedule(case, &rounds);
     let images = case.scale(5_000, 200);
     let mut cluster = case.cluster()?;
     let load = case.load(&cluster, Plan::usual(80))?;
     for whom in rounds {
         load.wait_accepted(case.random.between(1, 40) as usize, "before a pause")?;
-        let victims = whom.of(&mut cluster, case)?;
+        let victims = whom.choose(&mut cluster, case)?;
         for &victim in &victims {
             cluster.process(victim).pause().map_err(cluster::problem("SIGSTOP"))?;
         }
@@ -121,7 +130,7 @@ pub fn pauses(case: &mut Case) -> Result<(), Problem> {
         for &victim in &victims {
             cluster.process(victim).resume().map_err(cluster::problem("SIGCONT"))?;
         }
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
     }
     case.outcome.add(load.finish(images)?);
     cluster.check_alive()

@@ -12,18 +12,18 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use client::{Client, Image, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
-use cluster::ledger::{Findings, bytes_of};
+use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::wait::wait_for;
-use cluster::{Cluster, Ledger, Problem, Received, ensure, problem};
+use cluster::{ArrivedImage, Cluster, Ledger, Problem, ensure, problem};
 
 use cluster::random::Random;
 
 /// Without progress for this long, something hangs. The machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a receiver waits for an image before it checks whether it should end.
 const LISTEN: Duration = Duration::from_millis(200);
 /// How long an inbox may take to open before the receiver looks for its home again.
-const OPEN_PATIENCE: Duration = Duration::from_secs(20);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 /// A sender that is late by more than this does not catch up.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(10);
@@ -69,7 +69,7 @@ struct Shared {
     // All is settled: receivers end when they have everything.
     settled: AtomicBool,
     // By receiver.
-    received: Vec<Mutex<Vec<Received>>>,
+    received: Vec<Mutex<Vec<ArrivedImage>>>,
     again: AtomicUsize,
     is_dropped: AtomicBool,
 }
@@ -84,7 +84,7 @@ pub struct Tally {
     /// Places delivered again because their acknowledgement had not been committed.
     pub again: usize,
     /// What is wrong with the received images.
-    pub findings: Findings,
+    pub findings: LedgerFindings,
     /// The longest time without any accepted image, and from an image's acceptance until a receiver had it.
     pub pauses: [Duration; 2],
     /// The image that took longest until a receiver had it: who got it, and when it was accepted, in brackets. For the logs of the nodes.
@@ -116,7 +116,7 @@ impl Load {
         let senders = (0..plan.senders).map(|number| {
             let (shared, names, random) = (shared.clone(), names.clone(), Random::new(random.number(), "sender"));
             // Senders take turns with the ways of choosing a node.
-            let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], PATIENCE);
+            let mut options = cluster.options([Routing::Rotate, Routing::Home, Routing::Any][number % 3], TIMEOUT);
             let count = options.nodes.len();
             options.nodes.rotate_left(number % count);
             let feed = Feed { shared, options, plan, names, name: format!("{purpose}-{number}"), random };
@@ -125,7 +125,7 @@ impl Load {
         let senders = senders.collect();
         let receivers = names.iter().enumerate().map(|(number, name)| {
             let (shared, name) = (shared.clone(), name.clone());
-            let options = cluster.options(Routing::Any, OPEN_PATIENCE);
+            let options = cluster.options(Routing::Any, OPEN_TIMEOUT);
             thread::spawn(move || shared.receive_all(number, &name, &options))
         });
         let receivers = receivers.collect();
@@ -140,7 +140,7 @@ impl Load {
     /// Waits until `more` images were accepted from now on.
     pub fn wait_accepted(&self, more: usize, what: &str) -> Result<(), Problem> {
         let from = self.accepted();
-        wait_for(what, PATIENCE, POLL, || {
+        wait_for(what, TIMEOUT, POLL, || {
             self.shared.check_interrupt()?;
             let got = self.accepted() - from;
             Ok(ensure(got >= more, || format!("{got} of {more} images were accepted")))
@@ -152,7 +152,7 @@ impl Load {
         let start = Instant::now();
         for (name, received) in self.names.iter().zip(&self.shared.received) {
             let due = self.shared.ledger().due(name);
-            wait_for(what, PATIENCE.saturating_sub(start.elapsed()), POLL, || {
+            wait_for(what, TIMEOUT.saturating_sub(start.elapsed()), POLL, || {
                 self.shared.check_interrupt()?;
                 let got = received.lock().unwrap_or_else(PoisonError::into_inner).len();
                 Ok(ensure(got >= due, || format!("{name} got {got} of its {due} images")))
@@ -196,7 +196,7 @@ impl Drop for Load {
 
 /// Registers receivers.
 pub fn register(cluster: &Cluster, names: &[String]) -> Result<(), Problem> {
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(problem("registering"))?;
+    let mut client = Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("registering"))?;
     for name in names {
         client.register(name).map_err(problem(format!("registering {name}")))?;
     }
@@ -223,7 +223,7 @@ impl Shared {
             self.check_interrupt()?;
             let is_settled = self.settled.load(Ordering::Acquire);
             // Images that do not come are counted as lost.
-            if is_settled && last_news.elapsed() > PATIENCE {
+            if is_settled && last_news.elapsed() > TIMEOUT {
                 return Ok(());
             }
             let Some(inbox) = &mut opened else {
@@ -252,19 +252,20 @@ impl Shared {
         let mut received = self.received[number].lock().unwrap_or_else(PoisonError::into_inner);
         let head = delivery.head;
         let (seq, name, image) = (head.seq, head.name, head.image);
-        let is_same = |before: &Received| before.seq == seq && before.image == image && before.bytes == delivery.bytes;
+        let is_same =
+            |before: &ArrivedImage| before.seq == seq && before.image == image && before.bytes == delivery.bytes;
         let is_before = received.last().is_some_and(|last| last.seq >= seq);
         if is_before && received.iter().any(is_same) {
             // Its acknowledgement was not committed when the inbox was opened again, so the same image comes again.
             self.again.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        received.push(Received { seq, image, name, bytes: delivery.bytes, at: Instant::now() });
+        received.push(ArrivedImage { seq, image, name, bytes: delivery.bytes, at: Instant::now() });
     }
 
-    fn judge(&self, number: usize, name: &str) -> Findings {
+    fn judge(&self, number: usize, name: &str) -> LedgerFindings {
         let received = self.received[number].lock().unwrap_or_else(PoisonError::into_inner);
-        let mut findings = self.ledger().judge(name, &received);
+        let mut findings = self.ledger().findings(name, &received);
         if received.first().is_some_and(|first| first.seq.0 != 1) {
             findings.gaps += 1;
             findings.first.get_or_insert_with(|| format!("{name}: the first place is {}", received[0].seq));
@@ -300,7 +301,7 @@ impl Shared {
             accepted: self.accepted.load(Ordering::Acquire),
             unsettled: std::mem::take(&mut *self.unsettled.lock().unwrap_or_else(PoisonError::into_inner)),
             again: self.again.load(Ordering::Acquire),
-            findings: Findings::default(),
+            findings: LedgerFindings::default(),
             pauses,
             slowest,
         };
@@ -324,7 +325,7 @@ struct Feed {
 impl Feed {
     fn run(mut self) -> Result<(), Problem> {
         let mut sender = self.connect()?;
-        let mut flying: VecDeque<(usize, String, PendingImage)> = VecDeque::new();
+        let mut in_flight: VecDeque<(usize, String, PendingImage)> = VecDeque::new();
         let gap = Duration::from_micros(1_000_000 * self.plan.senders as u64 / self.plan.pace.max(1));
         let mut due = Instant::now();
         for count in 0u64.. {
@@ -336,23 +337,23 @@ impl Feed {
             due = (due + gap).max(Instant::now().checked_sub(BEHIND_MAX).unwrap_or(due));
             let (number, name, submitted) = self.hand_over(&sender, count);
             match submitted {
-                Ok(pending) => flying.push_back((number, name, pending)),
+                Ok(pending) => in_flight.push_back((number, name, pending)),
                 Err(error) => self.give_up(&name, &error),
             }
-            if flying.len() >= self.plan.window
-                && let Some((number, name, pending)) = flying.pop_front()
+            if in_flight.len() >= self.plan.window
+                && let Some((number, name, pending)) = in_flight.pop_front()
                 && !self.settle(number, &name, pending)
             {
-                self.settle_all(&mut flying);
+                self.settle_all(&mut in_flight);
                 sender = self.connect()?;
             }
         }
-        self.settle_all(&mut flying);
+        self.settle_all(&mut in_flight);
         Ok(())
     }
 
-    fn settle_all(&self, flying: &mut VecDeque<(usize, String, PendingImage)>) {
-        for (number, name, pending) in flying.drain(..) {
+    fn settle_all(&self, in_flight: &mut VecDeque<(usize, String, PendingImage)>) {
+        for (number, name, pending) in in_flight.drain(..) {
             self.settle(number, &name, pending);
         }
     }

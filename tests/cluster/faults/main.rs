@@ -112,7 +112,7 @@ const PARTS: [(&str, Run); 30] = [
     ("connections", clients::connections),
     ("killed-clients", clients::killed_clients),
     ("receivers", receivers::receivers),
-    ("rot", rot::rot),
+    ("rot", rot::corruption),
     ("members", members::members),
     ("pools", pools::pools),
     ("replay", replay::replay),
@@ -171,8 +171,8 @@ fn inner(arguments: Arguments) -> Result<ExitCode, Problem> {
     let Arguments { runner, rights, keep, .. } = arguments;
     let folder = arguments.inside.expect("the inner half gets it");
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
-    let others = arguments.other.iter().map(|program| Release::of(program)).collect::<Result<Vec<_>, _>>()?;
-    let shape = Shape::of_run()?;
+    let others = arguments.other.iter().map(|program| Release::from_program(program)).collect::<Result<Vec<_>, _>>()?;
+    let shape = Shape::from_environment()?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     println!("faults --seed {seed}: {cpus} CPUs, rights {rights:?}, {shape}");
     let interrupt = ground::arrive(rights)?;

@@ -8,10 +8,10 @@ use client::{Client, Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
 use proto::ids::NodeId;
-use proto::members::{ClusterChange, Leaving, Seat};
+use proto::members::{ClusterChange, LeaveMode, SeatChange};
 
 use crate::case::Case;
-use crate::load::{PATIENCE, Plan, register};
+use crate::load::{Plan, TIMEOUT, register};
 
 const RECEIVERS: usize = 20;
 /// Images under way at the same time.
@@ -45,7 +45,7 @@ fn changes(case: &mut Case) -> Result<(), Problem> {
         }
         change(case, &mut cluster)?;
         case.check_interrupt()?;
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
         load.wait_accepted(20, "after a change")?;
     }
     case.settle(load, 0)
@@ -64,7 +64,8 @@ fn change(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
         0..=4 if running.len() as u64 > NODES => remove(case, cluster, node),
         5 => {
             case.count("a node drained");
-            let weight = |weight| ClusterChange::Seat(Seat { node: NodeId(node), weight: Some(weight), zone: None });
+            let weight =
+                |weight| ClusterChange::Seat(SeatChange { node: NodeId(node), weight: Some(weight), zone: None });
             ask(cluster, weight(0))?;
             kill_one(case, cluster, &[])?;
             ask(cluster, weight(1))
@@ -94,20 +95,20 @@ fn kill_one(case: &mut Case, cluster: &mut Cluster, spared: &[u64]) -> Result<()
 
 /// A node goes while it runs, and mostly another one is killed meanwhile.
 fn remove(case: &mut Case, cluster: &mut Cluster, node: u64) -> Result<(), Problem> {
-    ask(cluster, ClusterChange::Leave(NodeId(node), Leaving::Safely))?;
+    ask(cluster, ClusterChange::Leave(NodeId(node), LeaveMode::Safely))?;
     case.count("a node removed");
     if case.random.percent(60) {
         case.pass(0, 300)?;
         kill_one(case, cluster, &[node])?;
     }
-    let status = cluster.wait_ended(node, PATIENCE)?;
+    let status = cluster.wait_ended(node, TIMEOUT)?;
     ensure(status.success(), || format!("removed node {node} ended with {status}"))
 }
 
 /// Commands may be repeated until they are confirmed.
 fn ask(cluster: &mut Cluster, change: ClusterChange) -> Result<(), Problem> {
-    cluster.wait_for("a change to be confirmed", PATIENCE, |cluster| {
-        let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(problem("a client"))?;
+    cluster.wait_for("a change to be confirmed", TIMEOUT, |cluster| {
+        let mut client = Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("a client"))?;
         client.change_cluster(change.clone()).map_err(problem("a change"))
     })
 }
@@ -119,8 +120,8 @@ fn losses(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.start(setup)?;
     let names: Vec<String> = (0..RECEIVERS).map(|number| format!("shelf{number}")).collect();
     register(&cluster, &names)?;
-    let mut shelf = Ledger::new();
-    store(case, &cluster, &mut shelf, &names)?;
+    let mut backlog = Ledger::new();
+    store(case, &cluster, &mut backlog, &names)?;
     let mut victims = cluster.numbers();
     case.random.shuffle(&mut victims);
     for &victim in &victims[..2] {
@@ -128,43 +129,43 @@ fn losses(case: &mut Case) -> Result<(), Problem> {
         wait_copied(case, &mut cluster)?;
     }
     for name in &names {
-        let options = cluster.options(Routing::Any, PATIENCE);
-        let received = receive_some(options, name, shelf.due(name), PATIENCE)?;
-        case.outcome.findings.add(shelf.judge(name, &received));
+        let options = cluster.options(Routing::Any, TIMEOUT);
+        let received = receive_some(options, name, backlog.due(name), TIMEOUT)?;
+        case.outcome.findings.add(backlog.findings(name, &received));
     }
-    case.outcome.accepted += shelf.sent().len();
+    case.outcome.accepted += backlog.sent().len();
     cluster.check_alive()
 }
 
 /// Sends images that wait until the end.
-fn store(case: &mut Case, cluster: &Cluster, shelf: &mut Ledger, names: &[String]) -> Result<(), Problem> {
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "keeper").map_err(problem("the sender"))?;
-    let mut flying = std::collections::VecDeque::new();
+fn store(case: &mut Case, cluster: &Cluster, backlog: &mut Ledger, names: &[String]) -> Result<(), Problem> {
+    let sender = Sender::connect(cluster.options(Routing::Any, TIMEOUT), "keeper").map_err(problem("the sender"))?;
+    let mut in_flight = std::collections::VecDeque::new();
     for image in 0..case.scale(10_000, 500) {
         let length = if image % 50 == 0 { 2_500_000 } else { 40_000 };
         let bytes = bytes_of(case.random.number(), case.random.between(1, length) as usize);
         let (name, receivers) = (format!("kept-{image}"), vec![names[image % names.len()].clone()]);
-        let number = shelf.begin(&name, &receivers, bytes.clone());
+        let number = backlog.begin(&name, &receivers, bytes.clone());
         let pending = sender
             .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
             .map_err(problem("an image"))?;
-        flying.push_back((number, pending));
-        if flying.len() >= IN_FLIGHT {
-            settle(shelf, &mut flying)?;
+        in_flight.push_back((number, pending));
+        if in_flight.len() >= IN_FLIGHT {
+            settle(backlog, &mut in_flight)?;
         }
     }
-    while !flying.is_empty() {
-        settle(shelf, &mut flying)?;
+    while !in_flight.is_empty() {
+        settle(backlog, &mut in_flight)?;
     }
     Ok(())
 }
 
-type Flying = std::collections::VecDeque<(usize, client::PendingImage)>;
+type InFlight = std::collections::VecDeque<(usize, client::PendingImage)>;
 
-fn settle(shelf: &mut Ledger, flying: &mut Flying) -> Result<(), Problem> {
-    if let Some((number, pending)) = flying.pop_front() {
+fn settle(backlog: &mut Ledger, in_flight: &mut InFlight) -> Result<(), Problem> {
+    if let Some((number, pending)) = in_flight.pop_front() {
         pending.wait().map_err(problem("an image"))?;
-        shelf.accepted(number);
+        backlog.accepted(number);
     }
     Ok(())
 }
@@ -181,12 +182,12 @@ pub fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<()
 fn wait_copied(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     case.check_interrupt()?;
     let mut most = 0;
-    cluster.wait_for("every image to have two copies again", PATIENCE, |cluster| {
+    cluster.wait_for("every image to have two copies again", TIMEOUT, |cluster| {
         for number in cluster.running() {
             let status = cluster.status(number)?;
-            most = most.max(status.few_copies);
-            if status.few_copies > 0 || status.gone.is_empty() {
-                return Err(Problem(format!("{} images lack a copy", status.few_copies)));
+            most = most.max(status.under_replicated);
+            if status.under_replicated > 0 || status.gone.is_empty() {
+                return Err(Problem(format!("{} images lack a copy", status.under_replicated)));
             }
         }
         Ok(())

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use cluster::network::Network;
 use cluster::{Cluster, Problem};
-use proto::client::RoleKind;
+use proto::client::RaftRole;
 
 use crate::case::Case;
-use crate::load::{PATIENCE, Plan};
-use crate::verdict::wait_troubles;
+use crate::load::{Plan, TIMEOUT};
+use crate::verdict::wait_for_issues;
 
 const NODES: u64 = 5;
 
@@ -52,9 +52,9 @@ impl Cut {
     /// `leader` is the current leader; `others` are in random order.
     fn make(self, network: &mut Network, leader: u64, others: &[u64]) -> Result<(), Problem> {
         match self {
-            Cut::Minority => network.part(&others[..2], &[&others[2..], &[leader]].concat()),
-            Cut::LeaderInMinority => network.part(&[leader, others[0]], &others[1..]),
-            Cut::LeaderAlone => network.part(&[leader], others),
+            Cut::Minority => network.partition(&others[..2], &[&others[2..], &[leader]].concat()),
+            Cut::LeaderInMinority => network.partition(&[leader, others[0]], &others[1..]),
+            Cut::LeaderAlone => network.partition(&[leader], others),
             Cut::LeaderMute => others.iter().try_for_each(|&other| network.cut(leader, other)),
             Cut::LeaderDeaf => others.iter().try_for_each(|&other| network.cut(other, leader)),
             Cut::OneWayToOne => network.cut(leader, others[0]),
@@ -62,10 +62,10 @@ impl Cut {
                 let deaf = others[1..].iter().chain([&leader]);
                 deaf.copied().try_for_each(|other| network.cut(others[0], other))
             }
-            Cut::OnePair => network.part(&[leader], &others[..1]),
+            Cut::OnePair => network.partition(&[leader], &others[..1]),
             Cut::Apart => {
-                network.part(&[leader], others)?;
-                (1..others.len()).try_for_each(|at| network.part(&others[..at], &others[at..=at]))
+                network.partition(&[leader], others)?;
+                (1..others.len()).try_for_each(|at| network.partition(&others[..at], &others[at..=at]))
             }
         }
     }
@@ -104,7 +104,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
     let load = case.load(&cluster, Plan::usual(60))?;
     for (cut, name) in rounds {
         load.wait_accepted(case.random.between(1, 40) as usize, "before a partition")?;
-        let leader = cluster.wait_ready(PATIENCE)?.0;
+        let leader = cluster.wait_ready(TIMEOUT)?.0;
         let mut others = cluster.numbers();
         others.retain(|&number| number != leader);
         case.random.shuffle(&mut others);
@@ -123,14 +123,14 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
         let is_one_pair = matches!(cut, Cut::OneWayToOne | Cut::OnePair);
         if is_one_pair {
             // Another node leads, so all are up again, and nothing but the cut is wrong.
-            wait_troubles(&mut cluster, name, &["cut"])?;
+            wait_for_issues(&mut cluster, name, &["cut"])?;
             load.wait_accepted(10, name)?;
         }
         network.heal()?;
         if is_one_pair {
-            wait_troubles(&mut cluster, name, &[])?;
+            wait_for_issues(&mut cluster, name, &[])?;
         }
-        cluster.wait_ready(PATIENCE).map_err(|Problem(text)| Problem(format!("after \"{name}\": {text}")))?;
+        cluster.wait_ready(TIMEOUT).map_err(|Problem(text)| Problem(format!("after \"{name}\": {text}")))?;
     }
     case.outcome.add(load.finish(images)?);
     cluster.check_alive()
@@ -140,7 +140,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
 fn wait_deposed(cluster: &mut Cluster, leader: u64, cut: &str) -> Result<(), Problem> {
     cluster.wait_for(&format!("{cut}: the leader steps down"), Duration::from_secs(60), |cluster| {
         match cluster.status(leader)?.role {
-            RoleKind::Leader => Err(Problem(format!("node {leader} says that it leads"))),
+            RaftRole::Leader => Err(Problem(format!("node {leader} says that it leads"))),
             _ => Ok(()),
         }
     })

@@ -8,12 +8,12 @@ use std::time::Instant;
 
 use client::{Client, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::network::Network;
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 use proto::ids::InboxSeq;
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 
 const SENDERS: usize = 20;
 /// Of each pool. Each has one job.
@@ -33,7 +33,7 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
     }
     let setup = case.setup(3, network.as_ref().map_or_else(Vec::new, Network::places));
     let mut cluster = case.start(setup)?;
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let rules = Rules { lease_ms: Some(case.scale(5000, 2000)), delay_ms: Some(10), ..Rules::default() };
     for (pool, ..) in STAGES {
@@ -61,7 +61,7 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
         senders.into_iter().try_for_each(|sender| sender.join().expect("a sender returns its errors"))?;
         receiver.join().expect("the receiver returns its errors")
     })?;
-    cluster.wait_for("only failed images are left", PATIENCE, |_| {
+    cluster.wait_for("only failed images are left", TIMEOUT, |_| {
         let left = ["first", "second", "final"]
             .map(|name| client.inbox(name).map(|inbox| (inbox.images, inbox.pool.map(|pool| pool.failed))).ok());
         let expected = [(poisoned as u64, Some(poisoned as u64)), (0, Some(0)), (0, None)].map(Some);
@@ -81,22 +81,22 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
     cluster.check_alive()
 }
 
-fn start(case: &Case, cluster: &Cluster, number: usize) -> Result<Process, Problem> {
+fn start(case: &Case, cluster: &Cluster, number: usize) -> Result<NodeProcess, Problem> {
     let (pool, next, script) = STAGES[number / WORKERS];
     let mut work = command(cluster, &["work", pool, "--follow", "--result-to", next]);
     // A worker that is killed leaves its files.
     work.args(["--", "sh", "-c", script]).env("TMPDIR", &case.folder).current_dir(&case.folder);
-    Process::start(&mut work, &case.path(&format!("worker-{number}.log"))).map_err(problem("helio work"))
+    NodeProcess::start(&mut work, &case.path(&format!("worker-{number}.log"))).map_err(problem("helio work"))
 }
 
 fn strike(
     case: &mut Case,
     cluster: &mut Cluster,
     network: Option<&mut Network>,
-    workers: &mut [Process],
+    workers: &mut [NodeProcess],
 ) -> Result<(), Problem> {
     case.pass(case.scale(500, 50), case.scale(4000, 300))?;
-    let leader = cluster.wait_ready(PATIENCE)?.0;
+    let leader = cluster.wait_ready(TIMEOUT)?.0;
     let (node, who) = if case.random.percent(50) { (leader, "the leader") } else { (leader % 3 + 1, "a follower") };
     for (number, worker) in workers.iter_mut().enumerate() {
         if let Some(status) = worker.ended().map_err(problem("helio work"))? {
@@ -117,7 +117,7 @@ fn strike(
     match (case.random.between(0, 2), network) {
         (0, Some(network)) => {
             let others: Vec<u64> = cluster.numbers().into_iter().filter(|&other| other != node).collect();
-            network.part(&[node], &others)?;
+            network.partition(&[node], &others)?;
             case.count(&format!("{who} cut off"));
             case.pass(300, longest_ms)?;
             network.heal()?;
@@ -160,12 +160,12 @@ fn receive(options: Options, count: usize, is_over: &AtomicBool) -> Result<BTree
                 (last, came_at) = (delivery.head.seq, Instant::now());
                 inbox.acknowledge(last).map_err(problem("receiver"))?;
             }
-            None if came_at.elapsed() > PATIENCE => {
+            None if came_at.elapsed() > TIMEOUT => {
                 return Err(Problem(format!("only {last} of {count} results came")));
             }
             None => {}
         }
     }
-    inbox.flush(PATIENCE).map_err(problem("receiver"))?;
+    inbox.flush(TIMEOUT).map_err(problem("receiver"))?;
     Ok(results)
 }

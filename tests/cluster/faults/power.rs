@@ -7,18 +7,18 @@
 use std::time::Duration;
 
 use cluster::drive::{Cut, Volume};
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, problem};
 
 use crate::case::{Case, Rights};
-use crate::load::{Load, PATIENCE, Plan};
+use crate::load::{Load, Plan, TIMEOUT};
 use cluster::random::Random;
 
 const NODES: u64 = 3;
 /// Room for the reserve of 64 MiB, the log, and some chunk files.
 const DRIVE_BYTES: u64 = 640 << 20;
 /// How long the load may take to make a node flush.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(20);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The ways to flush the log, used in turn.
 const FLUSHES: [&str; 2] = ["direct", "mmap"];
 /// Exit code of a node that ended itself after a failed write or sync.
@@ -43,26 +43,26 @@ struct Machines {
     // First, so that it is dropped first and no longer uses the filesystems.
     cluster: Cluster,
     volumes: Vec<Option<Volume>>,
-    life: u64,
+    generation: u64,
 }
 
 impl Machines {
-    fn start(case: &mut Case, life: u64) -> Result<Machines, Problem> {
+    fn start(case: &mut Case, generation: u64) -> Result<Machines, Problem> {
         let mut volumes = Vec::new();
         let mut places = Vec::new();
         for number in 1..=NODES {
-            Volume::format(&case.path(&format!("drive-{life}-{number}")), DRIVE_BYTES)?;
-            volumes.push(Some(mount(case, life, number)?));
+            Volume::format(&case.path(&format!("drive-{generation}-{number}")), DRIVE_BYTES)?;
+            volumes.push(Some(mount(case, generation, number)?));
             // Not the root of the filesystem, which has `lost+found`.
             let data = case.path(&format!("mounted-{number}/data"));
-            places.push(Place { data: Some(data), ..Place::default() });
+            places.push(NodeLocation { data: Some(data), ..NodeLocation::default() });
         }
         let mut setup = case.setup(NODES, places);
-        let flush = FLUSHES[life as usize % FLUSHES.len()];
+        let flush = FLUSHES[generation as usize % FLUSHES.len()];
         setup.settings.push(format!("flush = {flush:?}"));
         case.count_seen(&format!("cluster that flushes its log by {flush}"));
         let cluster = case.start(setup)?;
-        Ok(Machines { cluster, volumes, life })
+        Ok(Machines { cluster, volumes, generation })
     }
 
     fn volume(&self, number: u64) -> &Volume {
@@ -84,9 +84,9 @@ impl Machines {
         }
         for (at, &number) in waiting.iter().enumerate() {
             // While the first one waits, the others may have nothing to flush.
-            let patience = if at == 0 { FLUSH_PATIENCE } else { Duration::from_millis(300) };
-            if !self.volume(number).drive().wait_held(patience) && at == 0 {
-                return Err(Problem(format!("node {number} flushed nothing for {FLUSH_PATIENCE:?} under load")));
+            let timeout = if at == 0 { FLUSH_TIMEOUT } else { Duration::from_millis(300) };
+            if !self.volume(number).drive().wait_held(timeout) && at == 0 {
+                return Err(Problem(format!("node {number} flushed nothing for {FLUSH_TIMEOUT:?} under load")));
             }
         }
         // Of the unflushed sectors none survive, half of them, or most.
@@ -112,27 +112,27 @@ impl Machines {
         if let Some(volume) = self.volumes[slot].take() {
             volume.unmount()?;
         }
-        self.volumes[slot] = Some(mount(case, self.life, number)?);
+        self.volumes[slot] = Some(mount(case, self.generation, number)?);
         self.cluster.start_node(number)
     }
 
     /// Settles and judges the images of this cluster, and ends it.
     fn finish(self, case: &mut Case, load: Load, images: usize) -> Result<(), Problem> {
         case.settle(load, images)?;
-        let Machines { mut cluster, volumes, life } = self;
+        let Machines { mut cluster, volumes, generation } = self;
         let running = cluster.running();
         cluster.kill_together(&running)?;
         volumes.into_iter().flatten().try_for_each(Volume::unmount)?;
         for number in 1..=NODES {
-            let base = case.path(&format!("drive-{life}-{number}"));
+            let base = case.path(&format!("drive-{generation}-{number}"));
             std::fs::remove_file(&base).map_err(problem(format!("cannot remove {}", base.display())))?;
         }
         Ok(())
     }
 }
 
-fn mount(case: &Case, life: u64, number: u64) -> Result<Volume, Problem> {
-    let base = case.path(&format!("drive-{life}-{number}"));
+fn mount(case: &Case, generation: u64, number: u64) -> Result<Volume, Problem> {
+    let base = case.path(&format!("drive-{generation}-{number}"));
     let (point, mounted) = (case.path(&format!("point-{number}")), case.path(&format!("mounted-{number}")));
     let sector_bytes = if number > 1 { 4096 } else { 512 };
     Volume::mount_with_sectors(&base, &point, &mounted, sector_bytes)
@@ -140,7 +140,7 @@ fn mount(case: &Case, life: u64, number: u64) -> Result<Volume, Problem> {
 
 /// Cuts the power of all nodes at once, repeatedly.
 pub fn cuts(case: &mut Case) -> Result<(), Problem> {
-    lives(case, "power cuts", (48, 8), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "power cuts", (48, 8), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a power cut")?;
         machines.cut(case)
     })
@@ -148,7 +148,7 @@ pub fn cuts(case: &mut Case) -> Result<(), Problem> {
 
 /// A flush fails: the node ends at once with its own exit code and confirms nothing more. The others work without it.
 pub fn failed_flushes(case: &mut Case) -> Result<(), Problem> {
-    lives(case, "failed flushes", (18, 5), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "failed flushes", (18, 5), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a failed flush")?;
         let victim = case.random.one(&machines.cluster.numbers());
         fail_flush(case, machines, load, victim)
@@ -157,13 +157,13 @@ pub fn failed_flushes(case: &mut Case) -> Result<(), Problem> {
 
 /// A drive hangs: its node says nothing until it works again, and the others go on without it.
 pub fn hung_drives(case: &mut Case) -> Result<(), Problem> {
-    lives(case, "hung drives", (12, 4), (2, 1), |case, machines, load| {
+    repeat_on_new_clusters(case, "hung drives", (12, 4), (2, 1), |case, machines, load| {
         load.wait_accepted(case.random.between(5, 60) as usize, "before a drive hangs")?;
         let victim = case.random.one(&machines.cluster.numbers());
         let drive = machines.volume(victim).drive().clone();
         drive.hold_flush();
-        if !drive.wait_held(FLUSH_PATIENCE) {
-            return Err(Problem(format!("node {victim} flushed nothing for {FLUSH_PATIENCE:?} under load")));
+        if !drive.wait_held(FLUSH_TIMEOUT) {
+            return Err(Problem(format!("node {victim} flushed nothing for {FLUSH_TIMEOUT:?} under load")));
         }
         // More than may be on their way already.
         let others_go_on = load.wait_accepted(200, "while the drive of one node hangs");
@@ -176,7 +176,7 @@ pub fn hung_drives(case: &mut Case) -> Result<(), Problem> {
 
 /// Repeats a fault. `full` and `short` say how often in all, and how often at most with one cluster. Then the cluster is
 /// settled, judged and followed by a new one, which flushes its log in the other way. `what` names the faults if they cannot run here.
-fn lives(
+fn repeat_on_new_clusters(
     case: &mut Case,
     what: &str,
     full: (u64, u64),
@@ -188,8 +188,8 @@ fn lives(
         return Ok(());
     }
     let ((mut left, at_most), images) = (case.scale(full, short), case.scale(300, 100));
-    for life in 0.. {
-        let mut machines = Machines::start(case, life)?;
+    for generation in 0.. {
+        let mut machines = Machines::start(case, generation)?;
         let load = case.load(&machines.cluster, Plan { bytes_max: 1 << 20, ..Plan::usual(60) })?;
         let end = left.saturating_sub(at_most);
         while left > end && machines.cluster.is_whole() {
@@ -206,7 +206,7 @@ fn lives(
 
 fn fail_flush(case: &mut Case, machines: &mut Machines, load: &Load, victim: u64) -> Result<(), Problem> {
     machines.volume(victim).drive().fail_flushes();
-    let status = machines.cluster.wait_ended(victim, PATIENCE).map_err(problem("after a failed flush"))?;
+    let status = machines.cluster.wait_ended(victim, TIMEOUT).map_err(problem("after a failed flush"))?;
     let said = machines.cluster.log_tail(victim, 2);
     if status.code() != Some(CODE_FATAL) {
         return Err(Problem(format!("node {victim} after a failed flush: {status}, not code {CODE_FATAL}: {said}")));

@@ -8,12 +8,12 @@ use client::{Image, Sender};
 use cluster::drive::Volume;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
-use cluster::{Cluster, Ledger, Problem, Process, problem};
+use cluster::{Cluster, Ledger, NodeProcess, Problem, problem};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::case::Case;
 use crate::clients::{command, read_folder};
-use crate::load::{PATIENCE, Tally, register};
+use crate::load::{TIMEOUT, Tally, register};
 use crate::power::forbidden;
 
 const DRIVE_BYTES: u64 = 256 << 20;
@@ -63,10 +63,10 @@ impl Machine {
     }
 
     /// Cuts the power and switches it on again; `percent` of the unflushed sectors survive.
-    fn cut(&mut self, case: &mut Case, percent: u64, receiver: Option<Process>) -> Result<(), Problem> {
+    fn cut(&mut self, case: &mut Case, percent: u64, receiver: Option<NodeProcess>) -> Result<(), Problem> {
         let volume = self.volume.take().expect("it is on");
         volume.drive().cut(|| case.random.percent(percent)).map_err(problem("power cut"))?;
-        receiver.map_or(Ok(()), Process::kill).map_err(problem("helio inbox"))?;
+        receiver.map_or(Ok(()), NodeProcess::kill).map_err(problem("helio inbox"))?;
         volume.unmount()?;
         case.count("power cut of a receiver");
         self.switch_on()
@@ -89,7 +89,7 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
         send(case, &cluster, 20, &mut ledger, &mut tally)?;
         let mut receiving = command(&cluster, &["inbox", RECEIVER, "--follow", "--out"]);
         let receiving = receiving.arg(machine.directory());
-        let receiving = Process::start(receiving, &case.path("receiver.log")).map_err(problem("helio inbox"))?;
+        let receiving = NodeProcess::start(receiving, &case.path("receiver.log")).map_err(problem("helio inbox"))?;
         case.pass(20, 250)?;
         let is_moving = case.random.percent(50);
         if is_moving {
@@ -109,7 +109,7 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
     receive(&cluster, &machine.directory())?;
     machine.cut(case, 0, None)?;
     machine.move_away()?;
-    tally.findings = ledger.judge(RECEIVER, &read_folder(&machine.taken())?);
+    tally.findings = ledger.findings(RECEIVER, &read_folder(&machine.taken())?);
     case.outcome.add(tally);
     cluster.check_alive()
 }
@@ -131,7 +131,7 @@ fn copied(
     cluster.stop_all()?;
     drives.iter().try_for_each(|drive| copy(drive, &saved(drive)))?;
     cluster.start_all()?;
-    cluster.wait_ready(PATIENCE)?;
+    cluster.wait_ready(TIMEOUT)?;
     receive(cluster, &original)?;
     cluster.stop_all()?;
     for drive in &drives {
@@ -140,7 +140,7 @@ fn copied(
             .map_err(problem("restoring a node"))?;
     }
     cluster.start_all()?;
-    cluster.wait_ready(PATIENCE)?;
+    cluster.wait_ready(TIMEOUT)?;
     copy(&original, &machine.directory())?;
     receive(cluster, &machine.directory())?;
     machine.cut(case, 0, None)?;
@@ -156,7 +156,7 @@ fn send(
     tally: &mut Tally,
 ) -> Result<(), Problem> {
     let sender =
-        Sender::connect(cluster.options(client::Routing::Home, PATIENCE), "camera").map_err(problem("sender"))?;
+        Sender::connect(cluster.options(client::Routing::Home, TIMEOUT), "camera").map_err(problem("sender"))?;
     for _ in 0..count {
         let name = format!("image-{}.png", ledger.sent().len());
         let bytes = bytes_of(case.random.number(), case.random.between(1, 60_000) as usize);

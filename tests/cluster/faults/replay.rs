@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use client::{Client, Image, MemorySource, Options, Routing, Rules, Sender, Worker};
 use cluster::ledger::{bytes_of, receive_some};
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 
 use crate::case::Case;
 use crate::clients::command;
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 use crate::members::destroy;
 
 const POOL: &str = "detect";
@@ -28,7 +28,7 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     // The replay takes its images from there.
     setup.has_history = true;
     let mut cluster = case.start(setup)?;
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     client.configure(POOL, true, Rules::default(), "").map_err(problem(POOL))?;
     client.register(RESULTS).map_err(problem(RESULTS))?;
@@ -41,7 +41,7 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     replay_with_kills(case, &mut cluster, &mut client, images)?;
     work(case, &options, |bytes| Some(result_of(bytes)))?;
 
-    let results = receive_some(options, RESULTS, waiting(&mut client, RESULTS)? as usize, PATIENCE)?;
+    let results = receive_some(options, RESULTS, waiting(&mut client, RESULTS)? as usize, TIMEOUT)?;
     let findings = &mut case.outcome.findings;
     let mut counts = vec![0_usize; images as usize];
     for result in &results {
@@ -51,7 +51,7 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     }
     findings.received += results.len();
     findings.lost += counts.iter().filter(|count| **count == 0).count();
-    findings.twice += counts.iter().map(|count| count.saturating_sub(1)).sum::<usize>();
+    findings.duplicates += counts.iter().map(|count| count.saturating_sub(1)).sum::<usize>();
     cluster.check_alive()
 }
 
@@ -65,9 +65,9 @@ fn replay_with_kills(case: &mut Case, cluster: &mut Cluster, client: &mut Client
     for round in 1..=rounds {
         let before = waiting(client, POOL)?;
         limit(client, images * round / (rounds + 1))?;
-        let leader = cluster.wait_ready(PATIENCE)?.0;
-        let mut process = Process::start(&mut line, &log).map_err(problem("helio replay"))?;
-        cluster.wait_for("the replay goes on", PATIENCE, |_| {
+        let leader = cluster.wait_ready(TIMEOUT)?.0;
+        let mut process = NodeProcess::start(&mut line, &log).map_err(problem("helio replay"))?;
+        cluster.wait_for("the replay goes on", TIMEOUT, |_| {
             if waiting(client, POOL)? > before { Ok(()) } else { Err(Problem(said())) }
         })?;
         cluster.kill(leader)?;
@@ -88,7 +88,7 @@ fn replay_with_kills(case: &mut Case, cluster: &mut Cluster, client: &mut Client
     }
     // Duplicates would fit, too.
     limit(client, 2 * images)?;
-    match Process::start(&mut line, &log).and_then(|mut process| process.wait(PATIENCE)) {
+    match NodeProcess::start(&mut line, &log).and_then(|mut process| process.wait(TIMEOUT)) {
         Ok(Some(status)) if status.success() => Ok(()),
         other => Err(Problem(format!("helio replay: {other:?}: {}", said()))),
     }

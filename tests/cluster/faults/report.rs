@@ -1,6 +1,6 @@
 //! Prints what was tried, and the results.
 
-use cluster::ledger::Findings;
+use cluster::ledger::LedgerFindings;
 use cluster::runner::Completion;
 use cluster::{Problem, ensure};
 
@@ -35,8 +35,8 @@ pub fn judge(outcome: &Outcome) -> Result<Completion, Problem> {
     Ok(if not_run.is_empty() { Completion::Completed } else { Completion::ignored() })
 }
 
-fn counts(findings: &Findings) -> String {
-    let Findings { lost, twice, out_of_order, wrong_bytes, wrong_ids, gaps, strange, .. } = findings;
+fn counts(findings: &LedgerFindings) -> String {
+    let LedgerFindings { lost, twice, out_of_order, wrong_bytes, wrong_ids, gaps, strange, .. } = findings;
     format!(
         "lost {lost}, duplicates {twice}, out of order {out_of_order}, wrong bytes {wrong_bytes}, wrong ids {wrong_ids}, gaps \
          {gaps}, never sent {strange}"

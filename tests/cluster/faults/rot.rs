@@ -15,9 +15,9 @@ use cluster::{Cluster, Ledger, Problem, problem};
 
 use crate::HELIO;
 use crate::case::Case;
-use crate::load::{Load, PATIENCE, Plan, register};
+use crate::load::{Load, Plan, TIMEOUT, register};
 
-const SHELF: &str = "shelf";
+const BACKLOG: &str = "shelf";
 /// Sectors in which a round flips a bit.
 const FLIPS_MAX: u64 = 24;
 /// Chunk files in which a round flips bits. Each core has one on each drive, and searching them all would take minutes.
@@ -58,7 +58,7 @@ impl Kind {
 }
 
 /// Corrupts the disks of two nodes of five under load.
-pub fn rot(case: &mut Case) -> Result<(), Problem> {
+pub fn corruption(case: &mut Case) -> Result<(), Problem> {
     let counts = case.scale([24, 12, 24, 12], [2, 1, 2, 1]);
     let kinds = [Kind::Log, Kind::Chunks, Kind::LiveChunks, Kind::Snapshots];
     let mut rounds: Vec<Kind> =
@@ -71,39 +71,39 @@ pub fn rot(case: &mut Case) -> Result<(), Problem> {
     case.random.shuffle(&mut victims);
     victims.truncate(2);
     let load = case.load(&cluster, Plan::usual(60))?;
-    register(&cluster, &[SHELF.to_owned()])?;
-    let mut shelf = Ledger::new();
+    register(&cluster, &[BACKLOG.to_owned()])?;
+    let mut backlog = Ledger::new();
     for (round, kind) in rounds.into_iter().enumerate() {
-        store(&cluster, &mut shelf, round, case)?;
+        store(&cluster, &mut backlog, round, case)?;
         load.wait_accepted(case.random.between(10, 60) as usize, "before bits flip")?;
         hit(case, &mut cluster, &load, kind, &victims)?;
     }
     wait_whole(case, &mut cluster)?;
     let images = case.scale(6_000, 300);
     case.settle(load, images)?;
-    let options = cluster.options(Routing::Any, PATIENCE);
-    let received = receive_some(options, SHELF, shelf.due(SHELF), PATIENCE)?;
-    case.outcome.findings.add(shelf.judge(SHELF, &received));
-    case.outcome.accepted += shelf.sent().len();
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let received = receive_some(options, BACKLOG, backlog.due(BACKLOG), TIMEOUT)?;
+    case.outcome.findings.add(backlog.findings(BACKLOG, &received));
+    case.outcome.accepted += backlog.sent().len();
     cluster.check_alive()?;
     compare_logs(&mut cluster)
 }
 
 /// Stores some images that wait until the end.
-fn store(cluster: &Cluster, shelf: &mut Ledger, round: usize, case: &mut Case) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
+fn store(cluster: &Cluster, backlog: &mut Ledger, round: usize, case: &mut Case) -> Result<(), Problem> {
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let sender = Sender::connect(options, "keeper").map_err(problem("the shelf's sender"))?;
-    let mut flying = Vec::new();
+    let mut in_flight = Vec::new();
     for image in 0..8 {
         let bytes = bytes_of(case.random.number(), case.random.between(1, 2_500_000) as usize);
-        let (name, receivers) = (format!("kept-{round}-{image}"), vec![SHELF.to_owned()]);
-        let number = shelf.begin(&name, &receivers, bytes.clone());
+        let (name, receivers) = (format!("kept-{round}-{image}"), vec![BACKLOG.to_owned()]);
+        let number = backlog.begin(&name, &receivers, bytes.clone());
         let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
-        flying.push((number, pending.map_err(problem("an image for the shelf"))?));
+        in_flight.push((number, pending.map_err(problem("an image for the shelf"))?));
     }
-    for (number, pending) in flying {
+    for (number, pending) in in_flight {
         pending.wait().map_err(problem("an image for the shelf"))?;
-        shelf.accepted(number);
+        backlog.accepted(number);
     }
     Ok(())
 }
@@ -177,12 +177,12 @@ fn flip_bit(path: &Path, at: u64, bit: u8) -> Result<(), Problem> {
 /// Waits until no node heals or repairs images.
 fn wait_whole(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     case.check_interrupt()?;
-    cluster.wait_for("every node to be whole again", PATIENCE, |cluster| {
+    cluster.wait_for("every node to be whole again", TIMEOUT, |cluster| {
         for number in cluster.numbers() {
             let status = cluster.status(number)?;
             let repairs: u64 = status.cores.iter().map(|core| core.repairs).sum();
-            if status.healing || repairs > 0 {
-                return Err(Problem(format!("node {number} heals: {}, repairs {repairs}", status.healing)));
+            if status.is_repairing_log || repairs > 0 {
+                return Err(Problem(format!("node {number} heals: {}, repairs {repairs}", status.is_repairing_log)));
             }
         }
         Ok(())

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use client::{Client, Description, Details, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::random::Random;
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 
 use self::audit::Arrival;
 use self::rules::{CAMERAS, INBOXES, Item, LINE, POOL, Part, Revisions};
 use crate::case::Case;
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 
 const WORKERS: usize = 3;
 /// Images that a camera sends at once.
@@ -26,7 +26,7 @@ const BATCH: usize = 8;
 /// Changes two chained routes while nodes and workers are killed.
 pub fn routes(case: &mut Case) -> Result<(), Problem> {
     let mut cluster = case.cluster()?;
-    let options = cluster.options(Routing::Any, PATIENCE);
+    let options = cluster.options(Routing::Any, TIMEOUT);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let lease_ms = Some(case.scale(2000, 1000));
     let rules = Rules { lease_ms, delay_ms: Some(10), attempts: Some(100), ..Rules::default() };
@@ -59,7 +59,7 @@ fn load(case: &mut Case, cluster: &mut Cluster, options: &Options, client: &mut 
         thread::scope(|scope| {
             let start = |(number, camera)| scope.spawn(move || send(camera, number..first + each));
             let senders = Vec::from_iter((first..).zip(&cameras).map(start));
-            let leader = cluster.wait_ready(PATIENCE)?.0;
+            let leader = cluster.wait_ready(TIMEOUT)?.0;
             wait_finished(cluster, client, first + case.random.between(1, each / 20))?;
             replace_worker(case, cluster, &mut workers)?;
             let (node, who) = if round % 2 == 0 { (leader, "the leader") } else { (leader % 3 + 1, "a follower") };
@@ -77,7 +77,7 @@ fn load(case: &mut Case, cluster: &mut Cluster, options: &Options, client: &mut 
     worker::check_alive(case, &mut workers).map(|()| rounds * each)
 }
 
-fn replace_worker(case: &mut Case, cluster: &Cluster, workers: &mut [Process]) -> Result<(), Problem> {
+fn replace_worker(case: &mut Case, cluster: &Cluster, workers: &mut [NodeProcess]) -> Result<(), Problem> {
     worker::check_alive(case, workers)?;
     case.count("kill -9 of a worker");
     workers.rotate_left(1);
@@ -85,7 +85,7 @@ fn replace_worker(case: &mut Case, cluster: &Cluster, workers: &mut [Process]) -
 }
 
 fn wait_finished(cluster: &mut Cluster, client: &mut Client, images: u64) -> Result<(), Problem> {
-    cluster.wait_for(&format!("the workers have finished {images} images"), PATIENCE, |_| {
+    cluster.wait_for(&format!("the workers have finished {images} images"), TIMEOUT, |_| {
         let pool = client.inbox(POOL).map_err(problem(POOL))?;
         if pool.acked.0 >= images { Ok(()) } else { Err(Problem(format!("{pool:?}"))) }
     })
@@ -112,16 +112,16 @@ fn receive(options: &Options, name: &str, is_over: &AtomicBool) -> Result<Vec<Ar
     loop {
         if let Some(delivery) = inbox.receive(Duration::from_millis(50)).map_err(problem(name))? {
             inbox.acknowledge(delivery.head.seq).map_err(problem(name))?;
-            arrivals.push(Arrival::of(&delivery)?);
+            arrivals.push(Arrival::from_delivery(&delivery)?);
         } else if is_over.load(Ordering::Acquire) {
             let status =
                 Client::new(options.clone()).and_then(|mut client| client.inbox(name)).map_err(problem(name))?;
             // The audit reports those that do not come.
             while (arrivals.len() as u64) < status.acked.0 + status.images
-                && let Some(delivery) = inbox.receive(PATIENCE).map_err(problem(name))?
+                && let Some(delivery) = inbox.receive(TIMEOUT).map_err(problem(name))?
             {
                 inbox.acknowledge(delivery.head.seq).map_err(problem(name))?;
-                arrivals.push(Arrival::of(&delivery)?);
+                arrivals.push(Arrival::from_delivery(&delivery)?);
             }
             return Ok(arrivals);
         }

@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 
 use client::Routing;
 use cluster::network::Network;
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 
 use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::load::{PATIENCE, register};
-use crate::verdict::troubles;
+use crate::load::{TIMEOUT, register};
+use crate::verdict::health_issues;
 
 const CORES: [u16; 3] = [2, 8, 32];
 const NODES: u64 = CORES.len() as u64;
@@ -52,37 +52,37 @@ enum Fault {
 
 /// Runs a whole pipeline through faults, on nodes with 2, 8 and 32 cores.
 pub fn unequal(case: &mut Case) -> Result<(), Problem> {
-    let mut site = Site::start(case)?;
-    let traffic = Traffic::start(&site.near, &site.far, case.scale(GAP.0, GAP.1), &mut case.random);
+    let mut fixture = Fixture::start(case)?;
+    let traffic = Traffic::start(&fixture.near, &fixture.far, case.scale(GAP.0, GAP.1), &mut case.random);
     let started = Instant::now();
-    let mut slowest = site.watch_quiet_phase(case, &traffic, "the start")?;
-    let mut faults = site.draw_faults(case);
+    let mut slowest = fixture.watch_quiet_phase(case, &traffic, "the start")?;
+    let mut faults = fixture.draw_faults(case);
     while let Some(fault) = faults.pop() {
-        site.strike(case, fault)?;
-        slowest = slowest.max(site.watch_quiet_phase(case, &traffic, &format!("{fault:?}"))?);
+        fixture.strike(case, fault)?;
+        slowest = slowest.max(fixture.watch_quiet_phase(case, &traffic, &format!("{fault:?}"))?);
         if case.is_full && started.elapsed() > FULL_TIME {
             break;
         }
         if case.is_full && faults.is_empty() {
-            faults = site.draw_faults(case);
+            faults = fixture.draw_faults(case);
         }
     }
     traffic.finish(&mut case.outcome)?;
     case.outcome.notes.push(format!("longest wait of an image in a quiet phase: {} ms", slowest.as_millis()));
-    site.check_alive(case)
+    fixture.check_alive(case)
 }
 
 /// Both clusters and the workers.
-struct Site {
-    workers: Vec<Process>,
+struct Fixture {
+    workers: Vec<NodeProcess>,
     near: Cluster,
     far: Cluster,
     // The hosts of `near` come first.
     network: Option<Network>,
 }
 
-impl Site {
-    fn start(case: &mut Case) -> Result<Site, Problem> {
+impl Fixture {
+    fn start(case: &mut Case) -> Result<Fixture, Problem> {
         let network = (case.rights >= Rights::User).then(|| Network::make(NODES + case.shape.nodes)).transpose()?;
         if network.is_none() {
             case.outcome.not_run.push("cuts between unequal nodes: they need network namespaces".to_owned());
@@ -103,10 +103,10 @@ impl Site {
         setup.makes_keys = true;
         let far = case.start(setup)?;
 
-        let mut site = Site { workers: Vec::new(), near, far, network };
-        site.make_pipeline()?;
-        site.workers = (0..WORKERS).map(|_| site.start_worker(case)).collect::<Result<_, _>>()?;
-        Ok(site)
+        let mut fixture = Fixture { workers: Vec::new(), near, far, network };
+        fixture.make_pipeline()?;
+        fixture.workers = (0..WORKERS).map(|_| fixture.start_worker(case)).collect::<Result<_, _>>()?;
+        Ok(fixture)
     }
 
     fn make_pipeline(&self) -> Result<(), Problem> {
@@ -115,7 +115,7 @@ impl Site {
         // The images of a killed worker come back soon, and no number of faults makes one fail.
         let rules =
             client::Rules { lease_ms: Some(3000), delay_ms: Some(10), attempts: Some(100), ..Default::default() };
-        client::Client::new(self.near.options(Routing::Any, PATIENCE))
+        client::Client::new(self.near.options(Routing::Any, TIMEOUT))
             .and_then(|mut client| client.configure(POOL, true, rules, ""))
             .map_err(problem(POOL))?;
         register(&self.near, &[RESULTS.to_owned()])?;
@@ -133,11 +133,11 @@ impl Site {
         cluster::run(command(&self.near, arguments)).result().map(drop).map_err(problem(arguments.join(" ")))
     }
 
-    fn start_worker(&self, case: &Case) -> Result<Process, Problem> {
+    fn start_worker(&self, case: &Case) -> Result<NodeProcess, Problem> {
         let mut work = command(&self.near, &["work", POOL, "--follow", "--jobs", "2", "--result-to", RESULTS]);
         // A worker that is killed leaves its files.
         work.args(["--", "cat"]).env("TMPDIR", &case.folder);
-        Process::start(&mut work, &case.path("workers.log")).map_err(problem("helio work"))
+        NodeProcess::start(&mut work, &case.path("workers.log")).map_err(problem("helio work"))
     }
 
     /// Every fault once, in a drawn order. The short form has a kill and one other fault.
@@ -204,7 +204,7 @@ impl Site {
     }
 
     fn part(&mut self, some: &[u64], others: &[u64]) -> Result<(), Problem> {
-        self.network.as_mut().expect("cuts are drawn only with a network").part(some, others)
+        self.network.as_mut().expect("cuts are drawn only with a network").partition(some, others)
     }
 
     fn heal(&mut self, case: &mut Case, fault: Fault, name: &str) -> Result<(), Problem> {
@@ -260,7 +260,7 @@ impl Site {
                 Some(oldest) if oldest.begun < began => Err(Problem(oldest.to_string())),
                 _ => self.check_no_stall_is_reported(),
             };
-            if outcome.is_ok() || began.elapsed() > PATIENCE {
+            if outcome.is_ok() || began.elapsed() > TIMEOUT {
                 return outcome;
             }
             case.pass(200, 200)?;
@@ -269,7 +269,7 @@ impl Site {
 
     fn check_no_stall_is_reported(&self) -> Result<(), Problem> {
         for cluster in [&self.near, &self.far] {
-            if let Some(stall) = troubles(cluster)?.into_iter().find(|trouble| trouble["kind"] == STALLED) {
+            if let Some(stall) = health_issues(cluster)?.into_iter().find(|issue| issue["kind"] == STALLED) {
                 return Err(Problem(format!("status reports {stall}")));
             }
         }

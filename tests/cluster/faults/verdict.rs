@@ -5,28 +5,24 @@ use std::collections::BTreeSet;
 use cluster::{Cluster, Problem};
 use serde_json::Value;
 
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 
 /// Kinds that a busy machine causes by itself.
 const IGNORED: [&str; 2] = ["slow", "late_scrub"];
 
 /// The troubles of the verdict.
-pub fn troubles(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
+pub fn health_issues(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
     let output = cluster.helio("status --json");
     let status: Value = output.stdout.parse().unwrap_or_default();
     status["health"]["troubles"].as_array().cloned().ok_or_else(|| Problem(format!("helio status: {output:?}")))
 }
 
 /// Waits until the verdict has these kinds of troubles and no others.
-pub fn wait_troubles(cluster: &mut Cluster, situation: &str, expected: &[&str]) -> Result<(), Problem> {
-    cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), PATIENCE, |cluster| {
-        let troubles = troubles(cluster)?;
-        let kinds = troubles.iter().filter_map(|trouble| trouble["kind"].as_str());
+pub fn wait_for_issues(cluster: &mut Cluster, situation: &str, expected: &[&str]) -> Result<(), Problem> {
+    cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), TIMEOUT, |cluster| {
+        let issues = health_issues(cluster)?;
+        let kinds = issues.iter().filter_map(|issue| issue["kind"].as_str());
         let kinds: BTreeSet<&str> = kinds.filter(|kind| !IGNORED.contains(kind)).collect();
-        if kinds == expected.iter().copied().collect() {
-            Ok(())
-        } else {
-            Err(Problem(Value::from(troubles).to_string()))
-        }
+        if kinds == expected.iter().copied().collect() { Ok(()) } else { Err(Problem(Value::from(issues).to_string())) }
     })
 }

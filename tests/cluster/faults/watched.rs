@@ -13,11 +13,11 @@ use cluster::drive::{Mounted, Volume};
 use cluster::ledger::bytes_of;
 use cluster::network::{Network, run};
 use cluster::random::Random;
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 use crate::writers::{self, SETTLE, Way, Written};
 
 /// Of the watcher's host in the network.
@@ -56,10 +56,10 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
             "3",
         ]);
         command.args(["--settle", &SETTLE.as_secs().to_string(), "--journal"]).args([&journal, &source]);
-        Process::start(&mut command, &log).map_err(problem("helio send"))
+        NodeProcess::start(&mut command, &log).map_err(problem("helio send"))
     };
     let mut receiving = command(&cluster, &["inbox", "archive", "--keep-paths", "--follow", "--out"]);
-    let receiver = Process::start(receiving.arg(case.path("target")), &case.path("receiver.txt"))
+    let receiver = NodeProcess::start(receiving.arg(case.path("target")), &case.path("receiver.txt"))
         .map_err(problem("helio inbox"))?;
     let (kills, plan) = case.scale((50, (40, 100, Duration::from_secs(4))), (8, (3, 40, Duration::from_secs(4))));
     let (mut watcher, is_over) = (watch()?, AtomicBool::new(false));
@@ -70,7 +70,7 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
         let mut strike = |number: u64| {
             wait_until_sending(case, &log)?;
             if number == kills / 2 {
-                network.part(&[1, 2, 3], &[WATCHER])?;
+                network.partition(&[1, 2, 3], &[WATCHER])?;
                 case.count("line cut for longer than every time-out");
                 let cut_ms = case.scale(CUT_MS.0, CUT_MS.1);
                 case.pass(cut_ms, cut_ms)?;
@@ -87,7 +87,7 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
             if let Some(status) = watcher.ended().map_err(problem("helio send"))? {
                 return Err(Problem(format!("the watcher ended with {status}")));
             }
-            watcher.strike().and_then(|()| watcher.wait(PATIENCE)).map_err(problem("helio send"))?;
+            watcher.send_kill().and_then(|()| watcher.wait(TIMEOUT)).map_err(problem("helio send"))?;
             case.count("kill -9 of the watcher");
             watcher = watch()?;
             Ok(())
@@ -126,19 +126,19 @@ fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Pr
     parts.iter().try_for_each(|[base, ..]| Volume::format(base, 64 << 20))?;
     let (source, journal, log) = (parts[0][2].join("in"), parts[1][2].join("journal"), case.path("watcher.txt"));
     let (cuts, mut written) = (case.scale(30, 4), Vec::new());
-    for life in 0..=cuts {
+    for boot in 0..=cuts {
         let volumes = parts
             .iter()
             .map(|[base, point, mounted]| Volume::mount(base, point, mounted))
             .collect::<Result<Vec<_>, _>>()?;
-        written.extend(write(&source, "power", life * 60..(life + 1) * 60)?);
+        written.extend(write(&source, "power", boot * 60..(boot + 1) * 60)?);
         run("sync", &["--file-system", &source.to_string_lossy()])?;
         let mut watcher = watch(cluster, &source, &journal, &["--remove", "--in-flight", "4"], &log)?;
-        if life == cuts {
+        if boot == cuts {
             wait_until_empty(cluster, &source)?;
         } else {
             wait_until_sending(case, &log)?;
-            case.pass(0, if life % 2 == 0 { 30 } else { 900 })?;
+            case.pass(0, if boot % 2 == 0 { 30 } else { 900 })?;
             let mut random = Random::new(case.random.number(), "power cut");
             // One drive must not go on after the other has lost what the watcher takes for written.
             watcher.pause().map_err(problem("helio send"))?;
@@ -148,7 +148,7 @@ fn power_cuts(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>, Pr
             }
             case.count("power cut of the watcher");
         }
-        watcher.strike().and_then(|()| watcher.wait(PATIENCE)).map_err(problem("helio send"))?;
+        watcher.send_kill().and_then(|()| watcher.wait(TIMEOUT)).map_err(problem("helio send"))?;
         volumes.into_iter().try_for_each(Volume::unmount)?;
     }
     Ok(written)
@@ -160,9 +160,9 @@ fn without_events(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
     let mut written = write(&behind, "fuse", 0..20)?;
     fs::create_dir(&source).map_err(problem("folder"))?;
     let mount = |cluster: &mut Cluster| {
-        let server = Process::spawn(Command::new("bindfs").args(["-f", "-o", "nonempty"]).args([&behind, &source]))
+        let server = NodeProcess::spawn(Command::new("bindfs").args(["-f", "-o", "nonempty"]).args([&behind, &source]))
             .map_err(problem("bindfs"))?;
-        cluster.wait_for("it is mounted", PATIENCE, |_| fs::metadata(source.join("fuse")).map_err(problem("fuse")))?;
+        cluster.wait_for("it is mounted", TIMEOUT, |_| fs::metadata(source.join("fuse")).map_err(problem("fuse")))?;
         Ok::<_, Problem>((Mounted::at(&source), server))
     };
     let mounted = mount(cluster)?;
@@ -194,9 +194,9 @@ fn stalled_writer(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
     let modified = writer.metadata().and_then(|metadata| metadata.modified()).map_err(problem("writer"))?;
     let mut bindfs = Command::new("bindfs");
     bindfs.args(["-f", "--ctime-from-mtime", "-o", "kernel_cache,attr_timeout=600"]).args([&behind, &source]);
-    let _server = Process::spawn(&mut bindfs).map_err(problem("bindfs"))?;
+    let _server = NodeProcess::spawn(&mut bindfs).map_err(problem("bindfs"))?;
     cluster
-        .wait_for("it is mounted", PATIENCE, |_| fs::metadata(source.join("stalled.jpg")).map_err(problem("fuse")))?;
+        .wait_for("it is mounted", TIMEOUT, |_| fs::metadata(source.join("stalled.jpg")).map_err(problem("fuse")))?;
     let _mounted = Mounted::at(&source);
     let journal = case.path("share-journal");
     let watcher = watch(cluster, &source, &journal, &["--remove"], &log)?;
@@ -207,29 +207,29 @@ fn stalled_writer(case: &mut Case, cluster: &mut Cluster) -> Result<Vec<Written>
     case.count("writer stalled behind a share");
     let _watcher = watch(cluster, &source, &journal, &["--remove", "--remove-after", "500ms"], &log)?;
     wait_until_empty(cluster, &behind)?;
-    Ok(versions.map(|bytes| Written::of("stalled.jpg".to_owned(), &bytes, None)).into())
+    Ok(versions.map(|bytes| Written::new("stalled.jpg".to_owned(), &bytes, None)).into())
 }
 
 fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) -> Result<(), Problem> {
-    cluster.wait_for(part, PATIENCE, |_| match fs::read_to_string(log).unwrap_or_default() {
+    cluster.wait_for(part, TIMEOUT, |_| match fs::read_to_string(log).unwrap_or_default() {
         said if said.matches(part).count() >= count => Ok(()),
         said => Err(Problem(said)),
     })
 }
 
-fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::Place>) -> Result<Cluster, Problem> {
+fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::NodeLocation>) -> Result<Cluster, Problem> {
     let mut setup = case.setup(nodes, places);
     setup.settings.extend(["session_idle_seconds = 2", "upload_idle_seconds = 2"].map(str::to_owned));
     let cluster = case.start(setup)?;
-    Client::new(cluster.options(Routing::Any, PATIENCE))
+    Client::new(cluster.options(Routing::Any, TIMEOUT))
         .and_then(|mut client| client.register("archive"))
         .map_err(problem("archive"))?;
     Ok(cluster)
 }
 
-fn watch(cluster: &Cluster, source: &Path, journal: &Path, flags: &[&str], log: &Path) -> Result<Process, Problem> {
+fn watch(cluster: &Cluster, source: &Path, journal: &Path, flags: &[&str], log: &Path) -> Result<NodeProcess, Problem> {
     let mut command = command(cluster, &["send", "-r", "--watch", "--to", "archive", "--settle", "100ms", "--journal"]);
-    Process::start(command.args([journal, source]).args(flags), log).map_err(problem("helio send"))
+    NodeProcess::start(command.args([journal, source]).args(flags), log).map_err(problem("helio send"))
 }
 
 fn write(root: &Path, folder: &str, numbers: std::ops::Range<u64>) -> Result<Vec<Written>, Problem> {
@@ -237,7 +237,7 @@ fn write(root: &Path, folder: &str, numbers: std::ops::Range<u64>) -> Result<Vec
     let one = |number| {
         let (path, bytes) = (format!("{folder}/{number}.jpg"), bytes_of(number, 3000));
         fs::write(root.join(&path), &*bytes).map_err(problem(&path))?;
-        Ok(Written::of(path, &bytes, None))
+        Ok(Written::new(path, &bytes, None))
     };
     numbers.map(one).collect()
 }
@@ -253,7 +253,7 @@ fn wait_until_sending(case: &mut Case, log: &Path) -> Result<(), Problem> {
 }
 
 fn wait_until_empty(cluster: &mut Cluster, source: &Path) -> Result<(), Problem> {
-    cluster.wait_for("the source is empty", PATIENCE, |_| match files_in(source).first() {
+    cluster.wait_for("the source is empty", TIMEOUT, |_| match files_in(source).first() {
         None => Ok(()),
         Some(path) => Err(Problem(format!("{} is left", path.display()))),
     })
@@ -275,7 +275,7 @@ fn judge(case: &mut Case, cluster: &Cluster, mut written: Vec<Written>) -> Resul
         let path = path.split_once('~').map_or(path.to_string(), |(stem, _)| format!("{stem}.jpg"));
         let modified = fs::metadata(&file).and_then(|metadata| metadata.modified()).map_err(problem(&path))?;
         let is_set = modified.elapsed().is_ok_and(|age| age > Duration::from_secs(86_400));
-        arrived.push(Written::of(path, &fs::read(&file).map_err(problem("target"))?, is_set.then_some(modified)));
+        arrived.push(Written::new(path, &fs::read(&file).map_err(problem("target"))?, is_set.then_some(modified)));
     }
     arrived.sort();
     written.sort();

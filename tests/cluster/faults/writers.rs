@@ -10,9 +10,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use cluster::ledger::bytes_of;
 use cluster::network::run;
-use cluster::{Problem, Process, problem};
+use cluster::{NodeProcess, Problem, problem};
 
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 
 /// Longer than the pause of `Way::Reopening`, and shorter than the stall of an upload.
 pub const SETTLE: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub struct Written {
 }
 
 impl Written {
-    pub fn of(path: String, bytes: &[u8], modified: Option<SystemTime>) -> Written {
+    pub fn new(path: String, bytes: &[u8], modified: Option<SystemTime>) -> Written {
         Written { path, checksum: proto::checksum::crc64(bytes), modified }
     }
 }
@@ -51,7 +51,7 @@ pub fn missing() -> Vec<&'static str> {
     ["rsync", "vsftpd", "curl"].into_iter().filter(|program| !is_there(program)).collect()
 }
 
-pub fn start_ftp(work: &Path, root: &Path) -> Result<Process, Problem> {
+pub fn start_ftp(work: &Path, root: &Path) -> Result<NodeProcess, Problem> {
     let (address, port) = FTP.split_once(':').expect("it has a port");
     let text = format!(
         "listen=YES\nlisten_address={address}\nlisten_port={port}\nrun_as_launching_user=YES\nseccomp_sandbox=NO\n\
@@ -59,7 +59,7 @@ pub fn start_ftp(work: &Path, root: &Path) -> Result<Process, Problem> {
         root.display()
     );
     fs::write(work.join("vsftpd.conf"), text).map_err(problem("vsftpd"))?;
-    Process::start(Command::new("vsftpd").arg(work.join("vsftpd.conf")), &work.join("vsftpd.txt"))
+    NodeProcess::start(Command::new("vsftpd").arg(work.join("vsftpd.conf")), &work.join("vsftpd.txt"))
         .map_err(problem("vsftpd"))
 }
 
@@ -95,7 +95,7 @@ impl Way {
             for (name, bytes) in &files {
                 while is_reusing
                     && first.join(name).exists()
-                    && since.elapsed() < 2 * PATIENCE
+                    && since.elapsed() < 2 * TIMEOUT
                     && !is_over.load(Ordering::Acquire)
                 {
                     sleep(Duration::from_millis(1));
@@ -105,7 +105,7 @@ impl Way {
                 file.write_all(part)
                     .and_then(|()| modified.map_or(Ok(()), |time| file.set_modified(time)))
                     .map_err(problem(name))?;
-                written.push(Written::of(format!("{folder}/{name}"), bytes, modified));
+                written.push(Written::new(format!("{folder}/{name}"), bytes, modified));
             }
             let (from, to) = (staged.to_string_lossy(), root.to_string_lossy());
             match self {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use client::{Routing, Sender};
 use cluster::address::{free_ports, own_address};
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Ledger, Setup, Shape};
 use proto::client::NodeStatus;
 
@@ -21,8 +21,8 @@ const BODY_BYTES: usize = 17 << 20;
 /// A node with its data in `folder`, and its gateway.
 fn start(folder: &Path, drive: Option<&Path>) -> (Cluster, SocketAddr) {
     let http = SocketAddr::from((own_address(), free_ports(own_address(), 1).unwrap()[0]));
-    let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, has_history: false, ..Shape::PLAIN });
-    setup.places = vec![Place { data: Some(folder.join("data")), ..Place::default() }];
+    let mut setup = Setup::from_shape(HELIO, Shape { nodes: 1, has_history: false, ..Shape::PLAIN });
+    setup.places = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
     let settings =
         ["segment_bytes = \"1M\"", "reserve_bytes = \"80M\"", "machine_cpus = 2", &format!("http = \"{http}\"")];
     setup.settings = settings.map(str::to_owned).into();
@@ -69,14 +69,14 @@ pub fn making_way(folder: &Path) {
     until(&mut cluster, "all images have left", |_| lengths().all(|file| file.len() < 1 << 20));
     send(&camera, &mut ledger, "last", &["kept"], 8 << 20);
     let data = &cluster.status(1).unwrap().drives[0];
-    assert_eq!((data.image_bytes, data.room_bytes), (0, 0));
+    assert_eq!((data.image_bytes, data.free_bytes), (0, 0));
     cluster.kill(1).unwrap();
     cluster.start_node_with(1, &["--drives-only"]).unwrap();
     receive_and_check(&cluster, &ledger, "kept");
     assert!(helio_words(&cluster.address(1).client, "status").stdout.contains("\nhealthy"));
 }
 
-pub fn shown_room(folder: &Path) {
+pub fn shown_free_bytes(folder: &Path) {
     let (mut cluster, http) = start(folder, None);
     let (camera, mut ledger) = (camera(&cluster), Ledger::new());
     // A fifth becomes free. Only one gap fits a large chunk.
@@ -87,13 +87,13 @@ pub fn shown_room(folder: &Path) {
     };
     (0..1000).position(is_refused).unwrap();
     receive_and_check(&cluster, &ledger, "brief");
-    until(&mut cluster, "the gaps are free", |status| status.cores[0].room_bytes >= 4 << 20);
+    until(&mut cluster, "the gaps are free", |status| status.cores[0].free_bytes >= 4 << 20);
     // Only the allocated room is left for the body.
     let free = disk::machine::free_bytes(folder).unwrap();
     fs::write(folder.join("other"), vec![1; free as usize - (30 << 20)]).unwrap();
     post(http, BODY_BYTES);
     for _ in 0..3 {
-        post(http, BODY_BYTES.min(cluster.status(1).unwrap().cores[0].room_bytes as usize));
+        post(http, BODY_BYTES.min(cluster.status(1).unwrap().cores[0].free_bytes as usize));
     }
     receive_and_check(&cluster, &ledger, "kept");
 }
@@ -104,9 +104,9 @@ pub fn restart(folder: &Path) {
     let (mut cluster, _) = start(folder, None);
     let (camera, mut ledger) = (camera(&cluster), Ledger::new());
     for round in 0..62 {
-        let flying =
+        let in_flight =
             (0..256).map(|number| hand_over(&camera, &mut ledger, &format!("{round}.{number}"), &["brief"], 3000));
-        Vec::from_iter(flying).into_iter().for_each(|image| _ = settle(image, &mut ledger).unwrap());
+        Vec::from_iter(in_flight).into_iter().for_each(|image| _ = settle(image, &mut ledger).unwrap());
     }
     helio_words(&cluster.address(1).client, "unregister brief --yes").ok();
     until(&mut cluster, "they are freed", |status| status.cores[0].images == 0);
@@ -126,9 +126,12 @@ pub fn restart(folder: &Path) {
 
 pub fn full_core(folder: &Path) {
     // Node 3 has room for one file of each of its three cores. All images belong on one of them.
-    let mut setup = Setup::of_shape(HELIO, Shape { cores: 3, has_history: false, ..Shape::PLAIN });
-    setup.places =
-        vec![Place::default(), Place::default(), Place { data: Some(folder.join("data")), ..Place::default() }];
+    let mut setup = Setup::from_shape(HELIO, Shape { cores: 3, has_history: false, ..Shape::PLAIN });
+    setup.places = vec![
+        NodeLocation::default(),
+        NodeLocation::default(),
+        NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() },
+    ];
     setup.settings = ["segment_bytes = \"1M\"", "reserve_bytes = \"100M\"", "http = \"off\""].map(str::to_owned).into();
     let mut cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["kept"]);
@@ -137,6 +140,8 @@ pub fn full_core(folder: &Path) {
     (0..100).for_each(|number| _ = send(&camera, &mut ledger, &number.to_string(), &["kept"], 1 << 20));
     cluster.bring_up(3, &[]);
     helio_words(&cluster.address(1).client, "cluster set --copies 3").ok();
-    until(&mut cluster, "all have three copies", |status| status.settings.copies == Some(3) && status.few_copies == 0);
+    until(&mut cluster, "all have three copies", |status| {
+        status.settings.copies == Some(3) && status.under_replicated == 0
+    });
     receive_and_check(&cluster, &ledger, "kept");
 }

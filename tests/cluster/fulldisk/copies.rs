@@ -5,10 +5,10 @@ use std::path::Path;
 
 use client::Routing;
 use cluster::network::run;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, receive_and_check, register, send_many, shaped};
+use crate::setup::{TIMEOUT, receive_and_check, register, send_many, shaped};
 use crate::small;
 
 pub const FILESYSTEM_BYTES: u64 = 300 << 20;
@@ -16,7 +16,7 @@ pub const FILESYSTEM_BYTES: u64 = 300 << 20;
 /// A node with images on a new filesystem at `folder`, whose directory `script` has copied. It runs again.
 fn copied(kind: &str, folder: &Path, script: &str, bytes: u64) -> (Cluster, Ledger) {
     small::mount_kind(kind, folder, FILESYSTEM_BYTES);
-    let places = vec![Place { data: Some(folder.join("data")), ..Place::default() }];
+    let places = vec![NodeLocation { data: Some(folder.join("data")), ..NodeLocation::default() }];
     let mut cluster = Cluster::start(Setup { nodes: 1, cores: 2, drives: 1, places, ..shaped() }).unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
@@ -33,7 +33,7 @@ const MOVE: &str = "mv data old; cp -a --reflink=never --sparse=always old data;
 /// The log goes through several segments and a restart, and all images arrive.
 fn outlast_full_disk(mut cluster: Cluster, ledger: &Ledger, folder: &Path) {
     small::fill(&folder.join("taken"));
-    cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 1500, PATIENCE).unwrap();
+    cluster::probes::commit(&cluster.options(Routing::Any, TIMEOUT), 1500, TIMEOUT).unwrap();
     assert!(cluster.stop(1).unwrap().success());
     cluster.bring_up(1, &[]);
     receive_and_check(&cluster, ledger, "gallery");

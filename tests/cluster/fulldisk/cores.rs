@@ -8,7 +8,7 @@ use cluster::{Ledger, Setup};
 use proto::error::Refusal;
 use proto::ring::serving_core;
 
-use crate::setup::{PATIENCE, hand_over, receive_and_check, register, settle, shaped, start};
+use crate::setup::{TIMEOUT, hand_over, receive_and_check, register, settle, shaped, start};
 
 /// For ten chunk files beside the reserve.
 pub const FILESYSTEM_BYTES: u64 = 760 << 20;
@@ -52,13 +52,13 @@ pub fn run(folder: &Path) {
         while later.due(name) < LATER_IMAGES {
             if !fits(&sender, &mut later, &[name]) {
                 let cores = cluster.status(1).unwrap().cores;
-                assert!(emptied.elapsed() < PATIENCE, "{name} got {} images: {cores:?}", later.due(name));
+                assert!(emptied.elapsed() < TIMEOUT, "{name} got {} images: {cores:?}", later.due(name));
                 std::thread::sleep(std::time::Duration::from_millis(200)); // The ledger keeps each attempt.
             }
         }
     }
     names[1..].iter().for_each(|name| receive_and_check(&cluster, &later, name));
-    let review = cluster::receive(cluster.options(Routing::Any, PATIENCE), "review", first.due("review"), PATIENCE);
+    let review = cluster::receive(cluster.options(Routing::Any, TIMEOUT), "review", first.due("review"), TIMEOUT);
     first.check("review", &review.unwrap()).unwrap();
     cluster.check_alive().unwrap();
 }

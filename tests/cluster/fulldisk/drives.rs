@@ -28,7 +28,7 @@ pub fn run(folder: &Path) {
     }
     let drives = cluster.status(1).unwrap().drives;
     assert_eq!(drives[0].image_bytes + drives[1].image_bytes, (IMAGES * IMAGE_BYTES) as u64);
-    assert!(drives[1].image_bytes == 63 << 20 && drives[1].room_bytes < 1 << 20, "{drives:?}");
+    assert!(drives[1].image_bytes == 63 << 20 && drives[1].free_bytes < 1 << 20, "{drives:?}");
     receive_and_check(&cluster, &ledger, "gallery");
 }
 

@@ -33,7 +33,7 @@ pub fn run(path: &Path) {
             let write = LogWrite { file: LogFile::Segment(SegmentId(3)), offset: 512, bytes: vec![7; 100_000] };
             device.flush(vec![write]).await.unwrap();
             assert_eq!(device.read(SegmentId(3), 512, 100_000).await.unwrap(), vec![7; 100_000]);
-            assert!(chunks.room(DriveId(0)).await.unwrap().free_bytes < 1 << 20);
+            assert!(chunks.free_space(DriveId(0)).await.unwrap().free_bytes < 1 << 20);
             chunks.close().await.unwrap();
             device.close().await.unwrap();
         })
@@ -47,7 +47,7 @@ pub fn run(path: &Path) {
         while ballast.write(&[1; 100]).is_ok_and(|written| written > 0) {}
         let dir = DataDir::open(&path, NodeId(1), 1, false).unwrap();
         let found = ChunkFiles::load(&dir, CoreId(0)).unwrap().next().unwrap().unwrap();
-        ChunkFiles::mend(&dir, CoreId(0), &found.start).unwrap_err();
+        ChunkFiles::repair(&dir, CoreId(0), &found.start).unwrap_err();
         let mut file = fs::File::options().append(true).open(&segment).unwrap();
         lengthen(&mut file, |file| file.write_all(&[0; 1 << 20])).unwrap_err();
         assert_eq!([&chunk_file, &segment].map(|path| fs::metadata(path).unwrap().len()), [5_000, 1 << 20]);

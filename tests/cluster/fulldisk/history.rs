@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use client::{Client, ClientError, Image, Inbox, Query, Retention, Routing, SendError, Sender};
 use cluster::ledger::bytes_of;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Setup, problem};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 
-use crate::setup::{PATIENCE, is_full, register, shaped, wait_enabled};
+use crate::setup::{TIMEOUT, is_full, register, shaped, wait_enabled};
 
 /// Only for configurations and the nodes' output.
 pub const FILESYSTEM_BYTES: u64 = 16 << 20;
@@ -22,7 +22,7 @@ const IMAGE_BYTES: usize = 1_000_000;
 /// Images between the sender and the receiver.
 const BATCH: u64 = 8;
 
-struct Site {
+struct Fixture {
     client: Client,
     sender: Sender,
     inbox: Inbox,
@@ -33,8 +33,8 @@ struct Site {
     passed: u64,
 }
 
-impl Site {
-    fn new(folder: &Path) -> Site {
+impl Fixture {
+    fn new(folder: &Path) -> Fixture {
         let nodes = if is_full() { 3 } else { 1 };
         let bytes = VOLUME_BYTES[usize::from(is_full())] + crate::further_files_bytes();
         let places = (1..=nodes).map(|number| volume(&folder.join(number.to_string()), bytes)).collect();
@@ -43,8 +43,8 @@ impl Site {
                 .unwrap();
         wait_enabled(&mut cluster, 1);
         register(&cluster, &["gallery", "absent", "away", "offline"]);
-        let options = cluster.options(Routing::Home, PATIENCE);
-        Site {
+        let options = cluster.options(Routing::Home, TIMEOUT);
+        Fixture {
             client: Client::new(options.clone()).unwrap(),
             sender: Sender::connect(options.clone(), "camera").unwrap(),
             inbox: Inbox::open(options, "gallery").unwrap(),
@@ -67,17 +67,17 @@ impl Site {
             pending?.wait()?;
         }
         for place in places {
-            let delivery = self.inbox.receive(PATIENCE).unwrap().unwrap();
+            let delivery = self.inbox.receive(TIMEOUT).unwrap().unwrap();
             assert!(delivery.bytes == self.bytes_at(place), "place {place}");
             self.inbox.acknowledge(delivery.head.seq).unwrap();
         }
-        self.inbox.flush(PATIENCE).unwrap();
+        self.inbox.flush(TIMEOUT).unwrap();
         self.passed += count;
         Ok(())
     }
 
     /// Repeats a step until its image is refused for lack of space.
-    fn until_full(&mut self, step: impl Fn(&mut Site, u64) -> Result<(), SendError>) {
+    fn until_full(&mut self, step: impl Fn(&mut Fixture, u64) -> Result<(), SendError>) {
         let error = (0..self.volume_images).find_map(|number| step(self, number).err());
         assert!(matches!(error, Some(SendError::Refused { refusal: Refusal::NoSpace, .. })), "{error:?}");
     }
@@ -98,51 +98,54 @@ impl Site {
     }
 }
 
-fn volume(point: &Path, bytes: u64) -> Place {
+fn volume(point: &Path, bytes: u64) -> NodeLocation {
     std::fs::create_dir(point).unwrap();
     crate::small::mount(point, bytes);
-    Place { data: Some(point.join("data")), ..Place::default() }
+    NodeLocation { data: Some(point.join("data")), ..NodeLocation::default() }
 }
 
 pub fn passing(folder: &Path) {
-    let mut site = Site::new(folder);
-    while site.passed < 10 * site.volume_images {
-        site.pass(BATCH).unwrap();
+    let mut fixture = Fixture::new(folder);
+    while fixture.passed < 10 * fixture.volume_images {
+        fixture.pass(BATCH).unwrap();
     }
-    site.check_retained(site.passed);
-    let is_trimmed = |_: &mut Cluster| match site.client.histories().map_err(problem("history"))?.inboxes[0].images {
-        images if images <= site.volume_images / 10 => Ok(()),
+    fixture.check_retained(fixture.passed);
+    let is_trimmed = |_: &mut Cluster| match fixture.client.histories().map_err(problem("history"))?.inboxes[0].images {
+        images if images <= fixture.volume_images / 10 => Ok(()),
         images => Err(Problem(format!("{images} are retained"))),
     };
-    site.cluster.wait_for("history takes at most a tenth", PATIENCE, is_trimmed).unwrap();
+    fixture.cluster.wait_for("history takes at most a tenth", TIMEOUT, is_trimmed).unwrap();
 }
 
 pub fn yielding(folder: &Path) {
-    let mut site = Site::new(folder);
-    (0..site.volume_images / 10).for_each(|_| site.pass(1).unwrap());
-    assert!(site.retained() > 1);
-    site.until_full(|site, number| {
+    let mut fixture = Fixture::new(folder);
+    (0..fixture.volume_images / 10).for_each(|_| fixture.pass(1).unwrap());
+    assert!(fixture.retained() > 1);
+    fixture.until_full(|fixture, number| {
         let receiver = ["absent", "away", "offline"][number as usize % 3];
-        site.sender.send(Image::from_bytes(site.bytes_at(number), "b.png").to([receiver])).map(drop)
+        fixture.sender.send(Image::from_bytes(fixture.bytes_at(number), "b.png").to([receiver])).map(drop)
     });
-    assert_eq!(site.retained(), 0, "an image was refused while history had room to give");
+    assert_eq!(fixture.retained(), 0, "an image was refused while history had room to give");
 }
 
 pub fn kept(folder: &Path) {
-    let mut site = Site::new(folder);
-    let gallery = site.client.inbox("gallery").unwrap();
-    site.client.retain(&gallery, Some(Retention::new(Some(3_600_000), None))).unwrap();
-    site.until_full(|site, _| site.pass(1));
-    assert!(site.passed > site.volume_images / 5, "only {} images fitted", site.passed);
-    site.cluster.kill(1).unwrap();
-    site.cluster.bring_up(1, &[]);
-    site.until_full(|site, _| site.pass(1));
-    (1..=site.passed).for_each(|place| site.check_retained(place));
+    let mut fixture = Fixture::new(folder);
+    let gallery = fixture.client.inbox("gallery").unwrap();
+    fixture.client.retain(&gallery, Some(Retention::new(Some(3_600_000), None))).unwrap();
+    fixture.until_full(|fixture, _| fixture.pass(1));
+    assert!(fixture.passed > fixture.volume_images / 5, "only {} images fitted", fixture.passed);
+    fixture.cluster.kill(1).unwrap();
+    fixture.cluster.bring_up(1, &[]);
+    fixture.until_full(|fixture, _| fixture.pass(1));
+    (1..=fixture.passed).for_each(|place| fixture.check_retained(place));
 
-    let gallery = site.client.inbox("gallery").unwrap();
-    assert_eq!(site.client.delete_retained(&gallery, InboxSeq(site.passed)).unwrap(), site.passed);
+    let gallery = fixture.client.inbox("gallery").unwrap();
+    assert_eq!(fixture.client.delete_retained(&gallery, InboxSeq(fixture.passed)).unwrap(), fixture.passed);
     let send = |_: &mut Cluster| {
-        site.sender.send(Image::from_bytes(site.pattern.to_vec(), "c.png").to(["absent"])).map_err(problem("sending"))
+        fixture
+            .sender
+            .send(Image::from_bytes(fixture.pattern.to_vec(), "c.png").to(["absent"]))
+            .map_err(problem("sending"))
     };
-    site.cluster.wait_for("an image fits again", PATIENCE, send).unwrap();
+    fixture.cluster.wait_for("an image fits again", TIMEOUT, send).unwrap();
 }

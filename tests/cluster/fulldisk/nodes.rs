@@ -7,7 +7,7 @@ use client::{Image, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
 use proto::error::Refusal;
 
-use crate::setup::{PATIENCE, hand_over, receive_and_check, send, settle, shaped};
+use crate::setup::{TIMEOUT, hand_over, receive_and_check, send, settle, shaped};
 
 /// Three nodes share them.
 pub const FILESYSTEM_BYTES: u64 = 700 << 20;
@@ -28,8 +28,8 @@ pub fn run(folder: &Path) {
     let mut ledger = Ledger::new();
     let images_max = (FILESYSTEM_BYTES + 3 * crate::further_files_bytes()) / IMAGE_BYTES as u64;
     let refusal = (0..images_max).find_map(|image| {
-        let flying = hand_over(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
-        settle(flying, &mut ledger).err()
+        let in_flight = hand_over(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
+        settle(in_flight, &mut ledger).err()
     });
     match refusal.expect("the disk is full at last") {
         SendError::Refused { refusal: Refusal::NoSpace, .. } => {}
@@ -53,12 +53,12 @@ pub fn run(folder: &Path) {
     }
     // Other programs take the last byte. The log reuses its own space, however much is written.
     crate::small::fill(&folder.join("taken"));
-    cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), PROBES, PATIENCE).unwrap();
+    cluster::probes::commit(&cluster.options(Routing::Any, TIMEOUT), PROBES, TIMEOUT).unwrap();
     for number in cluster.numbers() {
         cluster.stop(number).unwrap();
         cluster.bring_up(number, &[]);
     }
-    let mut worker = Worker::open(cluster.options(Routing::Any, PATIENCE), "detect").unwrap();
+    let mut worker = Worker::open(cluster.options(Routing::Any, TIMEOUT), "detect").unwrap();
     worker.run_until_idle(std::time::Duration::from_secs(1), |_, _| Ok(None)).unwrap();
     assert_eq!(client.inbox("detect").unwrap().images, 0, "a pool drains on a full disk");
     receive_and_check(&cluster, &ledger, "gallery");

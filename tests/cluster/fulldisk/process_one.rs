@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use cluster::nodes::Place;
-use cluster::{Cluster, Process, Setup};
+use cluster::nodes::NodeLocation;
+use cluster::{Cluster, NodeProcess, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::setup::{PATIENCE, shaped};
-use crate::target_site::Site;
+use crate::setup::{TIMEOUT, shaped};
+use crate::target_site::Fixture;
 use crate::until;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;
@@ -26,39 +26,39 @@ fn children(pid: u32) -> Vec<u32> {
 }
 
 pub fn run(folder: &Path) {
-    let site = Site::new(folder);
-    assert_eq!(site.shell(&format!("{ALONE} list --no-such-flag")).code, 2);
+    let fixture = Fixture::new(folder);
+    assert_eq!(fixture.shell(&format!("{ALONE} list --no-such-flag")).code, 2);
 
     // Each job leaves an orphan.
-    let mut command = site.command(&format!("{ALONE} work pool --follow -- sh -c 'sleep 0.1 &'"));
+    let mut command = fixture.command(&format!("{ALONE} work pool --follow -- sh -c 'sleep 0.1 &'"));
     let log = folder.join("worker.txt");
-    let mut worker = Process::start(&mut command, &log).unwrap();
-    (0..3).for_each(|_| site.send("pool"));
-    until("all jobs are done", &log, || site.waiting("pool") == 0);
+    let mut worker = NodeProcess::start(&mut command, &log).unwrap();
+    (0..3).for_each(|_| fixture.send("pool"));
+    until("all jobs are done", &log, || fixture.waiting("pool") == 0);
     let first = children(worker.id())[0];
     until("the orphans are collected", &log, || children(first).len() == 1);
 
     kill_process(Pid::from_raw(first as i32).unwrap(), Signal::TERM).unwrap();
-    assert_eq!(worker.wait(PATIENCE).unwrap().unwrap().code(), Some(0));
+    assert_eq!(worker.wait(TIMEOUT).unwrap().unwrap().code(), Some(0));
 }
 
 pub fn frozen_node(_: &Path) {
     let prefix = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"].map(str::to_owned).to_vec();
-    let places = vec![Place { prefix, ..Place::default() }];
+    let places = vec![NodeLocation { prefix, ..NodeLocation::default() }];
     let mut cluster = Cluster::start(Setup { nodes: 1, places, ..shaped() }).unwrap();
     let first = children(cluster.process(1).id())[0];
     for (process, signal) in [(children(first)[0], Signal::STOP), (first, Signal::TERM)] {
         kill_process(Pid::from_raw(process as i32).unwrap(), signal).unwrap();
     }
-    assert_eq!(cluster.process(1).wait(PATIENCE).unwrap().unwrap().code(), Some(137));
+    assert_eq!(cluster.process(1).wait(TIMEOUT).unwrap().unwrap().code(), Some(137));
 }
 
 pub fn echo(folder: &Path) {
-    let site = Site::new(folder);
-    let mut command = site.command(&format!("{ALONE} work pool --follow -- sh -c 'touch began; sleep 2'"));
+    let fixture = Fixture::new(folder);
+    let mut command = fixture.command(&format!("{ALONE} work pool --follow -- sh -c 'touch began; sleep 2'"));
     let log = folder.join("worker.txt");
-    let mut worker = Process::start(&mut command, &log).unwrap();
-    site.send("pool");
+    let mut worker = NodeProcess::start(&mut command, &log).unwrap();
+    fixture.send("pool");
     until("the job runs", &log, || folder.join("began").exists());
     let first = children(worker.id())[0];
     for process in [children(first)[0], first] {
@@ -66,6 +66,6 @@ pub fn echo(folder: &Path) {
         // Two signals that are pending together would count as one anyway.
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
-    assert_eq!(worker.wait(PATIENCE).unwrap().unwrap().code(), Some(0));
-    assert_eq!(site.waiting("pool"), 0);
+    assert_eq!(worker.wait(TIMEOUT).unwrap().unwrap().code(), Some(0));
+    assert_eq!(fixture.waiting("pool"), 0);
 }

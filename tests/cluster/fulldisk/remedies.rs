@@ -9,7 +9,7 @@ use crate::setup::{helio, shaped};
 
 pub const FILESYSTEM_BYTES: u64 = 200 << 20;
 
-pub fn make_room(folder: &Path) {
+pub fn free_space(folder: &Path) {
     // The filesystem is the disk of one node.
     crate::resize(folder, FILESYSTEM_BYTES, 1);
     let mut cluster = Cluster::start(Setup { nodes: 1, parent: Some(folder.into()), ..shaped() }).unwrap();

@@ -25,7 +25,7 @@ pub fn run(folder: &Path) {
     };
     (0..500).position(is_refused).unwrap();
     receive_and_check(&cluster, &ledger, "fast");
-    cluster.until_status(1, "the space is free", |status| status.cores[0].room_bytes >= 40 << 20);
+    cluster.until_status(1, "the space is free", |status| status.cores[0].free_bytes >= 40 << 20);
     send(&sender, &mut ledger, "large", &["slow"], 40 << 20);
     cluster.kill(1).unwrap();
     cluster.start_node(1).unwrap();

@@ -60,7 +60,7 @@ fn check(folder: &Path, kind: &str) {
 
     // A trial needs no setting, until its log names a peer.
     let mut cluster = Cluster::prepare(setup(1, false)).unwrap();
-    let trial = cluster::Process::start(&mut helio("node", &cluster), &cluster.log_path(1)).unwrap();
+    let trial = cluster::NodeProcess::start(&mut helio("node", &cluster), &cluster.log_path(1)).unwrap();
     cluster.helio("register gallery").ok();
     trial.kill().unwrap();
     cluster.bring_up(1, &[]);

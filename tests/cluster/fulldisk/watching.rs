@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
-use cluster::Process;
+use cluster::NodeProcess;
 
-use crate::setup::PATIENCE;
-use crate::target_site::Site;
+use crate::setup::TIMEOUT;
+use crate::target_site::Fixture;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;
 
@@ -36,28 +36,28 @@ for mapping, text in mappings:
 
 /// A watcher of the folder `in`.
 struct Watcher<'a> {
-    site: &'a Site,
-    _process: Process,
+    fixture: &'a Fixture,
+    _process: NodeProcess,
 }
 
 impl Watcher<'_> {
-    fn start<'a>(site: &'a Site, command: &str) -> Watcher<'a> {
-        let mut command = site.command(&format!("exec {command}"));
-        Watcher { site, _process: Process::start(&mut command, &site.home.join("watcher.txt")).unwrap() }
+    fn start<'a>(fixture: &'a Fixture, command: &str) -> Watcher<'a> {
+        let mut command = fixture.command(&format!("exec {command}"));
+        Watcher { fixture, _process: NodeProcess::start(&mut command, &fixture.home.join("watcher.txt")).unwrap() }
     }
 
     fn said(&self) -> String {
-        fs::read_to_string(self.site.home.join("watcher.txt")).unwrap()
+        fs::read_to_string(self.fixture.home.join("watcher.txt")).unwrap()
     }
 
     fn metric(&self, name: &str) -> u64 {
-        let text = fs::read_to_string(self.site.home.join("journal/metrics.prom")).unwrap_or_default();
+        let text = fs::read_to_string(self.fixture.home.join("journal/metrics.prom")).unwrap_or_default();
         let line = text.lines().find(|line| line.starts_with(&format!("heliograph_watch_{name}{{")));
         line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
     }
 
     fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        crate::until(what, &self.site.home.join("watcher.txt"), is_so);
+        crate::until(what, &self.fixture.home.join("watcher.txt"), is_so);
     }
 
     fn until_accepted(&self, count: u64) {
@@ -71,25 +71,25 @@ impl Watcher<'_> {
 
     /// Runs a script, and lets the watcher deal with what it did.
     fn after(&self, script: &str) {
-        self.site.shell(script).ok();
+        self.fixture.shell(script).ok();
         self.pass_scans();
         self.until("nothing is left to send", || self.metric("backlog_files") == 0);
     }
 }
 
 /// Returns when the first part of each file is written.
-fn start_camera(site: &Site, paths_and_texts: &str) -> Process {
-    fs::write(site.home.join("camera.py"), CAMERA).unwrap();
-    let mut command = site.command(&format!("exec python3 camera.py {paths_and_texts}"));
-    let camera = Process::start(&mut command, &site.home.join("camera.txt")).unwrap();
-    site.shell("timeout 60 sh -c 'until test -e mapped; do sleep 0.02; done'").ok();
+fn start_camera(fixture: &Fixture, paths_and_texts: &str) -> NodeProcess {
+    fs::write(fixture.home.join("camera.py"), CAMERA).unwrap();
+    let mut command = fixture.command(&format!("exec python3 camera.py {paths_and_texts}"));
+    let camera = NodeProcess::start(&mut command, &fixture.home.join("camera.txt")).unwrap();
+    fixture.shell("timeout 60 sh -c 'until test -e mapped; do sleep 0.02; done'").ok();
     camera
 }
 
 /// The texts of all images that have arrived, sorted.
-fn arrived(site: &Site) -> Vec<String> {
-    site.receive("gallery", "out").ok();
-    let paths = fs::read_dir(site.home.join("out")).unwrap().map(|entry| entry.unwrap().path());
+fn arrived(fixture: &Fixture) -> Vec<String> {
+    fixture.receive("gallery", "out").ok();
+    let paths = fs::read_dir(fixture.home.join("out")).unwrap().map(|entry| entry.unwrap().path());
     let images = paths.filter(|path| path.extension().is_some_and(|extension| extension == "jpg"));
     let mut texts: Vec<_> = images.map(|path| fs::read_to_string(path).unwrap()).collect();
     texts.sort();
@@ -97,78 +97,78 @@ fn arrived(site: &Site) -> Vec<String> {
 }
 
 pub fn mapped(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell(&format!("{LAYERS}; printf old >lower/b.jpg; {OVERLAY}")).ok();
-    site.shell("echo {} | tee in/a.json in/b.json in/c.json; printf six >in/d.jpg").ok();
+    let fixture = Fixture::new(folder);
+    fixture.shell(&format!("{LAYERS}; printf old >lower/b.jpg; {OVERLAY}")).ok();
+    fixture.shell("echo {} | tee in/a.json in/b.json in/c.json; printf six >in/d.jpg").ok();
     // A new file, one that is copied up, one that is written in its layer, and a sidecar.
-    let _camera = start_camera(&site, "in/a.jpg one in/b.jpg two upper/c.jpg ten in/d.json {}");
-    let watcher = Watcher::start(&site, &format!("{WATCH} --sidecar json --remove --remove-after 0"));
+    let _camera = start_camera(&fixture, "in/a.jpg one in/b.jpg two upper/c.jpg ten in/d.json {}");
+    let watcher = Watcher::start(&fixture, &format!("{WATCH} --sidecar json --remove --remove-after 0"));
     watcher.pass_scans();
     watcher.pass_scans();
-    assert_eq!(site.waiting("gallery"), 0, "{}", watcher.said());
+    assert_eq!(fixture.waiting("gallery"), 0, "{}", watcher.said());
     assert_eq!(watcher.metric("passed_over_files"), 0, "{}", watcher.said());
-    site.shell("touch go").ok();
+    fixture.shell("touch go").ok();
     watcher.until("all are removed", || fs::read_dir(folder.join("in")).unwrap().count() == 0);
-    assert_eq!(arrived(&site), ["one", "six", "ten", "two"]);
+    assert_eq!(arrived(&fixture), ["one", "six", "ten", "two"]);
 }
 
 pub fn unseen(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell(&format!("{LAYERS}; {OVERLAY}")).ok();
+    let fixture = Fixture::new(folder);
+    fixture.shell(&format!("{LAYERS}; {OVERLAY}")).ok();
     let mut writer = File::create(folder.join("upper/a.jpg")).unwrap();
     writer.write_all(b"half").unwrap();
-    let watcher = Watcher::start(&site, &format!("{WATCH} --remove"));
+    let watcher = Watcher::start(&fixture, &format!("{WATCH} --remove"));
     watcher.until_accepted(1);
     watcher.pass_scans();
     assert!(folder.join("in/a.jpg").exists() && watcher.said().contains("after 15 minutes"), "{}", watcher.said());
     writer.write_all(b" and rest").unwrap();
     watcher.until_accepted(2);
-    assert_eq!(arrived(&site), ["half", "half and rest"]);
+    assert_eq!(arrived(&fixture), ["half", "half and rest"]);
 }
 
 pub fn layers(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell(&format!("{LAYERS}; mkdir lower/day; printf one >lower/day/a.jpg; {OVERLAY}")).ok();
-    site.shell("printf two >b.jpg; cp -p b.jpg in").ok();
-    let watcher = Watcher::start(&site, WATCH);
+    let fixture = Fixture::new(folder);
+    fixture.shell(&format!("{LAYERS}; mkdir lower/day; printf one >lower/day/a.jpg; {OVERLAY}")).ok();
+    fixture.shell("printf two >b.jpg; cp -p b.jpg in").ok();
+    let watcher = Watcher::start(&fixture, WATCH);
     watcher.until_accepted(2);
     watcher.after("chmod 600 in/day/a.jpg");
     watcher.after("umount -l in");
     // Another filesystem takes the device number that has become free.
     watcher.after(&format!("mkdir other; mount -t tmpfs other other; {OVERLAY}"));
-    assert_eq!(arrived(&site), ["one", "two"]);
+    assert_eq!(arrived(&fixture), ["one", "two"]);
     watcher.after("rm in/b.jpg");
     watcher.after("cp -p b.jpg in");
-    assert_eq!(arrived(&site), ["one", "two", "two"]);
+    assert_eq!(arrived(&fixture), ["one", "two", "two"]);
 }
 
 /// On tmpfs, a second write to a mapped page changes none of the file's times.
 pub fn foreign_file(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell("mkdir in; touch in/a.jpg; chown 1 in/a.jpg").ok();
-    let mut camera = start_camera(&site, "in/a.jpg one");
-    Watcher::start(&site, &format!("{CONFINED} {WATCH} --remove")).until_accepted(1);
-    site.shell("touch go").ok();
-    assert!(camera.wait(PATIENCE).unwrap().unwrap().success());
-    let watcher = Watcher::start(&site, &format!("{CONFINED} {WATCH} --remove --remove-after 300ms"));
+    let fixture = Fixture::new(folder);
+    fixture.shell("mkdir in; touch in/a.jpg; chown 1 in/a.jpg").ok();
+    let mut camera = start_camera(&fixture, "in/a.jpg one");
+    Watcher::start(&fixture, &format!("{CONFINED} {WATCH} --remove")).until_accepted(1);
+    fixture.shell("touch go").ok();
+    assert!(camera.wait(TIMEOUT).unwrap().unwrap().success());
+    let watcher = Watcher::start(&fixture, &format!("{CONFINED} {WATCH} --remove --remove-after 300ms"));
     watcher.until("it is removed", || fs::read_dir(folder.join("in")).unwrap().count() == 0);
-    assert_eq!(arrived(&site), ["o\0\0", "one"]);
+    assert_eq!(arrived(&fixture), ["o\0\0", "one"]);
 }
 
 pub fn foreign_sidecar(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell("mkdir in; printf one >in/a.jpg; echo {} >in/a.json; chown 1 in/a.json").ok();
-    let watcher = Watcher::start(&site, &format!("{CONFINED} {WATCH} --sidecar json --remove"));
+    let fixture = Fixture::new(folder);
+    fixture.shell("mkdir in; printf one >in/a.jpg; echo {} >in/a.json; chown 1 in/a.json").ok();
+    let watcher = Watcher::start(&fixture, &format!("{CONFINED} {WATCH} --sidecar json --remove"));
     watcher.until_accepted(1);
     watcher.pass_scans();
     assert!(folder.join("in/a.json").exists() && watcher.said().contains("after 15 minutes"), "{}", watcher.said());
 }
 
 pub fn bound(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell("mkdir -p in/card in/own a/day b; printf one >a/day/a.jpg; printf two >b/b.jpg").ok();
-    site.shell("printf six >in/own/c.jpg; mount --bind a in/card").ok();
-    let watcher = Watcher::start(&site, WATCH);
+    let fixture = Fixture::new(folder);
+    fixture.shell("mkdir -p in/card in/own a/day b; printf one >a/day/a.jpg; printf two >b/b.jpg").ok();
+    fixture.shell("printf six >in/own/c.jpg; mount --bind a in/card").ok();
+    let watcher = Watcher::start(&fixture, WATCH);
     watcher.until_accepted(2);
     for [change, undo] in [
         ["umount -l in/card", "mount --bind a in/card"],
@@ -179,16 +179,16 @@ pub fn bound(folder: &Path) {
         watcher.after(change);
         watcher.after(undo);
     }
-    assert_eq!(arrived(&site), ["one", "six", "two"]);
+    assert_eq!(arrived(&fixture), ["one", "six", "two"]);
     // What is really deleted is forgotten, also with its folder.
     watcher.after("cp -a a/day .; rm -r in/card/day");
     watcher.after("cp -a day in/card");
-    assert_eq!(arrived(&site), ["one", "one", "six", "two"]);
+    assert_eq!(arrived(&fixture), ["one", "one", "six", "two"]);
 }
 
 pub fn other_path(folder: &Path) {
-    let site = Site::new(folder);
-    site.shell("mkdir in camera; mount --bind camera in").ok();
-    let ran = site.shell("exec 3>camera/a.jpg; printf half >&3; helio send in --to gallery 3>&-");
+    let fixture = Fixture::new(folder);
+    fixture.shell("mkdir in camera; mount --bind camera in").ok();
+    let ran = fixture.shell("exec 3>camera/a.jpg; printf half >&3; helio send in --to gallery 3>&-");
     assert!(ran.code == 10 && ran.stderr.contains("open for writing") && ran.stdout.is_empty(), "{ran:?}");
 }

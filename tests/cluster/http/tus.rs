@@ -1,6 +1,6 @@
 //! Resumable uploads: what tus 1.0 demands, interruptions, and uploads that continue at another node.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{NodeErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use base64::Engine;
@@ -409,7 +409,7 @@ fn relay_reaches_only_gateways_of_members_and_gives_up_on_a_silent_one() {
     for (node, why) in [(1, "has ended"), (3, "serves no HTTP"), (9, "not a member")] {
         second.patch(&format!("/v1/uploads/{node}.{port}.00"), 0, &[], b"a").fails(409, why);
     }
-    assert_eq!(bystander.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    assert_eq!(bystander.accept().unwrap_err().kind(), NodeErrorKind::WouldBlock);
 
     let place = first.create(3, &ROUTE);
     let mut under_way = second.begin(&place, "Content-Length: 3");

@@ -12,34 +12,34 @@ use cluster::{Problem, problem};
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::grants::Grant;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::members::ClusterChange;
 use proto::peer::{Lane, PeerHello, PeerWelcome};
-use proto::tunnel::name_of_node;
+use proto::tunnel::node_name;
 use ring::digest::{SHA256, digest};
 
-use crate::ground::{Ground, PATIENCE, Wire, dated_key, ensure, folder, helio, text};
+use crate::ground::{Fixture, TIMEOUT, Wire, dated_key, ensure, folder, helio, text};
 
 /// A refusal must come within this time, and an open connection end after a revocation.
 const SOON: Duration = Duration::from_secs(1);
 
 /// Runs the checks.
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    let strangers = folder()?;
-    helio(&["keys", "init", "--nodes", "3", "--dir", text(strangers.path())])?;
-    let mut checked = clients(&ground, strangers.path())?;
-    checked += nodes(&ground, strangers.path())?;
-    checked += http(&ground)?;
+    let fixture = Fixture::make(&[])?;
+    let foreign_keys = folder()?;
+    helio(&["keys", "init", "--nodes", "3", "--dir", text(foreign_keys.path())])?;
+    let mut checked = clients(&fixture, foreign_keys.path())?;
+    checked += nodes(&fixture, foreign_keys.path())?;
+    checked += http(&fixture)?;
     Ok(format!("{checked} wrong keys were refused"))
 }
 
 /// Through HTTP, a token may do the same as through the client.
-fn http(ground: &Ground) -> Result<usize, Problem> {
-    let door = ground.gateway(ground.options(&ground.file("node-1.pem")))?;
-    let key = |name: &str| ground.bearer(name);
-    ground.client("reader", &["--receive", "gallery"])?;
+fn http(fixture: &Fixture) -> Result<usize, Problem> {
+    let gateway = fixture.gateway(fixture.options(&fixture.file("node-1.pem")))?;
+    let key = |name: &str| fixture.bearer(name);
+    fixture.client("reader", &["--receive", "gallery"])?;
     let (camera, gallery, former) = (key("camera")?, key("reader")?, key("former")?);
     let send = |to: &str| format!("POST /v1/images?from=camera&to={to}");
     let cases = [
@@ -60,7 +60,7 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
     for (token, line, expected) in &cases {
         let headers = [("Authorization", *token)];
         let headers = if token.is_empty() { &headers[..0] } else { &headers[..] };
-        let answer = cluster::http::ask(door.address(), line, headers, b"picture")?;
+        let answer = cluster::http::ask(gateway.address(), line, headers, b"picture")?;
         let said = String::from_utf8_lossy(&answer.body).into_owned();
         ensure(answer.status == *expected, || format!("{line}: expected {expected}, found {}: {said}", answer.status))?;
     }
@@ -68,8 +68,8 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
 }
 
 /// What a status request with this key is answered.
-fn refusal(ground: &Ground, key: Option<&Path>) -> String {
-    let options = Options { deadline: Some(Duration::from_secs(5)), ..ground.options(Path::new("")) };
+fn refusal(fixture: &Fixture, key: Option<&Path>) -> String {
+    let options = Options { deadline: Some(Duration::from_secs(5)), ..fixture.options(Path::new("")) };
     let key = key.map(|path| KeySource::File(path.to_owned()));
     match Client::new(Options { key, ..options }).and_then(|mut client| client.status()) {
         Ok(_) => "admitted".to_owned(),
@@ -77,35 +77,36 @@ fn refusal(ground: &Ground, key: Option<&Path>) -> String {
     }
 }
 
-fn clients(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
-    let expired = ground.file("expired.pem");
-    fs::write(&expired, dated_key(&ground.file("authority.pem"), "admin.heliograph", -1)?).map_err(problem("write"))?;
-    ground.client("late", &[])?;
-    expire(ground, "late")?;
-    ground.client("former", &[])?;
-    ground.helio(&["keys", "revoke", "former"])?;
-    let unknown = ground.file("unknown.pem");
-    let known = fs::read_to_string(ground.file("late.pem")).map_err(problem("read"))?;
+fn clients(fixture: &Fixture, foreign_keys: &Path) -> Result<usize, Problem> {
+    let expired = fixture.file("expired.pem");
+    fs::write(&expired, dated_key(&fixture.file("authority.pem"), "admin.heliograph", -1)?)
+        .map_err(problem("write"))?;
+    fixture.client("late", &[])?;
+    expire(fixture, "late")?;
+    fixture.client("former", &[])?;
+    fixture.helio(&["keys", "revoke", "former"])?;
+    let unknown = fixture.file("unknown.pem");
+    let known = fs::read_to_string(fixture.file("late.pem")).map_err(problem("read"))?;
     let forge =
         |line: &str| if line.starts_with("Token:") { format!("Token: {}", "ab".repeat(32)) } else { line.to_owned() };
     fs::write(&unknown, known.lines().map(forge).collect::<Vec<_>>().join("\n")).map_err(problem("write"))?;
     let cases = [
         ("no key", None, "HELIO_KEY"),
-        ("another cluster's administrator", Some(strangers.join("admin.pem")), "different clusters"),
+        ("another cluster's administrator", Some(foreign_keys.join("admin.pem")), "different clusters"),
         ("an expired certificate", Some(expired), "expired"),
-        ("an expired token", Some(ground.file("late.pem")), "expired"),
-        ("a revoked token", Some(ground.file("former.pem")), "helio keys client"),
+        ("an expired token", Some(fixture.file("late.pem")), "expired"),
+        ("a revoked token", Some(fixture.file("former.pem")), "helio keys client"),
         ("a forged token", Some(unknown), "helio keys client"),
     ];
     for (what, key, expected) in &cases {
-        let said = refusal(ground, key.as_deref());
+        let said = refusal(fixture, key.as_deref());
         ensure(said.contains(expected), || format!("{what}: expected {expected:?}, found {said:?}"))?;
     }
     // Both kinds of requests: those about images, and those about the cluster.
-    let camera = ground.client("camera", &["--send-to", "gallery"])?;
-    let gallery = ground.client("gallery", &["--receive", "gallery"])?;
+    let camera = fixture.client("camera", &["--send-to", "gallery"])?;
+    let gallery = fixture.client("gallery", &["--receive", "gallery"])?;
     Client::new(gallery.clone()).and_then(|mut client| client.register("gallery")).map_err(problem("register"))?;
-    ground.administrator()?.register("other").map_err(problem("register"))?;
+    fixture.administrator()?.register("other").map_err(problem("register"))?;
     let sender = Sender::connect(camera.clone(), "camera").map_err(problem("a permitted sender"))?;
     let send = |to: &str| {
         let source = MemorySource(vec![7; 3000].into());
@@ -127,8 +128,8 @@ fn clients(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
     send("gallery").map_err(problem("an image after a refused one"))?;
     // A revocation ends open connections, too.
     let mut inbox = Inbox::open(gallery, "gallery").map_err(problem("a permitted receiver"))?;
-    inbox.receive(PATIENCE).map_err(problem("receive"))?;
-    ground.helio(&["keys", "revoke", "gallery"])?;
+    inbox.receive(TIMEOUT).map_err(problem("receive"))?;
+    fixture.helio(&["keys", "revoke", "gallery"])?;
     let revoked = Instant::now();
     let error = loop {
         match inbox.receive(Duration::from_millis(20)) {
@@ -142,37 +143,39 @@ fn clients(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
 }
 
 /// Makes the token of a client expire.
-fn expire(ground: &Ground, name: &str) -> Result<(), Problem> {
-    let credentials = Credentials::load(&ground.file(&format!("{name}.pem"))).map_err(problem("load"))?;
+fn expire(fixture: &Fixture, name: &str) -> Result<(), Problem> {
+    let credentials = Credentials::load(&fixture.file(&format!("{name}.pem"))).map_err(problem("load"))?;
     let hash = digest(&SHA256, credentials.token());
-    let mut administrator = ground.administrator()?;
+    let mut administrator = fixture.administrator()?;
     let grants = administrator.grants().map_err(problem("list the keys"))?;
     let known = grants.into_iter().find(|grant| grant.key.0 == hash.as_ref());
     let grant = Grant { until_ms: 1, ..known.ok_or_else(|| Problem(format!("{name} has no grant")))? };
     administrator.change_cluster(ClusterChange::Grant(grant)).map_err(problem("change a grant"))
 }
 
-fn nodes(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
-    let expired = ground.file("node-9.pem");
-    fs::write(&expired, dated_key(&ground.file("authority.pem"), "node-2.heliograph", -1)?)
+fn nodes(fixture: &Fixture, foreign_keys: &Path) -> Result<usize, Problem> {
+    let expired = fixture.file("node-9.pem");
+    fs::write(&expired, dated_key(&fixture.file("authority.pem"), "node-2.heliograph", -1)?)
         .map_err(problem("write"))?;
-    let own = ground.file("node-2.pem");
+    let own = fixture.file("node-2.pem");
     let cases = [
         ("no key", None, "helio keys node 2"),
-        ("an administrator", Some(ground.file("admin.pem")), "helio keys node 2"),
-        ("another node", Some(ground.file("node-3.pem")), "helio keys node 2"),
-        ("another cluster's node", Some(strangers.join("node-2.pem")), "different clusters"),
+        ("an administrator", Some(fixture.file("admin.pem")), "helio keys node 2"),
+        ("another node", Some(fixture.file("node-3.pem")), "helio keys node 2"),
+        ("another cluster's node", Some(foreign_keys.join("node-2.pem")), "different clusters"),
         ("an expired node", Some(expired), "expired"),
     ];
-    ensure(greet(ground, Some(&own)) == "welcome", || format!("the real node 2: {}", greet(ground, Some(&own))))?;
+    ensure(handshake(fixture, Some(&own)) == "welcome", || {
+        format!("the real node 2: {}", handshake(fixture, Some(&own)))
+    })?;
     for (what, key, expected) in &cases {
-        let said = greet(ground, key.as_deref());
+        let said = handshake(fixture, key.as_deref());
         ensure(said.contains(expected), || format!("{what}: expected {expected:?}, found {said:?}"))?;
     }
-    ground.helio(&["keys", "revoke", "--file", text(&own)])?;
+    fixture.helio(&["keys", "revoke", "--file", text(&own)])?;
     let start = Instant::now();
     loop {
-        let said = greet(ground, Some(&own));
+        let said = handshake(fixture, Some(&own));
         if said.contains("was revoked") {
             break;
         }
@@ -182,24 +185,24 @@ fn nodes(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
 }
 
 /// Connects to the port for nodes of node 1 as node 2, with this key. Returns the answer.
-fn greet(ground: &Ground, key: Option<&Path>) -> String {
-    match try_greet(&ground.cluster.address(1).peer, key) {
+fn handshake(fixture: &Fixture, key: Option<&Path>) -> String {
+    match try_handshake(&fixture.cluster.address(1).peer, key) {
         Ok(PeerWelcome::Welcome { .. }) => "welcome".to_owned(),
         Ok(PeerWelcome::Refused { text, .. }) => text,
         Err(error) => error.to_string(),
     }
 }
 
-fn try_greet(address: &str, key: Option<&Path>) -> std::io::Result<PeerWelcome> {
+fn try_handshake(address: &str, key: Option<&Path>) -> std::io::Result<PeerWelcome> {
     let other = |error: &dyn std::fmt::Display| std::io::Error::other(error.to_string());
     let hello = PeerHello {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         cluster: ClusterId::UNKNOWN,
-        source: Address { node: NodeId(2), core: CoreId(0) },
+        source: CoreAddress { node: NodeId(2), core: CoreId(0) },
         incarnation: Incarnation(1),
-        start: 1,
-        target: Address { node: NodeId(1), core: CoreId(0) },
+        boot_id: 1,
+        target: CoreAddress { node: NodeId(1), core: CoreId(0) },
         lane: Lane::Fetch,
         address: String::new(),
     };
@@ -207,14 +210,14 @@ fn try_greet(address: &str, key: Option<&Path>) -> std::io::Result<PeerWelcome> 
     encode_peer_hello(&mut Encoder::new(), &hello, &mut bytes);
     let Some(key) = key else {
         let mut tcp = TcpStream::connect(address)?;
-        tcp.set_read_timeout(Some(PATIENCE))?;
+        tcp.set_read_timeout(Some(TIMEOUT))?;
         tcp.write_all(&bytes)?;
         let mut answer = [0; 4096];
         let count = tcp.read(&mut answer)?;
         return parse(&answer[..count]);
     };
     let credentials = Credentials::load(key).map_err(|error| other(&error))?;
-    let mut wire = Wire::open(address, &credentials, &name_of_node(NodeId(1)))?;
+    let mut wire = Wire::open(address, &credentials, &node_name(NodeId(1)))?;
     wire.write(&bytes)?;
     parse(&wire.read()?)
 }

@@ -15,14 +15,14 @@ use client::session::Welcome;
 use client::shell::connection::Connection;
 use client::{Credentials, Image, MemorySource, Sender};
 use cluster::{Problem, problem};
-use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::description::Description;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::tunnel::ANY_NODE;
 
-use crate::ground::{Ground, PATIENCE, Wire, ensure};
+use crate::ground::{Fixture, TIMEOUT, Wire, ensure};
 
 /// How long the victim is watched, before and during an attack.
 const WATCH: Duration = Duration::from_secs(4);
@@ -32,7 +32,7 @@ const SHUT_OUT: Duration = Duration::from_millis(500);
 const GROWTH_MIB_MAX: u64 = 1000;
 
 /// The attacker: as long as `is_on`, it does its worst. Returns what it reached.
-type Attack = fn(&Ground, &AtomicBool) -> Result<String, Problem>;
+type Attack = fn(&Fixture, &AtomicBool) -> Result<String, Problem>;
 
 const ATTACKS: [(&str, Attack); 9] = [
     ("announces images for invented receivers", announce),
@@ -48,33 +48,33 @@ const ATTACKS: [(&str, Attack); 9] = [
 
 /// Runs all of them.
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&["client_percent = 25"])?;
-    ground.helio(&["cluster", "set", "--inbox-images-max", "20000"])?;
-    ground.client("victim", &[])?;
-    ground.client("attacker", &["--send-to", "*", "--send-as", "attacker*", "--receive", "attacker*"])?;
-    let mut administrator = ground.administrator()?;
+    let fixture = Fixture::make(&["client_percent = 25"])?;
+    fixture.helio(&["cluster", "set", "--inbox-images-max", "20000"])?;
+    fixture.client("victim", &[])?;
+    fixture.client("attacker", &["--send-to", "*", "--send-as", "attacker*", "--receive", "attacker*"])?;
+    let mut administrator = fixture.administrator()?;
     for name in ["victim", "attacker"] {
         administrator.register(name).map_err(problem("register"))?;
     }
     let sender =
-        Sender::connect(ground.options(&ground.file("victim.pem")), "victim").map_err(problem("the victim"))?;
-    prepare(&ground)?;
+        Sender::connect(fixture.options(&fixture.file("victim.pem")), "victim").map_err(problem("the victim"))?;
+    prepare(&fixture)?;
     let (mut said, mut worst) = (Vec::new(), Ok(()));
     for (what, attack) in ATTACKS {
         let before = watch(&sender)?;
-        let memory = memory(&ground)?;
+        let memory = memory(&fixture)?;
         let is_on = AtomicBool::new(true);
         let (during, reached) = thread::scope(|scope| {
             let attacking = scope.spawn(|| {
                 give_way()?;
-                attack(&ground, &is_on)
+                attack(&fixture, &is_on)
             });
             let during = watch(&sender);
             is_on.store(false, Ordering::Relaxed);
             (during, attacking.join().map_err(|_| Problem("the attacker panicked".into())))
         });
         let (during, reached) = (during?, reached??);
-        let grown = self::memory(&ground)?.saturating_sub(memory) >> 20;
+        let grown = self::memory(&fixture)?.saturating_sub(memory) >> 20;
         let line = format!(
             "{what}: {reached}; the victim's p99 {:.1} ms, before {:.1} ms; nodes grew by {grown} MiB",
             during.as_secs_f64() * 1e3,
@@ -113,8 +113,8 @@ fn watch(sender: &Sender) -> Result<Duration, Problem> {
 }
 
 /// Bytes that all nodes have in memory.
-fn memory(ground: &Ground) -> Result<u64, Problem> {
-    let cluster = &ground.cluster;
+fn memory(fixture: &Fixture) -> Result<u64, Problem> {
+    let cluster = &fixture.cluster;
     let of = |number: u64| {
         let status = fs::read_to_string(format!("/proc/{}/status", cluster.process_id(number)?)).ok()?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -124,22 +124,22 @@ fn memory(ground: &Ground) -> Result<u64, Problem> {
     Ok(all.ok_or_else(|| Problem("no memory of a node".into()))?.iter().sum::<u64>() * 1024)
 }
 
-fn connect(ground: &Ground, number: u64) -> Result<(Connection, Welcome), Problem> {
-    let options = ground.options(&ground.file("attacker.pem"));
-    let address = &ground.cluster.address(number).client;
-    Connection::open(address, options.key.as_ref(), Target::Any, ClusterId::UNKNOWN, PATIENCE)
+fn connect(fixture: &Fixture, number: u64) -> Result<(Connection, Welcome), Problem> {
+    let options = fixture.options(&fixture.file("attacker.pem"));
+    let address = &fixture.cluster.address(number).client;
+    Connection::open(address, options.key.as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, TIMEOUT)
         .map_err(|error| Problem(format!("the attacker cannot connect: {error:?}")))
 }
 
 /// Sends without waiting, reads what has come, and counts answers by kind.
 fn flood(
-    ground: &Ground,
+    fixture: &Fixture,
     is_on: &AtomicBool,
     mut next: impl FnMut(u64, &Welcome) -> ClientRequest,
 ) -> Result<BTreeMap<&'static str, u64>, Problem> {
     let (mut answers, mut sent) = (BTreeMap::new(), 0);
     while is_on.load(Ordering::Relaxed) {
-        let (mut connection, welcome) = connect(ground, 1 + sent % 3)?;
+        let (mut connection, welcome) = connect(fixture, 1 + sent % 3)?;
         let mut body = Vec::new();
         'open: while is_on.load(Ordering::Relaxed) {
             for _ in 0..200 {
@@ -167,14 +167,14 @@ fn kind(reply: &ClientReply) -> &'static str {
     match reply {
         ClientReply::Failure { .. } | ClientReply::Refused { .. } => "refused",
         ClientReply::Registered { .. } | ClientReply::SessionOpened { .. } => "opened",
-        ClientReply::Status { .. } | ClientReply::ProbeDone { .. } => "answered",
+        ClientReply::Status { .. } | ClientReply::Done { .. } => "answered",
         _ => "other",
     }
 }
 
 fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: ClusterId) -> ClientRequest {
     ClientRequest::Begin(Begin {
-        witness: 0,
+        proof: 0,
         key,
         cluster,
         image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
@@ -188,21 +188,21 @@ fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: Clus
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
     })
 }
 
-fn announce(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let answers = flood(ground, is_on, |number, welcome| {
+fn announce(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let answers = flood(fixture, is_on, |number, welcome| {
         begin(1 + number % 50, 1, 1 + number / 50, format!("nobody-{number}"), welcome.cluster)
     })?;
     Ok(format!("{answers:?}"))
 }
 
-fn steal_session(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
+fn steal_session(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
     // All sessions are tried, the victim's among them.
-    let answers = flood(ground, is_on, |number, welcome| {
+    let answers = flood(fixture, is_on, |number, welcome| {
         begin(1 + number % 100, 1, 1 << 40, "attacker".to_owned(), welcome.cluster)
     })?;
     Ok(format!("{answers:?}"))
@@ -217,13 +217,13 @@ fn promise() -> Vec<u8> {
     bytes
 }
 
-fn wires(ground: &Ground, is_on: &AtomicBool, count: usize, then: &[u8]) -> Result<(Vec<Wire>, usize), Problem> {
-    let credentials = Credentials::load(&ground.file("attacker.pem")).map_err(problem("the attacker's key"))?;
+fn wires(fixture: &Fixture, is_on: &AtomicBool, count: usize, then: &[u8]) -> Result<(Vec<Wire>, usize), Problem> {
+    let credentials = Credentials::load(&fixture.file("attacker.pem")).map_err(problem("the attacker's key"))?;
     let hello = ClientRequest::Hello {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
+        target: CoreSelector::Any,
         credentials: credentials.token().to_vec(),
     };
     let mut bytes = Vec::new();
@@ -234,7 +234,7 @@ fn wires(ground: &Ground, is_on: &AtomicBool, count: usize, then: &[u8]) -> Resu
         if !is_on.load(Ordering::Relaxed) {
             break;
         }
-        let address = &ground.cluster.address(1 + number as u64 % 3).client;
+        let address = &fixture.cluster.address(1 + number as u64 % 3).client;
         match Wire::open(address, &credentials, ANY_NODE).and_then(|mut wire| wire.write(&bytes).map(|()| wire)) {
             Ok(wire) => open.push(wire),
             Err(_) => refused += 1,
@@ -246,22 +246,22 @@ fn wires(ground: &Ground, is_on: &AtomicBool, count: usize, then: &[u8]) -> Resu
     Ok((open, refused))
 }
 
-fn promise_chunks(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let (open, refused) = wires(ground, is_on, 780, &promise())?;
+fn promise_chunks(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let (open, refused) = wires(fixture, is_on, 780, &promise())?;
     Ok(format!("{} connections, {refused} refused", open.len()))
 }
 
-fn idle(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let (open, refused) = wires(ground, is_on, 5000, &[])?;
+fn idle(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let (open, refused) = wires(fixture, is_on, 5000, &[])?;
     // The victim can still begin anew.
     let victim =
-        Sender::connect(ground.options(&ground.file("victim.pem")), "victim").map_err(problem("a new session"))?;
+        Sender::connect(fixture.options(&fixture.file("victim.pem")), "victim").map_err(problem("a new session"))?;
     drop(victim);
     Ok(format!("{} connections, {refused} refused", open.len()))
 }
 
-fn ask(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let answers = flood(ground, is_on, |number, _| ClientRequest::Status { request: RequestId(number) })?;
+fn ask(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let answers = flood(fixture, is_on, |number, _| ClientRequest::Status { request: RequestId(number) })?;
     Ok(format!("{answers:?}"))
 }
 
@@ -270,12 +270,12 @@ fn hoarders() -> Vec<String> {
 }
 
 /// Something to receive for all of them.
-fn prepare(ground: &Ground) -> Result<(), Problem> {
-    let (names, mut administrator) = (hoarders(), ground.administrator()?);
+fn prepare(fixture: &Fixture) -> Result<(), Problem> {
+    let (names, mut administrator) = (hoarders(), fixture.administrator()?);
     for name in &names {
         administrator.register(name).map_err(problem("register"))?;
     }
-    let options = ground.options(&ground.file("attacker.pem"));
+    let options = fixture.options(&fixture.file("attacker.pem"));
     let sender = Sender::connect(options, "attacker").map_err(problem("connect"))?;
     let image = Arc::new(MemorySource(Arc::new(vec![9; 12 << 20])));
     let pending = sender.start(Image::new(image).named("a.png").to(&names)).map_err(problem("submit"))?;
@@ -284,17 +284,17 @@ fn prepare(ground: &Ground) -> Result<(), Problem> {
     fill(&sender, |refused| refused > 0).map(drop)
 }
 
-fn hoard(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
+fn hoard(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
     let names = hoarders();
     let open = |name: &String| {
-        let options = ground.options(&ground.file("attacker.pem"));
-        let target = Target::Client(name.clone());
+        let options = fixture.options(&fixture.file("attacker.pem"));
+        let target = CoreSelector::Client(name.clone());
         let mut opened = 0;
         let mut held = Vec::new();
-        for number in ground.cluster.numbers() {
-            let address = &ground.cluster.address(number).client;
+        for number in fixture.cluster.numbers() {
+            let address = &fixture.cluster.address(number).client;
             let Ok((mut connection, _)) =
-                Connection::open(address, options.key.as_ref(), target.clone(), ClusterId::UNKNOWN, PATIENCE)
+                Connection::open(address, options.key.as_ref(), target.clone(), ClusterId::UNKNOWN, TIMEOUT)
             else {
                 continue;
             };
@@ -316,8 +316,8 @@ fn hoard(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
     Ok(format!("{} inboxes", held.iter().map(|(opened, _)| opened).sum::<usize>() / 3))
 }
 
-fn invent(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let answers = flood(ground, is_on, |number, _| match number % 2 {
+fn invent(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let answers = flood(fixture, is_on, |number, _| match number % 2 {
         0 => ClientRequest::Register {
             request: RequestId(number),
             name: format!("attacker-x{number}"),
@@ -335,8 +335,8 @@ fn invent(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
     Ok(format!("{answers:?}"))
 }
 
-fn fill_inbox(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
-    let options = ground.options(&ground.file("attacker.pem"));
+fn fill_inbox(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
+    let options = fixture.options(&fixture.file("attacker.pem"));
     let sender = Sender::connect(options, "attacker").map_err(problem("connect"))?;
     let (accepted, refused) = fill(&sender, |_| !is_on.load(Ordering::Relaxed))?;
     Ok(format!("{accepted} images, {refused} refused"))
@@ -347,8 +347,8 @@ fn fill(sender: &Sender, is_enough: impl Fn(usize) -> bool) -> Result<(usize, us
     let (mut accepted, mut refused) = (0, 0);
     while !is_enough(refused) {
         let submit = |_| sender.start(Image::from_bytes(vec![1], "a.png").to(["attacker"]));
-        let flying: Result<Vec<_>, _> = (0..256).map(submit).collect();
-        for pending in flying.map_err(problem("submit"))? {
+        let in_flight: Result<Vec<_>, _> = (0..256).map(submit).collect();
+        for pending in in_flight.map_err(problem("submit"))? {
             match pending.wait() {
                 Ok(_) => accepted += 1,
                 Err(_) => refused += 1,
@@ -358,9 +358,9 @@ fn fill(sender: &Sender, is_enough: impl Fn(usize) -> bool) -> Result<(usize, us
     Ok((accepted, refused))
 }
 
-fn probe(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
+fn probe(fixture: &Fixture, is_on: &AtomicBool) -> Result<String, Problem> {
     let payload = vec![7; 1024];
-    let answers = flood(ground, is_on, |number, _| ClientRequest::Probe {
+    let answers = flood(fixture, is_on, |number, _| ClientRequest::Probe {
         request: RequestId(number),
         payload: payload.clone(),
     })?;

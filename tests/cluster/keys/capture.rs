@@ -10,7 +10,7 @@ use cluster::{Cluster, Problem, Setup, problem};
 use seal::Keys;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::ground::{Ground, HELIO, PATIENCE, ensure};
+use crate::ground::{Fixture, HELIO, TIMEOUT, ensure};
 
 /// All protocols, in the byte order of the network.
 const EVERYTHING: i32 = 0x0300;
@@ -21,12 +21,12 @@ pub fn run(_: bool) -> Result<String, Problem> {
         return Ok("not run: only root may listen to the traffic of this machine".to_owned());
     };
     drop(listener);
-    let ground = Ground::make(&[])?;
-    let secret = marked(ground.cluster.options(Routing::Any, PATIENCE), "secret", None)?;
+    let fixture = Fixture::make(&[])?;
+    let secret = marked(fixture.cluster.options(Routing::Any, TIMEOUT), "secret", None)?;
     // For comparison.
     let open = Cluster::start(Setup { makes_keys: false, ..Setup::shaped(HELIO) })?;
-    let readable = marked(open.options(Routing::Any, PATIENCE), "open", None)?;
-    let sealed = marked(open.options(Routing::Any, PATIENCE), "sealed", Some(&Keys::generate()))?;
+    let readable = marked(open.options(Routing::Any, TIMEOUT), "open", None)?;
+    let sealed = marked(open.options(Routing::Any, TIMEOUT), "sealed", Some(&Keys::generate()))?;
     ensure(sealed == 0, || format!("the marker of a sealed image was sent {sealed} times"))?;
     ensure(readable > 0, || "the marker is not found without encryption either".to_owned())?;
     ensure(secret == 0, || format!("the marker was sent in the clear {secret} times"))?;
@@ -71,7 +71,7 @@ fn pass(options: Options, receiver: &str, marker: &str, keys: Option<&Keys>) -> 
     let sent = sender.start(Image::from_bytes(bytes.clone(), marker).to([receiver]));
     sent.map_err(problem("submit"))?.wait().map_err(problem("send"))?;
     let mut inbox = Inbox::open(options, receiver).map_err(problem("open"))?;
-    let delivery = inbox.receive(PATIENCE).map_err(problem("receive"))?;
+    let delivery = inbox.receive(TIMEOUT).map_err(problem("receive"))?;
     let delivery = match keys {
         Some(keys) => delivery.and_then(|delivery| delivery.open(keys).ok()),
         None => delivery,

@@ -7,15 +7,15 @@ use client::Query;
 use cluster::{Problem, http, problem};
 use serde_json::Value;
 
-use crate::ground::{Ground, ensure, ensure_refused};
+use crate::ground::{Fixture, ensure, ensure_refused};
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    ground.client("worker", &["--receive", "*", "--no-manage"])?;
-    ground.client("auditor", &["--read", "*"])?;
-    ground.client("west", &["--link"])?;
+    let fixture = Fixture::make(&[])?;
+    fixture.client("worker", &["--receive", "*", "--no-manage"])?;
+    fixture.client("auditor", &["--read", "*"])?;
+    fixture.client("west", &["--link"])?;
     let names = ["a", "b", "c", "d", "e"];
-    names.into_iter().try_for_each(|name| fs::write(ground.file(name), name)).map_err(problem("write"))?;
+    names.into_iter().try_for_each(|name| fs::write(fixture.file(name), name)).map_err(problem("write"))?;
     // Both retain place 1, and have places 2 to 5 waiting.
     for words in [
         "register gallery --retain-for 1d",
@@ -25,29 +25,29 @@ pub fn run(_: bool) -> Result<String, Problem> {
         "work detect -- true",
         "send b c d e --to gallery,detect",
     ] {
-        ground.run("admin", words)?;
+        fixture.run("admin", words)?;
     }
-    let mut wrong = drop_promises_nothing_in_vain(&ground);
-    wrong.extend(http_deletes_what_drop_does(&ground)?);
+    let mut wrong = drop_promises_nothing_in_vain(&fixture);
+    wrong.extend(http_deletes_what_drop_does(&fixture)?);
     ensure(wrong.is_empty(), || wrong.join("\n"))?;
 
-    let said = ground.run("worker", "drop gallery 3 --yes")?;
+    let said = fixture.run("worker", "drop gallery 3 --yes")?;
     ensure(said.contains("1 image"), || said.clone())?;
-    ground.run("worker", "drop detect 2 --yes")?;
+    fixture.run("worker", "drop detect 2 --yes")?;
     for (name, expected) in
         [("gallery", "1 received, 4 waiting, 5 waiting"), ("detect", "1 received, 4 waiting, 5 leased")]
     {
-        let found = ground.administrator()?.find_first(&Query::of(name), 9).map_err(problem("find"))?;
+        let found = fixture.administrator()?.find_first(&Query::of(name), 9).map_err(problem("find"))?;
         let fates = found.iter().map(|image| (image.place().0, image.receivers[0].fate));
         let left = Vec::from_iter(fates.map(|(place, fate)| format!("{place} {fate}"))).join(", ");
         ensure(left == expected, || format!("{name} has {left}"))?;
     }
-    ensure_refused(ground.run("admin", "drop gallery 1 --only retained"), "--yes would delete 1 retained")?;
+    ensure_refused(fixture.run("admin", "drop gallery 1 --only retained"), "--yes would delete 1 retained")?;
     Ok("keys deleted what they may, and heard of nothing else".to_owned())
 }
 
 /// Returns what the command has said wrongly.
-fn drop_promises_nothing_in_vain(ground: &Ground) -> Vec<String> {
+fn drop_promises_nothing_in_vain(fixture: &Fixture) -> Vec<String> {
     let mut wrong = Vec::new();
     for (holder, words, expected) in [
         ("auditor", "drop gallery 1 --yes", "may only read"),
@@ -61,7 +61,7 @@ fn drop_promises_nothing_in_vain(ground: &Ground) -> Vec<String> {
         ("worker", "drop gallery 2", "history stays"),
         ("worker", "drop detect 1", "--no-manage"),
     ] {
-        let said = ground.run(holder, words).map_err(|problem| problem.0);
+        let said = fixture.run(holder, words).map_err(|problem| problem.0);
         if !said.as_ref().is_err_and(|text| text.contains(expected) && !text.contains("--yes would delete")) {
             wrong.push(format!("{holder}, {words}: {said:?}"));
         }
@@ -70,10 +70,10 @@ fn drop_promises_nothing_in_vain(ground: &Ground) -> Vec<String> {
 }
 
 /// The request is that of the modules' `delete`. Returns the wrong answers.
-fn http_deletes_what_drop_does(ground: &Ground) -> Result<Vec<String>, Problem> {
-    let gateway = ground.gateway(ground.options(&ground.file("admin.pem")))?;
+fn http_deletes_what_drop_does(fixture: &Fixture) -> Result<Vec<String>, Problem> {
+    let gateway = fixture.gateway(fixture.options(&fixture.file("admin.pem")))?;
     let ask = |holder: &str, line: &str| {
-        let answer = http::ask(gateway.address(), line, &[("Authorization", &ground.bearer(holder)?)], b"")?;
+        let answer = http::ask(gateway.address(), line, &[("Authorization", &fixture.bearer(holder)?)], b"")?;
         serde_json::from_slice::<Value>(&answer.body).map_err(problem(line))
     };
     ask("worker", "PUT /v1/pools/detect/leases/0000000000000001?place=5")?;

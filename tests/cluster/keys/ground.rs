@@ -11,13 +11,13 @@ use std::time::SystemTime;
 use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
 pub use cluster::ensure;
 use cluster::keyring::token_in;
-pub use cluster::wait::{PATIENCE, eventually};
-use cluster::{Cluster, Problem, Process, Setup, problem, run};
-use gateway::Gateway;
+pub use cluster::wait::{TIMEOUT, eventually};
+use cluster::{Cluster, NodeProcess, Problem, Setup, problem, run};
+use gateway::GatewayConfig;
 use jiff::{SignedDuration, Timestamp};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
-use proto::tunnel::{Awaits, Tunnel};
+use proto::tunnel::{HandshakeState, TlsConnection};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use serde_json::json;
 use tempfile::TempDir;
@@ -26,20 +26,20 @@ use tempfile::TempDir;
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 
 /// A cluster whose nodes have keys.
-pub struct Ground {
+pub struct Fixture {
     pub cluster: Cluster,
     keys: TempDir,
 }
 
-impl Ground {
+impl Fixture {
     /// Three nodes, ready.
-    pub fn make(settings: &[&str]) -> Result<Ground, Problem> {
+    pub fn make(settings: &[&str]) -> Result<Fixture, Problem> {
         let keys = folder()?;
         helio(&["keys", "init", "--nodes", "3", "--dir", text(keys.path())])?;
         let mut setup = Setup { nodes: 3, ..Setup::shaped(HELIO) };
         setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
         setup.keys = Some(keys.path().to_owned());
-        Ok(Ground { cluster: Cluster::start(setup)?, keys })
+        Ok(Fixture { cluster: Cluster::start(setup)?, keys })
     }
 
     /// A file in the folder of the keys.
@@ -49,7 +49,7 @@ impl Ground {
 
     /// An administrator's client.
     pub fn administrator(&self) -> Result<Client, Problem> {
-        Client::new(self.cluster.options(Routing::Any, PATIENCE)).map_err(problem("administrator"))
+        Client::new(self.cluster.options(Routing::Any, TIMEOUT)).map_err(problem("administrator"))
     }
 
     /// Runs `helio` as administrator. Returns what it says.
@@ -76,9 +76,9 @@ impl Ground {
     }
 
     /// The same in the background. It prints into the file `log`.
-    pub fn start(&self, holder: &str, words: &str, log: &str) -> Result<Process, Problem> {
+    pub fn start(&self, holder: &str, words: &str, log: &str) -> Result<NodeProcess, Problem> {
         let mut command = self.command(HELIO, &self.file(&format!("{holder}.pem")));
-        Process::start(command.args(words.split(' ')), &self.file(log)).map_err(problem(words))
+        NodeProcess::start(command.args(words.split(' ')), &self.file(log)).map_err(problem(words))
     }
 
     /// Waits until a file has `part`, and returns its text.
@@ -100,7 +100,7 @@ impl Ground {
     /// How one node answers the holder of a key file: `None` if it admits them.
     pub fn refusal(&self, number: u64, key: &Path) -> Result<Option<Refusal>, Problem> {
         let key = KeySource::File(key.to_owned());
-        match status_of(&self.cluster.address(number).client, Some(&key), ClusterId::UNKNOWN, PATIENCE) {
+        match status_of(&self.cluster.address(number).client, Some(&key), ClusterId::UNKNOWN, TIMEOUT) {
             Ok(_) => Ok(None),
             Err(ClientError::Refused { refusal, .. }) => Ok(Some(refusal)),
             Err(error) => Err(Problem(format!("node {number}: {error}"))),
@@ -108,10 +108,11 @@ impl Ground {
     }
 
     /// A gateway to the nodes of `options`. Its report tells of a link that fails because of the receiver `secret`.
-    pub fn gateway(&self, options: Options) -> Result<gateway::Running, Problem> {
+    pub fn gateway(&self, options: Options) -> Result<gateway::RunningGateway, Problem> {
         let listener = TcpListener::bind("127.0.0.1:0").map_err(problem("listen"))?;
         let report = Arc::new(|| json!({ "leader": 1, "links": { "east": "too much waits for secret" } }));
-        let gateway = Gateway { options, spool: self.file(""), names: Vec::new(), report, node: None, metrics: None };
+        let gateway =
+            GatewayConfig { options, spool: self.file(""), names: Vec::new(), report, node: None, metrics: None };
         gateway::serve(listener, gateway).map_err(problem("HTTP"))
     }
 
@@ -123,7 +124,7 @@ impl Ground {
     /// Client options with that key.
     pub fn options(&self, key: &Path) -> Options {
         let key = Some(KeySource::File(key.to_owned()));
-        Options { key, ..self.cluster.options(Routing::Any, PATIENCE) }
+        Options { key, ..self.cluster.options(Routing::Any, TIMEOUT) }
     }
 }
 
@@ -161,8 +162,8 @@ pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Pro
 }
 
 /// Waits for the end of a process, which must succeed.
-pub fn await_success(process: &mut Process) -> Result<(), Problem> {
-    let status = process.wait(PATIENCE).map_err(problem("wait"))?;
+pub fn await_success(process: &mut NodeProcess) -> Result<(), Problem> {
+    let status = process.wait(TIMEOUT).map_err(problem("wait"))?;
     ensure(status.is_some_and(|status| status.success()), || format!("a command ended with {status:?}"))
 }
 
@@ -178,7 +179,7 @@ pub fn ensure_refused<T: std::fmt::Debug>(
 /// An encrypted connection on which anything can be said.
 pub struct Wire {
     tcp: TcpStream,
-    tunnel: Tunnel,
+    tunnel: TlsConnection,
 }
 
 impl Wire {
@@ -186,17 +187,17 @@ impl Wire {
     pub fn open(address: &str, credentials: &Credentials, name: &str) -> io::Result<Wire> {
         let other = |error: &dyn std::fmt::Display| io::Error::other(error.to_string());
         let name = name.to_owned().try_into().map_err(|_| other(&"not a name"))?;
-        let tunnel = Tunnel::to(credentials.client_config().map_err(|error| other(&error))?, name)?;
+        let tunnel = TlsConnection::client(credentials.client_config().map_err(|error| other(&error))?, name)?;
         let tcp = TcpStream::connect(address)?;
-        tcp.set_read_timeout(Some(PATIENCE))?;
+        tcp.set_read_timeout(Some(TIMEOUT))?;
         let mut wire = Wire { tcp, tunnel };
         loop {
-            let awaits = wire.tunnel.shake_hands()?;
+            let awaits = wire.tunnel.handshake()?;
             wire.flush()?;
             match awaits {
-                Awaits::Nothing => return Ok(wire),
-                Awaits::Sending => {}
-                Awaits::Receiving => wire.fill()?,
+                HandshakeState::Done => return Ok(wire),
+                HandshakeState::Sending => {}
+                HandshakeState::Receiving => wire.fill()?,
             }
         }
     }
@@ -221,17 +222,17 @@ impl Wire {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let sent = self.tcp.write_all(self.tunnel.to_send());
-        let count = self.tunnel.to_send().len();
-        self.tunnel.sent(count);
+        let sent = self.tcp.write_all(self.tunnel.pending_output());
+        let count = self.tunnel.pending_output().len();
+        self.tunnel.on_sent(count);
         sent
     }
 
     fn fill(&mut self) -> io::Result<()> {
-        match self.tcp.read(self.tunnel.room())? {
+        match self.tcp.read(self.tunnel.receive_buffer())? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             count => {
-                self.tunnel.fill(count);
+                self.tunnel.on_received(count);
                 Ok(())
             }
         }

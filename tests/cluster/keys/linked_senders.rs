@@ -6,31 +6,31 @@ use std::time::Duration;
 use client::{Client, Query};
 use cluster::{Cluster, Problem, Setup, problem, run as run_command};
 
-use crate::ground::{Ground, HELIO, ensure, ensure_refused, eventually, text};
+use crate::ground::{Fixture, HELIO, ensure, ensure_refused, eventually, text};
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    ground.run("admin", "register own gallery")?;
-    ground.client("west", &["--link", "--send-to", "gallery"])?;
-    fs::write(ground.file("a.png"), "picture").map_err(problem("write"))?;
+    let fixture = Fixture::make(&[])?;
+    fixture.run("admin", "register own gallery")?;
+    fixture.client("west", &["--link", "--send-to", "gallery"])?;
+    fs::write(fixture.file("a.png"), "picture").map_err(problem("write"))?;
     let west = Cluster::start(Setup { nodes: 1, ..Setup::shaped(HELIO) })?;
-    let (access, picture) = (ground.file("west.pem"), ground.file("a.png"));
+    let (access, picture) = (fixture.file("west.pem"), fixture.file("a.png"));
     for words in [
-        &["link", "add", "east", &ground.cluster.address(1).client, "--access", text(&access)][..],
+        &["link", "add", "east", &fixture.cluster.address(1).client, "--access", text(&access)][..],
         &["register", "gallery@east"],
         &["send", text(&picture), "--from", "camera-1", "--to", "gallery@east"],
     ] {
         run_command(west.client_command(HELIO).args(words)).result()?;
     }
-    let mut administrator = ground.administrator()?;
+    let mut administrator = fixture.administrator()?;
     let linked = eventually(|| {
         let found = administrator.find_first(&Query::of("gallery"), 1).map_err(problem("find"))?;
         found.first().map(|image| image.record).ok_or_else(|| Problem("the image has not crossed".to_owned()))
     })?;
-    ground.run("admin", "send a.png --from camera-1 --to own")?;
+    fixture.run("admin", "send a.png --from camera-1 --to own")?;
 
     for (pattern, expected) in [("camera-*", "camera-1"), ("*", "camera-1"), ("*@*", ""), ("@*", "")] {
-        let options = ground.client("asker", &["--send-as", pattern, "--send-to", "own", "--more-rights"])?;
+        let options = fixture.client("asker", &["--send-as", pattern, "--send-to", "own", "--more-rights"])?;
         let mut client = Client::new(options).map_err(problem("client"))?;
         let found = client.find_first(&Query::everywhere(), 9).map_err(problem("find"))?;
         let senders = Vec::from_iter(found.into_iter().map(|image| image.sender)).join(" ");

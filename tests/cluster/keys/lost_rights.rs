@@ -17,15 +17,15 @@ use std::{fs, thread};
 
 use cluster::http::Answer;
 use cluster::{Problem, problem};
-use gateway::{Decoder, Gateway, Running, S3Door, S3Secret, Settings};
+use gateway::{GatewayConfig, GatewaySettings, RunningGateway, S3Endpoint, S3Secret, ThumbnailDecoder};
 use proto::grants::Grant;
 use proto::members::ClusterChange;
 use serde_json::{Value, json};
 
-use self::holder::Holder;
+use self::holder::KeyOwner;
 use self::request::{Open, Request};
 use self::table::{Need, Route};
-use crate::ground::{Ground, PATIENCE, ensure, helio, text};
+use crate::ground::{Fixture, TIMEOUT, ensure, helio, text};
 
 const OPERATIONS: &str = include_str!("../../../net/gateway/src/s3/operation.rs");
 /// After so long, `SECURITY.md` lets a key do nothing more.
@@ -46,16 +46,16 @@ enum Loss {
 
 /// A cluster, and one gateway with both endpoints.
 struct Site {
-    ground: Ground,
+    fixture: Fixture,
     http: SocketAddr,
     s3: SocketAddr,
-    _gateway: Running,
+    _gateway: RunningGateway,
 }
 
 /// A key that is about to lose rights, and what it has under way.
 struct Loser {
     loss: Loss,
-    holder: Holder,
+    owner: KeyOwner,
     requests: Vec<(Route, Request)>,
     unfinished: Vec<(Route, Open)>,
     streams: Vec<Open>,
@@ -69,8 +69,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
     let losses = [Loss::Revoked, Loss::Expired, Loss::Name, Loss::Inboxes];
     let mut losers = losses.into_iter().map(|loss| Loser::prepare(&site, loss)).collect::<Result<Vec<_>, _>>()?;
     site.fill_crowd()?;
-    site.ground.run("admin", "keys revoke --file lost.pem")?;
-    let contents = || site.ground.run("admin", "find --everywhere --sender camera --json");
+    site.fixture.run("admin", "keys revoke --file lost.pem")?;
+    let contents = || site.fixture.run("admin", "find --everywhere --sender camera --json");
     let before = contents()?;
     losers.iter_mut().try_for_each(|loser| loser.begin_requests(&site))?;
     losers.iter().try_for_each(|loser| loser.lose(&site))?;
@@ -107,10 +107,10 @@ fn check_table_is_whole(site: &Site) -> Result<usize, Problem> {
 
 /// So a refusal is due to the key, and not to a mistake in the table.
 fn check_valid_key_is_served(site: &Site) -> Result<(), Problem> {
-    let holder = Holder::prepare(site, "keeper", "admin.pem")?;
+    let owner = KeyOwner::prepare(site, "keeper", "admin.pem")?;
     let mut failed = Vec::new();
     for route in table::routes() {
-        let answer = holder.request(site, &route).send()?;
+        let answer = owner.request(site, &route).send()?;
         if answer.status >= 300 {
             failed.push(shown(&route, &answer));
         }
@@ -124,42 +124,42 @@ fn shown(route: &Route, answer: &Answer) -> String {
 
 impl Site {
     fn start() -> Result<Site, Problem> {
-        let ground = Ground::make(&[])?;
-        fs::copy(ground.file("admin.pem"), ground.file("lost.pem")).map_err(problem("copy"))?;
-        helio(&["keys", "renew", "--dir", text(&ground.file(""))])?;
-        fs::write(ground.file("s3.secret"), S3Secret::new_text().map_err(problem("secret"))?)
+        let fixture = Fixture::make(&[])?;
+        fs::copy(fixture.file("admin.pem"), fixture.file("lost.pem")).map_err(problem("copy"))?;
+        helio(&["keys", "renew", "--dir", text(&fixture.file(""))])?;
+        fs::write(fixture.file("s3.secret"), S3Secret::new_text().map_err(problem("secret"))?)
             .map_err(problem("write"))?;
         let bind = || TcpListener::bind("127.0.0.1:0").map_err(problem("listen"));
         let listener = bind()?;
         let s3 = listener.local_addr().map_err(problem("listen"))?;
-        let options = ground.options(&ground.file("admin.pem"));
-        let mut settings = Settings::of(&options);
+        let options = fixture.options(&fixture.file("admin.pem"));
+        let mut settings = GatewaySettings::new(&options);
         // Only the loss of a right may end what waits.
-        settings.silence = 10 * PATIENCE;
-        let secret = Some(S3Secret::load(&ground.file("s3.secret")).map_err(problem("secret"))?);
-        settings.s3 = Some(S3Door { listener, secret, upload_idle: 10 * PATIENCE });
+        settings.idle_timeout = 10 * TIMEOUT;
+        let secret = Some(S3Secret::load(&fixture.file("s3.secret")).map_err(problem("secret"))?);
+        settings.s3 = Some(S3Endpoint { listener, secret, upload_idle: 10 * TIMEOUT });
         let arguments = vec!["-c".to_owned(), "echo thumbnail".to_owned()];
-        settings.decoder = Some(Decoder { program: "/bin/sh".into(), arguments, environment: Vec::new() });
-        let gateway = Gateway {
+        settings.decoder = Some(ThumbnailDecoder { program: "/bin/sh".into(), arguments, environment: Vec::new() });
+        let gateway = GatewayConfig {
             options,
-            spool: ground.file(""),
+            spool: fixture.file(""),
             names: Vec::new(),
             report: Arc::new(|| json!({ "leader": 1, "health": { "can_stop": [1] } })),
             node: None,
             metrics: Some(Arc::new(|| Ok("images 0\n".to_owned()))),
         };
         let gateway = gateway::serve_with(bind()?, gateway, settings).map_err(problem("HTTP"))?;
-        Ok(Site { ground, http: gateway.address(), s3, _gateway: gateway })
+        Ok(Site { fixture, http: gateway.address(), s3, _gateway: gateway })
     }
 
     fn fill_crowd(&self) -> Result<(), Problem> {
         let names: Vec<String> = (0..CROWD).map(|number| format!("{number}.png")).collect();
-        names.iter().try_for_each(|name| fs::write(self.ground.file(name), name)).map_err(problem("write"))?;
-        self.ground.run("admin", "register crowd")?;
+        names.iter().try_for_each(|name| fs::write(self.fixture.file(name), name)).map_err(problem("write"))?;
+        self.fixture.run("admin", "register crowd")?;
         // JSON needs six bytes for each of these characters.
         let label = "\u{1}".repeat(1000);
         let words = format!("send {} --to crowd --label a={label} --label b={label}", names.join(" "));
-        self.ground.run("admin", &words).map(drop)
+        self.fixture.run("admin", &words).map(drop)
     }
 }
 
@@ -187,17 +187,17 @@ impl Loss {
 
 impl Loser {
     fn prepare(site: &Site, loss: Loss) -> Result<Loser, Problem> {
-        let holder = Holder::prepare(site, &format!("{loss:?}").to_lowercase(), "lost.pem")?;
+        let owner = KeyOwner::prepare(site, &format!("{loss:?}").to_lowercase(), "lost.pem")?;
         let mut requests = Vec::new();
         for route in table::routes().into_iter().filter(|route| loss.takes(route.need)) {
             // This fills the gateway's caches.
             if route.line.starts_with("GET") {
-                holder.request(site, &route).send()?;
+                owner.request(site, &route).send()?;
             }
-            let request = holder.request(site, &route);
+            let request = owner.request(site, &route);
             requests.push((route, request));
         }
-        Ok(Loser { loss, holder, requests, unfinished: Vec::new(), streams: Vec::new() })
+        Ok(Loser { loss, owner, requests, unfinished: Vec::new(), streams: Vec::new() })
     }
 
     /// Sends each request that has a body up to its last byte, and opens streams without reading them.
@@ -207,7 +207,7 @@ impl Loser {
         }
         if self.loss.takes(Need::Reading) {
             for line in ["GET /v1/inboxes/crowd/events", "GET {inbox}/events", "POST {inbox}/claim"] {
-                let mut stream = self.holder.with_token(site, line).begin()?;
+                let mut stream = self.owner.with_token(site, line).begin()?;
                 let status = stream.finish()?.status;
                 ensure(status == 200, || format!("{line}: {status}"))?;
                 self.streams.push(stream);
@@ -217,12 +217,12 @@ impl Loser {
     }
 
     fn lose(&self, site: &Site) -> Result<(), Problem> {
-        let mut administrator = site.ground.administrator()?;
+        let mut administrator = site.fixture.administrator()?;
         let grants = administrator.grants().map_err(problem("list"))?;
         // A revoked certificate is listed under the name "revoked", which one holder has, too.
-        let is_own = |grant: &Grant| grant.name == self.holder.name && grant.until_ms == 0 && !grant.is_revoked();
+        let is_own = |grant: &Grant| grant.name == self.owner.name && grant.until_ms == 0 && !grant.is_revoked();
         let own = grants.into_iter().find(is_own);
-        let own = own.ok_or_else(|| Problem(format!("{} has no grant", self.holder.name)))?;
+        let own = own.ok_or_else(|| Problem(format!("{} has no grant", self.owner.name)))?;
         let narrowed = |name: &str, inboxes: &str| Grant {
             administer: false,
             send_as: vec![name.to_owned()],

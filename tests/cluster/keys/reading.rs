@@ -5,12 +5,12 @@ use std::fs;
 use client::{Client, SignInKey};
 use cluster::{Problem, http, problem};
 
-use crate::ground::{Ground, ensure, ensure_refused};
+use crate::ground::{Fixture, ensure, ensure_refused};
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    let options = ground.client("auditor", &["--read", "gallery,detect"])?;
-    fs::write(ground.file("a.png"), "picture").map_err(problem("write"))?;
+    let fixture = Fixture::make(&[])?;
+    let options = fixture.client("auditor", &["--read", "gallery,detect"])?;
+    fs::write(fixture.file("a.png"), "picture").map_err(problem("write"))?;
     for words in [
         "register gallery secret --retain-for 1d",
         "register detect --pool",
@@ -18,24 +18,24 @@ pub fn run(_: bool) -> Result<String, Problem> {
         "inbox gallery --out received --wait 0",
         "send a.png --to gallery,detect,secret",
     ] {
-        ground.run("admin", words)?;
+        fixture.run("admin", words)?;
     }
-    let contents = || ground.run("admin", "find --everywhere --json");
+    let contents = || fixture.run("admin", "find --everywhere --json");
     let before = contents()?;
-    commands(&ground)?;
+    commands(&fixture)?;
 
     let derived = SignInKey::random();
     Client::new(options.clone()).and_then(|mut client| client.sign_in(&derived)).map_err(problem("sign in"))?;
-    let gateway = ground.gateway(options)?;
+    let gateway = fixture.gateway(options)?;
     let list = |name: &str| {
-        let headers = [("Authorization", &*ground.bearer("auditor")?)];
+        let headers = [("Authorization", &*fixture.bearer("auditor")?)];
         let listed = http::ask(gateway.address(), &format!("GET /v1/inboxes/{name}"), &headers, b"")?;
         serde_json::from_slice::<serde_json::Value>(&listed.body).map_err(problem("the list"))
     };
     let (detect, gallery) = (list("detect")?, list("gallery")?);
     let pool = detect["inbox"].as_str().unwrap_or_default();
     let acknowledgement = gallery["images"][0]["ack"].as_str().unwrap_or_default();
-    for bearer in [ground.bearer("auditor")?, format!("Bearer {}", derived.reveal())] {
+    for bearer in [fixture.bearer("auditor")?, format!("Bearer {}", derived.reveal())] {
         for (line, status) in [
             ("GET /v1/inboxes/gallery/2", 200),
             ("GET /v1/inboxes/gallery/search", 200),
@@ -58,25 +58,25 @@ pub fn run(_: bool) -> Result<String, Problem> {
     }
     ensure(contents()? == before, || "the key has changed something".to_owned())?;
 
-    let exported = ground.run("admin", "definitions export")?;
+    let exported = fixture.run("admin", "definitions export")?;
     let rights = r#"read = ["gallery", "detect"]"#;
     ensure(exported.contains(rights), || exported.clone())?;
-    fs::write(ground.file("new.toml"), exported.replace(rights, &format!("{rights}\naudit = true")))
+    fs::write(fixture.file("new.toml"), exported.replace(rights, &format!("{rights}\naudit = true")))
         .map_err(problem("write"))?;
-    ground.run("admin", "definitions apply new.toml --yes")?;
-    crate::ground::eventually(|| ground.run("auditor", "audit"))?;
-    ensure_refused(ground.run("auditor", "drop gallery 2 --yes"), "may only read")?;
+    fixture.run("admin", "definitions apply new.toml --yes")?;
+    crate::ground::eventually(|| fixture.run("auditor", "audit"))?;
+    ensure_refused(fixture.run("auditor", "drop gallery 2 --yes"), "may only read")?;
     Ok("a key for reading reads, and changes nothing".to_owned())
 }
 
-fn commands(ground: &Ground) -> Result<(), Problem> {
+fn commands(fixture: &Fixture) -> Result<(), Problem> {
     for words in ["find gallery --out copies", "find --everywhere", "peek detect", "where gallery 2", "list"] {
-        let said = ground.run("auditor", words)?;
+        let said = fixture.run("auditor", words)?;
         ensure(!said.is_empty() && !said.contains("secret"), || format!("{words}: {said}"))?;
     }
-    let found = ground.run("auditor", "find --everywhere --json")?;
+    let found = fixture.run("auditor", "find --everywhere --json")?;
     ensure(found.lines().count() == 3, || format!("two inboxes have three images: {found}"))?;
-    let files = fs::read_dir(ground.file("copies")).map_err(problem("the copies"))?.flatten();
+    let files = fs::read_dir(fixture.file("copies")).map_err(problem("the copies"))?.flatten();
     let copies = files.filter(|file| fs::read(file.path()).is_ok_and(|bytes| bytes == b"picture")).count();
     ensure(copies == 2, || format!("{copies} copies were saved"))?;
     for words in [
@@ -90,8 +90,8 @@ fn commands(ground: &Ground) -> Result<(), Problem> {
         "erase gallery 1 --yes",
         "erase --everywhere --path *a.png --yes",
     ] {
-        ensure_refused(ground.run("auditor", words), "may only read").map_err(problem(words))?;
+        ensure_refused(fixture.run("auditor", words), "may only read").map_err(problem(words))?;
     }
-    ensure_refused(ground.run("auditor", "send a.png --to gallery"), "may not send")?;
-    ensure_refused(ground.run("auditor", "audit"), "--audit")
+    ensure_refused(fixture.run("auditor", "send a.png --to gallery"), "may not send")?;
+    ensure_refused(fixture.run("auditor", "audit"), "--audit")
 }

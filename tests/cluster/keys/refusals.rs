@@ -8,15 +8,15 @@ use cluster::{Problem, http, problem};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::PoolPlace;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
-use crate::ground::{Ground, ensure};
+use crate::ground::{Fixture, ensure};
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    ground.client("camera", &["--send-to", "full", "--send-to", "line", "--receive", "own*"])?;
-    ground.client("reader", &["--send-to", "*", "--receive", "*"])?;
-    ["a", "b"].into_iter().try_for_each(|name| fs::write(ground.file(name), name)).map_err(problem("write"))?;
+    let fixture = Fixture::make(&[])?;
+    fixture.client("camera", &["--send-to", "full", "--send-to", "line", "--receive", "own*"])?;
+    fixture.client("reader", &["--send-to", "*", "--receive", "*"])?;
+    ["a", "b"].into_iter().try_for_each(|name| fs::write(fixture.file(name), name)).map_err(problem("write"))?;
     for words in [
         "register own --retain-for 1d",
         "register full own-pool --pool --retain-for 1d --max-images 2 --attempts 1",
@@ -25,17 +25,17 @@ pub fn run(_: bool) -> Result<String, Problem> {
         "route add secret --to own",
         "send a b --to full,own",
     ] {
-        ground.run("admin", words)?;
+        fixture.run("admin", words)?;
     }
-    let mut texts = details_are_for_readers(&ground)?;
-    texts.extend(ids_of_other_inboxes_tell_nothing(&ground)?);
+    let mut texts = details_are_for_readers(&fixture)?;
+    texts.extend(ids_of_other_inboxes_tell_nothing(&fixture)?);
     ensure(texts.is_empty(), || texts.join("\n"))?;
     Ok("refusals told only what their keys may see".to_owned())
 }
 
 /// Returns the refusals that say too much or too little.
-fn details_are_for_readers(ground: &Ground) -> Result<Vec<String>, Problem> {
-    let gateway = ground.gateway(ground.options(&ground.file("admin.pem")))?;
+fn details_are_for_readers(fixture: &Fixture) -> Result<Vec<String>, Problem> {
+    let gateway = fixture.gateway(fixture.options(&fixture.file("admin.pem")))?;
     let mut wrong = Vec::new();
     for (request, reason, detail) in [
         ("send a --to full --label new=1", "too much waits", "max-images 2"),
@@ -47,7 +47,7 @@ fn details_are_for_readers(ground: &Ground) -> Result<Vec<String>, Problem> {
         ("register own --seal --seal-key own.key", "carries plain images", "secret"),
     ] {
         for holder in ["camera", "reader"] {
-            let text = refusal(ground, gateway.address(), holder, request)?;
+            let text = refusal(fixture, gateway.address(), holder, request)?;
             if !text.contains(reason) || text.contains(detail) != (holder == "reader") {
                 wrong.push(format!("{holder}, {request}: {text}"));
             }
@@ -57,33 +57,33 @@ fn details_are_for_readers(ground: &Ground) -> Result<Vec<String>, Problem> {
 }
 
 /// `request` is a command, a request of HTTP, or `forward`: the command `replay` would wait for room.
-fn refusal(ground: &Ground, gateway: SocketAddr, holder: &str, request: &str) -> Result<String, Problem> {
+fn refusal(fixture: &Fixture, gateway: SocketAddr, holder: &str, request: &str) -> Result<String, Problem> {
     if request == "forward" {
-        let options = ground.options(&ground.file(&format!("{holder}.pem")));
+        let options = fixture.options(&fixture.file(&format!("{holder}.pem")));
         let mut client = Client::new(options).map_err(problem("client"))?;
         let own = client.inbox("own").map_err(problem("look up"))?;
         return Ok(format!("{:?}", client.forward(&Forward::new(&own, holder, ["full"], "k"), &[InboxSeq(1)])));
     }
     if !request.starts_with("POST") {
-        return Ok(format!("{:?}", ground.run(holder, request)));
+        return Ok(format!("{:?}", fixture.run(holder, request)));
     }
     let line = format!("{request}&from={holder}");
-    let answer = http::ask(gateway, &line, &[("Authorization", &ground.bearer(holder)?)], b"c")?;
+    let answer = http::ask(gateway, &line, &[("Authorization", &fixture.bearer(holder)?)], b"c")?;
     Ok(String::from_utf8_lossy(&answer.body).into_owned())
 }
 
 /// A key is judged by the name in its request. The id in it may be that of any inbox, and must make no difference.
-fn ids_of_other_inboxes_tell_nothing(ground: &Ground) -> Result<Vec<String>, Problem> {
-    let mut administrator = ground.administrator()?;
+fn ids_of_other_inboxes_tell_nothing(fixture: &Fixture) -> Result<Vec<String>, Problem> {
+    let mut administrator = fixture.administrator()?;
     let full = administrator.inbox("full").map_err(problem("look up"))?;
     let misnamed = InboxStatus { name: "own".to_owned(), ..full.clone() };
-    let options = ground.options(&ground.file("camera.pem"));
+    let options = fixture.options(&fixture.file("camera.pem"));
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let mut pairs = Vec::new();
 
     // An image waits at the first of these places.
-    let witnesses = [1, 9].map(|place| Witness { place: InboxSeq(place), digest: 1 });
-    pairs.push(witnesses.map(|witness| format!("{:?}", client.acknowledge(&misnamed, witness))));
+    let proofs = [1, 9].map(|place| ImageProof { place: InboxSeq(place), digest: 1 });
+    pairs.push(proofs.map(|proof| format!("{:?}", client.acknowledge(&misnamed, proof))));
 
     // The first is the inbox's retention.
     pairs.push([86_400_000, 1].map(|for_ms| {
@@ -92,9 +92,9 @@ fn ids_of_other_inboxes_tell_nothing(ground: &Ground) -> Result<Vec<String>, Pro
     }));
 
     // A result needs no room in the pool that its input leaves, and a worker has the first image.
-    let gateway = ground.gateway(options.clone())?;
+    let gateway = fixture.gateway(options.clone())?;
     let lease = "PUT /v1/pools/full/leases/0000000000000001?place=1";
-    let leased = http::ask(gateway.address(), lease, &[("Authorization", &ground.bearer("reader")?)], b"")?;
+    let leased = http::ask(gateway.address(), lease, &[("Authorization", &fixture.bearer("reader")?)], b"")?;
     ensure(leased.status == 200, || leased.head.clone())?;
     let sender = Sender::connect(options, "camera").map_err(problem("connect"))?;
     pairs.push([1, 9].map(|place| {

@@ -8,34 +8,34 @@ use cluster::{Problem, http, problem};
 use proto::grants::Grant;
 use proto::members::ClusterChange;
 
-use crate::ground::{Ground, ensure, ensure_refused};
+use crate::ground::{Fixture, ensure, ensure_refused};
 
 const REFUSAL: &str = "--no-manage";
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    let options = ground.client("worker", &["--receive", "*", "--send-to", "*", "--no-manage"])?;
-    fs::write(ground.file("a.png"), "picture").map_err(problem("write"))?;
+    let fixture = Fixture::make(&[])?;
+    let options = fixture.client("worker", &["--receive", "*", "--send-to", "*", "--no-manage"])?;
+    fs::write(fixture.file("a.png"), "picture").map_err(problem("write"))?;
     for words in [
         "register gallery",
         "register detect --pool",
         "send a.png --to detect",
         "work detect --result-to gallery -- cat {}",
     ] {
-        ground.run("worker", words)?;
+        fixture.run("worker", words)?;
     }
-    let said = ground.run("worker", "inbox gallery --out got --wait 0")?;
+    let said = fixture.run("worker", "inbox gallery --out got --wait 0")?;
     ensure(said.contains("7 bytes"), || format!("no result: {said}"))?;
 
     // A program of a release writes the grant back, without knowing of the restriction.
-    let mut administrator = ground.administrator()?;
+    let mut administrator = fixture.administrator()?;
     let grant = Grant { until_ms: u64::MAX, ..administrator.grants().map_err(problem("list"))?.remove(0) };
     administrator.change_cluster(ClusterChange::Grant(grant.clone())).map_err(problem("grant"))?;
     ensure_refused(
         administrator.change_cluster(ClusterChange::Grant(Grant { administer: true, ..grant })),
         "restricted",
     )?;
-    let listed = ground.run("admin", "keys list --json")?;
+    let listed = fixture.run("admin", "keys list --json")?;
     ensure(listed.contains(r#""no_manage":true"#), || listed.clone())?;
 
     for words in [
@@ -44,7 +44,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
         "register gallery --seal --seal-key own",
         "unregister gallery --yes",
     ] {
-        ensure_refused(ground.run("worker", words), REFUSAL)?;
+        ensure_refused(fixture.run("worker", words), REFUSAL)?;
     }
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let inbox = client.inbox("gallery").map_err(problem("look up"))?;
@@ -55,8 +55,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
 
     let derived = SignInKey::random();
     client.sign_in(&derived).map_err(problem("sign in"))?;
-    let gateway = ground.gateway(options)?;
-    for bearer in [ground.bearer("worker")?, format!("Bearer {}", derived.reveal())] {
+    let gateway = fixture.gateway(options)?;
+    for bearer in [fixture.bearer("worker")?, format!("Bearer {}", derived.reveal())] {
         for (line, status) in [
             ("PUT /v1/inboxes/gallery", 200),
             ("PUT /v1/pools/detect", 200),
@@ -68,8 +68,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
             ensure(answer.status == status, || format!("{line}: {}", answer.head))?;
         }
     }
-    ground.client("gallery", &[])?;
-    ground.run("gallery", "register gallery --max-images 5")?;
-    ground.run("gallery", "unregister gallery --yes")?;
+    fixture.client("gallery", &[])?;
+    fixture.run("gallery", "register gallery --max-images 5")?;
+    fixture.run("gallery", "unregister gallery --yes")?;
     Ok("a restricted key works, and manages nothing".to_owned())
 }

@@ -9,35 +9,35 @@ use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::members::ClusterChange;
 
-use crate::ground::{Ground, PATIENCE, ensure, text};
+use crate::ground::{Fixture, TIMEOUT, ensure, text};
 
 /// Revokes a certificate and a token, and tries to undo that.
 pub fn run(_: bool) -> Result<String, Problem> {
-    let mut ground = Ground::make(&[])?;
-    let lost = ground.file("lost");
-    fs::copy(ground.file("admin.pem"), &lost).map_err(problem("copy"))?;
-    crate::ground::helio(&["keys", "renew", "--dir", text(&ground.file(""))])?;
-    ground.client("camera", &[])?;
-    let mut administrator = ground.administrator()?;
+    let mut fixture = Fixture::make(&[])?;
+    let lost = fixture.file("lost");
+    fs::copy(fixture.file("admin.pem"), &lost).map_err(problem("copy"))?;
+    crate::ground::helio(&["keys", "renew", "--dir", text(&fixture.file(""))])?;
+    fixture.client("camera", &[])?;
+    let mut administrator = fixture.administrator()?;
     administrator.register("camera").map_err(problem("register"))?;
     let mut grants = administrator.grants().map_err(problem("list"))?;
-    let door = ground.gateway(ground.options(&ground.file("node-1.pem")))?;
-    let bearer = ground.bearer("camera")?;
+    let gateway = fixture.gateway(fixture.options(&fixture.file("node-1.pem")))?;
+    let bearer = fixture.bearer("camera")?;
     let http = |line: &str| {
         // An upload from `camera` to `camera`.
         let metadata = ("Upload-Metadata", "from Y2FtZXJh,to Y2FtZXJh");
         let headers =
             [("Authorization", bearer.as_str()), ("Tus-Resumable", "1.0.0"), ("Upload-Length", "9"), metadata];
-        cluster::http::ask(door.address(), line, &headers, b"")
+        cluster::http::ask(gateway.address(), line, &headers, b"")
     };
     let created = http("POST /v1/uploads")?;
     let upload = created.head.lines().find_map(|line| line.strip_prefix("location: "));
     let upload = upload.ok_or_else(|| Problem(format!("no upload: {created:?}")))?;
 
-    ground.helio(&["keys", "revoke", "camera", "--file", text(&lost)])?;
-    let revoked = [lost, ground.file("camera.pem")];
-    wait_refused(&mut ground, &revoked)?;
-    ground.helio(&["keys", "revoke", "revoked"])?;
+    fixture.helio(&["keys", "revoke", "camera", "--file", text(&lost)])?;
+    let revoked = [lost, fixture.file("camera.pem")];
+    wait_refused(&mut fixture, &revoked)?;
+    fixture.helio(&["keys", "revoke", "revoked"])?;
     grants.extend(administrator.grants().map_err(problem("list"))?);
     ensure(grants.len() == 3, || {
         format!("expected the token before, and two forms of a certificate after: {grants:?}")
@@ -48,22 +48,22 @@ pub fn run(_: bool) -> Result<String, Problem> {
         let is_refused = matches!(again, Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }));
         ensure(is_refused, || format!("rights for {grant:?}: {again:?}"))?;
     }
-    wait_refused(&mut ground, &revoked)?;
+    wait_refused(&mut fixture, &revoked)?;
     for line in [format!("HEAD {upload}").as_str(), "GET /v1/inboxes", "GET /v1/inboxes"] {
         let status = http(line)?.status;
         ensure(status == 403, || format!("{line} with a revoked token: {status}"))?;
     }
-    after_a_crash(&mut ground)?;
+    after_a_crash(&mut fixture)?;
     Ok("revoked keys stayed revoked".to_owned())
 }
 
-fn wait_refused(ground: &mut Ground, keys: &[PathBuf]) -> Result<(), Problem> {
-    for number in ground.cluster.numbers() {
+fn wait_refused(fixture: &mut Fixture, keys: &[PathBuf]) -> Result<(), Problem> {
+    for number in fixture.cluster.numbers() {
         // The node answers this from a state with all that is committed.
-        let client = client::Client::new(ground.cluster.options_of(number, PATIENCE));
+        let client = client::Client::new(fixture.cluster.options_of(number, TIMEOUT));
         client.and_then(|mut client| client.seals(&["camera".to_owned()])).map_err(problem("catch up"))?;
         for key in keys {
-            let found = ground.refusal(number, key)?;
+            let found = fixture.refusal(number, key)?;
             ensure(found == Some(Refusal::NotPermitted), || format!("node {number}, {}: {found:?}", key.display()))?;
         }
     }
@@ -71,21 +71,21 @@ fn wait_refused(ground: &mut Ground, keys: &[PathBuf]) -> Result<(), Problem> {
 }
 
 /// The revocation is the last record, so the log on disk does not show that it is committed.
-fn after_a_crash(ground: &mut Ground) -> Result<(), Problem> {
-    let lost = ground.file("node-9.pem");
-    crate::ground::helio(&["keys", "node", "9", "--dir", text(&ground.file(""))])?;
-    ground.client("last", &[])?;
-    ground.helio(&["keys", "revoke", "--file", text(&lost), "--file", text(&ground.file("last.pem"))])?;
-    let keys = [lost, ground.file("last.pem")];
+fn after_a_crash(fixture: &mut Fixture) -> Result<(), Problem> {
+    let lost = fixture.file("node-9.pem");
+    crate::ground::helio(&["keys", "node", "9", "--dir", text(&fixture.file(""))])?;
+    fixture.client("last", &[])?;
+    fixture.helio(&["keys", "revoke", "--file", text(&lost), "--file", text(&fixture.file("last.pem"))])?;
+    let keys = [lost, fixture.file("last.pem")];
     // The leader has applied it.
-    let leader = ground.cluster.wait_leader(PATIENCE)?.0;
-    ground.cluster.kill_together(&[1, 2, 3])?;
-    ground.cluster.start_node(leader)?;
-    ground.cluster.wait_for("the node answers", PATIENCE, |cluster| cluster.status(leader))?;
+    let leader = fixture.cluster.wait_leader(TIMEOUT)?.0;
+    fixture.cluster.kill_together(&[1, 2, 3])?;
+    fixture.cluster.start_node(leader)?;
+    fixture.cluster.wait_for("the node answers", TIMEOUT, |cluster| cluster.status(leader))?;
     for key in &keys {
-        ensure(ground.refusal(leader, key)?.is_some(), || format!("{} is admitted after a crash", key.display()))?;
+        ensure(fixture.refusal(leader, key)?.is_some(), || format!("{} is admitted after a crash", key.display()))?;
     }
-    ground.cluster.start_all()?;
-    ground.cluster.wait_ready(PATIENCE)?;
-    wait_refused(ground, &keys)
+    fixture.cluster.start_all()?;
+    fixture.cluster.wait_ready(TIMEOUT)?;
+    wait_refused(fixture, &keys)
 }

@@ -10,7 +10,7 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::pools::PoolPlace;
 
-use crate::ground::{Ground, ensure};
+use crate::ground::{Fixture, ensure};
 
 /// Each has one image, from `scanner`.
 const INBOXES: [&str; 4] = ["cam", "camera-1", "camera-2", "secret"];
@@ -30,22 +30,22 @@ type Answers = [&'static str; KEYS.len()];
 
 /// Asks everything with each key.
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    let keys = KEYS.iter().map(|(name, rights)| ground.client(name, rights)).collect::<Result<Vec<_>, _>>()?;
-    let mut administrator = ground.administrator()?;
-    let sender = Sender::connect(ground.options(&ground.file("admin.pem")), "scanner").map_err(problem("connect"))?;
+    let fixture = Fixture::make(&[])?;
+    let keys = KEYS.iter().map(|(name, rights)| fixture.client(name, rights)).collect::<Result<Vec<_>, _>>()?;
+    let mut administrator = fixture.administrator()?;
+    let sender = Sender::connect(fixture.options(&fixture.file("admin.pem")), "scanner").map_err(problem("connect"))?;
     let mut records = Vec::new();
     for name in INBOXES {
         administrator.register(name).map_err(problem("register"))?;
         let sent = sender.start(Image::from_bytes(vec![7; 3000], "a.png").to([name]));
         records.push(sent.and_then(PendingImage::wait).map_err(problem("send"))?.index);
     }
-    for number in ground.cluster.numbers() {
+    for number in fixture.cluster.numbers() {
         // Lists may lag; this question does not.
-        let client = Client::new(ground.cluster.options_of(number, crate::ground::PATIENCE));
+        let client = Client::new(fixture.cluster.options_of(number, crate::ground::TIMEOUT));
         client.and_then(|mut client| client.waiting("secret", InboxSeq(0), true)).map_err(problem("catch up"))?;
     }
-    let count = native(&keys, records[1])? + http(&ground)?;
+    let count = native(&keys, records[1])? + http(&fixture)?;
     Ok(format!("{count} answers showed what their keys may see"))
 }
 
@@ -134,8 +134,8 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
     Ok(cases.len() * keys.len())
 }
 
-fn http(ground: &Ground) -> Result<usize, Problem> {
-    let door = ground.gateway(ground.options(&ground.file("admin.pem")))?;
+fn http(fixture: &Fixture) -> Result<usize, Problem> {
+    let gateway = fixture.gateway(fixture.options(&fixture.file("admin.pem")))?;
     let of_reader = [NO, "camera-1", NO, NO, "camera-1", "camera-1"];
     let cases: [(&str, Answers); 16] = [
         ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret", "camera-1 camera-2"]),
@@ -161,7 +161,7 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
     ];
     for (line, expected) in cases {
         for ((name, _), expected) in KEYS.into_iter().zip(expected) {
-            let bearer = ground.bearer(name)?;
+            let bearer = fixture.bearer(name)?;
             // An upload from `scanner` to `secret`.
             let upload = [
                 ("Tus-Resumable", "1.0.0"),
@@ -171,7 +171,7 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
             let upload = if line.ends_with("uploads") { &upload[..] } else { &[] };
             let headers = [&[("Authorization", bearer.as_str())], upload].concat();
             let body = if line.ends_with("ack") || line.contains("/images") { &br#"{"upto": 0}"#[..] } else { &[] };
-            let answer = cluster::http::ask(door.address(), line, &headers, body)?;
+            let answer = cluster::http::ask(gateway.address(), line, &headers, body)?;
             let said = String::from_utf8_lossy(&answer.body);
             let is_shown = |inbox: &&str| said.contains(&format!("{inbox}\""));
             let found = match answer.status {

@@ -11,7 +11,7 @@ use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Ledger, Problem, problem};
 use proto::grants::Grant;
 
-use crate::ground::{Ground, PATIENCE, ensure, text};
+use crate::ground::{Fixture, TIMEOUT, ensure, text};
 
 /// Nodes use a new file within a second.
 const UNTIL_USED: Duration = Duration::from_millis(1500);
@@ -21,10 +21,10 @@ const IN_FLIGHT: usize = 16;
 /// Replaces keys a few times, or twenty times.
 pub fn run(is_full: bool) -> Result<String, Problem> {
     let rounds = if is_full { 20 } else { 4 };
-    let ground = Ground::make(&[])?;
-    let camera = ground.client("camera", &["--send-to", "gallery"])?;
-    ground.client("gallery", &[])?;
-    ground.administrator()?.register("gallery").map_err(problem("register"))?;
+    let fixture = Fixture::make(&[])?;
+    let camera = fixture.client("camera", &["--send-to", "gallery"])?;
+    fixture.client("gallery", &[])?;
+    fixture.administrator()?.register("gallery").map_err(problem("register"))?;
     let (ledger, is_over) = (Mutex::new(Ledger::new()), AtomicBool::new(false));
     let sent = thread::scope(|scope| {
         let sending = scope.spawn(|| {
@@ -45,21 +45,21 @@ pub fn run(is_full: bool) -> Result<String, Problem> {
             }
             Ok::<usize, Problem>(number)
         });
-        let replaced = replace(&ground, rounds);
+        let replaced = replace(&fixture, rounds);
         is_over.store(true, Ordering::Relaxed);
         let sent = sending.join().map_err(|_| Problem("the sender panicked".into()))?;
         replaced.and(sent)
     })?;
     let ledger = ledger.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let gallery = ground.options(&ground.file("gallery.pem"));
-    let received = receive_some(gallery, "gallery", ledger.due("gallery"), PATIENCE)?;
+    let gallery = fixture.options(&fixture.file("gallery.pem"));
+    let received = receive_some(gallery, "gallery", ledger.due("gallery"), TIMEOUT)?;
     ledger.check("gallery", &received)?;
     Ok(format!("{sent} images while keys were replaced {rounds} times: lost 0, duplicates 0, out of order 0"))
 }
 
-type Flying = (usize, client::PendingImage);
+type InFlight = (usize, client::PendingImage);
 
-fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<Flying, Problem> {
+fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<InFlight, Problem> {
     let (name, bytes) = (format!("{number}.png"), bytes_of(number as u64, 100 + number * 7919 % 60_000));
     let receivers = ["gallery".to_owned()];
     let place = ledger.lock().unwrap_or_else(PoisonError::into_inner).begin(&name, &receivers, bytes.clone());
@@ -70,8 +70,8 @@ fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<Flyi
 }
 
 /// In turn: all certificates, the token of the sender, and the steps towards a new authority.
-fn replace(ground: &Ground, rounds: usize) -> Result<(), Problem> {
-    let folder = ground.file("");
+fn replace(fixture: &Fixture, rounds: usize) -> Result<(), Problem> {
+    let folder = fixture.file("");
     let folder = text(&folder).trim_end_matches('/');
     let steps: [&[&str]; 5] =
         [&[], &["token"], &["--authority", "add"], &["--authority", "use"], &["--authority", "drop"]];
@@ -79,18 +79,18 @@ fn replace(ground: &Ground, rounds: usize) -> Result<(), Problem> {
         let step = steps[round % steps.len()];
         if step == ["token"] {
             let of_camera = |grants: Vec<Grant>| grants.into_iter().filter(|grant| grant.name == "camera");
-            let former: Vec<Grant> = of_camera(ground.administrator()?.grants().map_err(problem("list"))?).collect();
-            ground.client("camera", &["--send-to", "gallery"])?;
+            let former: Vec<Grant> = of_camera(fixture.administrator()?.grants().map_err(problem("list"))?).collect();
+            fixture.client("camera", &["--send-to", "gallery"])?;
             thread::sleep(UNTIL_USED);
             for grant in former {
-                ground.helio(&["keys", "revoke", &grant.key.to_string()])?;
+                fixture.helio(&["keys", "revoke", &grant.key.to_string()])?;
             }
         } else {
-            ground.helio(&[&["keys", "renew", "--dir", folder], step].concat())?;
+            fixture.helio(&[&["keys", "renew", "--dir", folder], step].concat())?;
         }
         thread::sleep(UNTIL_USED);
-        for number in ground.cluster.numbers() {
-            let status = ground.cluster.status(number);
+        for number in fixture.cluster.numbers() {
+            let status = fixture.cluster.status(number);
             ensure(status.is_ok(), || format!("round {round}, {step:?}: node {number}: {status:?}"))?;
         }
     }

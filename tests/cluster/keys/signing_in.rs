@@ -10,28 +10,28 @@ use proto::terms::DERIVED_MAX;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::ground::{Ground, PATIENCE, await_success, ensure, ensure_refused, eventually};
+use crate::ground::{Fixture, TIMEOUT, await_success, ensure, ensure_refused, eventually};
 
 const REDEEM: &str = "POST /v1/sign-in/link";
 const RIGHTS: &str = "GET /v1/rights";
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
-    ground.client("anna", &["--receive", "review"])?;
-    let first = ground.gateway(ground.cluster.options_of(1, PATIENCE))?;
-    let second = ground.gateway(ground.cluster.options_of(2, PATIENCE))?;
+    let fixture = Fixture::make(&[])?;
+    fixture.client("anna", &["--receive", "review"])?;
+    let first = fixture.gateway(fixture.cluster.options_of(1, TIMEOUT))?;
+    let second = fixture.gateway(fixture.cluster.options_of(2, TIMEOUT))?;
     for holder in ["admin", "anna"] {
-        link_works_once(&ground, holder, [first.address(), second.address()])?;
+        link_works_once(&fixture, holder, [first.address(), second.address()])?;
     }
-    token_ends_with_the_command(&ground, first.address())?;
-    key_has_few_sign_ins_and_ends_only_its_own(&ground)?;
-    sign_ins_end_with_their_key(&ground, first.address())?;
+    token_ends_with_the_command(&fixture, first.address())?;
+    key_has_few_sign_ins_and_ends_only_its_own(&fixture)?;
+    sign_ins_end_with_their_key(&fixture, first.address())?;
     Ok("links work once, and tokens end".to_owned())
 }
 
-fn link_works_once(ground: &Ground, holder: &str, gateways: [SocketAddr; 2]) -> Result<(), Problem> {
+fn link_works_once(fixture: &Fixture, holder: &str, gateways: [SocketAddr; 2]) -> Result<(), Problem> {
     let gateway = gateways[0];
-    let code = &link(ground, holder)?;
+    let code = &link(fixture, holder)?;
     for line in [RIGHTS, "GET /v1/inboxes", "PUT /v1/inboxes/review"] {
         expect(gateway, line, code, 403)?;
     }
@@ -50,12 +50,12 @@ fn link_works_once(ground: &Ground, holder: &str, gateways: [SocketAddr; 2]) -> 
     await_end(gateway, &token)
 }
 
-fn token_ends_with_the_command(ground: &Ground, gateway: SocketAddr) -> Result<(), Problem> {
+fn token_ends_with_the_command(fixture: &Fixture, gateway: SocketAddr) -> Result<(), Problem> {
     let signals = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::ALARM];
     for (signal, holder) in signals.into_iter().zip(["admin", "anna"].into_iter().cycle()) {
         let log = format!("console-{}", signal.as_raw());
-        let mut console = ground.start(holder, "console", &log)?;
-        let token = redeem(gateway, &code_in(&ground.await_text(&log, "Ctrl-C")?))?;
+        let mut console = fixture.start(holder, "console", &log)?;
+        let token = redeem(gateway, &code_in(&fixture.await_text(&log, "Ctrl-C")?))?;
         let pid = Pid::from_raw(console.id() as i32).expect("a child has one");
         // A second signal must not cut the revocation short.
         kill_process(pid, signal).map_err(problem("signal"))?;
@@ -66,9 +66,9 @@ fn token_ends_with_the_command(ground: &Ground, gateway: SocketAddr) -> Result<(
     Ok(())
 }
 
-fn key_has_few_sign_ins_and_ends_only_its_own(ground: &Ground) -> Result<(), Problem> {
-    let mut administrator = ground.administrator()?;
-    let mut client = Client::new(ground.client("busy", &[])?).map_err(problem("client"))?;
+fn key_has_few_sign_ins_and_ends_only_its_own(fixture: &Fixture) -> Result<(), Problem> {
+    let mut administrator = fixture.administrator()?;
+    let mut client = Client::new(fixture.client("busy", &[])?).map_err(problem("client"))?;
     let foreign = SignInKey::random();
     administrator.sign_in(&foreign).map_err(problem("sign in"))?;
     ensure_refused(client.sign_in(&foreign), "taken")?;
@@ -80,21 +80,21 @@ fn key_has_few_sign_ins_and_ends_only_its_own(ground: &Ground) -> Result<(), Pro
     ensure(count == DERIVED_MAX + 1, || format!("{count} sign-ins"))
 }
 
-fn sign_ins_end_with_their_key(ground: &Ground, gateway: SocketAddr) -> Result<(), Problem> {
-    ground.client("deputy", &["--admin"])?;
-    let of_page = ConsoleToken::make(&mut ground.administrator()?).map_err(problem("sign in"))?;
+fn sign_ins_end_with_their_key(fixture: &Fixture, gateway: SocketAddr) -> Result<(), Problem> {
+    fixture.client("deputy", &["--admin"])?;
+    let of_page = ConsoleToken::make(&mut fixture.administrator()?).map_err(problem("sign in"))?;
     for holder in ["anna", "admin"] {
-        let unused = link(ground, holder)?;
-        let token = redeem(gateway, &link(ground, holder)?)?;
-        ground.run("deputy", &format!("keys revoke --file {holder}.pem"))?;
+        let unused = link(fixture, holder)?;
+        let token = redeem(gateway, &link(fixture, holder)?)?;
+        fixture.run("deputy", &format!("keys revoke --file {holder}.pem"))?;
         await_end(gateway, &token)?;
         expect(gateway, REDEEM, &unused, 403)?;
     }
     await_end(gateway, &of_page.token)
 }
 
-fn link(ground: &Ground, holder: &str) -> Result<String, Problem> {
-    Ok(code_in(&ground.run(holder, "console --url https://pictures.example")?))
+fn link(fixture: &Fixture, holder: &str) -> Result<String, Problem> {
+    Ok(code_in(&fixture.run(holder, "console --url https://pictures.example")?))
 }
 
 fn code_in(text: &str) -> String {

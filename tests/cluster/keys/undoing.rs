@@ -5,28 +5,28 @@ use std::net::SocketAddr;
 use cluster::{Problem, http, problem};
 use serde_json::Value;
 
-use crate::ground::{Ground, PATIENCE, ensure};
+use crate::ground::{Fixture, TIMEOUT, ensure};
 
 const PAGES: [&str; 2] = [include_str!("../../../docs/cluster.md"), include_str!("../../../docs/console.md")];
 
 struct Site {
-    ground: Ground,
+    fixture: Fixture,
     gateway: SocketAddr,
 }
 
 pub fn run(_: bool) -> Result<String, Problem> {
-    let ground = Ground::make(&[])?;
+    let fixture = Fixture::make(&[])?;
     let commands = PAGES.iter().flat_map(|page| page.lines()).filter_map(|line| line.strip_prefix("helio "));
     let sets_up = |words: &&str| ["register", "keys client", "route"].iter().any(|head| words.starts_with(head));
     for words in commands.filter(sets_up) {
-        ground.run("admin", words)?;
+        fixture.run("admin", words)?;
     }
-    ground.run("admin", "register review --pool --retain-for 1d")?;
-    ground.run("admin", "keys client carl --receive review --send-to approved")?;
-    std::fs::write(ground.file("cat.png"), "cat").map_err(problem("write"))?;
-    ground.run("admin", "send cat.png --to review")?;
-    let gateway = ground.gateway(ground.cluster.options_of(1, PATIENCE))?;
-    let site = Site { ground, gateway: gateway.address() };
+    fixture.run("admin", "register review --pool --retain-for 1d")?;
+    fixture.run("admin", "keys client carl --receive review --send-to approved")?;
+    std::fs::write(fixture.file("cat.png"), "cat").map_err(problem("write"))?;
+    fixture.run("admin", "send cat.png --to review")?;
+    let gateway = fixture.gateway(fixture.cluster.options_of(1, TIMEOUT))?;
+    let site = Site { fixture, gateway: gateway.address() };
 
     let (first, _) = site.decide(1, "done?")?;
     site.expect("ben", &first, 403, "only read")?;
@@ -40,13 +40,13 @@ pub fn run(_: bool) -> Result<String, Problem> {
     site.expect("anna", &second, 400, &result)?;
     site.expect("anna", &format!("{second}&result=s1.1"), 400, &result)?;
     site.expect("anna", &format!("{second}&result={result}"), 200, r#""images":1"#)?;
-    site.ground.run("admin", "keys client dora --admin")?;
+    site.fixture.run("admin", "keys client dora --admin")?;
     site.expect("dora", "GET /v1/inboxes/approved", 200, r#""waiting":0"#)?;
     site.expect("dora", "GET /v1/inboxes/approved", 200, r#""dropped":0"#)?;
     site.expect("dora", "GET /v1/audit?action=undo&by=anna", 200, "sent on by anna")?;
 
     let (third, result) = site.decide(3, "forward?from=anna&to=approved")?;
-    site.ground.run("admin", "inbox approved --out approved")?;
+    site.fixture.run("admin", "inbox approved --out approved")?;
     site.expect("anna", &format!("{third}&result={result}"), 409, "received")?;
     site.expect("anna", "GET /v1/inboxes/review", 200, r#""waiting":0"#)?;
     Ok("only its reviewer undoes a decision, once".to_owned())
@@ -65,7 +65,7 @@ impl Site {
     }
 
     fn expect(&self, holder: &str, line: &str, status: u16, part: &str) -> Result<Value, Problem> {
-        let answer = http::ask(self.gateway, line, &[("Authorization", &self.ground.bearer(holder)?)], b"")?;
+        let answer = http::ask(self.gateway, line, &[("Authorization", &self.fixture.bearer(holder)?)], b"")?;
         let body: Value = serde_json::from_slice(&answer.body).map_err(problem(line))?;
         let is_expected = answer.status == status && body.to_string().contains(part);
         ensure(is_expected, || format!("{holder}, {line}: {} {body}", answer.status)).map(|()| body)

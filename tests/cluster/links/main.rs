@@ -18,16 +18,16 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use client::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
-use cluster::ledger::{Findings, bytes_of, receive_some};
+use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::runner::{Completion, Runner, trial};
-use cluster::{Cluster, Ledger, Problem, Received, Setup, ensure, problem};
+use cluster::{ArrivedImage, Cluster, Ledger, Problem, Setup, ensure, problem};
 use proto::links::{LinkAction, link_of};
 
 /// The executable under test.
 const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Without news for this long, something hangs.
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 /// The receiver in each cluster.
 const RECEIVER: &str = "gallery";
 /// Images that each cluster has under way.
@@ -83,7 +83,7 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
         let address = &clusters[to].address(1).client;
         let key = clusters[to].client_key(&name_of(from), &["--link"])?;
         let access = key.map(std::fs::read_to_string).transpose().map_err(problem("read a key"))?.unwrap_or_default();
-        let link = find_link(&name_of(to), address, &access, PATIENCE).map_err(problem("find the other cluster"))?;
+        let link = find_link(&name_of(to), address, &access, TIMEOUT).map_err(problem("find the other cluster"))?;
         client.change_link(LinkAction::Add, link).map_err(problem("add a link"))?;
         client.register(&format!("{RECEIVER}@{}", name_of(to))).map_err(problem("register a remote receiver"))?;
     }
@@ -93,13 +93,13 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
     let senders: Vec<_> = (0..count)
         .map(|from| {
             let targets = topology.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
-            let sender = Sender::connect(clusters[from].options(Routing::Home, PATIENCE), &format!("camera{from}"));
+            let sender = Sender::connect(clusters[from].options(Routing::Home, TIMEOUT), &format!("camera{from}"));
             let (ledger, is_over) = (ledgers[from].clone(), is_over.clone());
             let sender = sender.map_err(problem("connect a sender"))?;
             Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
         })
         .collect::<Result<_, Problem>>()?;
-    let kills = torment(&mut clusters, topology)?;
+    let kills = kill_nodes(&mut clusters, topology)?;
     is_over.store(true, Ordering::Relaxed);
     let mut images = 0;
     for sender in senders {
@@ -108,13 +108,12 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
     let received = thread::scope(|scope| {
         let receive = |(at, cluster)| {
             let due = ledgers.iter().map(|ledger| lock(ledger).due(&name_of(at))).sum();
-            scope
-                .spawn(move || receive_some(Cluster::options(cluster, Routing::Any, PATIENCE), RECEIVER, due, PATIENCE))
+            scope.spawn(move || receive_some(Cluster::options(cluster, Routing::Any, TIMEOUT), RECEIVER, due, TIMEOUT))
         };
         let receivers: Vec<_> = clusters.iter().enumerate().map(receive).collect();
         receivers.into_iter().map(|receiver| receiver.join().expect("receiving does not panic")).collect::<Vec<_>>()
     });
-    let mut found = Findings::default();
+    let mut found = LedgerFindings::default();
     for (at, received) in received.into_iter().enumerate() {
         found.add(judge(&ledgers, &name_of(at), received?));
     }
@@ -125,7 +124,7 @@ fn run(topology: &Topology) -> Result<Completion, Problem> {
 }
 
 fn client_of(cluster: &Cluster) -> Result<Client, Problem> {
-    Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(problem("client"))
+    Client::new(cluster.options(Routing::Any, TIMEOUT)).map_err(problem("client"))
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
@@ -144,7 +143,7 @@ fn send(
     let (mut keys, mut receivers): (Vec<String>, Vec<String>) = targets.iter().map(named).unzip();
     keys.push(name_of(from));
     receivers.push(RECEIVER.to_owned());
-    let mut flying: Vec<(usize, PendingImage)> = Vec::new();
+    let mut in_flight: Vec<(usize, PendingImage)> = Vec::new();
     let settle = |(number, pending): (usize, PendingImage)| {
         pending.wait().map_err(problem("an image was not accepted"))?;
         lock(ledger).accepted(number);
@@ -158,18 +157,18 @@ fn send(
         let pending = sender
             .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
             .map_err(problem("submit"))?;
-        flying.push((number, pending));
+        in_flight.push((number, pending));
         count += 1;
-        if flying.len() >= IN_FLIGHT {
-            settle(flying.remove(0))?;
+        if in_flight.len() >= IN_FLIGHT {
+            settle(in_flight.remove(0))?;
         }
     }
-    flying.into_iter().try_for_each(settle)?;
+    in_flight.into_iter().try_for_each(settle)?;
     Ok(count)
 }
 
 /// Kills nodes and starts them again. At the end all run.
-fn torment(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Problem> {
+fn kill_nodes(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Problem> {
     let mut random = Random::new(std::process::id().into(), topology.name);
     let (start, mut kills, mut outages) = (Instant::now(), 0, 0);
     while start.elapsed() < topology.time {
@@ -184,7 +183,7 @@ fn torment(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Probl
             cluster.start_all()?;
         } else {
             let victim = match random.between(0, 2) {
-                0 => cluster.wait_leader(PATIENCE)?.0,
+                0 => cluster.wait_leader(TIMEOUT)?.0,
                 1 => relaying(cluster).unwrap_or(1),
                 _ => random.between(1, 3),
             };
@@ -193,7 +192,7 @@ fn torment(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Probl
             cluster.start_node(victim)?;
             kills += 1;
         }
-        cluster.wait_ready(PATIENCE)?;
+        cluster.wait_ready(TIMEOUT)?;
     }
     Ok(kills)
 }
@@ -206,10 +205,10 @@ fn relaying(cluster: &Cluster) -> Option<u64> {
 }
 
 /// Checks what the receiver of one cluster got, for each sender apart.
-fn judge(ledgers: &[Arc<Mutex<Ledger>>], key: &str, received: Vec<Received>) -> Findings {
-    let mut found = Findings::default();
+fn judge(ledgers: &[Arc<Mutex<Ledger>>], key: &str, received: Vec<ArrivedImage>) -> LedgerFindings {
+    let mut found = LedgerFindings::default();
     let gaps = received.windows(2).filter(|pair| pair[1].seq.0 != pair[0].seq.0 + 1).count();
-    let mut by_sender: BTreeMap<String, Vec<Received>> = BTreeMap::new();
+    let mut by_sender: BTreeMap<String, Vec<ArrivedImage>> = BTreeMap::new();
     for image in received {
         let from = image.name.split('-').next().unwrap_or_default().to_owned();
         by_sender.entry(from).or_default().push(image);
@@ -218,7 +217,7 @@ fn judge(ledgers: &[Arc<Mutex<Ledger>>], key: &str, received: Vec<Received>) -> 
         let mut images = by_sender.remove(&from.to_string()).unwrap_or_default();
         // The places between those of one sender belong to others.
         images.iter_mut().zip(0..).for_each(|(image, place)| image.seq.0 = place);
-        found.add(lock(ledger).judge(key, &images));
+        found.add(lock(ledger).findings(key, &images));
     }
     found.gaps += gaps;
     found

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::{Problem, keyring, problem};
 
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a server answered.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub fn authorization(address: SocketAddr) -> String {
 /// administrator's token unless `headers` has another one.
 pub fn ask(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer, Problem> {
     let mut stream = TcpStream::connect(address).map_err(problem("connect"))?;
-    stream.set_read_timeout(Some(PATIENCE)).map_err(problem("connect"))?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(problem("connect"))?;
     let mut head = format!("{line} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
     if !headers.iter().any(|(name, _)| *name == "Host") {
         head.push_str(&format!("Host: {address}\r\n"));

@@ -34,7 +34,7 @@ pub mod wait;
 #[cfg(feature = "harness")]
 pub use commands::json_lines;
 pub use commands::{Ran, command, command_at, node_arguments, run};
-pub use local::{Ledger, Problem, Process, Received, address, ensure, ledger, problem, process, receive};
+pub use local::{ArrivedImage, Ledger, NodeProcess, Problem, address, ensure, ledger, problem, process, receive};
 pub use nodes::{Cluster, Setup};
 pub use release::Release;
 pub use shape::Shape;

@@ -19,7 +19,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 
-use crate::nodes::Place;
+use crate::nodes::NodeLocation;
 use crate::{Problem, ensure, problem};
 
 /// Cuts have rules of this preference and above; those of the system are at 0 and 32766.
@@ -35,7 +35,7 @@ pub const NODES_MAX: u64 = 50;
 #[derive(Debug)]
 pub struct Network {
     // By node number minus one.
-    holders: Vec<Child>,
+    keepers: Vec<Child>,
     // From, to.
     cuts: BTreeSet<(u64, u64)>,
     // How many rules drop forgotten connections.
@@ -47,19 +47,19 @@ impl Network {
     pub fn make(nodes: u64) -> Result<Network, Problem> {
         assert!(nodes <= NODES_MAX, "{nodes} nodes");
         fs::write("/proc/sys/net/ipv4/ip_forward", "1").map_err(problem("cannot make this network forward packets"))?;
-        let mut network = Network { holders: Vec::new(), cuts: BTreeSet::new(), forgotten: 0 };
+        let mut network = Network { keepers: Vec::new(), cuts: BTreeSet::new(), forgotten: 0 };
         for number in 1..=nodes {
-            network.holders.push(hold_namespace()?);
+            network.keepers.push(hold_namespace()?);
             network.join(number)?;
         }
         Ok(network)
     }
 
     fn join(&self, number: u64) -> Result<(), Problem> {
-        let holder = self.holder(number).to_string();
+        let keeper = self.keeper(number).to_string();
         let (outer, inner) = (format!("helio{number}"), format!("node{number}"));
         let (ip, router) = (ip(number), Ipv4Addr::new(10, 86, number as u8, 1));
-        run("ip", &["link", "add", &outer, "type", "veth", "peer", "name", &inner, "netns", &holder])?;
+        run("ip", &["link", "add", &outer, "type", "veth", "peer", "name", &inner, "netns", &keeper])?;
         run("ip", &["addr", "add", &format!("{router}/24"), "dev", &outer])?;
         run("ip", &["link", "set", &outer, "up"])?;
         let inside = |arguments: &[&str]| self.run_inside(number, arguments);
@@ -75,23 +75,23 @@ impl Network {
         run(&prefix[0], &all)
     }
 
-    fn holder(&self, number: u64) -> u32 {
-        self.holders[number as usize - 1].id()
+    fn keeper(&self, number: u64) -> u32 {
+        self.keepers[number as usize - 1].id()
     }
 
     fn prefix(&self, number: u64) -> Vec<String> {
-        vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.holder(number))]
+        vec!["nsenter".to_owned(), format!("--net=/proc/{}/ns/net", self.keeper(number))]
     }
 
     /// Where each node runs.
-    pub fn places(&self) -> Vec<Place> {
-        let place = |number| Place { prefix: self.prefix(number), ip: Some(IpAddr::V4(ip(number))), data: None };
-        (1..=self.holders.len() as u64).map(place).collect()
+    pub fn places(&self) -> Vec<NodeLocation> {
+        let place = |number| NodeLocation { prefix: self.prefix(number), ip: Some(IpAddr::V4(ip(number))), data: None };
+        (1..=self.keepers.len() as u64).map(place).collect()
     }
 
     /// Gives each node this bandwidth in each direction, with a queue of 100 ms.
     pub fn limit(&self, bits_per_second: u64) -> Result<(), Problem> {
-        (1..=self.holders.len() as u64).try_for_each(|number| self.limit_port(number, bits_per_second))
+        (1..=self.keepers.len() as u64).try_for_each(|number| self.limit_port(number, bits_per_second))
     }
 
     /// The same for one node.
@@ -115,7 +115,7 @@ impl Network {
     pub fn use_jumbo_frames(&self) -> Result<(), Problem> {
         run("ip", &["rule", "add", "preference", ICMP_PREFERENCE, "iif", "lo", "ipproto", "1", "blackhole"])?;
         let set = |device: &str| format!("ip link set {device} mtu 9000 gso_max_segs 1");
-        (1..=self.holders.len() as u64).try_for_each(|number| self.at_both_ends(number, set))
+        (1..=self.keepers.len() as u64).try_for_each(|number| self.at_both_ends(number, set))
     }
 
     /// The router silently drops the larger packets that this node sends.
@@ -132,8 +132,8 @@ impl Network {
 
     /// The router drops all packets of the connections that are open between nodes, as a firewall that has restarted.
     pub fn forget_connections(&mut self) -> Result<(), Problem> {
-        let nodes = Vec::from_iter((1..=self.holders.len() as u64).map(|number| IpAddr::V4(ip(number))));
-        for number in 1..=self.holders.len() as u64 {
+        let nodes = Vec::from_iter((1..=self.keepers.len() as u64).map(|number| IpAddr::V4(ip(number))));
+        for number in 1..=self.keepers.len() as u64 {
             let prefix = self.prefix(number);
             let listed = Command::new(&prefix[0]).args([&prefix[1], "ss", "-Htn", "state", "established"]).output();
             for line in String::from_utf8_lossy(&listed.map_err(problem("cannot run ss"))?.stdout).lines() {
@@ -177,7 +177,7 @@ impl Network {
     }
 
     /// Cuts all of `some` off from all of `others`, in both directions.
-    pub fn part(&mut self, some: &[u64], others: &[u64]) -> Result<(), Problem> {
+    pub fn partition(&mut self, some: &[u64], others: &[u64]) -> Result<(), Problem> {
         for &one in some {
             for &other in others {
                 self.cut(one, other)?;
@@ -202,13 +202,13 @@ impl Drop for Network {
         // Rules and links disappear with this process's network, but another `Network` may be made in it before.
         let _ = self.heal();
         let _ = run("ip", &["rule", "del", "preference", ICMP_PREFERENCE]);
-        for number in 1..=self.holders.len() {
+        for number in 1..=self.keepers.len() {
             let _ = run("ip", &["link", "del", &format!("helio{number}")]);
         }
-        for holder in &mut self.holders {
+        for keeper in &mut self.keepers {
             // Both fail only for a child that is gone already.
-            let _ = holder.kill();
-            let _ = holder.wait();
+            let _ = keeper.kill();
+            let _ = keeper.wait();
         }
     }
 }
@@ -223,18 +223,18 @@ fn preference(from: u64, to: u64) -> String {
 
 /// Starts a child in a new network namespace, which exists on return.
 fn hold_namespace() -> Result<Child, Problem> {
-    let mut holder = Command::new("unshare")
+    let mut keeper = Command::new("unshare")
         .args(["--net", "sh", "-c", "echo here && exec cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .map_err(problem("cannot run unshare (package util-linux)"))?;
     let mut line = String::new();
-    let output = holder.stdout.take().expect("piped above");
+    let output = keeper.stdout.take().expect("piped above");
     match BufReader::new(output).read_line(&mut line) {
-        Ok(_) if line == "here\n" => Ok(holder),
+        Ok(_) if line == "here\n" => Ok(keeper),
         _ => {
-            let status = holder.wait().map_err(problem("unshare --net"))?;
+            let status = keeper.wait().map_err(problem("unshare --net"))?;
             Err(Problem(format!("cannot make a network namespace: unshare --net: {status}")))
         }
     }

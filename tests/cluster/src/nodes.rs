@@ -13,28 +13,28 @@ use std::thread;
 use std::time::Duration;
 
 use client::{Client, KeySource, Options, Routing};
-pub use local::readiness::READY_PATIENCE;
-use local::readiness::{POLL, STATUS_PATIENCE, leader_of_all, leader_of_most, wait_for_ports};
+pub use local::readiness::READY_TIMEOUT;
+use local::readiness::{POLL_INTERVAL, STATUS_TIMEOUT, leader_of_all, leader_of_most, wait_for_ports};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::versions::Version;
 use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
-use crate::process::Process;
+use crate::process::NodeProcess;
 use crate::wait::wait_for;
 use crate::{Problem, Release, Shape, discards, ensure, files, keyring, problem};
 
 /// How long a node may take to stop cleanly.
-pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
 /// The offset of the floor in a node's identity file.
-const IDENTITY_FLOOR_AT: usize = 42;
+const IDENTITY_MIN_VERSION_AT: usize = 42;
 
 /// What `Setup::observer` hears.
 #[derive(Clone, Copy, Debug)]
-pub enum Moment {
+pub enum ClusterEvent {
     /// `wait_ready` has succeeded.
     Ready,
     /// A node is killed or stopped.
@@ -77,18 +77,18 @@ pub struct Setup {
     pub parent: Option<PathBuf>,
     /// Where each node runs, by node number minus one. Empty: all in this network, at a loopback address of the cluster's
     /// own, with their data in the folder of the cluster.
-    pub places: Vec<Place>,
+    pub places: Vec<NodeLocation>,
     /// The folder that `helio keys init` made for this cluster, if its nodes have keys.
     pub keys: Option<PathBuf>,
     /// Once set, every wait ends with an error.
     pub interrupt: Arc<AtomicBool>,
     /// Hears what happens to the cluster.
-    pub observer: fn(&Cluster, Moment),
+    pub observer: fn(&Cluster, ClusterEvent),
 }
 
 /// Where a node runs, if not in the network and on the filesystem of the process that starts it.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct NodeLocation {
     /// Comes before the command of the node and must replace itself by it (exec), like `nsenter --net=...`. May be empty.
     pub prefix: Vec<String>,
     /// Where it listens, if not at an address of this network.
@@ -100,7 +100,7 @@ pub struct Place {
 impl Setup {
     /// Three nodes of one core each, without keys, whatever `HELIO_SHAPE` says.
     pub fn new(program: impl Into<PathBuf>) -> Setup {
-        Setup::of_shape(program, Shape::PLAIN)
+        Setup::from_shape(program, Shape::PLAIN)
     }
 
     /// A cluster for a test: it has the shape of this run, and fails the test if a node logs an unexpected discard.
@@ -108,12 +108,12 @@ impl Setup {
     /// # Panics
     /// If `HELIO_SHAPE` has a bad word.
     pub fn shaped(program: impl Into<PathBuf>) -> Setup {
-        let shape = Shape::of_run().unwrap_or_else(|problem| panic!("{problem}"));
-        Setup { checks_discards: true, ..Setup::of_shape(program, shape) }
+        let shape = Shape::from_environment().unwrap_or_else(|problem| panic!("{problem}"));
+        Setup { checks_discards: true, ..Setup::from_shape(program, shape) }
     }
 
     /// A cluster of this shape with small segments, so that roll-over is part of the run.
-    pub fn of_shape(program: impl Into<PathBuf>, shape: Shape) -> Setup {
+    pub fn from_shape(program: impl Into<PathBuf>, shape: Shape) -> Setup {
         let settings =
             ["http = \"off\"", "segment_bytes = 1048576", "cache_bytes = 8388608", "reserve_bytes = 67108864"];
         Setup {
@@ -159,7 +159,7 @@ pub struct Cluster {
     setup: Setup,
     addresses: Vec<Addresses>,
     // By node number minus one; `None`: not running.
-    processes: Vec<Option<Process>>,
+    processes: Vec<Option<NodeProcess>>,
     // Those that joined the running cluster.
     joined: BTreeSet<u64>,
     // Those that do not run their program of `Setup::others` at their next start.
@@ -218,7 +218,7 @@ impl Cluster {
     pub fn start(setup: Setup) -> Result<Cluster, Problem> {
         let mut cluster = Cluster::prepare(setup)?;
         cluster.start_all()?;
-        cluster.wait_ready(READY_PATIENCE)?;
+        cluster.wait_ready(READY_TIMEOUT)?;
         Ok(cluster)
     }
 
@@ -239,7 +239,7 @@ impl Cluster {
         assert!(!self.is_running(number), "node {number} is running");
         let mut command = self.command(number);
         command.args(arguments);
-        let process = Process::start(&mut command, &self.log_path(number))
+        let process = NodeProcess::start(&mut command, &self.log_path(number))
             .map_err(problem(format!("cannot start node {number}")))?;
         self.processes[slot(number)] = Some(process);
         if !self.upgraded.remove(&number) {
@@ -287,7 +287,8 @@ impl Cluster {
             Some(other) => Some(other).filter(|_| !self.upgraded.contains(&number)),
             None => self.setup.others.first().filter(|_| self.setup.stays_mixed && number == self.setup.nodes),
         };
-        let node = other.filter(|other| other.speaks(self.floor())).map_or(&self.setup.program, |other| &other.program);
+        let node =
+            other.filter(|other| other.speaks(self.min_version())).map_or(&self.setup.program, |other| &other.program);
         let mut command = match prefix {
             [] => Command::new(node),
             [program, arguments @ ..] => {
@@ -308,12 +309,12 @@ impl Cluster {
     }
 
     /// The oldest version that the directories of all nodes take, by their identity files.
-    fn floor(&self) -> Version {
-        let floors = (1..=self.setup.nodes + self.setup.spare).filter_map(|number| {
+    fn min_version(&self) -> Version {
+        let min_versions = (1..=self.setup.nodes + self.setup.spare).filter_map(|number| {
             let identity = fs::read(self.data_path(number).join("identity")).ok()?;
-            Some(u16::from_le_bytes(*identity.get(IDENTITY_FLOOR_AT..)?.first_chunk()?))
+            Some(u16::from_le_bytes(*identity.get(IDENTITY_MIN_VERSION_AT..)?.first_chunk()?))
         });
-        Version(floors.max().unwrap_or(0))
+        Version(min_versions.max().unwrap_or(0))
     }
 
     /// A node's configuration file.
@@ -386,13 +387,13 @@ impl Cluster {
     }
 
     /// The process of a running node.
-    pub fn process(&mut self, number: u64) -> &mut Process {
+    pub fn process(&mut self, number: u64) -> &mut NodeProcess {
         self.processes[slot(number)].as_mut().unwrap_or_else(|| panic!("node {number} is not running"))
     }
 
     /// The id of its process, if it runs.
     pub fn process_id(&self, number: u64) -> Option<u32> {
-        self.processes[slot(number)].as_ref().map(Process::id)
+        self.processes[slot(number)].as_ref().map(NodeProcess::id)
     }
 
     /// Where a node is reached.
@@ -432,7 +433,7 @@ impl Cluster {
         self.setup.first_cores.get(slot(number)).copied().unwrap_or(self.setup.cores)
     }
 
-    fn place(&self, number: u64) -> Option<&Place> {
+    fn place(&self, number: u64) -> Option<&NodeLocation> {
         self.setup.places.get(slot(number))
     }
 
@@ -531,7 +532,7 @@ impl Cluster {
     /// SIGKILL to several at once; on return the processes are gone and their ports are free.
     pub fn kill_together(&mut self, numbers: &[u64]) -> Result<(), Problem> {
         for &number in numbers {
-            self.process(number).strike().map_err(problem(format!("cannot kill node {number}")))?;
+            self.process(number).send_kill().map_err(problem(format!("cannot kill node {number}")))?;
         }
         numbers.iter().try_for_each(|&number| self.kill(number))
     }
@@ -555,8 +556,8 @@ impl Cluster {
     }
 
     /// Waits until a node ends by itself.
-    pub fn wait_ended(&mut self, number: u64, patience: Duration) -> Result<ExitStatus, Problem> {
-        wait_for(&format!("node {number} ends"), patience, POLL, || {
+    pub fn wait_ended(&mut self, number: u64, timeout: Duration) -> Result<ExitStatus, Problem> {
+        wait_for(&format!("node {number} ends"), timeout, POLL_INTERVAL, || {
             ensure(!self.setup.interrupt.load(Ordering::Acquire), || "interrupted".to_owned())?;
             Ok(self.take_ended(number)?.ok_or_else(|| Problem("it still runs".to_owned())))
         })
@@ -570,7 +571,7 @@ impl Cluster {
 
     /// SIGTERM to all that run at once, and waits for their ends.
     pub fn stop_all(&mut self) -> Result<Vec<(u64, ExitStatus)>, Problem> {
-        (self.setup.observer)(self, Moment::Ending);
+        (self.setup.observer)(self, ClusterEvent::Ending);
         let running = self.running();
         for &number in &running {
             self.process(number).terminate().map_err(problem(format!("cannot stop node {number}")))?;
@@ -580,20 +581,20 @@ impl Cluster {
 
     fn wait_stopped(&mut self, number: u64) -> Result<ExitStatus, Problem> {
         let mut process = self.take(number);
-        match process.wait(STOP_PATIENCE).map_err(problem(format!("node {number}")))? {
+        match process.wait(STOP_TIMEOUT).map_err(problem(format!("node {number}")))? {
             Some(status) => Ok(status),
-            None => Err(Problem(format!("node {number} did not stop within {STOP_PATIENCE:?} of SIGTERM"))),
+            None => Err(Problem(format!("node {number} did not stop within {STOP_TIMEOUT:?} of SIGTERM"))),
         }
     }
 
-    fn take(&mut self, number: u64) -> Process {
-        (self.setup.observer)(self, Moment::Disturbed);
+    fn take(&mut self, number: u64) -> NodeProcess {
+        (self.setup.observer)(self, ClusterEvent::Disturbed);
         self.processes[slot(number)].take().unwrap_or_else(|| panic!("node {number} is not running"))
     }
 
     /// Asks a node for its status. An error means that the node is down.
     pub fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
-        Client::new(self.options_of(number, STATUS_PATIENCE))
+        Client::new(self.options_of(number, STATUS_TIMEOUT))
             .and_then(|mut client| client.status())
             .map_err(problem(format!("status of node {number}")))
     }
@@ -602,10 +603,10 @@ impl Cluster {
     pub fn wait_for<T>(
         &mut self,
         what: &str,
-        patience: Duration,
+        timeout: Duration,
         mut condition: impl FnMut(&mut Cluster) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
-        wait_for(what, patience, POLL, || {
+        wait_for(what, timeout, POLL_INTERVAL, || {
             let found = condition(self);
             if found.is_err() {
                 ensure(!self.setup.interrupt.load(Ordering::Acquire), || format!("{what}: interrupted"))?;
@@ -628,32 +629,32 @@ impl Cluster {
     }
 
     /// Waits until all running nodes know the same leader, which runs, and count exactly the running nodes as up.
-    pub fn wait_ready(&mut self, patience: Duration) -> Result<NodeId, Problem> {
-        let leader = self.wait_for("the nodes are ready", patience, |cluster| {
+    pub fn wait_ready(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
+        let leader = self.wait_for("the nodes are ready", timeout, |cluster| {
             leader_of_all(&cluster.running(), |number| cluster.status(number))
         })?;
         if std::mem::take(&mut self.must_stop_retaining) {
             self.stop_retaining()?;
         }
-        (self.setup.observer)(self, Moment::Ready);
+        (self.setup.observer)(self, ClusterEvent::Ready);
         Ok(leader)
     }
 
     /// Turns off the default history of a new cluster, so that receiving frees space.
     pub fn stop_retaining(&mut self) -> Result<(), Problem> {
-        self.wait_for("history is turned off", READY_PATIENCE, |cluster| {
+        self.wait_for("history is turned off", READY_TIMEOUT, |cluster| {
             // It is refused until the version is enabled.
-            let client = Client::new(cluster.options(Routing::Any, READY_PATIENCE));
+            let client = Client::new(cluster.options(Routing::Any, READY_TIMEOUT));
             client.and_then(|mut client| client.retain_by_default(Duration::ZERO)).map_err(problem("the request"))
         })
     }
 
     /// Waits until a majority of all nodes knows the same leader, which runs and says that it leads.
-    pub fn wait_leader(&mut self, patience: Duration) -> Result<NodeId, Problem> {
-        self.wait_for("a leader is known", patience, |cluster| {
-            let told: Vec<NodeStatus> =
+    pub fn wait_leader(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
+        self.wait_for("a leader is known", timeout, |cluster| {
+            let statuses: Vec<NodeStatus> =
                 cluster.running().into_iter().filter_map(|number| cluster.status(number).ok()).collect();
-            leader_of_most(&told, cluster.setup.nodes)
+            leader_of_most(&statuses, cluster.setup.nodes)
         })
     }
 
@@ -685,7 +686,7 @@ impl Drop for Cluster {
                 eprintln!("{}", self.log_tail(number, LOG_TAIL_LINES).replace(" | ", "\n"));
             }
         }
-        (self.setup.observer)(self, Moment::Ending);
+        (self.setup.observer)(self, ClusterEvent::Ending);
         self.processes.clear();
         keyring::remove(&self.path);
         match self.check_discards() {
@@ -743,13 +744,13 @@ mod tests {
     }
 
     #[test]
-    fn cluster_stays_mixed_until_its_floor_is_past_the_release() {
+    fn cluster_stays_mixed_until_its_min_version_is_past_the_release() {
         let release = Release { program: "released".into(), name: "0.6.0", protocol: Version(13) };
         let setup = Setup { others: vec![release], stays_mixed: true, ..Setup::new("helio") };
         let cluster = Cluster::prepare(setup).unwrap();
         fs::create_dir(cluster.data_path(2)).unwrap();
-        let programs = |floor: u16| {
-            let identity = [&b"HELIOIDY\x03\0"[..], &[0; 32], &floor.to_le_bytes()].concat();
+        let programs = |min_version: u16| {
+            let identity = [&b"HELIOIDY\x03\0"[..], &[0; 32], &min_version.to_le_bytes()].concat();
             fs::write(cluster.data_path(2).join("identity"), identity).unwrap();
             [1, 2, 3].map(|number| cluster.command(number).get_program().to_owned())
         };

@@ -29,19 +29,19 @@ impl Random {
     }
 
     /// True in `of` percent of cases.
-    pub fn percent(&mut self, of: u64) -> bool {
-        self.between(0, 99) < of
+    pub fn percent(&mut self, chance: u64) -> bool {
+        self.between(0, 99) < chance
     }
 
     /// One element of `of`.
-    pub fn one<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.between(0, of.len() as u64 - 1) as usize]
+    pub fn one<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.between(0, items.len() as u64 - 1) as usize]
     }
 
     /// Puts `of` into random order.
-    pub fn shuffle<T>(&mut self, of: &mut [T]) {
-        for at in (1..of.len()).rev() {
-            of.swap(at, self.between(0, at as u64) as usize);
+    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+        for at in (1..items.len()).rev() {
+            items.swap(at, self.between(0, at as u64) as usize);
         }
     }
 }

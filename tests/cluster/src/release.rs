@@ -22,12 +22,12 @@ pub struct Release {
 
 impl Release {
     /// Asks the program. A version that is not listed here is an error.
-    pub fn of(program: &Path) -> Result<Release, Problem> {
+    pub fn from_program(program: &Path) -> Result<Release, Problem> {
         let program = std::path::absolute(program).map_err(problem(program.display()))?;
         let output = command(&program.to_string_lossy()).arg("--version").output();
         let said = String::from_utf8_lossy(&output.map_err(problem(program.display()))?.stdout).into_owned();
         let name = said.split_whitespace().nth(1).unwrap_or_default();
-        let mut known = RELEASES.into_iter().chain([(env!("CARGO_PKG_VERSION"), Version::OWN.0)]);
+        let mut known = RELEASES.into_iter().chain([(env!("CARGO_PKG_VERSION"), Version::CURRENT.0)]);
         let (name, protocol) = known.find(|(known, _)| *known == name).ok_or_else(|| {
             Problem(format!(
                 "{} says {said:?}: if that is a release after 0.6.0, add it to {}",

@@ -34,7 +34,7 @@ impl Shape {
     pub const PLAIN: Shape = Shape { cores: 1, has_keys: false, drives: 1, has_history: true, nodes: 3 };
 
     /// The shape of this test run: the default, with the words of `HELIO_SHAPE`.
-    pub fn of_run() -> Result<Shape, Problem> {
+    pub fn from_environment() -> Result<Shape, Problem> {
         let default = Shape::PLAIN.with(DEFAULT).map_err(|Problem(text)| Problem(format!("tests/shape: {text}")))?;
         match env::var(VARIABLE) {
             Ok(words) => default.with(&words).map_err(|Problem(text)| Problem(format!("{VARIABLE}: {text}"))),

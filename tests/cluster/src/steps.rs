@@ -9,7 +9,7 @@ use client::{Client, Routing, Sender};
 use proto::client::NodeStatus;
 use serde_json::Value;
 
-use crate::wait::PATIENCE;
+use crate::wait::TIMEOUT;
 use crate::{Cluster, Problem, Ran, command, ensure, run};
 
 impl Cluster {
@@ -17,14 +17,14 @@ impl Cluster {
     #[track_caller]
     pub fn bring_up(&mut self, number: u64, arguments: &[&str]) {
         self.start_node_with(number, arguments).unwrap();
-        self.wait_ready(PATIENCE).unwrap();
+        self.wait_ready(TIMEOUT).unwrap();
     }
 
     /// The same for all nodes that do not run.
     #[track_caller]
     pub fn bring_up_all(&mut self) {
         self.start_all().unwrap();
-        self.wait_ready(PATIENCE).unwrap();
+        self.wait_ready(TIMEOUT).unwrap();
     }
 
     /// Runs a node that must refuse to start.
@@ -47,13 +47,13 @@ impl Cluster {
 
     /// An administrator's client.
     pub fn client(&self) -> Client {
-        Client::new(self.options(Routing::Any, PATIENCE)).unwrap()
+        Client::new(self.options(Routing::Any, TIMEOUT)).unwrap()
     }
 
     /// A sender with the name `camera`.
     #[track_caller]
     pub fn camera(&self, routing: Routing) -> Sender {
-        Sender::connect(self.options(routing, PATIENCE), "camera").unwrap()
+        Sender::connect(self.options(routing, TIMEOUT), "camera").unwrap()
     }
 
     /// How many images wait in an inbox. Failed ones count, too.
@@ -74,7 +74,7 @@ impl Cluster {
             let found = look(cluster);
             ensure(is_so(&found), || format!("{found:?}")).map(|()| found)
         };
-        self.wait_for(what, PATIENCE, check).unwrap()
+        self.wait_for(what, TIMEOUT, check).unwrap()
     }
 
     /// Waits for what a node says about itself.
@@ -97,7 +97,7 @@ impl Cluster {
             let ran = cluster.helio("status --json");
             ran.stdout.parse().ok().filter(&is_so).ok_or_else(|| Problem(ran.said()))
         };
-        self.wait_for(what, PATIENCE, look).unwrap()
+        self.wait_for(what, TIMEOUT, look).unwrap()
     }
 
     /// Waits until the last 200 lines of a node's log have `part`, and returns them.

@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
-pub use local::readiness::POLL;
+pub use local::readiness::POLL_INTERVAL;
 pub use local::wait::{poll, wait_for};
 
 /// Without news for this long, something hangs. The machine may be busy with other tests.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether the condition comes true within `PATIENCE`.
+/// Whether the condition comes true within `TIMEOUT`.
 #[must_use]
 pub fn soon(is_so: impl FnMut() -> bool) -> bool {
-    poll(PATIENCE, POLL, is_so, |is_so| *is_so)
+    poll(TIMEOUT, POLL_INTERVAL, is_so, |is_so| *is_so)
 }
 
 /// Panics if it does not.
 #[track_caller]
 pub fn until(what: &str, is_so: impl FnMut() -> bool) {
-    assert!(soon(is_so), "{what}: not within {PATIENCE:?}");
+    assert!(soon(is_so), "{what}: not within {TIMEOUT:?}");
 }
 
-/// Repeats a check until it passes, for at most `PATIENCE`.
+/// Repeats a check until it passes, for at most `TIMEOUT`.
 pub fn eventually<T, E>(check: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-    poll(PATIENCE, POLL, check, Result::is_ok)
+    poll(TIMEOUT, POLL_INTERVAL, check, Result::is_ok)
 }

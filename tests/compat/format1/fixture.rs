@@ -23,14 +23,14 @@ pub struct Fixture {
 
 impl Fixture {
     pub fn unpack() -> Fixture {
-        Fixture::of(include_bytes!("cluster.tar.gz"))
+        Fixture::from_archive(include_bytes!("cluster.tar.gz"))
     }
 
     pub fn rejoined() -> Fixture {
-        Fixture::of(include_bytes!("rejoined.tar.gz"))
+        Fixture::from_archive(include_bytes!("rejoined.tar.gz"))
     }
 
-    fn of(archive: &[u8]) -> Fixture {
+    fn from_archive(archive: &[u8]) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path()).unwrap();
         Fixture { folder }

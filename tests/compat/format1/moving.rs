@@ -10,16 +10,16 @@ use client::shell::connection::Connection;
 use client::{Client, Inbox, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup};
 use proto::checksum::session_key;
-use proto::client::{ClientRequest, Target};
+use proto::client::{ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, SessionId};
 
 use super::fixture::{Fixture, Listed, content};
 use super::{HELIO, check, command, listed};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client(cluster: &Cluster) -> Client {
-    Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap()
+    Client::new(cluster.options(Routing::Any, TIMEOUT)).unwrap()
 }
 
 /// How many images an inbox has ever got.
@@ -30,15 +30,15 @@ fn end_of(cluster: &Cluster, name: &str) -> u64 {
 /// Takes all that waits, and checks its bytes.
 fn receive(cluster: &Cluster, name: &str) -> Vec<Listed> {
     let count = client(cluster).inbox(name).unwrap().images;
-    let mut inbox = Inbox::open(cluster.options(Routing::Any, PATIENCE), name).unwrap();
+    let mut inbox = Inbox::open(cluster.options(Routing::Any, TIMEOUT), name).unwrap();
     let take = |_| {
-        let image = inbox.receive(PATIENCE).unwrap().unwrap();
+        let image = inbox.receive(TIMEOUT).unwrap().unwrap();
         inbox.acknowledge(image.head.seq).unwrap();
         assert!(image.bytes == content(&image.head.name, image.bytes.len() as u64), "{:?}", image.head);
         (image.head.sender, image.bytes.len() as u64, image.head.name)
     };
     let images = (0..count).map(take).collect();
-    assert!(inbox.flush(PATIENCE).unwrap());
+    assert!(inbox.flush(TIMEOUT).unwrap());
     images
 }
 
@@ -142,10 +142,10 @@ fn interrupt_and_forget(fixture: &Fixture, cluster: &mut Cluster, senders: &[Lis
     // And as if it had been saved with Notepad since.
     fs::write(&journal, format!("\u{feff}{}", text[..text.len() - 5].replace('\n', "\r\n"))).unwrap();
     let inbox = client(cluster).inbox("archive").unwrap().inbox.0;
-    let key = cluster.options(Routing::Any, PATIENCE).key;
+    let key = cluster.options(Routing::Any, TIMEOUT).key;
     let address = &cluster.address(1).client;
     let (mut connection, _) =
-        Connection::open(address, key.as_ref(), Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap();
+        Connection::open(address, key.as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, TIMEOUT).unwrap();
     let attempts: Vec<Vec<&str>> =
         text.lines().filter(|line| line.starts_with("begin ")).map(|line| line.split(' ').collect()).collect();
     for (number, (attempt, (sender, ..))) in attempts.iter().zip(senders).enumerate() {
@@ -153,7 +153,7 @@ fn interrupt_and_forget(fixture: &Fixture, cluster: &mut Cluster, senders: &[Lis
         let mut session = SessionId(attempt[2].parse().unwrap());
         if number + 1 == senders.len() {
             // Each later run has opened this one again.
-            let options = Options { idempotency_key: Some(key.clone()), ..cluster.options(Routing::Any, PATIENCE) };
+            let options = Options { idempotency_key: Some(key.clone()), ..cluster.options(Routing::Any, TIMEOUT) };
             session = Sender::connect(options, sender).unwrap().session();
         }
         let request = ClientRequest::EndSession { session, key: session_key(sender, &key) };
@@ -163,7 +163,7 @@ fn interrupt_and_forget(fixture: &Fixture, cluster: &mut Cluster, senders: &[Lis
         0 => Ok(()),
         left => Err(Problem(format!("{left} sessions"))),
     };
-    cluster.wait_for("all sessions have ended", PATIENCE, is_over).unwrap();
+    cluster.wait_for("all sessions have ended", TIMEOUT, is_over).unwrap();
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
-use super::{Outcome, PATIENCE};
+use super::{Outcome, TIMEOUT};
 
 /// `target` is an address and a path. Of a stream of events, the first one counts: its data is the body, and its other
 /// fields are added to the head.
@@ -17,8 +17,8 @@ pub fn ask(method: &str, target: &str, headers: &[&str], body: &[u8]) -> io::Res
     let request =
         format!("{method} /{path} HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n{request}\r\n");
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     // A server that refuses a body may close before it has read all of it.
     let _ = stream.write_all(&[request.as_bytes(), body].concat());
 

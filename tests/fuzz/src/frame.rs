@@ -8,7 +8,7 @@
 //! anywhere in a frame is detected; decoding takes memory in proportion to the input.
 
 use proto::codec::Encoder;
-use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kind, KindGroup};
+use proto::frame::{FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameLimits, Kind};
 use samples::{BODY_BYTES, Message, SOURCE, TARGET};
 
 use crate::memory;
@@ -43,7 +43,7 @@ fn check_raw(frame: &[u8]) {
         let Ok(parsed) = FrameHeader::parse(&header, limits) else { continue };
         assert!(parsed.meta_bytes() <= limits.meta_bytes_max && parsed.body_bytes() <= limits.body_bytes_max);
         assert_eq!(parsed.body_bytes() > 0, parsed.kind().has_body(), "{parsed:?}");
-        assert_eq!(parsed.target().node.0 > 0, parsed.kind().group() == KindGroup::Peer, "{parsed:?}");
+        assert_eq!(parsed.target().node.0 > 0, parsed.kind().group() == FrameGroup::Peer, "{parsed:?}");
     }
     let meta = &frame[FRAME_HEADER_BYTES..];
     header[8..12].copy_from_slice(&(meta.len() as u32).to_le_bytes());
@@ -91,7 +91,7 @@ fn header_for(kind: Kind, body_crc32: u32, meta: &[u8]) -> [u8; FRAME_HEADER_BYT
         header[12..16].copy_from_slice(&(BODY_BYTES as u32).to_le_bytes());
         header[20..24].copy_from_slice(&body_crc32.to_le_bytes());
     }
-    if kind.group() == KindGroup::Peer {
+    if kind.group() == FrameGroup::Peer {
         header[24..32].copy_from_slice(&SOURCE.node.0.to_le_bytes());
         header[32..40].copy_from_slice(&TARGET.node.0.to_le_bytes());
         header[40..42].copy_from_slice(&SOURCE.core.0.to_le_bytes());

@@ -69,7 +69,7 @@ fn check_made(script: &mut Script<'_>) {
     } else {
         IdentityState::Empty
     };
-    let identity = Identity { node, cores, nonce, state, floor: Version(7 + cores % 3), is_contradicted: false };
+    let identity = Identity { node, cores, nonce, state, floor: Version(7 + cores % 3), has_diverged: false };
     let mut bytes = identity.encode();
     assert_eq!(decode(&bytes), Some(identity));
     let bit = script.below(bytes.len() * 8);
@@ -90,7 +90,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         voters: vec![NodeId(1), NodeId(3)],
     };
     let identities = [IdentityState::Empty, IdentityState::Member(membership)].map(|state| {
-        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state, is_contradicted: false, floor: Version::FIRST }
+        Identity { node: NodeId(2), cores: 4, nonce: 0xfeed_beef, state, has_diverged: false, floor: Version::FIRST }
             .encode()
     });
     let raw = identities.iter().map(|bytes| [&[0], &bytes[..]].concat());

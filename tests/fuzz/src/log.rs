@@ -65,7 +65,7 @@ struct Life {
 impl Life {
     fn new(disk: Disk) -> Life {
         let (log, content) = disk.recover(1).expect("it was made a moment ago");
-        assert!(!log.needs_mending());
+        assert!(!log.needs_fixup());
         Life { disk, log, memory: content.clone(), durable: content, term: 1, committed: 0 }
     }
 
@@ -172,24 +172,24 @@ impl Life {
 
     /// Repairs a torn end, perhaps with further power cuts. Then the log is clean.
     fn mend(&mut self, script: &mut Script<'_>) {
-        while self.log.needs_mending() {
+        while self.log.needs_fixup() {
             let mend = self.log.take_flush().expect("the first flush repairs the end");
             let is_cut = script.flag();
             self.disk.write_some(&mend.writes, || !is_cut || script.flag());
             let (log, content) = self.disk.recover(self.term).expect("a repair that was cut off does no harm");
             assert_eq!(content, self.durable, "the repair changed entries that were kept");
-            assert!(is_cut || (log.judgement() == Judgement::Clean && !log.needs_mending()), "{:?}", log.judgement());
+            assert!(is_cut || (log.judgement() == Judgement::Clean && !log.needs_fixup()), "{:?}", log.judgement());
             self.take_over(log, content);
         }
     }
 
     /// The process starts again with no flush under way.
     fn restart(&mut self) {
-        if self.log.needs_mending() {
+        if self.log.needs_fixup() {
             return;
         }
         let (log, content) = self.disk.recover(self.term).expect("flushed entries are intact");
-        assert_eq!((log.judgement(), log.needs_mending()), (Judgement::Clean, false));
+        assert_eq!((log.judgement(), log.needs_fixup()), (Judgement::Clean, false));
         assert_eq!(content, self.durable);
         assert_eq!(log.last_index(), Ok(content.len() as u64));
         self.take_over(log, content);
@@ -264,7 +264,7 @@ fn heal(mut disk: Disk, term: u64) {
     log.check_invariants();
     disk.settle(&mut log);
     let (again, found) = disk.recover_as(term, Healing::Rot).expect("healing does no further harm");
-    assert!(!again.needs_mending() || again.lost() != Healing::Whole, "{:?}", again.judgement());
+    assert!(!again.needs_fixup() || again.lost() != Healing::Whole, "{:?}", again.judgement());
     assert_eq!(found, content);
 }
 
@@ -273,7 +273,7 @@ fn go_on(mut disk: Disk, mut log: Log, mut content: Content, term: u64) -> Resul
     log.check_invariants();
     disk.settle(&mut log);
     let (again, found) = disk.recover(u64::MAX)?;
-    assert!(again.judgement() == Judgement::Clean && !again.needs_mending(), "{:?}", again.judgement());
+    assert!(again.judgement() == Judgement::Clean && !again.needs_fixup(), "{:?}", again.judgement());
     assert_eq!(found, content);
     for bytes in [0usize, 700] {
         let index = content.len() as u64 + 1;

@@ -275,7 +275,7 @@ impl Node {
     fn propose(&mut self, script: &mut Script<'_>) {
         let batch: Vec<Vec<u8>> = (0..=script.below(3)).map(|_| vec![b'p'; 1 + script.below(200)]).collect();
         let (count, last) = (batch.len() as u64, self.manager.state().last);
-        if let Ok(proposed) = self.manager.propose(batch, self.manager.log_room()) {
+        if let Ok(proposed) = self.manager.propose(batch, self.manager.log_space()) {
             assert_eq!((proposed.first.0, self.manager.state().last.0), (last.0 + 1, last.0 + count));
         }
     }

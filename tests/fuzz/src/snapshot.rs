@@ -7,7 +7,7 @@
 //! Properties: any bytes give a state or an error, with memory in proportion to them; a loaded state can be written and
 //! loaded again, and is the same; the result does not depend on how a file is cut into parts.
 
-use logic::group::log::SnapshotMark;
+use logic::group::log::SnapshotId;
 use logic::group::snapshot::layout::put_piece;
 use logic::group::snapshot::{Loading, SnapshotHeader, load};
 use logic::group::state::State;
@@ -51,7 +51,7 @@ fn check_parts(file: &[u8], is_good: bool) {
 
 /// A file with correct header, frames and checksums around any payloads.
 fn forged(script: &mut Script<'_>) -> Vec<u8> {
-    let mark = SnapshotMark { index: LogIndex(1 + script.number(5000)), term: Term(1 + script.number(9)) };
+    let mark = SnapshotId { index: LogIndex(1 + script.number(5000)), term: Term(1 + script.number(9)) };
     let header = SnapshotHeader { mark, cluster: CLUSTER };
     let mut file = header.encode().to_vec();
     let count = usize::from(script.byte()) % PIECES_MAX;
@@ -64,7 +64,7 @@ fn forged(script: &mut Script<'_>) -> Vec<u8> {
     file
 }
 
-fn written(state: &mut State, mark: SnapshotMark) -> Vec<u8> {
+fn written(state: &mut State, mark: SnapshotId) -> Vec<u8> {
     let header = SnapshotHeader { mark, cluster: CLUSTER };
     let (mut file, mut encoder, mut number) = (header.encode().to_vec(), Encoder::new(), 0);
     state.freeze();
@@ -78,7 +78,7 @@ fn written(state: &mut State, mark: SnapshotMark) -> Vec<u8> {
 
 /// A file of the sample pieces, and the same as payloads.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let header = SnapshotHeader { mark: SnapshotMark { index: LogIndex(5000), term: Term(3) }, cluster: CLUSTER };
+    let header = SnapshotHeader { mark: SnapshotId { index: LogIndex(5000), term: Term(3) }, cluster: CLUSTER };
     let (mut file, mut encoder) = (header.encode().to_vec(), Encoder::new());
     for (number, piece) in samples::pieces().iter().enumerate() {
         put_piece(header.seed(), number as u64, Some(encode_piece(&mut encoder, piece)), &mut file);

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES};
 use logic::image::store::slot::{Slot, blocks_for};
-use logic::image::store::space::{FileStep, Space};
+use logic::image::store::space::{FileAction, Space};
 use logic::seam::io::{DiskError, Extent, FileId, Room};
-use logic::seam::start::ChunkFileStart;
+use logic::seam::start::ChunkFileIndex;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SECTOR_BYTES};
 
@@ -61,7 +61,7 @@ pub fn check(data: &[u8]) {
     store.restart();
 }
 
-fn recover(files: &[ChunkFileStart]) -> (Space, Vec<Slot>) {
+fn recover(files: &[ChunkFileIndex]) -> (Space, Vec<Slot>) {
     let room = Room { free_bytes: (FILES_MAX + 1 - files.len() as u64) * FILE_BYTES };
     let (mut space, used) = Space::recover(files.iter().cloned(), room, FILE_BYTES);
     // No block is used twice, and the rest is free.
@@ -76,7 +76,7 @@ fn recover(files: &[ChunkFileStart]) -> (Space, Vec<Slot>) {
         assert!(extents.last().is_some_and(|last| last.1 <= FILE_BLOCKS), "{extents:?}");
     }
     let used_blocks: u64 = used.iter().map(|slot| u64::from(slot.extent.blocks)).sum();
-    assert_eq!(space.room_blocks(), FILES_MAX * u64::from(FILE_BLOCKS) - used_blocks);
+    assert_eq!(space.available_blocks(), FILES_MAX * u64::from(FILE_BLOCKS) - used_blocks);
     let birth = space.next_birth();
     assert!(used.iter().all(|slot| slot.birth < birth), "a birth number would be used twice");
     (space, used)
@@ -123,7 +123,7 @@ impl Store {
         assert_eq!(blocks_for(length), extent.blocks);
         let signature = self.disk[&extent.file].signature;
         assert_eq!(Slot::decode(&self.space.encode(&slot), extent.file, extent.block, signature), Some(slot));
-        self.space.note_written(slot);
+        self.space.on_written(slot);
         self.held[at].1 = Some(slot);
         self.written.push(slot);
         let covered = (extent.file, extent.block)..(extent.file, extent.block + extent.blocks);
@@ -141,24 +141,24 @@ impl Store {
 
     /// Carries out what the store wants to be done about its files.
     fn turn(&mut self, script: &mut Script<'_>) {
-        while let Some(step) = self.space.take_step() {
+        while let Some(step) = self.space.take_action() {
             match step {
-                FileStep::Create(file) if script.below(8) == 7 => {
+                FileAction::Create(file) if script.below(8) == 7 => {
                     self.space.on_file_created(file, Err(DiskError::Refused));
                     self.space.on_room(Room { free_bytes: (FILES_MAX + 1 - self.disk.len() as u64) * FILE_BYTES });
                     return;
                 }
-                FileStep::Create(file) => {
+                FileAction::Create(file) => {
                     let signature = script.number(u64::MAX);
                     self.disk.insert(file, OnDisk { signature, is_open: true, table: vec![0; TABLE_BYTES] });
                     self.space.on_file_created(file, Ok(signature));
                 }
-                FileStep::Open(file) => {
+                FileAction::Open(file) => {
                     self.disk.get_mut(&file).expect("it was made").is_open = true;
                     self.space.on_file_opened(file);
                 }
-                FileStep::List(..) | FileStep::Remove(_) => unreachable!("no time passes"),
-                FileStep::Close(file, table) => {
+                FileAction::List(..) | FileAction::Remove(_) => unreachable!("no time passes"),
+                FileAction::Close(file, table) => {
                     let closed = self.disk.get_mut(&file).expect("it was made");
                     (closed.is_open, closed.table) = (false, table);
                     self.space.on_file_closed(file);
@@ -172,13 +172,13 @@ impl Store {
     }
 
     /// What a start finds.
-    fn found(&self) -> Vec<ChunkFileStart> {
+    fn found(&self) -> Vec<ChunkFileIndex> {
         let start = |(&file, found): (&FileId, &OnDisk)| {
             let mut table = found.table.clone();
             for (&(_, block), slot) in self.fronts.range((file, 0)..=(file, u32::MAX)).filter(|_| found.is_open) {
                 table[block as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(found.signature));
             }
-            ChunkFileStart { file, signature: found.signature, table }
+            ChunkFileIndex { file, signature: found.signature, table }
         };
         self.disk.iter().map(start).collect()
     }
@@ -188,7 +188,7 @@ impl Store {
         let found = self.found();
         let (space, used) = recover(&found);
         self.check_found(&used, |_| true);
-        for ChunkFileStart { file, table, .. } in found {
+        for ChunkFileIndex { file, table, .. } in found {
             let closed = self.disk.get_mut(&file).expect("listed from there");
             (closed.is_open, closed.table) = (false, table);
         }
@@ -272,7 +272,7 @@ impl Store {
         }
         // Everything can be freed, and the free space is then one piece.
         used.iter().filter(|slot| slot.extent.file == file).for_each(|slot| space.free(slot.extent));
-        let Some(FileStep::Open(opened)) = space.take_step() else { panic!("there is an empty file") };
+        let Some(FileAction::Open(opened)) = space.take_action() else { panic!("there is an empty file") };
         space.on_file_opened(opened);
         assert_eq!(space.allocate(FILE_BLOCKS, false).map(|extent| extent.block), Some(0));
     }

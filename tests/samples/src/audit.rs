@@ -3,10 +3,10 @@
 use proto::audit::{AuditEvent, AuditPage, Author};
 use proto::client::{ClientReply, ClientRequest};
 use proto::finding::Query;
-use proto::history::{HistoryAction, HistoryChange, Original};
+use proto::history::{HistoryAction, HistoryChange, OriginalImage};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
 use proto::record::{Record, RecordBody};
-use proto::snapshot::{FinisherItem, Piece};
+use proto::snapshot::{FinisherItem, SnapshotPiece};
 
 fn event() -> AuditEvent {
     literal!(AuditEvent {
@@ -24,8 +24,8 @@ fn event() -> AuditEvent {
 
 fn erasure() -> HistoryChange {
     let image = ImageId { session: SessionId(9), sequence: Sequence(2) };
-    let originals = vec![Original { record: LogIndex(12), image }];
-    HistoryChange::of_cluster(HistoryAction::EraseAll { originals, takes_derived: true, order: "--label a=b".into() })
+    let originals = vec![OriginalImage { record: LogIndex(12), image }];
+    HistoryChange::for_cluster(HistoryAction::EraseAll { originals, takes_derived: true, order: "--label a=b".into() })
 }
 
 pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
@@ -45,10 +45,10 @@ pub(super) fn reply(request: RequestId) -> ClientReply {
 }
 
 pub(super) fn record() -> Record {
-    Record { by: Some(event().by.into()), ..Record::at(1000, 1000, RecordBody::ChangeHistory(erasure())) }
+    Record { by: Some(event().by.into()), ..Record::new(1000, 1000, RecordBody::ChangeHistory(erasure())) }
 }
 
-pub(super) fn piece() -> Piece {
+pub(super) fn piece() -> SnapshotPiece {
     let finishers = vec![FinisherItem { inbox: InboxId(4), place: InboxSeq(6), name: "anna".into() }];
-    Piece { events: vec![event()], finishers, ..Piece::default() }
+    SnapshotPiece { events: vec![event()], finishers, ..SnapshotPiece::default() }
 }

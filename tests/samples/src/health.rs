@@ -1,15 +1,15 @@
 //! Samples of conditions and the comparison of histories.
 
-use proto::chain::{Checkpoint, Comparison};
-use proto::condition::{Condition, FailedDrive};
+use proto::chain::{Checkpoint, LogComparison};
+use proto::condition::{FailedDrive, NodeCondition};
 use proto::discards::Discards;
 use proto::ids::{LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
 pub(super) const CHECKPOINT: Checkpoint = Checkpoint { index: LogIndex(12), checksum: u64::MAX - 3 };
 
-pub(super) fn condition() -> Condition {
-    literal!(Condition {
+pub(super) fn condition() -> NodeCondition {
+    literal!(NodeCondition {
         failed_drives: vec![literal!(FailedDrive {
             path: "/mnt/b".into(),
             id: "5c1e0a77".into(),
@@ -20,28 +20,27 @@ pub(super) fn condition() -> Condition {
         stranded: 2,
         is_log_unreadable: true,
         unreached: vec![NodeId(2)],
-        contradicting: vec![NodeId(3)],
+        diverged: vec![NodeId(3)],
         copies_min: 1,
         sole_copies: vec![(NodeId(1), 5)],
         in_one_zone: 4,
         memory: None,
-        ..Condition::default()
+        ..NodeCondition::default()
     })
 }
 
-pub(super) fn stalled() -> Condition {
+pub(super) fn stalled() -> NodeCondition {
     let discarded = Discards::from_counts([3, 0, 1]);
-    literal!(Condition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() })
+    literal!(NodeCondition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() })
 }
 
 pub(super) fn peer_messages() -> [PeerMessage; 4] {
     let index = LogIndex(40);
-    let question =
-        Comparison { index, checksum: Some(9), checkpoints: Vec::new(), is_question: true, has_entry: false };
+    let query = LogComparison { index, checksum: Some(9), checkpoints: Vec::new(), is_query: true, has_entry: false };
     let answer =
-        Comparison { index, checksum: None, checkpoints: vec![CHECKPOINT], is_question: false, has_entry: true };
+        LogComparison { index, checksum: None, checkpoints: vec![CHECKPOINT], is_query: false, has_entry: true };
     [
-        PeerMessage::Compare(question),
+        PeerMessage::Compare(query),
         PeerMessage::Compare(answer),
         PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
         PeerMessage::Pong { reached: vec![NodeId(3)], peak: 0, nodes_peak: 0 },

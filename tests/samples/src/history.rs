@@ -4,10 +4,11 @@ use proto::client::{ClientReply, ClientRequest};
 use proto::description::{Description, Details};
 use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::history::{
-    Forward, Forwarded, Forwarding, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory, Retention,
+    ForwardRecord, ForwardRequest, Forwarded, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory,
+    Retention,
 };
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
-use proto::postponing::Tally;
+use proto::postponing::DeletionPreview;
 use proto::record::RecordBody;
 use proto::routes::{Route, RouteStatus};
 
@@ -18,15 +19,15 @@ pub(super) fn change(body: HistoryAction) -> HistoryChange {
     HistoryChange { name: "detect".into(), inbox: InboxId(4), body }
 }
 
-pub(super) fn forwarding() -> Forwarding {
-    Forwarding {
+pub(super) fn forwarding() -> ForwardRequest {
+    ForwardRequest {
         sender: "ops".into(),
         key: 5,
         name: "detect".into(),
         inbox: InboxId(4),
         places: vec![InboxSeq(6), InboxSeq(8)],
         receivers: vec!["review".into()],
-        is_guest: false,
+        is_send_only: false,
     }
 }
 
@@ -40,15 +41,15 @@ pub(super) fn records() -> impl Iterator<Item = RecordBody> {
         change(HistoryAction::DeleteWaiting { upto: InboxSeq(6) }),
         change(HistoryAction::DeleteRetained { upto: InboxSeq(7) }),
         change(HistoryAction::Erase { record: LogIndex(12), original: IMAGE }),
-        HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms: 8000 }),
-        HistoryChange::of_cluster(HistoryAction::Trim { bytes: 500 }),
+        HistoryChange::for_cluster(HistoryAction::RetainByDefault { for_ms: 8000 }),
+        HistoryChange::for_cluster(HistoryAction::Trim { bytes: 500 }),
     ];
-    let forward = Forward {
+    let forward = ForwardRecord {
         session: SessionId(9),
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(6),
         receivers: vec!["review".into()],
-        is_guest: false,
+        is_send_only: false,
     };
     changes.into_iter().map(RecordBody::ChangeHistory).chain([RecordBody::Forward(forward)])
 }
@@ -121,7 +122,7 @@ pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
     let route =
         literal!(RouteStatus { route: Route::new("line").into(), revision: LogIndex(30), ..RouteStatus::default() });
     [
-        ClientRequest::PreviewHistory { request, name: "detect".into(), change, counted: Tally::default() },
+        ClientRequest::PreviewHistory { request, name: "detect".into(), change, counted: DeletionPreview::default() },
         ClientRequest::Query {
             request,
             query: Query::of("detect").missed_by(&route, "review").into(),
@@ -130,12 +131,12 @@ pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
     ]
 }
 
-pub(super) fn forward_of_guest() -> RecordBody {
-    RecordBody::Forward(Forward {
+pub(super) fn restricted_forward() -> RecordBody {
+    RecordBody::Forward(ForwardRecord {
         session: SessionId(9),
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(0),
         receivers: vec!["review".into()],
-        is_guest: true,
+        is_send_only: true,
     })
 }

@@ -32,36 +32,38 @@ mod routes;
 mod runs;
 mod timelines;
 
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::description::{Description, Details};
 use proto::grants::{Grant, GrantPage, KeyId};
-use proto::terms::{Secret, SignIn, SignInStep, Terms};
+use proto::terms::{KeyRestrictions, Secret, SignIn, SignInStep};
 use std::sync::Arc;
 
 use proto::client::{
-    Begin, ChunkHead, ClientReply, ClientRequest, CoreStatus, DriveStatus, ImageHead, NodeStatus, RelayStatus,
-    RoleKind, Target,
+    Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, CoreStatus, DriveStatus, ImageHead, NodeStatus,
+    RaftRole, RelayStatus,
 };
 use proto::codec::{self, DecodeError, Encoder};
-use proto::counts::{Counts, Histogram};
+use proto::counts::{Histogram, NodeCounters};
 use proto::error::Refusal;
-use proto::frame::{FRAME_HEADER_BYTES, FrameError, FrameHeader, FrameLimits, Kept, Kind, KindGroup};
+use proto::frame::{BodyPrefix, FRAME_HEADER_BYTES, FrameError, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId, Term,
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, PlacedImage, WaitingImage, WaitingPage};
 use proto::links::{Link, LinkAction, LinkChange, Origin};
-use proto::members::{ClusterChange, Leaving, Seat, Settings};
+use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::peer::{
-    Bootstrap, Intent, Lane, LeaderAnswer, LeaderRequest, LinkCredit, PeerHello, PeerMessage, PeerWelcome, RaftEntry,
-    RaftMessage,
+    BootstrapMessage, CreditUpdate, Intent, Lane, LeaderReply, LeaderRequest, PeerHello, PeerMessage, PeerWelcome,
+    RaftEntry, RaftMessage,
 };
 use proto::pools::PoolPlace;
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::ring::{Member, Ring};
-use proto::snapshot::{Down, Head, ImageItem, InboxItem, Piece, Reported, SessionItem, UndeliveredItem};
-use proto::versions::{Span, Version};
+use proto::snapshot::{
+    DownNode, ImageItem, InboxItem, ReportedVersion, SessionItem, SnapshotHead, SnapshotPiece, UndeliveredItem,
+};
+use proto::versions::{Version, VersionRange};
 
 /// Any message that travels in a frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,9 +77,9 @@ pub enum Message {
     /// Second on a link.
     Welcome(PeerWelcome),
     /// Back on a link.
-    Credit(LinkCredit),
+    Credit(CreditUpdate),
     /// Between a client and a node, in both directions.
-    Kept(Kept),
+    Kept(BodyPrefix),
     /// Between cores.
     Peer(PeerMessage),
 }
@@ -97,9 +99,9 @@ pub enum MessageError {
 }
 
 /// From whom the sample peer messages come.
-pub const SOURCE: Address = Address { node: NodeId(1), core: CoreId(2) };
+pub const SOURCE: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(2) };
 /// To whom the sample peer messages go.
-pub const TARGET: Address = Address { node: NodeId(3), core: CoreId(0) };
+pub const TARGET: CoreAddress = CoreAddress { node: NodeId(3), core: CoreId(0) };
 /// Bytes of the body that sample frames announce, if they have one.
 pub const BODY_BYTES: usize = 1000;
 
@@ -111,8 +113,8 @@ impl Message {
         all.extend(client_replies().into_iter().map(Message::Reply));
         all.extend(Lane::ALL.map(peer_hello).map(Message::Hello));
         all.extend(peer_welcomes().into_iter().map(Message::Welcome));
-        all.push(Message::Credit(LinkCredit { credit: 1 << 40 }));
-        all.push(Message::Kept(Kept { length: 1000, crc32: 7, bytes: 600 }));
+        all.push(Message::Credit(CreditUpdate { credit: 1 << 40 }));
+        all.push(Message::Kept(BodyPrefix { length: 1000, crc32: 7, bytes: 600 }));
         all.extend(peer_messages().into_iter().map(Message::Peer));
         let detailed: Vec<Message> = all.iter().filter_map(Message::with_details).collect();
         let results: Vec<Message> = all.iter().filter_map(as_result).collect();
@@ -148,8 +150,8 @@ impl Message {
             Message::Reply(reply) => codec::encode_client_reply(encoder, reply, body_bytes, &mut out),
             Message::Hello(hello) => codec::encode_peer_hello(encoder, hello, &mut out),
             Message::Welcome(welcome) => codec::encode_peer_welcome(encoder, welcome, &mut out),
-            Message::Credit(credit) => codec::encode_link_credit(encoder, credit, &mut out),
-            Message::Kept(kept) => codec::encode_kept(encoder, *kept, &mut out),
+            Message::Credit(credit) => codec::encode_credit_update(encoder, credit, &mut out),
+            Message::Kept(kept) => codec::encode_body_prefix(encoder, *kept, &mut out),
             Message::Peer(message) => {
                 codec::encode_peer_message(encoder, SOURCE, TARGET, message, body_bytes, &mut out);
             }
@@ -179,13 +181,17 @@ impl Message {
     /// The message in a frame with `header` and `meta`, whatever its kind.
     pub fn decode_meta(header: &FrameHeader, meta: &[u8]) -> Result<Message, DecodeError> {
         match (header.kind().group(), header.kind()) {
-            (KindGroup::ClientRequest, _) => codec::decode_client_request(header, meta).map(Message::Request),
-            (KindGroup::ClientReply, _) => codec::decode_client_reply(header, meta).map(Message::Reply),
-            (KindGroup::Link, Kind::LinkHello) => codec::decode_peer_hello(header, meta).map(Message::Hello),
-            (KindGroup::Link, Kind::LinkCredit) => codec::decode_link_credit(header, meta).map(Message::Credit),
-            (KindGroup::Link, Kind::LinkKept) => codec::decode_kept(header, meta).map(Message::Kept),
-            (KindGroup::Link, _) => codec::decode_peer_welcome(header, meta).map(Message::Welcome),
-            (KindGroup::Peer, _) => codec::decode_peer_message(header, meta).map(Message::Peer),
+            (FrameGroup::ClientRequest, _) => codec::decode_client_request(header, meta).map(Message::Request),
+            (FrameGroup::ClientReply, _) => codec::decode_client_reply(header, meta).map(Message::Reply),
+            (FrameGroup::Connection, FrameKind::LinkHello) => {
+                codec::decode_peer_hello(header, meta).map(Message::Hello)
+            }
+            (FrameGroup::Connection, FrameKind::LinkCredit) => {
+                codec::decode_credit_update(header, meta).map(Message::Credit)
+            }
+            (FrameGroup::Connection, FrameKind::LinkKept) => codec::decode_body_prefix(header, meta).map(Message::Kept),
+            (FrameGroup::Connection, _) => codec::decode_peer_welcome(header, meta).map(Message::Welcome),
+            (FrameGroup::Peer, _) => codec::decode_peer_message(header, meta).map(Message::Peer),
         }
     }
 }
@@ -196,7 +202,7 @@ const INBOX: InboxId = InboxId(31);
 const CHUNK_OFFSET: u64 = 5 << 20;
 const SIGN_IN: SignIn =
     SignIn { step: SignInStep::Token, key: KeyId([5; 32]), by: KeyId([6; 32]), is_by_certificate: true };
-const SPAN: Span = Span { floor: Version(8), runs: Version(9) };
+const SPAN: VersionRange = VersionRange { min_version: Version(8), running: Version(9) };
 const SEAL: &str = "age1qqqsyqcyq5rqwzqf";
 
 /// The image that samples are about.
@@ -225,7 +231,7 @@ fn described(details: Details) -> Description {
 }
 
 fn holder(node: u64, core: u16, incarnation: u32) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(core) }, incarnation: Incarnation(incarnation) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(core) }, incarnation: Incarnation(incarnation) }
 }
 
 fn holders() -> Vec<Holder> {
@@ -237,8 +243,8 @@ pub fn ring() -> Ring {
     Ring::new(RingEpoch(99), (1..=3).map(member).collect())
 }
 
-fn seat(weight: Option<u8>, zone: Option<&str>) -> Seat {
-    Seat { node: NodeId(3), weight, zone: zone.map(str::to_owned) }
+fn seat(weight: Option<u8>, zone: Option<&str>) -> SeatChange {
+    SeatChange { node: NodeId(3), weight, zone: zone.map(str::to_owned) }
 }
 
 fn member(node: u64) -> Member {
@@ -251,7 +257,7 @@ fn member(node: u64) -> Member {
         voter: node != 3,
         weight: node as u8,
         zone: ["", "cellar", "roof"][node as usize - 1].to_owned(),
-        leaving: Leaving::ALL[node as usize - 1],
+        leaving: LeaveMode::ALL[node as usize - 1],
         client_address: format!("10.0.0.{node}:7401"),
         peer_address: format!("node-{node}.example.net:7402"),
     }
@@ -267,9 +273,9 @@ pub fn client_requests() -> Vec<ClientRequest> {
         credentials: credentials.to_vec(),
     };
     vec![
-        hello(Target::Any, b""),
-        hello(Target::Core(CoreId(7)), b"\0\xff"),
-        hello(Target::Client("gallery".to_owned()), b"secret"),
+        hello(CoreSelector::Any, b""),
+        hello(CoreSelector::Core(CoreId(7)), b"\0\xff"),
+        hello(CoreSelector::Client("gallery".to_owned()), b"secret"),
         ClientRequest::Register { request: REQUEST, name: "gallery".to_owned(), seal: SEAL.to_owned() },
         ClientRequest::OpenSession {
             request: REQUEST,
@@ -292,9 +298,9 @@ pub fn client_requests() -> Vec<ClientRequest> {
             seals: 0xfeed,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -310,9 +316,9 @@ pub fn client_requests() -> Vec<ClientRequest> {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -329,7 +335,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Ping,
         ClientRequest::Inboxes { request: REQUEST, prefix: "gal".to_owned(), after: "gallery".to_owned() },
         ClientRequest::Inboxes { request: REQUEST, prefix: String::new(), after: String::new() },
-        ClientRequest::Drop { request: REQUEST, drop: inbox_drop(), witness: 0 },
+        ClientRequest::Drop { request: REQUEST, drop: inbox_drop(), proof: 0 },
         ClientRequest::ChangeLink { request: REQUEST, change: link_change() },
         ClientRequest::Links { request: REQUEST, is_fresh: true },
         ClientRequest::Grants { request: REQUEST, after: None },
@@ -361,7 +367,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Set(settings()) },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Seat(seat(Some(4), None)) },
         ClientRequest::ChangeCluster { request: REQUEST, change: ClusterChange::Seat(seat(None, Some("cellar"))) },
-        ClientRequest::Find { name: "gallery".to_owned() },
+        ClientRequest::Locate { name: "gallery".to_owned() },
         ClientRequest::Received { request: REQUEST, records: vec![LogIndex(1234), LogIndex(1236)], wait_ms: 5000 },
     ]
     .into_iter()
@@ -376,7 +382,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         change,
         worker: None,
     }))
-    .chain([ClientRequest::Slip {
+    .chain([ClientRequest::DedupRecord {
         request: REQUEST,
         sender: "camera".into(),
         name: "detect".into(),
@@ -384,7 +390,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     }])
     .chain([ClientRequest::Search {
         request: REQUEST,
-        search: proto::search::Search {
+        search: proto::search::InboxSearch {
             name: "detect".into(),
             past: InboxSeq(7),
             is_backwards: true,
@@ -424,7 +430,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             cluster: CLUSTER,
             node: NodeId(2),
             core: CoreId(3),
-            guide: ring().guide("gallery"),
+            home_info: ring().home_info("gallery"),
             image_bytes_max: 64 << 20,
             credit: 8 << 20,
             enabled: Version::FIRST,
@@ -437,7 +443,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             next: Sequence(2),
             accepted: Sequence(0),
         },
-        ClientReply::BeginAnswer { image: IMAGE, resume_from: 3 << 20 },
+        ClientReply::BeginReply { image: IMAGE, resume_from: 3 << 20 },
         ClientReply::Progress { image: IMAGE, durable_end: 7_654_321 },
         ClientReply::Accepted {
             image: IMAGE,
@@ -476,12 +482,12 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Chunk { inbox: INBOX, seq: InboxSeq(15), offset: CHUNK_OFFSET, crc32: 0x1234_5678 },
         ClientReply::Acked { inbox: INBOX, upto: InboxSeq(15) },
         ClientReply::InboxEnd { request: REQUEST, last: InboxSeq(16) },
-        ClientReply::ProbeDone { request: REQUEST, index: LogIndex(1235) },
+        ClientReply::Done { request: REQUEST, index: LogIndex(1235) },
         ClientReply::Status { request: REQUEST, condition: None, status: Box::new(node_status()) },
         ClientReply::Status { request: REQUEST, condition: None, status: Box::default() },
-        ClientReply::Status { request: REQUEST, condition: None, status: Box::new(troubled_status()) },
+        ClientReply::Status { request: REQUEST, condition: None, status: Box::new(unhealthy_status()) },
         ClientReply::Pong,
-        ClientReply::Guide(ring().guide("archive")),
+        ClientReply::HomeInfo(ring().home_info("archive")),
         ClientReply::Failure { request: Some(REQUEST), refusal: Refusal::NotHome, text: "go to n3".to_owned() },
         ClientReply::Failure { request: None, refusal: Refusal::Superseded, text: String::new() },
         ClientReply::Inboxes {
@@ -500,12 +506,12 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Grants {
             request: REQUEST,
             page: GrantPage { grants: vec![grant()], more: true },
-            terms: Vec::new(),
+            restrictions: Vec::new(),
         },
         ClientReply::Grants {
             request: REQUEST,
             page: GrantPage { grants: vec![grant()], more: false },
-            terms: vec![terms()],
+            restrictions: vec![terms()],
         },
         ClientReply::Waiting {
             request: REQUEST,
@@ -531,7 +537,7 @@ pub fn client_replies() -> Vec<ClientReply> {
                 images: Vec::new(),
             },
         },
-        ClientReply::Slip { request: REQUEST, slip: Some(slip()) },
+        ClientReply::DedupRecord { request: REQUEST, dedup_record: Some(dedup_record()) },
         ClientReply::Status {
             request: REQUEST,
             condition: Some(Box::new(health::condition())),
@@ -539,7 +545,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         },
         ClientReply::Status {
             request: REQUEST,
-            condition: Some(Box::new(literal!(Condition { memory: Some(pages::memory()), ..health::condition() }))),
+            condition: Some(Box::new(literal!(NodeCondition { memory: Some(pages::memory()), ..health::condition() }))),
             status: Box::default(),
         },
         ClientReply::Status { request: REQUEST, condition: Some(Box::new(health::stalled())), status: Box::default() },
@@ -547,7 +553,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         ClientReply::Postponed { request: REQUEST, page: pools::postponed(INBOX) },
         ClientReply::Found {
             request: REQUEST,
-            found: proto::search::Found {
+            found: proto::search::SearchPage {
                 inbox: inbox_status("detect"),
                 images: vec![waiting_image()],
                 next: InboxSeq(6),
@@ -584,9 +590,9 @@ pub fn client_replies() -> Vec<ClientReply> {
     .concat()
 }
 
-fn slip() -> proto::slips::Slip {
+fn dedup_record() -> proto::slips::DedupRecord {
     let fingerprint = Fingerprint { length: 9, checksum: 8 };
-    proto::slips::Slip {
+    proto::slips::DedupRecord {
         place: InboxSeq(7),
         fingerprint,
         etag: "0123456789abcdef0123456789abcdef-2".into(),
@@ -631,8 +637,8 @@ fn inbox_dropped() -> InboxDropped {
 }
 
 /// The status of a node that knows a slow node, and whose scrub is late.
-fn troubled_status() -> NodeStatus {
-    let drives = vec![DriveStatus { path: "/srv/a".to_owned(), image_bytes: 28, room_bytes: 29 }];
+fn unhealthy_status() -> NodeStatus {
+    let drives = vec![DriveStatus { path: "/srv/a".to_owned(), image_bytes: 28, free_bytes: 29 }];
     NodeStatus { slow: vec![NodeId(2)], drives, scrub_seconds: 30, ..node_status() }
 }
 
@@ -645,14 +651,14 @@ pub fn node_status() -> NodeStatus {
         images: 30,
         image_bytes: 40,
         chunk_files: 50,
-        room_bytes: 60,
+        free_bytes: 60,
         repairs: 70,
     };
     NodeStatus {
         node: NodeId(1),
         incarnation: Incarnation(2),
         cluster: CLUSTER,
-        role: RoleKind::Leader,
+        role: RaftRole::Leader,
         term: Term(3),
         leader: NodeId(4),
         last: LogIndex(5),
@@ -665,11 +671,11 @@ pub fn node_status() -> NodeStatus {
         log_segments: 12,
         log_bytes: 13,
         cores: vec![core(0), core(1)],
-        healing: true,
+        is_repairing_log: true,
         snapshot_index: LogIndex(14),
         snapshot_bytes: 15,
         snapshot_under_way: true,
-        log_rotten: true,
+        is_log_corrupt: true,
         relays: vec![RelayStatus {
             outbox: "@east/3".to_owned(),
             up: true,
@@ -679,7 +685,7 @@ pub fn node_status() -> NodeStatus {
         }],
         settings: settings(),
         gone: vec![NodeId(3)],
-        few_copies: 18,
+        under_replicated: 18,
         undecided: 21,
         version: Version(9),
         enabled: Version(8),
@@ -692,7 +698,7 @@ pub fn node_status() -> NodeStatus {
         damaged: 0,
         grant: None,
         stored: vec![(NodeId(1), 19), (NodeId(2), 20)],
-        counts: Counts {
+        counts: NodeCounters {
             accepted_images: 21,
             accepted_bytes: 22,
             delivered_images: 23,
@@ -704,8 +710,8 @@ pub fn node_status() -> NodeStatus {
     }
 }
 
-fn settings() -> Settings {
-    Settings {
+fn settings() -> ClusterSettings {
+    ClusterSettings {
         copies: Some(2),
         image_bytes_max: Some(64 << 20),
         gone_s: Some(900),
@@ -757,7 +763,7 @@ pub fn peer_hello(lane: Lane) -> PeerHello {
         cluster: CLUSTER,
         source: SOURCE,
         incarnation: Incarnation(6),
-        start: 0x0102_0304_0506_0708,
+        boot_id: 0x0102_0304_0506_0708,
         target: TARGET,
         lane,
         address: "10.0.0.1:7501".to_owned(),
@@ -775,30 +781,35 @@ pub fn peer_welcomes() -> Vec<PeerWelcome> {
 /// Samples of every `PeerMessage`, `LeaderRequest` and `LeaderAnswer`.
 pub fn peer_messages() -> Vec<PeerMessage> {
     let mut all = vec![
-        PeerMessage::Bootstrap(Bootstrap::Empty { node: NodeId(1), nonce: u128::MAX - 5, members: 0xabcd, cores: 2 }),
-        PeerMessage::Bootstrap(Bootstrap::Minted {
+        PeerMessage::Bootstrap(BootstrapMessage::Empty {
+            node: NodeId(1),
+            nonce: u128::MAX - 5,
+            members: 0xabcd,
+            cores: 2,
+        }),
+        PeerMessage::Bootstrap(BootstrapMessage::Formed {
             cluster: CLUSTER,
             members: vec![(NodeId(1), 1 << 100, 2), (NodeId(2), 7, 4)],
         }),
-        PeerMessage::Bootstrap(Bootstrap::Rejoin {
+        PeerMessage::Bootstrap(BootstrapMessage::Rejoin {
             node: NodeId(2),
             nonce: u128::MAX - 9,
             replaces: Incarnation(3),
             cores: 4,
             client_address: "10.0.0.2:7401".to_owned(),
             peer_address: "10.0.0.2:7501".to_owned(),
-            span: SPAN,
+            versions: SPAN,
             joins: true,
             keeps_last_copies: false,
         }),
-        PeerMessage::Bootstrap(Bootstrap::Admitted {
+        PeerMessage::Bootstrap(BootstrapMessage::Admitted {
             cluster: CLUSTER,
             members: vec![(NodeId(1), 1 << 99, 2), (NodeId(2), 8, 4)],
             incarnation: Incarnation(4),
             nonce: u128::MAX - 10,
             term: Term(13),
         }),
-        PeerMessage::Bootstrap(Bootstrap::Deferred {
+        PeerMessage::Bootstrap(BootstrapMessage::Deferred {
             incarnation: Incarnation(3),
             enabled: Version(8),
             text: "it is up".to_owned(),
@@ -809,29 +820,29 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             fingerprint: FINGERPRINT,
             offset: CHUNK_OFFSET,
             crc32: 0xffff_fffe,
-            leaves: true,
+            is_outbound: true,
             is_batched: false,
         },
-        PeerMessage::StoreAsk { image: IMAGE, fingerprint: FINGERPRINT },
-        PeerMessage::StoreTold {
+        PeerMessage::StoreQuery { image: IMAGE, fingerprint: FINGERPRINT },
+        PeerMessage::StoreProgress {
             image: IMAGE,
             fingerprint: FINGERPRINT,
             stored_end: 4 << 20,
-            is_whole: false,
+            is_complete: false,
             first_ingest: None,
         },
-        PeerMessage::StoreTold {
+        PeerMessage::StoreProgress {
             image: IMAGE,
             fingerprint: FINGERPRINT,
             stored_end: 4 << 20,
-            is_whole: true,
+            is_complete: true,
             first_ingest: None,
         },
-        PeerMessage::StoreTold {
+        PeerMessage::StoreProgress {
             image: IMAGE,
             fingerprint: FINGERPRINT,
             stored_end: 1 << 20,
-            is_whole: false,
+            is_complete: false,
             first_ingest: Some(NodeId(3)),
         },
         PeerMessage::StoreRefused {
@@ -851,25 +862,25 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         PeerMessage::Stored { image: IMAGE, fingerprint: FINGERPRINT, incarnation: Incarnation(2) },
         PeerMessage::Fetch { request: REQUEST, image: IMAGE, fingerprint: FINGERPRINT, offset: 0 },
         PeerMessage::Fetched { request: REQUEST, image: IMAGE, offset: CHUNK_OFFSET, crc32: 0 },
-        PeerMessage::HealAsk { nonce: u64::MAX, last: LogIndex(77) },
-        PeerMessage::HealAnswer {
+        PeerMessage::LogRepairQuery { nonce: u64::MAX, last: LogIndex(77) },
+        PeerMessage::LogRepairReply {
             nonce: u64::MAX - 7,
             term: Term(9),
             last_term: Term(8),
             last: LogIndex(1 << 40),
-            leads: true,
+            is_leader: true,
             voters: vec![NodeId(1), NodeId(2)],
         },
         PeerMessage::SnapshotOffer { index: LogIndex(1 << 41), term: Term(11) },
-        PeerMessage::SnapshotAsk { index: LogIndex(1 << 41), term: Term(11), offset: 1 << 30 },
+        PeerMessage::SnapshotFetch { index: LogIndex(1 << 41), term: Term(11), offset: 1 << 30 },
         PeerMessage::SnapshotPart { index: LogIndex(1 << 41), term: Term(11), offset: 512, data: vec![7; 1024] },
         PeerMessage::SnapshotGone { index: LogIndex(1 << 41), term: Term(11) },
         PeerMessage::Relay { outbox: "@east/3".to_owned() },
-        PeerMessage::FullThere { receivers: vec!["gallery@east".to_owned()] },
+        PeerMessage::RemoteInboxesFull { receivers: vec!["gallery@east".to_owned()] },
         PeerMessage::Lag { lag_us: 150_000 },
-        PeerMessage::Beat { term: Term(11), committed: LogIndex(1 << 41), parent: NodeId(3) },
-        PeerMessage::Follow { after: LogIndex(1 << 41), anew: true },
-        PeerMessage::Passed {
+        PeerMessage::Heartbeat { term: Term(11), committed: LogIndex(1 << 41), parent: NodeId(3) },
+        PeerMessage::FollowLog { after: LogIndex(1 << 41), restarts: true },
+        PeerMessage::LogEntries {
             entries: vec![
                 RaftEntry { term: Term(3), index: LogIndex(8), data: vec![1, 2] },
                 RaftEntry { term: Term(4), index: LogIndex(9), data: Vec::new() },
@@ -894,7 +905,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     all.push(PeerMessage::Listening { inbox: INBOX });
     all.extend(copies::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
-    all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
+    all.extend(leader_answers().into_iter().map(|body| PeerMessage::Reply { request: REQUEST, body }));
     all
 }
 
@@ -938,9 +949,9 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             seals: 0xfeed,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -952,14 +963,14 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         },
         LeaderRequest::Ack { upto: vec![(INBOX, InboxSeq(15)), (InboxId(40), InboxSeq(0))] },
         LeaderRequest::Probe { payload: b"payload".to_vec() },
-        LeaderRequest::Return {
+        LeaderRequest::MarkUp {
             node: NodeId(3),
             incarnation: Incarnation(2),
             cores: 4,
             client_address: "10.0.0.3:7401".to_owned(),
             peer_address: "10.0.0.3:7402".to_owned(),
             applied: LogIndex(88),
-            heals: true,
+            is_catching_up: true,
         },
         LeaderRequest::Lost(copies()),
         LeaderRequest::Copied(copies(), LogIndex(0)),
@@ -968,7 +979,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeCluster(ClusterChange::Grant(grant())),
         LeaderRequest::ChangeCluster(ClusterChange::Revoke(KeyId([3; 32]))),
         LeaderRequest::ChangeCluster(ClusterChange::Set(settings())),
-        LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), Leaving::Safely)),
+        LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), LeaveMode::Safely)),
         LeaderRequest::Drop(inbox_drop(), 0),
         LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some"), None),
         LeaderRequest::Postpone(pools::postponement(INBOX)),
@@ -978,7 +989,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeHistory(history::change(proto::history::HistoryAction::Retain { retention: None })),
         LeaderRequest::Forward(history::forwarding()),
         LeaderRequest::ChangeRoute(routes::change()),
-        LeaderRequest::Yielding(copies()),
+        LeaderRequest::ReplaceHolder(copies()),
         runs::request(),
         LeaderRequest::RepairRate { bytes_per_second: 9 << 20 },
         LeaderRequest::Activity { name: "detect".into(), first: INBOX },
@@ -986,30 +997,25 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
 }
 
 /// Samples of every `LeaderAnswer`.
-pub fn leader_answers() -> Vec<LeaderAnswer> {
+pub fn leader_answers() -> Vec<LeaderReply> {
     vec![
-        LeaderAnswer::Registered { inbox: INBOX },
-        LeaderAnswer::SessionOpened { session: LogIndex(4711), next: Sequence(2), accepted: Sequence(0) },
-        LeaderAnswer::Ready {
-            index: LogIndex(1234),
-            holders: holders(),
-            full: vec!["gallery".to_owned()],
-            timeline: 0,
-        },
-        LeaderAnswer::Acked { upto: vec![(INBOX, InboxSeq(15))] },
-        LeaderAnswer::Applied { index: LogIndex(1236) },
-        LeaderAnswer::Noted,
-        LeaderAnswer::Forwarded(history::forwarded()),
-        LeaderAnswer::Leased(pools::leases(waiting_image())),
-        LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
-        LeaderAnswer::Dropped(inbox_dropped()),
-        LeaderAnswer::InboxChanged(pools::changed(INBOX, waiting_image())),
-        LeaderAnswer::Activity(activity::page()),
+        LeaderReply::Registered { inbox: INBOX },
+        LeaderReply::SessionOpened { session: LogIndex(4711), next: Sequence(2), accepted: Sequence(0) },
+        LeaderReply::Ready { index: LogIndex(1234), holders: holders(), full: vec!["gallery".to_owned()], timeline: 0 },
+        LeaderReply::Acked { upto: vec![(INBOX, InboxSeq(15))] },
+        LeaderReply::Applied { index: LogIndex(1236) },
+        LeaderReply::Noted,
+        LeaderReply::Forwarded(history::forwarded()),
+        LeaderReply::Leased(pools::leases(waiting_image())),
+        LeaderReply::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
+        LeaderReply::Dropped(inbox_dropped()),
+        LeaderReply::InboxChanged(pools::changed(INBOX, waiting_image())),
+        LeaderReply::Activity(activity::page()),
     ]
 }
 
-fn copies() -> Copies {
-    Copies { holder: holders()[0], records: vec![LogIndex(1234), LogIndex(1236)] }
+fn copies() -> HolderCopies {
+    HolderCopies { holder: holders()[0], records: vec![LogIndex(1234), LogIndex(1236)] }
 }
 
 /// Samples of every `RecordBody`.
@@ -1065,7 +1071,7 @@ pub fn records() -> Vec<Record> {
         RecordBody::Revoke { key: KeyId([3; 32]) },
         RecordBody::Seat(seat(Some(0), Some(""))),
         RecordBody::Voters { nodes: [1, 2, 4].map(NodeId).to_vec() },
-        RecordBody::Leave { node: NodeId(2), leaving: Leaving::Anyway },
+        RecordBody::Leave { node: NodeId(2), leaving: LeaveMode::Anyway },
         RecordBody::Removed { node: NodeId(2), incarnation: Incarnation(3) },
         RecordBody::Released(copies()),
         RecordBody::Enable { version: Version(8), is_new: false },
@@ -1092,7 +1098,7 @@ pub fn records() -> Vec<Record> {
         .chain([
             RecordBody::ChangeRoute(routes::change()),
             RecordBody::Ready(Ready {
-                output: Some(proto::record::Output { input: (INBOX, InboxSeq(6)), number: 2 }.into()),
+                output: Some(proto::record::OutputRef { input: (INBOX, InboxSeq(6)), number: 2 }.into()),
                 ..ready()
             }),
             RecordBody::Ready(Ready {
@@ -1107,7 +1113,7 @@ pub fn records() -> Vec<Record> {
         .chain(timelines::records())
         .chain([
             RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::near_worker())),
-            history::forward_of_guest(),
+            history::restricted_forward(),
             RecordBody::RepairRate { bytes_per_second: 9 << 20 },
         ])
         .enumerate()
@@ -1117,8 +1123,8 @@ pub fn records() -> Vec<Record> {
 }
 
 /// Pieces of a snapshot.
-pub fn pieces() -> Vec<Piece> {
-    let head = Head {
+pub fn pieces() -> Vec<SnapshotPiece> {
+    let head = SnapshotHead {
         archives: Vec::new(),
         cluster: CLUSTER,
         copies: 2,
@@ -1138,14 +1144,14 @@ pub fn pieces() -> Vec<Piece> {
         retain_ms: 0,
         wall_ms: 0,
         capacities: Vec::new(),
-        down: vec![(NodeId(3), Down { since_ms: 1_763_803_300_000, is_gone: true })],
+        down: vec![(NodeId(3), DownNode { since_ms: 1_763_803_300_000, is_gone: true })],
         gone_s: 900,
         voters: 5,
         inbox_images_max: 7,
         inbox_bytes_max: 1 << 41,
         removed: vec![(NodeId(7), Incarnation(2))],
         enabled: Version(8),
-        reports: vec![(NodeId(2), Reported { time_ms: 1_763_803_310_000, span: SPAN })],
+        reports: vec![(NodeId(2), ReportedVersion { time_ms: 1_763_803_310_000, versions: SPAN })],
         routes_revision: LogIndex(0),
         directory: 0,
         restored: 0,
@@ -1155,8 +1161,8 @@ pub fn pieces() -> Vec<Piece> {
         highest_deleted: LogIndex(0),
     };
     let archives = vec![proto::archives::KnownArchive { pool: "records".into(), address: "s3://a".into(), id: 3 }];
-    let archived = Piece { head: Some(Head { archives, ..head.clone() }), ..Piece::default() };
-    let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
+    let archived = SnapshotPiece { head: Some(SnapshotHead { archives, ..head.clone() }), ..SnapshotPiece::default() };
+    let chained = SnapshotHead { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
         inbox: INBOX,
         name: "gallery".into(),
@@ -1188,33 +1194,44 @@ pub fn pieces() -> Vec<Piece> {
         holders: holders(),
         accepted_s: 1_763_803_375,
         log_ms: 0,
-        coming: vec![holders()[0]],
+        incoming: vec![holders()[0]],
     };
     vec![
-        Piece { head: Some(head), ..Piece::default() },
-        Piece { inboxes: vec![inbox.clone()], sessions: vec![session], images: vec![image], ..Piece::default() },
-        Piece { undelivered: vec![undelivered.clone()], ..Piece::default() },
-        Piece {
-            undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
-            ..Piece::default()
+        SnapshotPiece { head: Some(head), ..SnapshotPiece::default() },
+        SnapshotPiece {
+            inboxes: vec![inbox.clone()],
+            sessions: vec![session],
+            images: vec![image],
+            ..SnapshotPiece::default()
         },
-        Piece { grants: vec![Arc::new(grant())], terms: vec![terms()], ..Piece::default() },
-        Piece { head: Some(chained), ..Piece::default() },
+        SnapshotPiece { undelivered: vec![undelivered.clone()], ..SnapshotPiece::default() },
+        SnapshotPiece {
+            undelivered: vec![UndeliveredItem { description: described(details().remove(0)), ..undelivered.clone() }],
+            ..SnapshotPiece::default()
+        },
+        SnapshotPiece { grants: vec![Arc::new(grant())], restrictions: vec![terms()], ..SnapshotPiece::default() },
+        SnapshotPiece { head: Some(chained), ..SnapshotPiece::default() },
         pools::outputs_piece(),
         archived,
         pools::postponed_piece(inbox.clone()),
         pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
         pools::piece(inbox, undelivered.clone()),
-        Piece {
+        SnapshotPiece {
             undelivered: vec![UndeliveredItem {
-                description: described(details().remove(0).with_etag(&slip().etag).expect("it is one")),
+                description: described(details().remove(0).with_etag(&dedup_record().etag).expect("it is one")),
                 ..undelivered
             }],
-            slips: vec![proto::snapshot::SlipItem { key: 5, content: 4, log_ms: 3, slip: slip(), inbox: InboxId(0) }],
-            ..Piece::default()
+            dedup_records: vec![proto::snapshot::DedupItem {
+                key: 5,
+                content: 4,
+                log_ms: 3,
+                dedup_record: dedup_record(),
+                inbox: InboxId(0),
+            }],
+            ..SnapshotPiece::default()
         },
         pages::piece(holders()),
-        Piece { route: routes::page().routes.pop().map(Into::into), ..Piece::default() },
+        SnapshotPiece { route: routes::page().routes.pop().map(Into::into), ..SnapshotPiece::default() },
         audit::piece(),
     ]
 }
@@ -1248,6 +1265,6 @@ fn as_result(message: &Message) -> Option<Message> {
     Some(message)
 }
 
-fn terms() -> Terms {
-    Terms { key: grant().key, is_restricted: true, parent: Some(KeyId([6; 32])), link: Some(KeyId([5; 32])) }
+fn terms() -> KeyRestrictions {
+    KeyRestrictions { key: grant().key, is_restricted: true, parent: Some(KeyId([6; 32])), link: Some(KeyId([5; 32])) }
 }

@@ -1,13 +1,15 @@
 //! The samples about pools and rules.
 
-use proto::batches::{LeasedImage, Leases};
+use proto::batches::{BatchLeases, LeasedImage};
 use proto::ids::{InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::{InboxStatus, WaitingImage};
-use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
-use proto::postponing::{Postponed, PostponedPage, Postponement, Tally};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PoolStage, PoolStatus, WorkStatus};
+use proto::postponing::{DeletionPreview, PostponedChange, PostponedPage, Postponement};
 use proto::rules::Rules;
-use proto::snapshot::{ExtraItem, InboxItem, OutItem, OutputItem, Piece, SpentItem, UndeliveredItem};
-use proto::workers::{Retries, WorkerFacts};
+use proto::snapshot::{
+    AttemptedItem, InboxExtras, InboxItem, OutputItem, SnapshotPiece, SpentLeaseItem, UndeliveredItem,
+};
+use proto::workers::{RetryPolicy, WorkerInfo};
 
 const RULES: Rules = Rules {
     max_images: Some(0),
@@ -20,8 +22,8 @@ const RULES: Rules = Rules {
     delay_ms: None,
 };
 
-fn work() -> Work {
-    Work { stage: Stage::Leased, attempts: 2, reason: "no cat".to_owned() }
+fn work() -> WorkStatus {
+    WorkStatus { stage: PoolStage::Leased, attempts: 2, reason: "no cat".to_owned() }
 }
 
 pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxChange> + use<> {
@@ -31,10 +33,10 @@ pub(super) fn changes(inbox: InboxId, seal: &str) -> impl Iterator<Item = InboxC
         InboxAction::Lease { lease: u64::MAX - 1, lease_ms: 3000, place: InboxSeq(5), done: InboxSeq(6), wait_ms: 700 },
         InboxAction::Renew { lease: 8, lease_ms: 4000 },
         InboxAction::Done { places: places() },
-        InboxAction::GiveBack { lease: 8, how: Back::Reject, reason: "no cat".to_owned() },
-        InboxAction::Revive { places: places() },
+        InboxAction::GiveBack { lease: 8, how: GiveBackKind::Reject, reason: "no cat".to_owned() },
+        InboxAction::Retry { places: places() },
         InboxAction::Discard { places: places(), is_received: false, lease: 0 },
-        InboxAction::Tidy { may_drop: true },
+        InboxAction::EnforceLimits { may_drop: true },
     ];
     actions.into_iter().map(move |body| InboxChange { name: "detect".to_owned(), inbox, body })
 }
@@ -49,8 +51,8 @@ pub(super) fn status(usual: InboxStatus) -> InboxStatus {
     InboxStatus { rules: Box::new(RULES), expired: 4, dropped: 5, receivers: 6, pool, ..usual }
 }
 
-pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
-    let extra = Some(ExtraItem {
+pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> SnapshotPiece {
+    let extra = Some(InboxExtras {
         is_pool: true,
         rules: RULES,
         since_ms: 11,
@@ -62,9 +64,9 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
         erased_bytes: 0,
     });
     let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
-    Piece {
+    SnapshotPiece {
         inboxes: vec![InboxItem { extra, ..inbox }],
-        outs: vec![OutItem {
+        attempted: vec![AttemptedItem {
             inbox: id,
             place,
             record,
@@ -80,9 +82,9 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
             is_rejected: false,
             reviewer: String::new(),
         }],
-        spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
+        spent: vec![SpentLeaseItem { inbox: id, lease: 7, until_ms: 15 }],
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],
-        ..Piece::default()
+        ..SnapshotPiece::default()
     }
 }
 
@@ -90,35 +92,36 @@ pub(super) fn renewal(inbox: InboxId) -> InboxChange {
     InboxChange { name: "detect".to_owned(), inbox, body: InboxAction::Renew { lease: 8, lease_ms: 0 } }
 }
 
-pub(super) fn worker() -> Box<WorkerFacts> {
-    Box::new(literal!(WorkerFacts {
+pub(super) fn worker() -> Box<WorkerInfo> {
+    Box::new(literal!(WorkerInfo {
         name: "gpu:7".to_owned(),
         failures: 3,
         is_waiting: true,
-        retries: Retries::None,
+        retries: RetryPolicy::None,
         avoids_suspects: true,
         batch: 0,
-        witnesses: Vec::new(),
+        proofs: Vec::new(),
         near: NodeId(0),
     }))
 }
 
-pub(super) fn near_worker() -> Box<WorkerFacts> {
-    Box::new(literal!(WorkerFacts { near: NodeId(2), ..*worker() }))
+pub(super) fn near_worker() -> Box<WorkerInfo> {
+    Box::new(literal!(WorkerInfo { near: NodeId(2), ..*worker() }))
 }
 
-pub(super) fn lapsed_piece(mut piece: Piece) -> Piece {
-    piece.outs[0].worker = worker().name;
-    piece.outs[0].lapsed = 7;
+pub(super) fn lapsed_piece(mut piece: SnapshotPiece) -> SnapshotPiece {
+    piece.attempted[0].worker = worker().name;
+    piece.attempted[0].lapsed = 7;
     piece
 }
 
-pub(super) fn outputs_piece() -> Piece {
+pub(super) fn outputs_piece() -> SnapshotPiece {
     let outputs = vec![OutputItem { inbox: InboxId(4), place: InboxSeq(14), number: 2, content: 16 }];
-    Piece { outputs, ..Piece::default() }
+    SnapshotPiece { outputs, ..SnapshotPiece::default() }
 }
 
-pub(super) const TALLY: Tally = Tally { upto: InboxSeq(9), images: 4, bytes: 500, is_unfinished: true };
+pub(super) const TALLY: DeletionPreview =
+    DeletionPreview { upto: InboxSeq(9), images: 4, bytes: 500, is_unfinished: true };
 
 pub(super) fn postponement(inbox: InboxId) -> Postponement {
     Postponement { name: "detect".into(), inbox, change: RULES.limits(), delay_ms: 600_000 }
@@ -127,16 +130,16 @@ pub(super) fn postponement(inbox: InboxId) -> Postponement {
 pub(super) fn postponed(inbox: InboxId) -> PostponedPage {
     PostponedPage {
         now_ms: 16,
-        changes: vec![Postponed { inbox, change: RULES.limits(), due_ms: 17 }],
+        changes: vec![PostponedChange { inbox, change: RULES.limits(), due_ms: 17 }],
         next: InboxId(99),
     }
 }
 
-pub(super) fn postponed_piece(inbox: InboxItem) -> Piece {
-    let extra = Some(ExtraItem { postponed: postponed(inbox.inbox).changes.pop(), ..ExtraItem::default() });
-    Piece { inboxes: vec![InboxItem { extra, ..inbox }], ..Piece::default() }
+pub(super) fn postponed_piece(inbox: InboxItem) -> SnapshotPiece {
+    let extra = Some(InboxExtras { postponed: postponed(inbox.inbox).changes.pop(), ..InboxExtras::default() });
+    SnapshotPiece { inboxes: vec![InboxItem { extra, ..inbox }], ..SnapshotPiece::default() }
 }
 
-pub(super) fn leases(image: WaitingImage) -> Leases {
-    Leases { images: vec![LeasedImage { lease: 8, image }], lease_ms: 900, is_over: true }
+pub(super) fn leases(image: WaitingImage) -> BatchLeases {
+    BatchLeases { images: vec![LeasedImage { lease: 8, image }], lease_ms: 900, is_over: true }
 }

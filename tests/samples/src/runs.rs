@@ -2,10 +2,10 @@
 
 use proto::description::Description;
 use proto::ids::{
-    Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
+    CoreAddress, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
 };
 use proto::peer::{Intent, LeaderRequest, PeerMessage};
-use proto::runs::{Accepted, Run};
+use proto::runs::{AcceptedBatch, IntentRun};
 
 const OBJECT: ObjectId = ObjectId {
     image: ImageId { session: SessionId(5), sequence: Sequence(8) },
@@ -13,11 +13,11 @@ const OBJECT: ObjectId = ObjectId {
 };
 
 fn holders() -> Vec<Holder> {
-    let on = |node| Holder { address: Address { node, ..Address::default() }, incarnation: Incarnation(2) };
+    let on = |node| Holder { address: CoreAddress { node, ..CoreAddress::default() }, incarnation: Incarnation(2) };
     vec![on(NodeId(3)), on(NodeId(1))]
 }
 
-fn run() -> Run {
+fn run() -> IntentRun {
     let intent = Intent {
         key: 77,
         image: OBJECT.image,
@@ -29,11 +29,11 @@ fn run() -> Run {
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     };
-    let mut run = Run { intent: intent.clone(), request: RequestId(6), holders: holders(), further: Vec::new() };
+    let mut run = IntentRun { intent: intent.clone(), request: RequestId(6), holders: holders(), rest: Vec::new() };
     run.push(RequestId(7), &Intent { description: Description::named("b.png"), ..intent }, holders());
     run
 }
@@ -44,12 +44,12 @@ pub(super) fn request() -> LeaderRequest {
 
 pub(super) fn peer_messages() -> [PeerMessage; 3] {
     let ObjectId { image, fingerprint } = OBJECT;
-    let mut accepted = Accepted { timeline: 9, ..Accepted::default() };
+    let mut accepted = AcceptedBatch { timeline: 9, ..AcceptedBatch::default() };
     accepted.push(RequestId(6), LogIndex(40), &holders());
     accepted.push(RequestId(7), LogIndex(41), &[]);
     [
-        PeerMessage::Store { image, fingerprint, offset: 0, crc32: 1, leaves: false, is_batched: true },
-        PeerMessage::Whole { objects: vec![OBJECT], incarnation: Incarnation(2) },
-        PeerMessage::Accepted(accepted),
+        PeerMessage::Store { image, fingerprint, offset: 0, crc32: 1, is_outbound: false, is_batched: true },
+        PeerMessage::StoredBatch { objects: vec![OBJECT], incarnation: Incarnation(2) },
+        PeerMessage::AcceptedBatch(accepted),
     ]
 }

@@ -3,7 +3,7 @@
 use proto::client::ClientRequest;
 use proto::ids::RequestId;
 
-use crate::scenario::{Done, Run};
+use crate::scenario::{Run, RunSummary};
 use crate::setup::SCRUB_PASS_US;
 
 /// A camera sends an image of so many bytes after each pause. That is more than the scrub's least rate.
@@ -12,20 +12,20 @@ const PAUSE_US: u64 = 125_000;
 /// It stops when it is so far ahead of the cluster.
 const OPEN_MAX: u64 = 16;
 /// Three periods of the scrub, and time to repair.
-const PATIENCE_US: u64 = 35_000_000;
+const TIMEOUT_US: u64 = 35_000_000;
 
 impl Run {
     /// Old images rot behind the scrub, and then a node loses its disk.
-    pub fn senders_never_pause(&mut self) -> Done {
-        self.send_away(true);
+    pub fn senders_never_pause(&mut self) -> RunSummary {
+        self.set_receivers_away(true);
         self.pass(3_000_000);
-        let bytes_per_second = self.weather.within(0, 3) * (20 << 20);
-        self.tell_any_node(ClientRequest::RepairRate { request: RequestId(1), bytes_per_second });
-        let in_a_pass_us = self.world.now_us + self.weather.within(8_000_000, 10_000_000);
+        let bytes_per_second = self.fault_random.within(0, 3) * (20 << 20);
+        self.send_to_any_node(ClientRequest::RepairRate { request: RequestId(1), bytes_per_second });
+        let in_a_pass_us = self.world.now_us + self.fault_random.within(8_000_000, 10_000_000);
         self.send_on_until("time passes", |run| run.world.now_us >= in_a_pass_us);
 
         let holder = self.world.checks.fullest().0;
-        self.world.rot_all_chunks(holder);
+        self.world.corrupt_all_chunks(holder);
         self.send_on_until("the scrub has found all rot", |run| run.all_copies_are_sound());
 
         self.world.empty(holder, true);
@@ -33,10 +33,10 @@ impl Run {
         self.send_on_until("all copies are made again", |run| {
             let state = run.world.checks.state();
             let has_rejoined = state.ring().member(holder).is_some_and(|member| member.up && member.incarnation.0 > 1);
-            assert_eq!(state.few_copies() == 0, state.missing_bytes() == 0);
-            has_rejoined && state.few_copies() == 0 && run.world.repairs() == 0
+            assert_eq!(state.under_replicated() == 0, state.missing_bytes() == 0);
+            has_rejoined && state.under_replicated() == 0 && run.world.repairs() == 0
         });
-        self.send_away(false);
+        self.set_receivers_away(false);
         let done = self.settle();
         assert_eq!(done.damaged, 0, "images were damaged");
         done
@@ -44,20 +44,20 @@ impl Run {
 
     /// A camera starts just before the first pass, and is faster than it. A pass that followed it would be late.
     pub fn sender_outruns_the_scrub(&mut self) {
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.pass((SCRUB_PASS_US - 1_500_000).saturating_sub(self.world.now_us));
         self.send_on_until("time passes", |run| run.world.now_us >= 5 * SCRUB_PASS_US / 2);
-        for (status, _) in self.survey() {
+        for (status, _) in self.collect_statuses() {
             assert_eq!(status.scrub_seconds, 0, "a scrub is late");
         }
     }
 
     fn send_on_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + PATIENCE_US;
+        let deadline_us = self.world.now_us + TIMEOUT_US;
         while !holds(self) {
             assert!(self.world.now_us < deadline_us, "not in time, beside a sender: {what}");
             for _ in 0..4 {
-                if (self.book.open() as u64) < OPEN_MAX {
+                if (self.oracle.open() as u64) < OPEN_MAX {
                     self.submit_one(IMAGE_BYTES);
                 }
                 self.pass(PAUSE_US);

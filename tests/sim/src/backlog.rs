@@ -2,7 +2,7 @@
 
 use proto::ids::Term;
 
-use crate::lines::Line;
+use crate::lines::NetworkPath;
 use crate::scenario::Run;
 use crate::user::SenderUser;
 
@@ -34,7 +34,7 @@ impl Run {
         let (before, committed) = (self.disruptions(), self.world.checks.committed());
         let images = 200 * self.senders.len();
         (0..images).for_each(|number| self.submit_from(number % self.senders.len(), 0, 100));
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         let records = self.world.checks.committed() - committed;
         // Released senders ask again for each session that is not open within 5 s.
         assert!(records <= images as u64 * if ignore_queues { 7 } else { 3 }, "{records} records for {images} images");
@@ -63,38 +63,38 @@ impl Run {
         self.pass(200_000);
         self.world.rates.loss = 0;
         self.pass(4 * SECOND_US);
-        assert_eq!(self.book.open(), 0, "images still wait");
+        assert_eq!(self.oracle.open(), 0, "images still wait");
         self.settle();
     }
 
     /// Images queue for one holder for much longer than the other one keeps an abandoned upload.
     pub fn queued_images_are_not_abandoned(&mut self) {
         self.world.plan.upload_idle_us = 6 * SECOND_US;
-        self.go_dark(self.world.now_us); // Nodes read their settings when they start.
+        self.cut_all_power(self.world.now_us); // Nodes read their settings when they start.
         self.set_up_cameras(1);
-        self.world.lines.nodes = Line { delay_us: 100, bytes_per_second: 100_000 };
+        self.world.lines.nodes = NetworkPath { delay_us: 100, bytes_per_second: 100_000 };
         self.senders[0].ignore_queues();
         for number in 0..40 {
             self.submit_to(number % self.names.len(), 100_000);
         }
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
-        assert_eq!(self.book.refusals(), []);
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+        assert_eq!(self.oracle.refusals(), []);
         self.settle();
     }
 
     fn disruptions(&self) -> (Option<Term>, u64) {
-        let terms = self.world.nodes().into_iter().filter_map(|node| Some(self.world.standing(node)?.term));
+        let terms = self.world.nodes().into_iter().filter_map(|node| Some(self.world.raft_status(node)?.term));
         (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow)
     }
 
     /// Returns how many images were accepted meanwhile.
     fn keep_in_flight(&mut self, images: usize, us: u64) -> usize {
-        let accepted = |run: &Run| run.book.wants.len() - run.book.open();
+        let accepted = |run: &Run| run.oracle.wants.len() - run.oracle.open();
         let (before, end_us) = (accepted(self), self.world.now_us + us);
         while self.world.now_us < end_us {
             for sender in 0..self.senders.len() {
                 while self.senders[sender].unfinished() < images {
-                    self.submit_from(sender, self.book.wants.len() % self.names.len(), IMAGE_BYTES);
+                    self.submit_from(sender, self.oracle.wants.len() % self.names.len(), IMAGE_BYTES);
                 }
             }
             self.pass(20_000);

@@ -7,27 +7,27 @@ use proto::ids::NodeId;
 use crate::checks::Checks;
 use crate::disk::{CoreDisk, GroupDisk};
 use crate::faults::Fault;
-use crate::node::Node;
-use crate::rejoin::Lives;
+use crate::node::SimNode;
+use crate::rejoin::DirectoryHistory;
 use crate::world::World;
 
 /// A copy of all disks at one moment. What was committed then is part of it: after a restore, other records follow.
-pub(crate) struct Backup {
-    nodes: BTreeMap<NodeId, Kept>,
+pub(crate) struct ClusterBackup {
+    nodes: BTreeMap<NodeId, NodeBackup>,
     checks: Checks,
 }
 
 /// What a node had on its disks, and what the simulator knows of them.
-struct Kept {
+struct NodeBackup {
     cores: Vec<CoreDisk>,
     group: GroupDisk,
-    lives: Lives,
+    directory_history: DirectoryHistory,
     durable: BTreeMap<u64, u64>,
 }
 
-impl Backup {
+impl ClusterBackup {
     /// Restoring it leaves this node's disks as they are.
-    pub(crate) fn without(mut self, node: NodeId) -> Backup {
+    pub(crate) fn without(mut self, node: NodeId) -> ClusterBackup {
         self.nodes.remove(&node);
         self
     }
@@ -35,24 +35,25 @@ impl Backup {
 
 impl World {
     /// Stops all nodes, copies their disks, and starts them again.
-    pub(crate) fn back_up(&mut self) -> Backup {
+    pub(crate) fn back_up(&mut self) -> ClusterBackup {
         self.nodes().into_iter().for_each(|node| self.crash(node, Fault::Kill));
-        let copy = |(&id, node): (&NodeId, &Node)| {
-            let (lives, durable) = (node.lives.clone(), node.durable.clone());
-            (id, Kept { cores: node.cores.clone(), group: node.group.clone(), lives, durable })
+        let copy = |(&id, node): (&NodeId, &SimNode)| {
+            let (directory_history, durable) = (node.directory_history.clone(), node.durable.clone());
+            (id, NodeBackup { cores: node.cores.clone(), group: node.group.clone(), directory_history, durable })
         };
-        let backup = Backup { nodes: self.nodes.iter().map(copy).collect(), checks: self.checks.clone() };
+        let backup = ClusterBackup { nodes: self.nodes.iter().map(copy).collect(), checks: self.checks.clone() };
         self.start_again();
         backup
     }
 
     /// Puts all disks back, and starts the nodes.
-    pub(crate) fn restore(&mut self, backup: Backup) {
+    pub(crate) fn restore(&mut self, backup: ClusterBackup) {
         self.nodes().into_iter().for_each(|node| self.crash(node, Fault::Kill));
         self.checks = backup.checks;
         for (id, kept) in backup.nodes {
             let node = self.nodes.get_mut(&id).expect("a known node");
-            (node.cores, node.group, node.lives, node.durable) = (kept.cores, kept.group, kept.lives, kept.durable);
+            (node.cores, node.group, node.directory_history, node.durable) =
+                (kept.cores, kept.group, kept.directory_history, kept.durable);
         }
         self.start_again();
     }

@@ -3,41 +3,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::{Input, Passing};
-use proto::ids::{Address, NodeId};
+use logic::seam::io::{Input, PacketTestResult};
+use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
 
 use crate::ports::bytes_of;
-use crate::world::{Event, Wire, World};
+use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a port with a wrong MTU lets through.
 const MTU_BYTES: u64 = 1500;
-/// `link::limits::STALL_TIME`, and the time until the next look.
+/// `link::limits::STALL_TIMEOUT`, and the time until the next look.
 const TIMEOUT_US: u64 = 3_500_000;
 /// A test of packets takes this long if all pass, and otherwise the second.
 const TEST_US: (u64, u64) = (30_000, 1_600_000);
 
 /// Source, target and lane.
-pub(crate) type Connection = (Address, Address, Lane);
+pub(crate) type Connection = (CoreAddress, CoreAddress, Lane);
 
 /// The simulated connections that silently drop their bytes.
 #[derive(Debug, Default)]
 pub(crate) struct BlackHoles {
-    pub(crate) narrow: BTreeSet<NodeId>, // their ports drop large packets
-    small: BTreeSet<(Address, NodeId)>,  // this core sends small packets to that node
+    pub(crate) narrow: BTreeSet<NodeId>,    // their ports drop large packets
+    small: BTreeSet<(CoreAddress, NodeId)>, // this core sends small packets to that node
     forgotten: BTreeSet<Connection>,
-    blocked: BTreeMap<Connection, (u64, Vec<Wire>)>, // until when; the messages keep their credit
+    blocked: BTreeMap<Connection, (u64, Vec<PeerFrame>)>, // until when; the messages keep their credit
 }
 
 impl World {
     /// A firewall forgets these of the open connections.
-    pub fn forget_connections(&mut self, is_forgotten: impl Fn(Address, Address, Lane) -> bool) {
+    pub fn forget_connections(&mut self, is_forgotten: impl Fn(CoreAddress, CoreAddress, Lane) -> bool) {
         let open = self.network.connections().filter(|(from, to, _)| from.node != to.node);
         self.black_holes.forgotten.extend(open.filter(|&(from, to, lane)| is_forgotten(from, to, lane)));
     }
 
     /// Gives the message back if its connection carries it.
-    pub(crate) fn pass_black_holes(&mut self, to: Address, wire: Wire) -> Option<Wire> {
+    pub(crate) fn pass_black_holes(&mut self, to: CoreAddress, wire: PeerFrame) -> Option<PeerFrame> {
         let holes = &mut self.black_holes;
         let connection = (wire.from, to, wire.lane);
         if let Some((_, blocked)) = holes.blocked.get_mut(&connection) {
@@ -51,7 +51,7 @@ impl World {
             return Some(wire);
         }
         holes.blocked.insert(connection, (self.now_us + TIMEOUT_US, vec![wire]));
-        self.after(TIMEOUT_US, Event::Timeout(connection));
+        self.after(TIMEOUT_US, WorldEvent::Timeout(connection));
         None
     }
 
@@ -63,17 +63,22 @@ impl World {
     }
 
     /// A core closes these of its connections to a node. It hears if one of them was blocked.
-    pub(crate) fn replace_connections(&mut self, at: Address, node: NodeId, is_meant: impl Fn(Address, Lane) -> bool) {
+    pub(crate) fn replace_connections(
+        &mut self,
+        at: CoreAddress,
+        node: NodeId,
+        is_meant: impl Fn(CoreAddress, Lane) -> bool,
+    ) {
         let is_closed = |&(from, to, lane): &Connection| from == at && to.node == node && is_meant(to, lane);
         let holes = &mut self.black_holes;
         holes.forgotten.retain(|connection| !is_closed(connection));
         if holes.blocked.extract_if(.., |connection, _| is_closed(connection)).count() > 0 {
-            self.tell_soon(at, 100, Input::PeerStalled { node });
+            self.deliver_soon(at, 100, Input::PeerStalled { node });
         }
     }
 
     /// `Effect::SmallPackets`.
-    pub(crate) fn set_small_packets(&mut self, at: Address, node: NodeId, is_small: bool) {
+    pub(crate) fn set_small_packets(&mut self, at: CoreAddress, node: NodeId, is_small: bool) {
         if is_small {
             self.black_holes.small.insert((at, node));
         } else {
@@ -84,19 +89,19 @@ impl World {
     }
 
     /// `Effect::TestPackets`.
-    pub(crate) fn test_packets(&mut self, at: Address, node: NodeId) {
-        let (passing, wait_us) = if !self.is_up(node) || self.network.is_cut(at.node, node) {
-            (Passing::None, TEST_US.1)
+    pub(crate) fn test_packets(&mut self, at: CoreAddress, node: NodeId) {
+        let (result, wait_us) = if !self.is_up(node) || self.network.is_cut(at.node, node) {
+            (PacketTestResult::None, TEST_US.1)
         } else if self.black_holes.is_narrow(at.node, node) {
-            (Passing::OnlySmall, TEST_US.1)
+            (PacketTestResult::OnlySmall, TEST_US.1)
         } else {
-            (Passing::All, TEST_US.0)
+            (PacketTestResult::All, TEST_US.0)
         };
-        self.tell_soon(at, wait_us, Input::PacketsTested { node, passing });
+        self.deliver_soon(at, wait_us, Input::PacketsTested { node, result });
     }
 
-    fn tell_soon(&mut self, at: Address, wait_us: u64, input: Input) {
-        self.after(wait_us, Event::Told { at, start: self.nodes[&at.node].start, input: Box::new(input) });
+    fn deliver_soon(&mut self, at: CoreAddress, wait_us: u64, input: Input) {
+        self.after(wait_us, WorldEvent::Told { at, start: self.nodes[&at.node].start, input: Box::new(input) });
     }
 }
 

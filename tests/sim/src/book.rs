@@ -4,39 +4,39 @@ use std::collections::BTreeMap;
 
 use proto::error::Refusal;
 
-use crate::user::{InboxUser, Outcome};
+use crate::user::{InboxUser, SendOutcome};
 
 /// Something a user wants delivered. It may take several images until one is accepted.
 #[derive(Clone, Debug)]
-pub(crate) struct Want {
+pub(crate) struct WantedDelivery {
     pub sender: usize,
     pub receivers: Vec<usize>,
     pub length: u64,
 }
 
 #[derive(Debug)]
-struct Image {
+struct SentImage {
     want: usize,
     submitted_us: u64,
     accepted_us: Option<u64>,
     refused: Option<Refusal>,
-    rival: Option<u64>, // the image whose id it reuses
+    impostor: Option<u64>, // the image whose id it reuses
 }
 
 /// The oracle: what users have sent, and what became of it.
 #[derive(Debug, Default)]
-pub(crate) struct Book {
-    pub wants: Vec<Want>,
+pub(crate) struct Oracle {
+    pub wants: Vec<WantedDelivery>,
     fulfilled: Vec<bool>,
-    images: BTreeMap<u64, Image>, // by content
-    retries: Vec<(u64, usize)>,   // when, which want
+    images: BTreeMap<u64, SentImage>, // by content
+    retries: Vec<(u64, usize)>,       // when, which want
     // By receiver: images submitted up to this time may have been deleted.
-    forgiven_us: BTreeMap<usize, u64>,
+    deleted_until_us: BTreeMap<usize, u64>,
 }
 
-impl Book {
+impl Oracle {
     /// Adds a want, not yet sent.
-    pub fn want(&mut self, want: Want) -> usize {
+    pub fn want(&mut self, want: WantedDelivery) -> usize {
         self.wants.push(want);
         self.fulfilled.push(false);
         self.wants.len() - 1
@@ -45,24 +45,27 @@ impl Book {
     /// Checks that an operator may have deleted this image.
     pub fn check_deleted(&self, content: u64) {
         let image = &self.images[&content];
-        let is_forgiven = |receiver| self.forgiven_us.get(receiver).is_some_and(|&us| image.submitted_us <= us);
+        let is_forgiven = |receiver| self.deleted_until_us.get(receiver).is_some_and(|&us| image.submitted_us <= us);
         assert!(self.wants[image.want].receivers.iter().any(is_forgiven), "image {content} counts as deleted");
     }
 
     /// Adds an image that is submitted for a want. Returns the image's content.
     pub fn submit(&mut self, want: usize, now_us: u64) -> u64 {
         let content = self.images.len() as u64;
-        self.images
-            .insert(content, Image { want, submitted_us: now_us, accepted_us: None, refused: None, rival: None });
+        self.images.insert(
+            content,
+            SentImage { want, submitted_us: now_us, accepted_us: None, refused: None, impostor: None },
+        );
         content
     }
 
     /// Adds an image with other bytes under the id of `of`. At most one of the two may be delivered. Returns its content.
-    pub fn rival(&mut self, of: u64, now_us: u64) -> u64 {
+    pub fn impostor(&mut self, of: u64, now_us: u64) -> u64 {
         let content = self.images.len() as u64;
         let want = self.images[&of].want;
-        let rival = Some(of);
-        self.images.insert(content, Image { want, submitted_us: now_us, accepted_us: None, refused: None, rival });
+        let impostor = Some(of);
+        self.images
+            .insert(content, SentImage { want, submitted_us: now_us, accepted_us: None, refused: None, impostor });
         content
     }
 
@@ -72,23 +75,25 @@ impl Book {
     }
 
     /// Notes the outcome of an image. If it was not accepted, its want is retried after `pause_us`.
-    pub fn note(&mut self, outcome: &Outcome, now_us: u64, pause_us: u64) {
+    pub fn note(&mut self, outcome: &SendOutcome, now_us: u64, pause_us: u64) {
         let content = match outcome {
-            Outcome::Accepted(content) | Outcome::Refused(content, _) | Outcome::Unknown(content) => content,
+            SendOutcome::Accepted(content) | SendOutcome::Refused(content, _) | SendOutcome::Unknown(content) => {
+                content
+            }
         };
         let image = self.images.get_mut(content).expect("it was submitted");
         match outcome {
-            Outcome::Accepted(_) => {
+            SendOutcome::Accepted(_) => {
                 assert!(image.accepted_us.is_none() && image.refused.is_none(), "{content} has two outcomes");
                 image.accepted_us = Some(now_us);
                 self.fulfilled[image.want] = true;
             }
-            Outcome::Refused(_, refusal) => {
+            SendOutcome::Refused(_, refusal) => {
                 assert!(image.accepted_us.is_none() && image.refused.is_none(), "{content} has two outcomes");
                 image.refused = Some(*refusal);
                 self.retries.push((now_us + pause_us, image.want));
             }
-            Outcome::Unknown(_) => self.retries.push((now_us + pause_us, image.want)),
+            SendOutcome::Unknown(_) => self.retries.push((now_us + pause_us, image.want)),
         }
     }
 
@@ -101,18 +106,18 @@ impl Book {
     }
 
     /// From now on images for `receiver` may be deleted.
-    pub fn begin_forgiving(&mut self, receiver: usize) {
-        self.forgive(receiver, u64::MAX);
+    pub fn begin_deletion(&mut self, receiver: usize) {
+        self.end_deletion(receiver, u64::MAX);
     }
 
     /// The deletion is over: images submitted after `now_us` must arrive.
-    pub fn forgive(&mut self, receiver: usize, now_us: u64) {
-        self.forgiven_us.insert(receiver, now_us);
+    pub fn end_deletion(&mut self, receiver: usize, now_us: u64) {
+        self.deleted_until_us.insert(receiver, now_us);
     }
 
-    fn is_due(&self, image: &Image, receiver: usize) -> bool {
+    fn is_due(&self, image: &SentImage, receiver: usize) -> bool {
         self.wants[image.want].receivers.contains(&receiver)
-            && self.forgiven_us.get(&receiver).is_none_or(|&until_us| image.submitted_us > until_us)
+            && self.deleted_until_us.get(&receiver).is_none_or(|&until_us| image.submitted_us > until_us)
     }
 
     /// Checks a reply that all receivers have an image.
@@ -174,8 +179,8 @@ impl Book {
         for &content in &user.stored {
             assert!(seen.insert(content), "receiver {inbox} got image {content} twice");
             let image = self.images.get(&content).unwrap_or_else(|| panic!("image {content} was never sent"));
-            let has_rival = image.rival.is_some_and(|of| user.stored.contains(&of));
-            assert!(!has_rival, "receiver {inbox} got two images with one id: {content} and {:?}", image.rival);
+            let has_impostor = image.impostor.is_some_and(|of| user.stored.contains(&of));
+            assert!(!has_impostor, "receiver {inbox} got two images with one id: {content} and {:?}", image.impostor);
             let want = &self.wants[image.want];
             assert!(want.receivers.contains(&inbox), "image {content} was not for receiver {inbox}");
             // A damaged image was accepted before.

@@ -1,56 +1,63 @@
 //! The client's real `RequestSession` in this world, with one question at a time.
 
-use client::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use client::session::{Action, Key, Routing, SessionOptions};
+use client::request::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
+use client::session::{RequestKey, Routing, SessionAction, SessionOptions};
 use proto::client::ClientReply;
 use proto::error::Refusal;
 use proto::inboxes::PlacedImage;
 
-use crate::disk::Facts;
-use crate::user::{Links, options};
-use crate::world::{Heard, World};
+use crate::disk::ChunkFacts;
+use crate::user::{UserConnections, options};
+use crate::world::{ClientEvent, World};
 
 /// A simulated client that makes one request at a time.
-pub(crate) struct Caller {
+pub(crate) struct SimCaller {
     session: RequestSession,
-    links: Links,
+    connections: UserConnections,
     /// Questions so far.
     pub asked: u64,
     /// To the last one, until it is taken.
-    pub answer: Option<Result<Answer, Refusal>>,
+    pub answer: Option<Result<RpcReply, Refusal>>,
     /// Of the last bytes that came.
-    pub facts: Option<Facts>,
+    pub facts: Option<ChunkFacts>,
     /// The image that they belong to.
     pub placed: Option<Box<PlacedImage>>,
 }
 
-impl Caller {
-    pub fn new(world: &mut World) -> Caller {
-        Caller::with_deadline(world, None)
+impl SimCaller {
+    pub fn new(world: &mut World) -> SimCaller {
+        SimCaller::with_deadline(world, None)
     }
 
     /// A question that takes longer is answered with `NoLeader`.
-    pub fn with_deadline(world: &mut World, deadline_us: Option<u64>) -> Caller {
+    pub fn with_deadline(world: &mut World, deadline_us: Option<u64>) -> SimCaller {
         let session = RequestSession::new(SessionOptions { deadline_us, ..options(world, Routing::Rotate) });
-        let mut caller = Caller { session, links: Links::default(), asked: 0, answer: None, facts: None, placed: None };
+        let mut caller = SimCaller {
+            session,
+            connections: UserConnections::default(),
+            asked: 0,
+            answer: None,
+            facts: None,
+            placed: None,
+        };
         caller.step(world, RequestInput::Start);
         caller
     }
 
-    pub fn ask(&mut self, world: &mut World, question: Question) {
+    pub fn ask(&mut self, world: &mut World, query: Rpc) {
         self.asked += 1;
-        self.step(world, RequestInput::Ask { key: Key(self.asked), question });
+        self.step(world, RequestInput::Ask { key: RequestKey(self.asked), rpc: query });
     }
 
     /// Passes on to the session what concerns it, and the time.
-    pub fn listen(&mut self, world: &mut World, heard: &[Heard]) {
-        for heard in heard {
-            let Some(input) = self.links.hear(heard) else { continue };
-            if let Heard::Reply(_, ClientReply::Peeked { placed, .. }, facts) = heard {
+    pub fn listen(&mut self, world: &mut World, client_events: &[ClientEvent]) {
+        for client_events in client_events {
+            let Some(input) = self.connections.hear(client_events) else { continue };
+            if let ClientEvent::Reply(_, ClientReply::Peeked { placed, .. }, facts) = client_events {
                 self.facts = *facts;
                 self.placed.clone_from(placed);
             }
-            self.step(world, RequestInput::Link(input));
+            self.step(world, RequestInput::Connection(input));
         }
         if self.session.wake_at().is_some_and(|at| world.now_us >= at) {
             self.step(world, RequestInput::Tick);
@@ -62,15 +69,15 @@ impl Caller {
         self.session.step(world.now_us, input, &mut actions);
         for action in actions {
             match action {
-                Action::Connect { link, address, target, cluster } => {
-                    self.links.connect(world, link, &address, target, cluster)
+                SessionAction::Connect { connection, address, target, cluster } => {
+                    self.connections.connect(world, connection, &address, target, cluster)
                 }
-                Action::Close { link } => self.links.close(world, link),
-                Action::Send { link, request } => self.links.send(world, link, request),
-                Action::Event(RequestEvent::Answered { answer, .. }) => self.answer = Some(Ok(answer)),
-                Action::Event(RequestEvent::Refused { refusal, .. }) => self.answer = Some(Err(refusal)),
-                Action::Event(RequestEvent::GaveUp { .. }) => self.answer = Some(Err(Refusal::NoLeader)),
-                Action::Event(event) => panic!("a question got no answer: {event:?}"),
+                SessionAction::Close { connection } => self.connections.close(world, connection),
+                SessionAction::Send { connection, request } => self.connections.send(world, connection, request),
+                SessionAction::Event(RequestEvent::Answered { answer, .. }) => self.answer = Some(Ok(answer)),
+                SessionAction::Event(RequestEvent::Refused { refusal, .. }) => self.answer = Some(Err(refusal)),
+                SessionAction::Event(RequestEvent::GaveUp { .. }) => self.answer = Some(Err(Refusal::NoLeader)),
+                SessionAction::Event(event) => panic!("a question got no answer: {event:?}"),
             }
         }
     }

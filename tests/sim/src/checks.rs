@@ -21,29 +21,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::consensus::RoleKind;
+use logic::group::consensus::RaftRole;
 use logic::group::log::vote::Vote;
-use logic::group::state::{Outcome, State};
+use logic::group::state::{ApplyOutcome, State};
 use logic::seam::io::ConnId;
 use logic::seam::limits::{
-    CONNECTIONS_MAX, FETCHES_MAX, INGEST_UPLOADS_MAX, PENDING_MAX, RECEIVING_MAX, REQUESTS_MAX, UNDECIDED_MAX,
+    CONNECTIONS_MAX, FETCHES_MAX, INGEST_UPLOADS_MAX, PARTIAL_IMAGES_MAX, PROPOSALS_MAX, REQUESTS_MAX, UNDECIDED_MAX,
     WAITING_CHUNKS_MAX,
 };
 use logic::shard::Shard;
 use proto::checksum::{crc32, crc64};
 use proto::client::ClientRequest;
 use proto::codec::decode_record;
-use proto::ids::{Address, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId};
+use proto::ids::{
+    CoreAddress, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId,
+};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::members::Leaving;
-use proto::peer::{LeaderAnswer, LeaderRequest, RaftMessage};
-use proto::record::{Copies, Ready, RecordBody};
+use proto::members::LeaveMode;
+use proto::peer::{LeaderReply, LeaderRequest, RaftMessage};
+use proto::record::{HolderCopies, Ready, RecordBody};
 use proto::ring::Ring;
 use proto::versions::Version;
 
 use crate::census;
-use crate::history::model::Model;
-use crate::history::trail::TrailChecks;
+use crate::history::model::HistoryModel;
+use crate::history::trail::AuditTrailChecks;
 use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
 use crate::query_checks::QueryChecks;
@@ -81,61 +83,61 @@ pub struct Checks {
     pub replaced: u64,
     /// What is checked about pools.
     pub pools: PoolChecks,
-    pub(crate) history: Model,
-    trail: TrailChecks,
+    pub(crate) history: HistoryModel,
+    trail: AuditTrailChecks,
     pub(crate) routes: RouteModel,
     pub(crate) keys: KeyChecks,
     pub(crate) queries: QueryChecks,
-    leaders: BTreeMap<u64, NodeId>,              // by term
-    chosen: Vec<(u64, u32)>,                     // term and checksum of the record, from index 1
-    seen: BTreeMap<NodeId, (u64, u64)>,          // process, and the last index checked
-    links: BTreeMap<(NodeId, u64, NodeId), u64>, // newest link from which a process took a message, by sender
-    ready: BTreeMap<ImageId, BTreeSet<InboxId>>, // receivers for which it is ready
+    leaders: BTreeMap<u64, NodeId>,                           // by term
+    chosen: Vec<(u64, u32)>,                                  // term and checksum of the record, from index 1
+    seen: BTreeMap<NodeId, (u64, u64)>,                       // process, and the last index checked
+    newest_connections: BTreeMap<(NodeId, u64, NodeId), u64>, // newest link from which a process took a message, by sender
+    ready: BTreeMap<ImageId, BTreeSet<InboxId>>,              // receivers for which it is ready
     /// By index of a committed record: the image, and the holders that must have its bytes.
-    pub(crate) holders: BTreeMap<u64, (ImageId, Fingerprint, Vec<Address>)>,
-    requests: BTreeMap<(Address, RequestId), (u64, IsAnswer)>, // checksum of what was asked, and what may answer it
-    began: BTreeMap<NodeId, Incarnation>,                      // the present life of each node that rejoined
+    pub(crate) holders: BTreeMap<u64, (ImageId, Fingerprint, Vec<CoreAddress>)>,
+    requests: BTreeMap<(CoreAddress, RequestId), (u64, IsAnswer)>, // checksum of what was asked, and what may answer it
+    began: BTreeMap<NodeId, Incarnation>,                          // the present life of each node that rejoined
     void: BTreeSet<LogIndex>, // records that must not count: too few of their holders are in their present life
-    lives: BTreeMap<(NodeId, Incarnation), u64>, // which directory
+    directories: BTreeMap<(NodeId, Incarnation), u64>, // which directory
     founders: u64,
     state: State, // what the committed records make of the cluster
 }
 
 /// Whether a leader's answer is one to a question of some kind.
-type IsAnswer = fn(&LeaderAnswer) -> bool;
+type IsAnswer = fn(&LeaderReply) -> bool;
 
-fn answer_to(question: &LeaderRequest) -> IsAnswer {
-    match question {
-        LeaderRequest::Register { .. } => |answer| matches!(answer, LeaderAnswer::Registered { .. }),
-        LeaderRequest::OpenSession { .. } => |answer| matches!(answer, LeaderAnswer::SessionOpened { .. }),
+fn answer_to(query: &LeaderRequest) -> IsAnswer {
+    match query {
+        LeaderRequest::Register { .. } => |answer| matches!(answer, LeaderReply::Registered { .. }),
+        LeaderRequest::OpenSession { .. } => |answer| matches!(answer, LeaderReply::SessionOpened { .. }),
         // A mark if the leader does not know the image's session.
         LeaderRequest::Intent(_) | LeaderRequest::Batch { .. } | LeaderRequest::Withdraw { .. } => {
-            |answer| matches!(answer, LeaderAnswer::Ready { .. } | LeaderAnswer::Noted | LeaderAnswer::Applied { .. })
+            |answer| matches!(answer, LeaderReply::Ready { .. } | LeaderReply::Noted | LeaderReply::Applied { .. })
         }
-        LeaderRequest::Ack { .. } => |answer| matches!(answer, LeaderAnswer::Acked { .. }),
+        LeaderRequest::Ack { .. } => |answer| matches!(answer, LeaderReply::Acked { .. }),
         LeaderRequest::Probe { .. }
         | LeaderRequest::EndSession { .. }
         | LeaderRequest::Restrict(_)
         | LeaderRequest::SignIn(_)
         | LeaderRequest::RepairRate { .. }
         | LeaderRequest::ChangeLink(_)
-        | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
-        LeaderRequest::Return { .. }
+        | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderReply::Applied { .. }),
+        LeaderRequest::MarkUp { .. }
         | LeaderRequest::Lost(_)
         | LeaderRequest::Copied(..)
-        | LeaderRequest::Yielding(_) => |answer| matches!(answer, LeaderAnswer::Noted),
+        | LeaderRequest::ReplaceHolder(_) => |answer| matches!(answer, LeaderReply::Noted),
         LeaderRequest::Forward(_) => {
-            |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))
+            |answer| matches!(answer, LeaderReply::SessionOpened { .. } | LeaderReply::Forwarded(_))
         }
         LeaderRequest::ChangeInbox(_, Some(worker)) if worker.batch > 0 => {
-            |answer| matches!(answer, LeaderAnswer::InboxChanged(_) | LeaderAnswer::Leased(_))
+            |answer| matches!(answer, LeaderReply::InboxChanged(_) | LeaderReply::Leased(_))
         }
         LeaderRequest::ChangeInbox(..)
         | LeaderRequest::Postpone(_)
         | LeaderRequest::ChangeHistory(_)
-        | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
-        LeaderRequest::Activity { .. } => |answer| matches!(answer, LeaderAnswer::Activity(_)),
-        LeaderRequest::Drop(..) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
+        | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderReply::InboxChanged(_)),
+        LeaderRequest::Activity { .. } => |answer| matches!(answer, LeaderReply::Activity(_)),
+        LeaderRequest::Drop(..) => |answer| matches!(answer, LeaderReply::Dropped(_)),
     }
 }
 
@@ -154,20 +156,20 @@ impl Checks {
             lost: 0,
             replaced: 0,
             pools: PoolChecks::default(),
-            history: Model::default(),
-            trail: TrailChecks::default(),
+            history: HistoryModel::default(),
+            trail: AuditTrailChecks::default(),
             routes: RouteModel::default(),
             keys: KeyChecks::default(),
             queries: QueryChecks::default(),
             leaders: BTreeMap::new(),
             chosen: Vec::new(),
             seen: BTreeMap::new(),
-            links: BTreeMap::new(),
+            newest_connections: BTreeMap::new(),
             requests: BTreeMap::new(),
             holders: BTreeMap::new(),
             began: BTreeMap::new(),
             void: BTreeSet::new(),
-            lives: BTreeMap::new(),
+            directories: BTreeMap::new(),
             ready: BTreeMap::new(),
             state: State::default(),
             founders: voters,
@@ -222,12 +224,12 @@ impl Checks {
 
     /// Whether images have too few copies, by the committed records.
     pub fn lacks_copies(&self) -> bool {
-        self.state.few_copies() > 0 || self.state.has_copies_to_move()
+        self.state.under_replicated() > 0 || self.state.has_copies_to_move()
     }
 
     /// Members that do not leave, by the committed records.
     pub fn staying_members(&self) -> usize {
-        self.state.members().staying()
+        self.state.members().staying_count()
     }
 
     /// All members, by the committed records.
@@ -252,12 +254,12 @@ impl Checks {
 
     /// The node that stores the most images, and how many.
     pub fn fullest(&self) -> (NodeId, u64) {
-        self.state.images().stored().into_iter().max_by_key(|&(_, images)| images).unwrap_or_default()
+        self.state.images().stored_per_node().into_iter().max_by_key(|&(_, images)| images).unwrap_or_default()
     }
 
     /// Whether a node is a member that is to be removed.
     pub fn is_leaving(&self, node: NodeId) -> bool {
-        self.state.ring().member(node).is_some_and(|member| member.leaving != Leaving::No)
+        self.state.ring().member(node).is_some_and(|member| member.leaving != LeaveMode::No)
     }
 
     /// Records known to be committed.
@@ -274,21 +276,21 @@ impl Checks {
     /// Checks core 0 of a node.
     pub(crate) fn after_step(&mut self, node: NodeId, process: u64, shard: &Shard, disks: &Disks<'_>) {
         let Some(consensus) = shard.consensus() else { return };
-        let standing = consensus.state();
+        let raft_status = consensus.status();
         self.made += 2;
         let dropped = consensus.dropped();
         assert!(dropped.invalid == 0, "{node} got a message that a correct peer would not send");
-        if standing.role == RoleKind::Leader {
-            let leader = *self.leaders.entry(standing.term.0).or_insert(node);
-            assert_eq!(leader, node, "two leaders of term {}", standing.term.0);
+        if raft_status.role == RaftRole::Leader {
+            let leader = *self.leaders.entry(raft_status.term.0).or_insert(node);
+            assert_eq!(leader, node, "two leaders of term {}", raft_status.term.0);
         }
-        assert!(standing.applied <= standing.committed, "{node} applied what is not committed: {standing:?}");
+        assert!(raft_status.applied <= raft_status.committed, "{node} applied what is not committed: {raft_status:?}");
         let seen = self.seen.entry(node).or_insert((process, 0));
         if seen.0 != process {
             *seen = (process, 0);
         }
         // Only applied entries: of a later committed one, raft may still hold the entry and the log an older version.
-        let (from, upto) = (seen.1 + 1, standing.applied.0);
+        let (from, upto) = (seen.1 + 1, raft_status.applied.0);
         seen.1 = seen.1.max(upto);
         for index in from..=upto {
             // An entry that is no longer in memory was checked before.
@@ -316,7 +318,7 @@ impl Checks {
         let enabled = self.state.enabled();
         let Ok(record) = decode_record(payload) else {
             self.state.apply_empty(LogIndex(index));
-            return self.state.extend_chain(enabled, payload);
+            return self.state.extend_checksum_chain(enabled, payload);
         };
         let timelines = self.state.timelines();
         if let RecordBody::Timeline { id, .. } = record.body {
@@ -330,11 +332,13 @@ impl Checks {
         let is_whole = |index, holder: &Holder| {
             self.state.images().is_holder(index, holder) && !self.state.images().is_coming(index, holder)
         };
-        let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
+        let was_holder = |lost: &HolderCopies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
-        self.state.extend_chain(enabled, payload);
-        if let (RecordBody::OpenSession { key, .. }, Outcome::SessionOpened(session, ..)) = (&record.body, &outcome) {
+        self.state.extend_checksum_chain(enabled, payload);
+        if let (RecordBody::OpenSession { key, .. }, ApplyOutcome::SessionOpened(session, ..)) =
+            (&record.body, &outcome)
+        {
             self.secrets.insert(*session, *key);
         }
         census::note(&record.body);
@@ -349,13 +353,16 @@ impl Checks {
         self.pools.after(&record, &outcome, &self.state);
         self.history.after(&record, &outcome, &self.state);
         self.trail.after(&record, &outcome, &self.state, &self.history);
-        assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
+        assert!(
+            record.body.min_version() <= self.state.enabled(),
+            "record {index} needs a version that is not enabled"
+        );
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
-            self.check_floors(index, disks);
+            self.check_min_versions(index, disks);
         }
         let copies = usize::from(self.state.cluster().copies());
         self.copies_min = self.copies_min.min(copies);
-        if let Outcome::Copied(freed) | Outcome::Copying(_, freed) = &outcome {
+        if let ApplyOutcome::Copied(freed) | ApplyOutcome::Copying(_, freed) = &outcome {
             for freed in freed {
                 if let Some((_, _, holders)) = self.holders.get_mut(&freed.index.0) {
                     holders.retain(|address| !freed.holders.iter().any(|holder| holder.address == *address));
@@ -363,7 +370,7 @@ impl Checks {
             }
         }
         match record.body {
-            RecordBody::Ready(ready) if !ready.passes() && !self.routes.is_outdated(&ready, &self.state) => {
+            RecordBody::Ready(ready) if !ready.reuses_input() && !self.routes.is_outdated(&ready, &self.state) => {
                 let is_alive = |holder: &&Holder| {
                     self.began.get(&holder.address.node).copied().unwrap_or(Incarnation(1)) == holder.incarnation
                 };
@@ -373,9 +380,9 @@ impl Checks {
                 self.check_ready(index, &ready, disks);
             }
             RecordBody::RingChange { node, incarnation, rejoin: Some(_), .. } => {
-                let life = self.began.entry(node).or_insert(Incarnation(1));
-                if incarnation.0 == life.0 + 1 {
-                    *life = incarnation;
+                let its_incarnation = self.began.entry(node).or_insert(Incarnation(1));
+                if incarnation.0 == its_incarnation.0 + 1 {
+                    *its_incarnation = incarnation;
                 }
             }
             RecordBody::RingChange { node, up: false, .. } => {
@@ -393,7 +400,7 @@ impl Checks {
                     }
                 }
                 assert!(
-                    !gives_up || disks.is_spoiled(&lost.holder),
+                    !gives_up || disks.is_corrupt(&lost.holder),
                     "record {index} says that {node} lost copies, but its disk was never damaged"
                 );
             }
@@ -417,7 +424,7 @@ impl Checks {
     }
 
     /// No directory with which a member takes part, or is about to, has a floor below the enabled version.
-    fn check_floors(&mut self, index: u64, disks: &Disks<'_>) {
+    fn check_min_versions(&mut self, index: u64, disks: &Disks<'_>) {
         let enabled = self.state.enabled();
         for member in self.state.ring().members() {
             let node = member.node;
@@ -426,21 +433,21 @@ impl Checks {
                 || self.state.members().rejoined_with(node) == Some(identity.nonce);
             self.made += 1;
             assert!(
-                !is_its || identity.floor >= enabled,
+                !is_its || identity.min_version >= enabled,
                 "version {enabled} is enabled at record {index}, but an older program can use the directory of {node}"
             );
         }
     }
 
     /// Whoever counts as a holder from now on has the bytes on disk.
-    fn check_copied(&mut self, index: u64, copies: &Copies, disks: &Disks<'_>) {
-        let Copies { holder, records } = copies;
+    fn check_copied(&mut self, index: u64, copies: &HolderCopies, disks: &Disks<'_>) {
+        let HolderCopies { holder, records } = copies;
         let images = self.state.images();
         let is_lost =
             |record| images.image_at(record).is_some_and(|(image, _)| images.lost_record_of(image) == Some(record));
         for &record in records.iter().filter(|&&record| images.is_coming(record, holder) || is_lost(record)) {
             let (image, fingerprint) = self.state.images().image_at(record).expect("somebody gets its bytes");
-            let is_there = disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint);
+            let is_there = disks.is_corrupt(holder) || disks.has(holder.address, image, fingerprint);
             let address = holder.address;
             assert!(is_there, "record {index} says that {address} has {image}: {}", disks.describe(address, image));
             self.made += 1;
@@ -467,7 +474,7 @@ impl Checks {
         self.holders.insert(index, (image, fingerprint, addresses));
         for holder in &ready.holders {
             self.made += 1;
-            let is_there = disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint);
+            let is_there = disks.is_corrupt(holder) || disks.has(holder.address, image, fingerprint);
             assert!(
                 is_there,
                 "record {index} names {} as holder of {image}, but it lacks the bytes: {}",
@@ -488,7 +495,7 @@ impl Checks {
     }
 
     /// Checks a node that finished healing: of the entries that its log had lost, the committed ones are on its disk.
-    pub fn healed(&mut self, node: NodeId, owed: &BTreeMap<u64, u64>, durable: &BTreeMap<u64, u64>) {
+    pub fn check_repaired_log(&mut self, node: NodeId, owed: &BTreeMap<u64, u64>, durable: &BTreeMap<u64, u64>) {
         self.made += 1;
         let is_committed =
             |index: u64, term: u64| self.chosen.get(index as usize - 1).is_some_and(|&(chosen, _)| chosen == term);
@@ -499,12 +506,15 @@ impl Checks {
         );
     }
 
-    /// Checks a message of the group that was given to raft: its `link` must not be older than that of an earlier one.
-    pub fn taken(&mut self, (node, process): (NodeId, u64), from: NodeId, link: u64) {
+    /// Checks a message of the group that was given to raft: its `connection` must not be older than that of an earlier one.
+    pub fn check_message_order(&mut self, (node, process): (NodeId, u64), from: NodeId, connection: u64) {
         self.made += 1;
-        let newest = self.links.entry((node, process, from)).or_insert(link);
-        assert!(link >= *newest, "{node} takes a message of link {link} from {from}, after one of link {newest}");
-        *newest = link;
+        let newest = self.newest_connections.entry((node, process, from)).or_insert(connection);
+        assert!(
+            connection >= *newest,
+            "{node} takes a message of link {connection} from {from}, after one of link {newest}"
+        );
+        *newest = connection;
     }
 
     /// Checks the record that made an image accepted, as its sender is told.
@@ -514,9 +524,9 @@ impl Checks {
     }
 
     /// Checks a leader that tells a home that record `index` made an image ready: the leader must have applied it.
-    pub fn told_ready(&mut self, leader: Address, index: LogIndex, shard: &Shard) {
+    pub fn reported_ready(&mut self, leader: CoreAddress, index: LogIndex, shard: &Shard) {
         self.made += 1;
-        let applied = shard.standing().map_or(LogIndex(0), |standing| standing.applied);
+        let applied = shard.raft_status().map_or(LogIndex(0), |raft_status| raft_status.applied);
         assert!(
             index <= applied,
             "{leader} says that record {index} made an image ready, but has applied only up to {applied}"
@@ -524,7 +534,7 @@ impl Checks {
     }
 
     /// Checks a request to the leader: the core must not have used its number for another question, in any life.
-    pub fn asked(&mut self, core: Address, request: RequestId, body: &LeaderRequest) {
+    pub fn asked(&mut self, core: CoreAddress, request: RequestId, body: &LeaderRequest) {
         self.made += 1;
         census::note(body);
         let sum = crc64(format!("{body:?}").as_bytes());
@@ -538,18 +548,18 @@ impl Checks {
     }
 
     /// Checks an answer of the leader: it must be one to what was asked.
-    pub fn answered(&mut self, core: Address, request: RequestId, body: &LeaderAnswer) {
+    pub fn answered(&mut self, core: CoreAddress, request: RequestId, body: &LeaderReply) {
         self.made += 1;
         let Some((_, is_answer)) = self.requests.get(&(core, request)) else { return };
         assert!(
-            matches!(body, LeaderAnswer::Refused { .. }) || is_answer(body),
+            matches!(body, LeaderReply::Refused { .. }) || is_answer(body),
             "{core} asked something else than {body:?} answers"
         );
     }
 
     /// Checks a message of the group as it is sent (Raft paper, figure 2: durable before the answer). `vote` is the one on
     /// the sender's disk, if readable; `durable` are the entries there.
-    pub fn promise(&mut self, message: &RaftMessage, vote: Option<Vote>, durable: &BTreeMap<u64, u64>) {
+    pub fn check_promise(&mut self, message: &RaftMessage, vote: Option<Vote>, durable: &BTreeMap<u64, u64>) {
         if message.reject {
             return;
         }
@@ -569,26 +579,26 @@ impl Checks {
     }
 
     /// Checks a node that takes part: each of its lives has one data directory.
-    pub fn lives(&mut self, node: NodeId, incarnation: Incarnation, directory: u64) {
+    pub fn check_incarnation(&mut self, node: NodeId, incarnation: Incarnation, directory: u64) {
         self.made += 1;
-        let known = *self.lives.entry((node, incarnation)).or_insert(directory);
+        let known = *self.directories.entry((node, incarnation)).or_insert(directory);
         assert_eq!(known, directory, "{node} takes part as {incarnation} with another directory");
     }
 
     /// Checks how much a core keeps.
     pub fn bounds(&mut self, node: NodeId, shard: &Shard, buffers: usize) {
         self.made += 1;
-        let load = shard.load();
+        let load = shard.usage();
         self.has_stalled |= load.stalled > 0;
         let bounds = [
             ("connections", load.connections, CONNECTIONS_MAX as u64),
             ("requests", load.requests, REQUESTS_MAX as u64),
             ("uploads passed on", load.ingest_uploads, INGEST_UPLOADS_MAX as u64),
-            ("images received in part", load.receiving, RECEIVING_MAX as u64),
+            ("images received in part", load.partial_images, PARTIAL_IMAGES_MAX as u64),
             ("cached bytes", load.cache_bytes, CACHE_BYTES + CHUNK_BYTES_MAX as u64),
             ("chunks that wait for a file", load.waiting_chunks, WAITING_CHUNKS_MAX as u64),
             ("reads for others", load.fetches, FETCHES_MAX as u64),
-            ("records under way", load.pending, PENDING_MAX as u64),
+            ("records under way", load.proposals, PROPOSALS_MAX as u64),
             ("images not decided", load.undecided, UNDECIDED_MAX as u64),
             ("messages that were discarded unexpectedly", load.unexpected_discards, 0),
         ];

@@ -7,16 +7,16 @@ const MILLION: i64 = 1_000_000;
 
 /// A node's monotonic and wall clocks, with drift and jumps.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct SimClock {
     base_us: u64,      // time of the world at the last skew
     base_mono_us: u64, // what the clock showed then
     ppm: i64,          // how much too fast it has been since then
     wall_ms: i64,      // ahead of the world
 }
 
-impl Clock {
-    pub fn new(now_us: u64) -> Clock {
-        Clock { base_us: now_us, base_mono_us: now_us, ppm: 0, wall_ms: 0 }
+impl SimClock {
+    pub fn new(now_us: u64) -> SimClock {
+        SimClock { base_us: now_us, base_mono_us: now_us, ppm: 0, wall_ms: 0 }
     }
 
     /// The time that a process of this node reads.
@@ -32,7 +32,7 @@ impl Clock {
 
     /// Runs too fast from now on, or too slow if `ppm` is negative.
     pub fn skew(&mut self, now_us: u64, ppm: i64) {
-        *self = Clock { base_us: now_us, base_mono_us: self.mono_us(now_us), ppm, wall_ms: self.wall_ms };
+        *self = SimClock { base_us: now_us, base_mono_us: self.mono_us(now_us), ppm, wall_ms: self.wall_ms };
     }
 
     /// The wall clock jumps by `ms`.
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn a_fast_clock_gains_and_never_goes_back() {
-        let mut clock = Clock::new(1000);
+        let mut clock = SimClock::new(1000);
         clock.skew(1_000_000, 50_000);
         assert_eq!(clock.now(2_000_000).mono_us, 2_050_000);
         clock.skew(2_000_000, -50_000);

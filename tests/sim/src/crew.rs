@@ -10,27 +10,27 @@ pub(crate) mod worker;
 
 use std::collections::BTreeSet;
 
-use client::request::{Answer, Question};
+use client::request::{Rpc, RpcReply};
 use client::session::Routing;
-use client::worker::Floor;
+use client::worker::ExclusiveLock;
 use proto::batches::LeasedImage;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, RequestId};
-use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
-use proto::postponing::{ALL_INBOXES, Postponement, Tally};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PoolPlace, PoolStage};
+use proto::postponing::{ALL_INBOXES, DeletionPreview, Postponement};
 use proto::rules::Rules;
-use proto::slips::WITHDRAWAL;
+use proto::slips::WITHDRAWAL_LEASE;
 use proto::versions::Version;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
-use self::isolation::Isolation;
-use self::worker::Worker;
-use crate::caller::Caller;
+use self::isolation::IsolationChecks;
+use self::worker::SimWorker;
+use crate::caller::SimCaller;
 use crate::random::Random;
-use crate::routes::administrator::LINE;
-use crate::user::{Outcome, SenderUser};
-use crate::world::{Heard, World};
+use crate::routes::administrator::ROUTE;
+use crate::user::{SendOutcome, SenderUser};
+use crate::world::{ClientEvent, World};
 
 pub(crate) const POOLS: [&str; 2] = ["detect", "review"];
 const FEEDER: &str = "feeder";
@@ -40,39 +40,39 @@ const ATTEMPT_MS: u64 = 6000;
 const CONTENT_FIRST: u64 = 1 << 20;
 
 /// A simulated pipeline of two pools, with correct and misbehaving workers.
-pub(crate) struct Crew {
+pub(crate) struct Pipeline {
     feeder: SenderUser,
     feed_us: u64,
-    workers: [Worker; 2],
-    rogues: Vec<Rogue>,
-    common: Common,
+    workers: [SimWorker; 2],
+    rogues: Vec<RogueWorker>,
+    common: PipelineShared,
 }
 
 /// What all workers know.
-struct Common {
+struct PipelineShared {
     random: Random,
     pools: [InboxId; 2], // 0 until it is registered
     rules: [Rules; 2],
     content: u64,
-    floor: Floor, // the real workers are threads of one program
-    isolation: Isolation,
+    exclusive_lock: ExclusiveLock, // the real workers are threads of one program
+    isolation: IsolationChecks,
     finished: BTreeSet<InboxSeq>, // places of the first pool whose result was accepted
     is_ending: bool,              // nothing new is sent, functions succeed, and rogues only tidy up
 }
 
-struct Rogue {
+struct RogueWorker {
     pool: usize,
-    who: Option<WorkerFacts>, // none, as in protocol 8
-    caller: Caller,
+    who: Option<WorkerInfo>, // none, as in protocol 8
+    caller: SimCaller,
     sender: SenderUser,
-    doing: Doing,
+    stage: RogueStage,
     lease: u64,
     former: u64,
     rest: Vec<LeasedImage>, // of its batch, the last one first
 }
 
 #[derive(Debug)]
-enum Doing {
+enum RogueStage {
     Resting { until_us: u64 },
     Registering,
     Leasing,
@@ -83,8 +83,8 @@ enum Doing {
     Telling,
 }
 
-impl Crew {
-    pub fn new(world: &mut World, seed: u64) -> Crew {
+impl Pipeline {
+    pub fn new(world: &mut World, seed: u64) -> Pipeline {
         let mut random = Random::new(seed ^ 0x0070_6f6f_6c73);
         let rules = [(); 2].map(|()| Rules {
             lease_ms: Some(random.within(1000, 2500)),
@@ -96,20 +96,20 @@ impl Crew {
             drops_oldest: Some(random.chance(50)),
             max_bytes: None,
         });
-        let workers = [0, 1].map(|pool| Worker::new(world, pool));
-        let rogues = (0..ROGUES).map(|number| Rogue::new(world, number, &mut random)).collect();
+        let workers = [0, 1].map(|pool| SimWorker::new(world, pool));
+        let rogues = (0..ROGUES).map(|number| RogueWorker::new(world, number, &mut random)).collect();
         let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
-        let common = Common {
+        let common = PipelineShared {
             random,
             pools,
             rules,
             content: CONTENT_FIRST,
-            floor: Floor::default(),
-            isolation: Isolation::default(),
+            exclusive_lock: ExclusiveLock::default(),
+            isolation: IsolationChecks::default(),
             finished,
             is_ending: false,
         };
-        Crew { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, rogues, common }
+        Pipeline { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, rogues, common }
     }
 
     /// From now on the pools must drain.
@@ -118,28 +118,28 @@ impl Crew {
     }
 
     pub fn is_idle(&self, world: &World) -> bool {
-        self.rogues.iter().all(|rogue| matches!(rogue.doing, Doing::Resting { .. }))
-            && self.workers.iter().all(|worker| worker.doing() == worker::Doing::Absent)
+        self.rogues.iter().all(|rogue| matches!(rogue.stage, RogueStage::Resting { .. }))
+            && self.workers.iter().all(|worker| worker.stage() == worker::WorkerStage::Absent)
             && self.feeder.is_idle()
             && world.checks.pools.is_drained()
     }
 
     /// Where it stands, for reports.
     pub fn progress(&self, world: &World) -> String {
-        let workers = self.workers.each_ref().map(Worker::doing);
-        let rogues: Vec<&Doing> = self.rogues.iter().map(|rogue| &rogue.doing).collect();
+        let workers = self.workers.each_ref().map(SimWorker::stage);
+        let rogues: Vec<&RogueStage> = self.rogues.iter().map(|rogue| &rogue.stage).collect();
         format!("workers: {workers:?}; rogues: {rogues:?}; in pools: {:?}", world.checks.pools.images())
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         let common = &mut self.common;
-        heard.iter().for_each(|heard| self.feeder.hear(world, heard));
+        client_events.iter().for_each(|client_events| self.feeder.hear(world, client_events));
         self.feeder.tick(world);
         self.feeder.outcomes.clear();
         if !common.is_ending && common.pools[0].0 > 0 && world.now_us >= self.feed_us {
             self.feed_us = world.now_us + common.random.within(1_000, 700_000);
             if self.feeder.is_idle() && common.random.chance(60) {
-                let receiver = common.line_or(POOLS[0], world);
+                let receiver = common.route_or(POOLS[0], world);
                 self.feeder.upload(world, CONTENT_FIRST, receiver, common.random.within(1, 5) * 1000);
             }
             let (content, length) = common.next_image();
@@ -152,29 +152,29 @@ impl Crew {
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
         }
-        self.workers.iter_mut().for_each(|worker| worker.go_on(world, common, heard));
+        self.workers.iter_mut().for_each(|worker| worker.step_with(world, common, client_events));
         for rogue in &mut self.rogues {
-            rogue.listen(world, heard);
-            rogue.go_on(world, common);
+            rogue.listen(world, client_events);
+            rogue.step_with(world, common);
         }
     }
 }
 
 /// Asks for the slip of the feeder's uploads.
-pub(crate) fn slip_query(request: RequestId) -> ClientRequest {
+pub(crate) fn dedup_query(request: RequestId) -> ClientRequest {
     let path = format!("card/0{CONTENT_FIRST}.img");
-    ClientRequest::Slip { request, sender: FEEDER.to_owned(), name: POOLS[0].to_owned(), path }
+    ClientRequest::DedupRecord { request, sender: FEEDER.to_owned(), name: POOLS[0].to_owned(), path }
 }
 
-impl Common {
+impl PipelineShared {
     /// Now and then the route, if it exists.
-    fn line_or(&mut self, pool: &'static str, world: &World) -> &'static str {
-        if world.checks.routes.route(LINE).is_some() && self.random.chance(30) { LINE } else { pool }
+    fn route_or(&mut self, pool: &'static str, world: &World) -> &'static str {
+        if world.checks.routes.route(ROUTE).is_some() && self.random.chance(30) { ROUTE } else { pool }
     }
 
     /// Returns its content.
     fn send_result(&mut self, world: &mut World, sender: &mut SenderUser, place: InboxSeq) -> u64 {
-        let receiver = self.line_or(POOLS[1], world);
+        let receiver = self.route_or(POOLS[1], world);
         let (content, length) = self.next_image();
         sender.input = Some(self.input(place));
         sender.submit(world, content, &[receiver.to_owned()], length);
@@ -196,79 +196,80 @@ impl Common {
     }
 }
 
-impl Rogue {
-    fn new(world: &mut World, number: usize, random: &mut Random) -> Rogue {
-        Rogue {
+impl RogueWorker {
+    fn new(world: &mut World, number: usize, random: &mut Random) -> RogueWorker {
+        RogueWorker {
             pool: usize::from(number == 0),
-            who: (number != 1).then(|| WorkerFacts::new(&format!("rogue-{number}"), 0)),
-            caller: Caller::new(world),
+            who: (number != 1).then(|| WorkerInfo::new(&format!("rogue-{number}"), 0)),
+            caller: SimCaller::new(world),
             sender: SenderUser::new(world, "worker", Routing::Any),
-            doing: Doing::Resting { until_us: 0 },
+            stage: RogueStage::Resting { until_us: 0 },
             lease: random.draw() | 1,
             former: random.draw() | 1,
             rest: Vec::new(),
         }
     }
 
-    fn listen(&mut self, world: &mut World, heard: &[Heard]) {
-        heard.iter().for_each(|heard| self.sender.hear(world, heard));
+    fn listen(&mut self, world: &mut World, client_events: &[ClientEvent]) {
+        client_events.iter().for_each(|client_events| self.sender.hear(world, client_events));
         self.sender.tick(world);
-        self.caller.listen(world, heard);
+        self.caller.listen(world, client_events);
     }
 
-    fn go_on(&mut self, world: &mut World, common: &mut Common) {
+    fn step_with(&mut self, world: &mut World, common: &mut PipelineShared) {
         let now_us = world.now_us;
-        let rest = |common: &mut Common| Doing::Resting { until_us: now_us + common.random.within(1, 100_000) };
-        self.doing = match (&self.doing, self.caller.answer.take()) {
-            (Doing::Resting { until_us }, _) if now_us >= *until_us => {
+        let rest =
+            |common: &mut PipelineShared| RogueStage::Resting { until_us: now_us + common.random.within(1, 100_000) };
+        self.stage = match (&self.stage, self.caller.answer.take()) {
+            (RogueStage::Resting { until_us }, _) if now_us >= *until_us => {
                 self.begin(world, common).unwrap_or_else(|| rest(common))
             }
-            (&Doing::Working { place, until_us }, _) if now_us >= until_us => {
+            (&RogueStage::Working { place, until_us }, _) if now_us >= until_us => {
                 self.finish(world, common, place).unwrap_or_else(|| rest(common))
             }
-            (Doing::Sending(place), _) => {
+            (RogueStage::Sending(place), _) => {
                 let Some(outcome) = self.sender.outcomes.pop() else { return };
-                common.on_result(*place, matches!(outcome, Outcome::Accepted(_)));
+                common.on_result(*place, matches!(outcome, SendOutcome::Accepted(_)));
                 rest(common)
             }
-            (&Doing::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
-                Doing::Working { place, until_us: now_us }
+            (&RogueStage::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
+                RogueStage::Working { place, until_us: now_us }
             }
             (_, None) => return,
-            (Doing::Registering, Some(Ok(Answer::InboxChanged(changed)))) => {
+            (RogueStage::Registering, Some(Ok(RpcReply::InboxChanged(changed)))) => {
                 common.pools[self.pool] = changed.inbox;
                 rest(common)
             }
-            (Doing::Leasing, Some(Ok(Answer::InboxChanged(InboxChanged { leased, is_over, .. })))) => {
+            (RogueStage::Leasing, Some(Ok(RpcReply::InboxChanged(InboxChanged { leased, is_over, .. })))) => {
                 if is_over || leased.is_some() {
                     self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
                 }
-                if let Some(image) = leased { Rogue::work(image.seq, now_us, common) } else { rest(common) }
+                if let Some(image) = leased { RogueWorker::work(image.seq, now_us, common) } else { rest(common) }
             }
-            (Doing::Leasing, Some(Ok(Answer::Leased(leases)))) => {
+            (RogueStage::Leasing, Some(Ok(RpcReply::Leased(leases)))) => {
                 if leases.is_over || !leases.images.is_empty() {
                     self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
                 }
                 self.rest = leases.images.into_iter().rev().collect();
-                Doing::Resting { until_us: now_us }
+                RogueStage::Resting { until_us: now_us }
             }
-            (&Doing::Renewing(place), Some(_)) => Rogue::work(place, now_us, common),
-            (Doing::Telling, Some(Ok(_))) => rest(common),
+            (&RogueStage::Renewing(place), Some(_)) => RogueWorker::work(place, now_us, common),
+            (RogueStage::Telling, Some(Ok(_))) => rest(common),
             (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
-            (doing, Some(answer)) => panic!("a rogue that is {doing:?} was told {answer:?}"),
+            (stage, Some(answer)) => panic!("a rogue that is {stage:?} was told {answer:?}"),
         };
     }
 
     /// Now and then for longer than a lease lasts.
-    fn work(place: InboxSeq, now_us: u64, common: &mut Common) -> Doing {
+    fn work(place: InboxSeq, now_us: u64, common: &mut PipelineShared) -> RogueStage {
         let most_us = if !common.is_ending && common.random.chance(25) { 3_500_000 } else { 300_000 };
-        Doing::Working { place, until_us: now_us + common.random.within(1, most_us) }
+        RogueStage::Working { place, until_us: now_us + common.random.within(1, most_us) }
     }
 
-    fn begin(&mut self, world: &mut World, common: &mut Common) -> Option<Doing> {
+    fn begin(&mut self, world: &mut World, common: &mut PipelineShared) -> Option<RogueStage> {
         if let Some(LeasedImage { lease, image }) = self.rest.pop() {
             self.former = lease;
-            return Some(Rogue::work(image.seq, world.now_us, common));
+            return Some(RogueWorker::work(image.seq, world.now_us, common));
         }
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
@@ -282,56 +283,57 @@ impl Rogue {
                 common,
                 InboxAction::Configure { is_pool: true, rules: common.rules[self.pool], seal: String::new() },
             );
-            return Some(Doing::Registering);
+            return Some(RogueStage::Registering);
         }
         if !common.is_ending && common.random.chance(15) {
             self.change_limits(world, common);
-            return Some(Doing::Telling);
+            return Some(RogueStage::Telling);
         }
         let failed: Vec<InboxSeq> =
-            images.iter().filter(|(_, stage)| *stage == Some(Stage::Failed)).map(|(place, _)| place.1).collect();
+            images.iter().filter(|(_, stage)| *stage == Some(PoolStage::Failed)).map(|(place, _)| place.1).collect();
         let some = images
             .get(common.random.within(0, images.len() as u64 + 1) as usize)
             .map_or(InboxSeq(1), |(place, _)| place.1);
         let lease = |lease, place| InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms: 500 };
-        let (action, doing) = match if common.is_ending { 99 } else { common.random.within(0, 24) } {
+        let (action, next_stage) = match if common.is_ending { 99 } else { common.random.within(0, 24) } {
             99 if !failed.is_empty() => {
-                (InboxAction::Discard { places: failed, is_received: false, lease: 0 }, Doing::Telling)
+                (InboxAction::Discard { places: failed, is_received: false, lease: 0 }, RogueStage::Telling)
             }
             99 => return None,
-            0 => (InboxAction::Revive { places: vec![some] }, Doing::Telling),
+            0 => (InboxAction::Retry { places: vec![some] }, RogueStage::Telling),
             1 => {
                 let (is_received, lease) =
                     (some.0.is_multiple_of(2), if some.0.is_multiple_of(3) { self.former } else { 0 });
-                (InboxAction::Discard { places: vec![some], is_received, lease }, Doing::Telling)
+                (InboxAction::Discard { places: vec![some], is_received, lease }, RogueStage::Telling)
             }
-            2 => (InboxAction::Done { places: vec![some] }, Doing::Telling),
+            2 => (InboxAction::Done { places: vec![some] }, RogueStage::Telling),
             10..=12 => (
-                InboxAction::GiveBack { lease: self.former, how: Back::Untouched, reason: String::new() },
-                Doing::Telling,
+                InboxAction::GiveBack { lease: self.former, how: GiveBackKind::Untouched, reason: String::new() },
+                RogueStage::Telling,
             ),
             // As if the network had delayed them.
-            3 | 4 => (lease(self.former, InboxSeq(0)), Doing::Telling),
+            3 | 4 => (lease(self.former, InboxSeq(0)), RogueStage::Telling),
             5 | 6 => (
                 InboxAction::GiveBack {
                     lease: self.former,
-                    how: Back::ALL[some.0 as usize % 3],
+                    how: GiveBackKind::ALL[some.0 as usize % 3],
                     reason: String::new(),
                 },
-                Doing::Telling,
+                RogueStage::Telling,
             ),
-            8 | 9 => {
-                (InboxAction::Discard { places: vec![some], is_received: true, lease: WITHDRAWAL }, Doing::Telling)
-            }
-            7 => (lease(self.lease, some), Doing::Leasing),
-            _ => (lease(self.lease, InboxSeq(0)), Doing::Leasing),
+            8 | 9 => (
+                InboxAction::Discard { places: vec![some], is_received: true, lease: WITHDRAWAL_LEASE },
+                RogueStage::Telling,
+            ),
+            7 => (lease(self.lease, some), RogueStage::Leasing),
+            _ => (lease(self.lease, InboxSeq(0)), RogueStage::Leasing),
         };
         self.change(world, common, action);
-        Some(doing)
+        Some(next_stage)
     }
 
     /// As an operator who mistypes limits, looks at them, and corrects them.
-    fn change_limits(&mut self, world: &mut World, common: &mut Common) {
+    fn change_limits(&mut self, world: &mut World, common: &mut PipelineShared) {
         let random = &mut common.random;
         let change = Rules {
             keep_ms: random.chance(60).then(|| random.within(0, 8) * 1000),
@@ -341,15 +343,15 @@ impl Rogue {
         };
         let name = POOLS[self.pool].to_owned();
         let delay_ms = random.within(500, 5000);
-        let question = match random.within(0, 10) {
-            0 => Question::Preview(name, change, Tally::default()),
-            1 => Question::Postponed(ALL_INBOXES),
+        let query = match random.within(0, 10) {
+            0 => Rpc::Preview(name, change, DeletionPreview::default()),
+            1 => Rpc::Postponed(ALL_INBOXES),
             2 => {
                 // High enough for the other users of the cluster.
                 let change = Rules { max_images: Some(random.within(90_000, 100_000)), ..Rules::default() };
-                Question::Postpone(Postponement { name: String::new(), inbox: ALL_INBOXES, change, delay_ms })
+                Rpc::Postpone(Postponement { name: String::new(), inbox: ALL_INBOXES, change, delay_ms })
             }
-            3..=6 => Question::Postpone(Postponement { name, inbox: common.pools[self.pool], change, delay_ms }),
+            3..=6 => Rpc::Postpone(Postponement { name, inbox: common.pools[self.pool], change, delay_ms }),
             _ => {
                 return self.change(
                     world,
@@ -358,56 +360,57 @@ impl Rogue {
                 );
             }
         };
-        self.caller.ask(world, question);
+        self.caller.ask(world, query);
     }
 
     /// `None`: it vanishes with its image.
-    fn finish(&mut self, world: &mut World, common: &mut Common, place: InboxSeq) -> Option<Doing> {
+    fn finish(&mut self, world: &mut World, common: &mut PipelineShared, place: InboxSeq) -> Option<RogueStage> {
         let lease = self.former;
-        let (action, doing) = match common.random.within(0, 16) {
+        let (action, stage) = match common.random.within(0, 16) {
             _ if common.is_ending => return None,
             0 => return None,
-            how @ 1..=3 => {
-                (InboxAction::GiveBack { lease, how: Back::ALL[how as usize - 1], reason: "no".into() }, Doing::Telling)
-            }
-            4 | 5 => (InboxAction::Renew { lease, lease_ms: 0 }, Doing::Renewing(place)),
+            how @ 1..=3 => (
+                InboxAction::GiveBack { lease, how: GiveBackKind::ALL[how as usize - 1], reason: "no".into() },
+                RogueStage::Telling,
+            ),
+            4 | 5 => (InboxAction::Renew { lease, lease_ms: 0 }, RogueStage::Renewing(place)),
             7 if place.0.is_multiple_of(2) => {
-                (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
+                (InboxAction::Discard { places: vec![place], is_received: false, lease }, RogueStage::Telling)
             }
             13.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 let (content, length) = common.next_image();
                 self.sender.input = Some(common.input(place));
                 self.sender.output = 1 + u32::from(common.random.chance(30));
                 self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
-                return Some(Doing::SendingOutput(place));
+                return Some(RogueStage::SendingOutput(place));
             }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 if common.random.chance(70) {
-                    let receiver = common.line_or(POOLS[1], world);
+                    let receiver = common.route_or(POOLS[1], world);
                     self.sender.pass_on(world, common.input(place), receiver);
                 } else {
                     common.send_result(world, &mut self.sender, place);
                 }
-                return Some(Doing::Sending(place));
+                return Some(RogueStage::Sending(place));
             }
-            _ => (InboxAction::Done { places: vec![place] }, Doing::Telling),
+            _ => (InboxAction::Done { places: vec![place] }, RogueStage::Telling),
         };
         self.change(world, common, action);
-        Some(doing)
+        Some(stage)
     }
 
-    fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {
+    fn change(&mut self, world: &mut World, common: &PipelineShared, body: InboxAction) {
         let change = InboxChange { name: POOLS[self.pool].to_owned(), inbox: common.pools[self.pool], body };
-        let Some(who) = &mut self.who else { return self.caller.ask(world, Question::ChangeInbox(change)) };
+        let Some(who) = &mut self.who else { return self.caller.ask(world, Rpc::ChangeInbox(change)) };
         who.batch = if self.caller.asked.is_multiple_of(3) { 0 } else { 4 };
         who.is_waiting = self.caller.asked.is_multiple_of(2);
         who.avoids_suspects = self.caller.asked.is_multiple_of(5);
         match change.body {
-            InboxAction::GiveBack { how: Back::Retry, .. } => who.failures += 1,
+            InboxAction::GiveBack { how: GiveBackKind::Retry, .. } => who.failures += 1,
             InboxAction::Done { .. } => who.failures = 0,
             _ => {}
         }
-        let question = Question::Work(change, Box::new(who.clone()));
-        self.caller.ask(world, question);
+        let query = Rpc::Work(change, Box::new(who.clone()));
+        self.caller.ask(world, query);
     }
 }

@@ -3,9 +3,9 @@
 use client::session::Routing;
 use proto::ids::NodeId;
 
-use crate::book::Want;
-use crate::scenario::{Done, Run};
-use crate::user::{Outcome, SenderUser};
+use crate::book::WantedDelivery;
+use crate::scenario::{Run, RunSummary};
+use crate::user::{SendOutcome, SenderUser};
 
 const SECOND_US: u64 = 1_000_000;
 const SETTLED_US: u64 = 5 * SECOND_US;
@@ -14,7 +14,7 @@ const SAMPLES: usize = 3;
 
 /// Who does not hear whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum NetworkCut {
     /// A follower does not hear the leader.
     FromLeader,
     /// The leader does not hear a follower.
@@ -29,36 +29,42 @@ pub enum Cut {
     DeafLeader,
 }
 
-impl Cut {
+impl NetworkCut {
     /// All kinds.
-    pub const ALL: [Cut; 6] =
-        [Cut::FromLeader, Cut::ToLeader, Cut::WithLeader, Cut::BetweenFollowers, Cut::DeafFollower, Cut::DeafLeader];
+    pub const ALL: [NetworkCut; 6] = [
+        NetworkCut::FromLeader,
+        NetworkCut::ToLeader,
+        NetworkCut::WithLeader,
+        NetworkCut::BetweenFollowers,
+        NetworkCut::DeafFollower,
+        NetworkCut::DeafLeader,
+    ];
 }
 
 impl Run {
     /// Cuts the network while images flow. Only a node that hears nobody may count as down.
-    pub fn cut_lasts(&mut self, cut: Cut) -> Done {
+    pub fn cut_lasts(&mut self, cut: NetworkCut) -> RunSummary {
         let leader = self.warm_up();
         let nodes = self.world.nodes();
         let usual_us = nodes.iter().map(|node| self.time_sends_at(*node)).sum::<u64>() / nodes.len() as u64;
         let mut followers: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != leader).collect();
-        let follower = followers.remove(self.weather.within(0, followers.len() as u64) as usize);
-        let other = followers[self.weather.within(0, followers.len() as u64) as usize];
+        let follower = followers.remove(self.fault_random.within(0, followers.len() as u64) as usize);
+        let other = followers[self.fault_random.within(0, followers.len() as u64) as usize];
         let to = |deaf: NodeId| nodes.iter().filter(|node| **node != deaf).map(|node| (*node, deaf)).collect();
         let (pairs, deaf) = match cut {
-            Cut::FromLeader => (vec![(leader, follower)], None),
-            Cut::ToLeader => (vec![(follower, leader)], None),
-            Cut::WithLeader => (vec![(leader, follower), (follower, leader)], None),
-            Cut::BetweenFollowers => (vec![(follower, other)], None),
-            Cut::DeafFollower => (to(follower), Some(follower)),
-            Cut::DeafLeader => (to(leader), Some(leader)),
+            NetworkCut::FromLeader => (vec![(leader, follower)], None),
+            NetworkCut::ToLeader => (vec![(follower, leader)], None),
+            NetworkCut::WithLeader => (vec![(leader, follower), (follower, leader)], None),
+            NetworkCut::BetweenFollowers => (vec![(follower, other)], None),
+            NetworkCut::DeafFollower => (to(follower), Some(follower)),
+            NetworkCut::DeafLeader => (to(leader), Some(leader)),
         };
         pairs.iter().for_each(|&(from, to)| self.world.cut(from, to, true));
         self.submit_round(1000);
         self.pass(SETTLED_US);
 
-        let standing = |run: &Run| (run.world.leader(), run.world.checks.marked_down);
-        let settled = standing(self);
+        let raft_status = |run: &Run| (run.world.leader(), run.world.checks.marked_down);
+        let settled = raft_status(self);
         for round in 0..4 {
             let members = self.world.checks.ring().members();
             let down: Vec<NodeId> = members.iter().filter(|member| !member.up).map(|member| member.node).collect();
@@ -72,7 +78,7 @@ impl Run {
             }
             self.pass(3 * SECOND_US);
             assert!(self.is_settled(), "not delivered across the cut {pairs:?}: {}", self.report());
-            assert_eq!(standing(self), settled, "the cluster flaps after the cut {pairs:?}");
+            assert_eq!(raft_status(self), settled, "the cluster flaps after the cut {pairs:?}");
         }
         self.settle()
     }
@@ -84,16 +90,16 @@ impl Run {
         for sample in 0..count {
             let receiver = sample % self.names.len();
             let mut sender = SenderUser::at(&mut self.world, "visitor", Routing::Any, node);
-            let want = self.book.want(Want { sender: 0, receivers: vec![receiver], length: 1000 });
-            let content = self.book.submit(want, self.world.now_us);
+            let want = self.oracle.want(WantedDelivery { sender: 0, receivers: vec![receiver], length: 1000 });
+            let content = self.oracle.submit(want, self.world.now_us);
             sender.submit(&mut self.world, content, &self.names[receiver..=receiver], 1000);
             while sender.outcomes.is_empty() {
                 assert!(self.world.now_us < begun_us + 60 * SECOND_US, "nothing is accepted at {node}");
-                self.step().iter().for_each(|heard| sender.hear(&mut self.world, heard));
+                self.step().iter().for_each(|client_events| sender.hear(&mut self.world, client_events));
                 sender.tick(&mut self.world);
             }
-            assert!(matches!(sender.outcomes[..], [Outcome::Accepted(_)]), "an image was not accepted at {node}");
-            self.book.note(&sender.outcomes[0], self.world.now_us, 0);
+            assert!(matches!(sender.outcomes[..], [SendOutcome::Accepted(_)]), "an image was not accepted at {node}");
+            self.oracle.note(&sender.outcomes[0], self.world.now_us, 0);
         }
         (self.world.now_us - begun_us) / count as u64
     }

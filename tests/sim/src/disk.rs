@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::log::layout::SEGMENT_FIRST;
 use logic::group::log::vote::Vote;
-use logic::group::log::{EntryKind, ROUNDS_BYTES, Reader};
+use logic::group::log::{EntryKind, ROUNDS_BYTES, SegmentReader};
 use logic::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES};
 use logic::image::store::slot::{Slot, damaged_slots, slots_in, table_of};
 use logic::seam::io::{Extent, FileId, LogFile, LogWrite, SegmentId};
-use logic::seam::start::{ChunkFileStart, GroupStart};
+use logic::seam::start::{ChunkFileIndex, GroupOnDisk};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::ids::{ClusterId, Fingerprint, ImageId, ObjectId};
 
@@ -26,7 +26,7 @@ const LATE_SECTORS: usize = 4;
 
 /// What the world knows about a chunk's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct ChunkFacts {
     /// Payload bytes.
     pub length: u32,
     /// CRC-32 of the payload.
@@ -51,7 +51,7 @@ pub enum Tear {
 
 /// A chunk file.
 #[derive(Clone, Debug)]
-pub struct ChunkFile {
+pub struct SimChunkFile {
     /// Of its slots.
     pub signature: u64,
     is_open: bool,
@@ -62,7 +62,7 @@ pub struct ChunkFile {
 #[derive(Clone, Debug, Default)]
 pub struct CoreDisk {
     /// By number.
-    pub files: BTreeMap<FileId, ChunkFile>,
+    pub files: BTreeMap<FileId, SimChunkFile>,
     /// How far its scrub has come.
     pub bookmark: Option<Vec<u8>>,
     /// The chunks that cannot be read until they are overwritten, by their first blocks.
@@ -71,7 +71,7 @@ pub struct CoreDisk {
     pub reads: Option<Vec<(u64, Slot)>>,
     fronts: BTreeMap<(FileId, u32), Slot>, // the slots in front of chunks, also of those that are gone
     copies: BTreeMap<(ObjectId, u32), Vec<Slot>>, // the same, by image and chunk
-    extents: BTreeMap<(FileId, u32), (u32, Facts)>,
+    extents: BTreeMap<(FileId, u32), (u32, ChunkFacts)>,
     /// Runs of blocks with bytes of an image, whether or not its slot is left: the end of each, by its beginning.
     traces: BTreeMap<(FileId, u32), (u32, ObjectId)>,
 }
@@ -79,7 +79,7 @@ pub struct CoreDisk {
 impl CoreDisk {
     /// A new file.
     pub fn create(&mut self, file: FileId, signature: u64) {
-        self.files.insert(file, ChunkFile { signature, is_open: true, table: Vec::new() });
+        self.files.insert(file, SimChunkFile { signature, is_open: true, table: Vec::new() });
     }
 
     /// The file gets new chunks.
@@ -100,7 +100,7 @@ impl CoreDisk {
     }
 
     /// What a process finds when it first reads a file. It closes the file.
-    pub fn scan(&mut self, file: FileId) -> ChunkFileStart {
+    pub fn scan(&mut self, file: FileId) -> ChunkFileIndex {
         let found = self.files.get_mut(&file).expect("the file was listed");
         let listed = || slots_in(&found.table, file, found.signature);
         let is_damaged = || match found.table.len() {
@@ -112,7 +112,7 @@ impl CoreDisk {
             found.table = table_of(listed().chain(in_front), found.signature);
             found.is_open = false;
         }
-        ChunkFileStart { file, signature: found.signature, table: found.table.clone() }
+        ChunkFileIndex { file, signature: found.signature, table: found.table.clone() }
     }
 
     /// Gives the chosen chunks a bad sector.
@@ -121,7 +121,7 @@ impl CoreDisk {
     }
 
     /// A chunk was written.
-    pub fn write(&mut self, slot: Slot, facts: Facts) {
+    pub fn write(&mut self, slot: Slot, facts: ChunkFacts) {
         let Extent { file, block, blocks } = slot.extent;
         self.overwrite(slot.extent);
         self.extents.insert((file, block), (blocks, facts));
@@ -131,11 +131,11 @@ impl CoreDisk {
     }
 
     /// The power failed while a chunk was written.
-    pub fn tear(&mut self, slot: Slot, facts: Facts, random: &mut Random) {
+    pub fn tear(&mut self, slot: Slot, facts: ChunkFacts, random: &mut Random) {
         match random.within(0, 4) {
             0 => {}
             // Its slot, but not all of its payload.
-            1 => self.write(slot, Facts { crc32: !facts.crc32, ..facts }),
+            1 => self.write(slot, ChunkFacts { crc32: !facts.crc32, ..facts }),
             // Payload without its slot.
             2 => {
                 let Extent { file, block, blocks } = slot.extent;
@@ -175,7 +175,7 @@ impl CoreDisk {
 
     fn durable_copy(&self, object: ObjectId, counts: impl Fn(Extent) -> bool) -> (u64, u64) {
         let is_there = |slot: &&Slot| {
-            let facts = Facts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 };
+            let facts = ChunkFacts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 };
             self.extents.get(&(slot.extent.file, slot.extent.block)).is_some_and(|&(_, found)| found == facts)
         };
         let chunks = (0..).map_while(|chunk| {
@@ -189,9 +189,9 @@ impl CoreDisk {
     }
 
     /// The bytes of a chunk that was written here.
-    pub fn chunk(&self, object: ObjectId, number: u32) -> Option<Facts> {
+    pub fn chunk(&self, object: ObjectId, number: u32) -> Option<ChunkFacts> {
         let slot = self.copies.get(&(object, number))?.first()?;
-        Some(Facts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 })
+        Some(ChunkFacts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 })
     }
 
     /// Describes what this core has of an image, for people.
@@ -202,9 +202,9 @@ impl CoreDisk {
     }
 
     /// The facts of the bytes at `extent`; `None` if it has a bad sector.
-    pub fn read(&self, extent: Extent) -> Option<Facts> {
+    pub fn read(&self, extent: Extent) -> Option<ChunkFacts> {
         let place = (extent.file, extent.block);
-        let overwritten = Facts { length: 1, crc32: 0, crc64: 0 };
+        let overwritten = ChunkFacts { length: 1, crc32: 0, crc64: 0 };
         (!self.bad_sectors.contains(&place)).then(|| self.extents.get(&place).map_or(overwritten, |&(_, facts)| facts))
     }
 
@@ -221,12 +221,12 @@ impl CoreDisk {
     }
 
     /// Corrupts some chunks. Returns how many.
-    pub fn rot_chunks(&mut self, random: &mut Random) -> u64 {
-        self.rot_some_chunks(random, 30)
+    pub fn corrupt_chunks(&mut self, random: &mut Random) -> u64 {
+        self.corrupt_some_chunks(random, 30)
     }
 
     /// Corrupts about `percent` of the chunks. Returns how many.
-    pub fn rot_some_chunks(&mut self, random: &mut Random, percent: u64) -> u64 {
+    pub fn corrupt_some_chunks(&mut self, random: &mut Random, percent: u64) -> u64 {
         let mut count = 0;
         for (_, facts) in self.extents.values_mut() {
             if !random.chance(percent) {
@@ -240,13 +240,13 @@ impl CoreDisk {
     }
 
     /// Corrupts some slots, in the tables and in front of chunks. Returns how many.
-    pub fn rot_index(&mut self, random: &mut Random) -> u64 {
+    pub fn corrupt_index(&mut self, random: &mut Random) -> u64 {
         let mut count = 0;
         for file in self.files.values_mut() {
             for sector in file.table.chunks_mut(SECTOR) {
                 let is_used = sector.iter().any(|&byte| byte != 0);
                 if is_used && random.chance(20) {
-                    spoil(sector, random);
+                    garble(sector, random);
                     count += 1;
                 }
             }
@@ -309,13 +309,13 @@ pub struct GroupDisk {
     pub is_damaged: bool,
     /// Its sectors have 4096 bytes.
     pub has_large_sectors: bool,
-    rotten_copy: Option<usize>,
+    corrupt_copy: Option<usize>,
 }
 
 impl GroupDisk {
     /// What a process finds when it starts.
-    pub fn start(&self) -> GroupStart<'_> {
-        GroupStart {
+    pub fn start(&self) -> GroupOnDisk<'_> {
+        GroupOnDisk {
             identity: self.identity.clone(),
             vote: self.vote.clone(),
             segments: self.segments.iter().map(|(&segment, bytes)| (segment, bytes.as_slice())).collect(),
@@ -385,7 +385,7 @@ impl GroupDisk {
     /// Writes both copies of term and vote.
     pub fn write_vote(&mut self, sector: Box<[u8; 512]>) {
         self.vote = Some([sector.clone(), sector]);
-        self.rotten_copy = None;
+        self.corrupt_copy = None;
         self.cluster = self.read_vote().map_or(self.cluster, |vote| vote.cluster);
     }
 
@@ -396,7 +396,7 @@ impl GroupDisk {
     }
 
     /// Corrupts a sector that holds entries, often one of the last. `false` if there is none.
-    pub fn rot_log(&mut self, random: &mut Random) -> bool {
+    pub fn corrupt_log(&mut self, random: &mut Random) -> bool {
         let (pick, is_late) = (random.draw() as usize, random.chance(50));
         let used: Vec<(SegmentId, usize)> = self
             .segments
@@ -411,7 +411,7 @@ impl GroupDisk {
         let Some(&(segment, sector)) = used.get(pick % used.len().max(1)) else { return false };
         let bytes = self.segments.get_mut(&segment).expect("listed above");
         if !self.has_large_sectors {
-            spoil(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
+            garble(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
             return true;
         }
         let start = sector * SECTOR / LARGE_SECTOR * LARGE_SECTOR;
@@ -422,13 +422,13 @@ impl GroupDisk {
     }
 
     /// Corrupts one copy of term and vote. `false` if there is none.
-    pub fn rot_vote(&mut self, random: &mut Random) -> bool {
+    pub fn corrupt_vote(&mut self, random: &mut Random) -> bool {
         let Some(copies) = &mut self.vote else { return false };
         let copy = random.within(0, 2) as usize;
-        spoil(&mut copies[copy][..], random);
+        garble(&mut copies[copy][..], random);
         // With both copies bad the node cannot know how it voted.
-        self.is_damaged |= self.rotten_copy.is_some_and(|other| other != copy);
-        self.rotten_copy = Some(copy);
+        self.is_damaged |= self.corrupt_copy.is_some_and(|other| other != copy);
+        self.corrupt_copy = Some(copy);
         true
     }
 
@@ -449,7 +449,7 @@ impl GroupDisk {
         let mut leaps = self.segments.first_key_value().is_some_and(|(&first, _)| first != SEGMENT_FIRST);
         for bytes in self.segments.values() {
             let mut offset = SECTOR as u32;
-            let reader = Reader::new(bytes).ok();
+            let reader = SegmentReader::new(bytes).ok();
             loop {
                 if leaps {
                     let next = reader
@@ -482,7 +482,7 @@ impl GroupDisk {
     pub fn add_durable(&self, writes: &[LogWrite], durable: &mut BTreeMap<u64, u64>) {
         for write in writes {
             let LogFile::Segment(segment) = write.file else { continue };
-            let Ok(reader) = Reader::new(&self.segments[&segment]) else { continue };
+            let Ok(reader) = SegmentReader::new(&self.segments[&segment]) else { continue };
             let end = write.offset + write.bytes.len() as u32;
             let mut offset = write.offset;
             while offset < end
@@ -525,7 +525,7 @@ fn take_entry(durable: &mut BTreeMap<u64, u64>, kind: EntryKind, index: u64, ter
     }
 }
 
-pub(crate) fn spoil(sector: &mut [u8], random: &mut Random) {
+pub(crate) fn garble(sector: &mut [u8], random: &mut Random) {
     let at = random.within(0, sector.len() as u64) as usize;
     sector[at] ^= 1 + (random.draw() % 255) as u8;
 }

@@ -1,22 +1,22 @@
 //! Drives that fail, by schedule: no image is lost to an error, and the status says what is wrong for as long as it is.
 
 use logic::seam::io::DriveId;
-use logic::seam::limits::CACHED_US;
-use proto::client::{ClientReply, ClientRequest, Target};
-use proto::condition::Condition;
-use proto::ids::{Address, CoreId, NodeId, ObjectId, RequestId};
+use logic::seam::limits::CACHE_TTL_US;
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::condition::NodeCondition;
+use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
 use proto::members::ClusterChange;
 
-use crate::disk::Facts;
+use crate::disk::ChunkFacts;
 use crate::faults::Fault;
-use crate::node::{Done, Node};
+use crate::node::{DiskOperation, SimNode};
 use crate::scenario::Run;
 use crate::user::hello;
-use crate::world::{Event, Heard};
+use crate::world::{ClientEvent, WorldEvent};
 
 const SECOND_US: u64 = 1_000_000;
 /// Time within which a scrub has ended, and what it found is repaired.
-const PATIENCE_US: u64 = 90 * SECOND_US;
+const TIMEOUT_US: u64 = 90 * SECOND_US;
 
 impl Run {
     /// No node can read anything for a while, perhaps from its start on.
@@ -31,11 +31,11 @@ impl Run {
     }
 
     /// One holder's bytes are wrong while the others cannot read theirs. It waits for them, and still knows after a restart.
-    pub fn one_copy_rots_while_others_are_unreadable(&mut self) {
+    pub fn one_copy_is_corrupted_while_others_are_unreadable(&mut self) {
         let holder = self.keep_images(8);
         self.fail_all_reads(false);
         self.world.fail_reads(holder, 0);
-        self.world.rot_all_chunks(holder);
+        self.world.corrupt_all_chunks(holder);
         self.pass(20 * SECOND_US);
         self.restart_now(holder);
         self.pass(SECOND_US / 5);
@@ -70,9 +70,9 @@ impl Run {
         }
         for node in self.world.nodes() {
             self.node(node).drives.is_given_up = !is_back;
-            assert!(matches!(self.ask_node(node, order(node)), ClientReply::ProbeDone { .. }));
+            assert!(matches!(self.ask_node(node, order(node)), ClientReply::Done { .. }));
         }
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.eventually("the receiver gets on", |run| run.is_settled());
         assert_eq!(self.world.damaged, if is_back { 0 } else { 8 });
         assert!(is_back || !self.condition_of(holder).failed_drives.is_empty(), "giving up has mended a drive");
@@ -82,8 +82,9 @@ impl Run {
     pub fn log_is_unreadable(&mut self) {
         let node = self.keep_images(2);
         let snapshots = self.world.snapshots;
-        let is_replaced =
-            |run: &mut Run| run.world.snapshots > snapshots || run.world.standing(node).is_some_and(|it| it.rotten);
+        let is_replaced = |run: &mut Run| {
+            run.world.snapshots > snapshots || run.world.raft_status(node).is_some_and(|it| it.is_corrupt)
+        };
         self.fail_all_reads(false);
         self.eventually("the log is reported", |run| run.condition_of(node).is_log_unreadable);
         self.pass(6 * SECOND_US);
@@ -100,12 +101,12 @@ impl Run {
         let holder = self.keep_images(8);
         self.world.retire_drive(holder, DriveId(1));
         if loses_power {
-            let deadline_us = self.world.now_us + PATIENCE_US;
+            let deadline_us = self.world.now_us + TIMEOUT_US;
             while !self
                 .world
                 .events
                 .values()
-                .any(|event| matches!(event, Event::Done { done: Done::ChunkWrite { .. }, .. }))
+                .any(|event| matches!(event, WorldEvent::Done { done: DiskOperation::ChunkWrite { .. }, .. }))
             {
                 assert!(self.world.now_us < deadline_us, "nothing moves");
                 self.step();
@@ -141,30 +142,30 @@ impl Run {
     /// A drive is away while no node has room for all its images, and then the other holder's copies rot. The drive comes back.
     pub fn full_node_has_the_last_copy(&mut self) {
         let holder = self.keep_images(100);
-        let stored = self.world.checks.state().images().stored();
+        let stored = self.world.checks.state().images().stored_per_node();
         self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
         self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
         self.world.retire_drive(holder, DriveId(1));
         self.pass(30 * SECOND_US);
         for (other, _) in stored.into_iter().filter(|&(node, images)| node != holder && images > 0) {
-            self.world.rot_all_chunks(other);
+            self.world.corrupt_all_chunks(other);
         }
         self.pass(30 * SECOND_US);
         self.node(holder).drives.away_until_us.clear();
         self.world.nodes().into_iter().for_each(|node| self.world.fill(node, false));
-        self.send_away(false);
+        self.set_receivers_away(false);
         assert_eq!(self.settle().damaged, 0);
     }
 
     /// A holder is given up, and a node that may get its images writes slowly. With five nodes, no record waits for that one.
     pub fn new_holder_has_a_slow_drive(&mut self) {
         let holder = self.keep_images(4);
-        let stored = self.world.checks.state().images().stored();
+        let stored = self.world.checks.state().images().stored_per_node();
         let empty = self.world.nodes().into_iter().find(|node| stored.iter().all(|(other, _)| other != node));
         self.world.crash(holder, Fault::Kill);
         self.restarts.insert(holder, u64::MAX);
         self.pass(2 * SECOND_US);
-        self.world.crawl(empty.expect("there are more nodes than copies"), Fault::DyingDisk, 5 * SECOND_US);
+        self.world.slow_down(empty.expect("there are more nodes than copies"), Fault::DyingDisk, 5 * SECOND_US);
         self.eventually("the images have new copies", |run| {
             run.change(ClusterChange::Gone(holder));
             run.world.checks.state().members().is_gone(holder) && !run.world.checks.lacks_copies()
@@ -175,10 +176,10 @@ impl Run {
     /// A node never runs for as long as a scrub waits, or takes. It finds its wrong chunks all the same.
     pub fn node_restarts_more_often_than_it_scrubs(&mut self) {
         let holder = self.keep_images(12);
-        self.world.rot_all_chunks(holder);
+        self.world.corrupt_all_chunks(holder);
         self.eventually("all chunks are repaired", |run| {
             run.restart_now(holder);
-            let runs_us = run.weather.within(SECOND_US, 3 * SECOND_US);
+            let runs_us = run.fault_random.within(SECOND_US, 3 * SECOND_US);
             run.pass(runs_us);
             run.all_copies_are_sound()
         });
@@ -187,16 +188,16 @@ impl Run {
 
     /// Stores images of three chunks for a receiver that is away, until no cache has them. Returns a node that holds them.
     pub(crate) fn keep_images(&mut self, count: u64) -> NodeId {
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.pass(3 * SECOND_US); // Every drive has its first file.
         (0..count).for_each(|_| self.submit_one(3 << 20));
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
-        self.pass(CACHED_US + SECOND_US);
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+        self.pass(CACHE_TTL_US + SECOND_US);
         self.world.checks.fullest().0
     }
 
     pub(crate) fn receive_all(&mut self) {
-        self.send_away(false);
+        self.set_receivers_away(false);
         let done = self.settle();
         assert_eq!((done.lost_copies, done.damaged), (0, 0), "copies given up, and images damaged");
     }
@@ -225,25 +226,26 @@ impl Run {
     pub(crate) fn until_nothing_is_reported(&mut self) {
         for node in self.world.nodes() {
             self.eventually("the status is clear", |run| {
-                let Condition { failed_drives, unreadable, stranded, is_log_unreadable, .. } = run.condition_of(node);
+                let NodeCondition { failed_drives, unreadable, stranded, is_log_unreadable, .. } =
+                    run.condition_of(node);
                 failed_drives.is_empty() && !is_log_unreadable && unreadable + stranded + run.world.repairs() == 0
             });
         }
     }
 
     pub(crate) fn eventually(&mut self, what: &str, holds: impl Fn(&mut Run) -> bool) {
-        let deadline_us = self.world.now_us + PATIENCE_US;
+        let deadline_us = self.world.now_us + TIMEOUT_US;
         while !holds(self) {
             assert!(self.world.now_us < deadline_us, "not in time: {what}");
             self.pass(SECOND_US / 2);
         }
     }
 
-    pub(crate) fn node(&mut self, id: NodeId) -> &mut Node {
+    pub(crate) fn node(&mut self, id: NodeId) -> &mut SimNode {
         self.world.nodes.get_mut(&id).expect("a known node")
     }
 
-    pub(crate) fn condition_of(&mut self, node: NodeId) -> Condition {
+    pub(crate) fn condition_of(&mut self, node: NodeId) -> NodeCondition {
         match self.ask_node(node, ClientRequest::Status { request: RequestId(1) }) {
             ClientReply::Status { condition: Some(condition), .. } => *condition,
             other => panic!("{node} answers {other:?}"),
@@ -251,16 +253,21 @@ impl Run {
     }
 
     pub(crate) fn ask_node(&mut self, node: NodeId, request: ClientRequest) -> ClientReply {
-        self.ask_core(Address { node, core: CoreId(0) }, request, None)
+        self.ask_core(CoreAddress { node, core: CoreId(0) }, request, None)
     }
 
-    pub(crate) fn ask_core(&mut self, at: Address, request: ClientRequest, body: Option<Facts>) -> ClientReply {
-        let conn = self.world.connect(at, hello(Target::Any));
+    pub(crate) fn ask_core(
+        &mut self,
+        at: CoreAddress,
+        request: ClientRequest,
+        body: Option<ChunkFacts>,
+    ) -> ClientReply {
+        let conn = self.world.connect(at, hello(CoreSelector::Any));
         self.world.request(conn, request, body);
-        let deadline_us = self.world.now_us + PATIENCE_US;
+        let deadline_us = self.world.now_us + TIMEOUT_US;
         while self.world.now_us < deadline_us {
-            for heard in self.step() {
-                if let Heard::Reply(from, reply, _) = heard
+            for client_events in self.step() {
+                if let ClientEvent::Reply(from, reply, _) = client_events
                     && from == conn
                     && !matches!(reply, ClientReply::Welcome { .. } | ClientReply::Credit { .. })
                 {

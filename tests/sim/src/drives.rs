@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::snapshot::Preloaded;
+use logic::group::snapshot::LoadedSnapshot;
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{ChunkFileStart, DriveId, Effect, Extent, FileId, Input, Room, Scanned};
-use logic::seam::start::{DriveStart, ShardConfig, StartError};
+use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, Effect, Extent, FileId, FilesystemSpace, Input};
+use logic::seam::start::{DriveInfo, ShardConfig, ShardStartError};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
-use proto::ids::{Address, CoreId, NodeId, ObjectId};
+use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId};
 use proto::peer::PeerMessage;
 use proto::versions::Version;
 
 use crate::faults::Fault;
-use crate::node::{Done, Node};
-use crate::world::{Plan, World};
+use crate::node::{DiskOperation, SimNode};
+use crate::world::{World, WorldPlan};
 
 /// What is wrong with the drives of one node.
 #[derive(Debug, Default)]
@@ -32,14 +32,14 @@ impl DriveFaults {
     }
 }
 
-impl Plan {
+impl WorldPlan {
     /// Drives of each node: two or three for two seeds in five.
     pub fn drives(&self) -> u64 {
         if self.nodes > 5 { 1 } else { [1, 2, 1, 1, 3][(self.seed % 5) as usize] }
     }
 }
 
-impl Node {
+impl SimNode {
     /// Recovers a core as `engine/node` does.
     pub fn start_core(
         &mut self,
@@ -47,7 +47,7 @@ impl Node {
         drives: u64,
         now_us: u64,
         out: &mut Vec<Effect>,
-    ) -> Result<Shard, StartError> {
+    ) -> Result<Shard, ShardStartError> {
         let core = config.address.core;
         let now = self.clock.now(now_us);
         let bookmark = self.cores[usize::from(core.0)].bookmark.clone();
@@ -57,27 +57,27 @@ impl Node {
         for drive in (0..drives).map(DriveId) {
             self.drives.retired.remove(&(core, drive));
             self.drives.unread.remove(&(core, drive));
-            let (found, scanned) = self.scan(core, drive, now_us);
+            let (found, result) = self.scan(core, drive, now_us);
             files.extend(found);
-            inputs.push(Input::DriveScanned { drive, scanned });
-            let room = Room { free_bytes: self.room() };
-            starts.push(DriveStart { drive, path: format!("/{}", drive.0), id: drive.0.to_string(), room });
+            inputs.push(Input::DriveScanned { drive, result });
+            let free_space = FilesystemSpace { free_bytes: self.free_space() };
+            starts.push(DriveInfo { drive, path: format!("/{}", drive.0), id: drive.0.to_string(), free_space });
         }
         let group = (core == CoreId(0)).then(|| {
             let start = self.group.start();
-            let newest = Preloaded::new(start.snapshots.last().map(|(_, bytes)| bytes), start.pages);
+            let newest = LoadedSnapshot::new(start.snapshots.last().map(|(_, bytes)| bytes), start.pages);
             RecoveredGroup::new(config, &start, newest, now, out)
         });
-        let mut shard = Shard::of(config, RecoveredStore::new(config, files, starts, now), group.transpose()?);
+        let mut shard = Shard::from_parts(config, RecoveredStore::new(config, files, starts, now), group.transpose()?);
         inputs.into_iter().for_each(|input| shard.step(now, input, out));
         Ok(shard)
     }
 
     /// Reads the files that this process has not read yet. While a drive is away, every other process cannot even list them.
-    fn scan(&mut self, core: CoreId, drive: DriveId, now_us: u64) -> (Vec<ChunkFileStart>, Scanned) {
+    fn scan(&mut self, core: CoreId, drive: DriveId, now_us: u64) -> (Vec<ChunkFileIndex>, DriveScanResult) {
         let reads = self.drives.reads(drive, now_us);
         if !reads && drive != DriveId(0) && self.start.is_multiple_of(2) {
-            return (Vec::new(), Scanned::Nothing);
+            return (Vec::new(), DriveScanResult::Nothing);
         }
         let disk = &mut self.cores[usize::from(core.0)];
         let list = || disk.files.keys().copied().filter(|file| drive_of(*file) == drive).collect();
@@ -85,10 +85,10 @@ impl Node {
         let is_lazy = self.start.is_multiple_of(3) && !self.drives.unread.contains_key(&(core, drive));
         let unread = self.drives.unread.entry((core, drive)).or_insert_with(list);
         if let Some(&last) = unread.last().filter(|_| is_lazy) {
-            return (Vec::new(), Scanned::Loading { last });
+            return (Vec::new(), DriveScanResult::Loading { last });
         }
         let found = unread.extract_if(.., |_| reads).map(|file| disk.scan(file)).collect();
-        (found, unread.last().map_or(Scanned::All, |&last| Scanned::Partly { last }))
+        (found, unread.last().map_or(DriveScanResult::All, |&last| DriveScanResult::Partly { last }))
     }
 
     /// All reads and writes work again. A retired drive stays so until the next start.
@@ -111,7 +111,7 @@ impl Node {
 
 impl World {
     /// One of the faults of drives happens now. Read errors last for `us`.
-    pub(crate) fn strike_drive(&mut self, id: NodeId, fault: Fault, us: u64) {
+    pub(crate) fn inject_drive_fault(&mut self, id: NodeId, fault: Fault, us: u64) {
         let drive = DriveId(self.random.within(0, self.plan.drives()));
         let node = self.nodes.get_mut(&id).expect("a known node");
         match fault {
@@ -135,17 +135,19 @@ impl World {
         self.counts.add(Fault::FailedDrive);
         for core in (0..self.cores_of(id)).map(CoreId) {
             if self.is_up(id) && self.nodes.get_mut(&id).expect("a known node").drives.retired.insert((core, drive)) {
-                self.input(Address { node: id, core }, Input::DriveFailed { drive });
+                self.input(CoreAddress { node: id, core }, Input::DriveFailed { drive });
             }
         }
     }
 
     /// `None` if this is a write that fails. Any part of it may be on the drive.
-    pub(crate) fn unless_drive_fails(&mut self, at: Address, done: Done) -> Option<Done> {
+    pub(crate) fn unless_drive_fails(&mut self, at: CoreAddress, done: DiskOperation) -> Option<DiskOperation> {
         let file = match &done {
-            Done::ChunkWrite { chunks, .. } => chunks[0].0.extent.file,
-            Done::Overwrite { extents } => extents[0].file,
-            Done::File { file } | Done::FileOpen { file } | Done::FileClose { file, .. } => *file,
+            DiskOperation::ChunkWrite { chunks, .. } => chunks[0].0.extent.file,
+            DiskOperation::Overwrite { extents } => extents[0].file,
+            DiskOperation::File { file } | DiskOperation::FileOpen { file } | DiskOperation::FileClose { file, .. } => {
+                *file
+            }
             _ => return Some(done),
         };
         let node = self.nodes.get_mut(&at.node).expect("a known node");
@@ -153,7 +155,7 @@ impl World {
         if !is_retired && !node.drives.fails_next_write.remove(&drive_of(file)) {
             return Some(done);
         }
-        if let Done::ChunkWrite { chunks, .. } = done {
+        if let DiskOperation::ChunkWrite { chunks, .. } = done {
             let disk = &mut node.cores[usize::from(at.core.0)];
             chunks.into_iter().for_each(|(slot, facts)| disk.tear(slot, facts, &mut self.random));
         }
@@ -163,9 +165,9 @@ impl World {
         None
     }
 
-    pub(crate) fn finish_scan(&mut self, at: Address, drive: DriveId) {
-        let (found, scanned) = self.nodes.get_mut(&at.node).expect("a known node").scan(at.core, drive, self.now_us);
-        for input in found.into_iter().map(Input::FileFound).chain([Input::DriveScanned { drive, scanned }]) {
+    pub(crate) fn finish_scan(&mut self, at: CoreAddress, drive: DriveId) {
+        let (found, result) = self.nodes.get_mut(&at.node).expect("a known node").scan(at.core, drive, self.now_us);
+        for input in found.into_iter().map(Input::FileFound).chain([Input::DriveScanned { drive, result }]) {
             if self.is_up(at.node) {
                 self.input(at, input);
             }
@@ -173,13 +175,13 @@ impl World {
     }
 
     /// Nothing is written or confirmed on a drive that has failed, and no new file replaces one that was not read.
-    pub(crate) fn check_drives(&self, at: Address, effect: &Effect) {
+    pub(crate) fn check_drives(&self, at: CoreAddress, effect: &Effect) {
         let node = &self.nodes[&at.node];
         let disk = &node.cores[usize::from(at.core.0)];
         let confirms = |object: &ObjectId| {
             let is_safe = node.drives.retired.is_empty()
                 || disk.has_within(*object, |extent| !node.is_retired(at.core, extent.file));
-            assert!(is_safe || node.is_spoiled(), "{at} confirms {} on a drive that has failed", object.image);
+            assert!(is_safe || node.is_corrupt(), "{at} confirms {} on a drive that has failed", object.image);
         };
         match *effect {
             Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::BASE => {
@@ -200,7 +202,9 @@ impl World {
             Effect::Send { message: PeerMessage::Stored { image, fingerprint, .. }, .. } => {
                 confirms(&ObjectId { image, fingerprint });
             }
-            Effect::Send { message: PeerMessage::Whole { ref objects, .. }, .. } => objects.iter().for_each(confirms),
+            Effect::Send { message: PeerMessage::StoredBatch { ref objects, .. }, .. } => {
+                objects.iter().for_each(confirms)
+            }
             _ => {}
         }
     }

@@ -77,15 +77,15 @@ faults! {
 
 /// How often each kind was drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Counts([u64; Fault::ALL.len()]);
+pub struct FaultCounts([u64; Fault::ALL.len()]);
 
-impl Default for Counts {
-    fn default() -> Counts {
-        Counts([0; Fault::ALL.len()])
+impl Default for FaultCounts {
+    fn default() -> FaultCounts {
+        FaultCounts([0; Fault::ALL.len()])
     }
 }
 
-impl Counts {
+impl FaultCounts {
     /// Counts one fault.
     pub fn add(&mut self, fault: Fault) {
         self.add_many(fault, 1);
@@ -102,7 +102,7 @@ impl Counts {
     }
 
     /// Adds the counts of another run.
-    pub fn merge(&mut self, other: &Counts) {
+    pub fn merge(&mut self, other: &FaultCounts) {
         for (mine, theirs) in self.0.iter_mut().zip(&other.0) {
             *mine += theirs;
         }
@@ -111,17 +111,17 @@ impl Counts {
 
 /// Which kinds may be drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mask(u64);
+pub struct FaultMask(u64);
 
-impl Mask {
+impl FaultMask {
     /// All kinds.
-    pub const ALL: Mask = Mask((1 << Fault::ALL.len()) - 1);
+    pub const ALL: FaultMask = FaultMask((1 << Fault::ALL.len()) - 1);
     /// No fault.
-    pub const NONE: Mask = Mask(0);
+    pub const NONE: FaultMask = FaultMask(0);
 
     /// Only these.
-    pub fn of(faults: &[Fault]) -> Mask {
-        Mask(faults.iter().fold(0, |bits, &fault| bits | 1 << fault as u32))
+    pub fn of(faults: &[Fault]) -> FaultMask {
+        FaultMask(faults.iter().fold(0, |bits, &fault| bits | 1 << fault as u32))
     }
 
     /// Whether `fault` may be drawn.
@@ -131,21 +131,21 @@ impl Mask {
 
     /// The same kinds without `fault`.
     #[must_use]
-    pub fn without(self, fault: Fault) -> Mask {
-        Mask(self.0 & !(1 << fault as u32))
+    pub fn without(self, fault: Fault) -> FaultMask {
+        FaultMask(self.0 & !(1 << fault as u32))
     }
 }
 
-impl fmt::Display for Mask {
+impl fmt::Display for FaultMask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = Fault::ALL.into_iter().filter(|&fault| self.has(fault)).map(Fault::name).collect();
-        if *self == Mask::ALL { f.write_str("all") } else { f.write_str(&names.join(",")) }
+        if *self == FaultMask::ALL { f.write_str("all") } else { f.write_str(&names.join(",")) }
     }
 }
 
 /// Faults of messages between nodes, per thousand messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rates {
+pub struct FaultRates {
     /// Lost.
     pub loss: u64,
     /// Arrive twice.
@@ -156,20 +156,20 @@ pub struct Rates {
 
 /// One phase of a run: faults at certain times, and rates of message faults for the whole phase.
 #[derive(Clone, Debug)]
-pub struct Phase {
+pub struct FaultPhase {
     /// Its length in microseconds.
     pub length_us: u64,
     /// Message faults.
-    pub rates: Rates,
+    pub rates: FaultRates,
     /// Faults with their microsecond of the phase, ascending.
     pub events: Vec<(u64, Fault)>,
 }
 
-impl Phase {
+impl FaultPhase {
     /// Draws a phase: each kind is absent, mild or wild; kinds in `focus` are always present.
-    pub fn draw(mask: Mask, focus: Mask, random: &mut Random) -> Phase {
+    pub fn draw(mask: FaultMask, focus: FaultMask, random: &mut Random) -> FaultPhase {
         let length_us = random.within(100_000, 2_500_000);
-        let mut rates = Rates::default();
+        let mut rates = FaultRates::default();
         let mut events = Vec::new();
         // Kinds that were added later are drawn separately, so that the seeds in tests keep their meaning.
         let mut apart = Random::new(length_us);
@@ -207,7 +207,7 @@ impl Phase {
             }
         }
         events.sort_unstable();
-        Phase { length_us, rates, events }
+        FaultPhase { length_us, rates, events }
     }
 }
 
@@ -245,18 +245,22 @@ mod tests {
 
     #[test]
     fn a_mask_prints_its_faults() {
-        let mask = Mask::of(&[Fault::Loss, Fault::ClientGone]);
+        let mask = FaultMask::of(&[Fault::Loss, Fault::ClientGone]);
         assert_eq!(mask.to_string(), "loss,client-gone");
-        assert_eq!(mask.without(Fault::Loss), Mask::of(&[Fault::ClientGone]));
-        assert_eq!(Mask::ALL.to_string(), "all");
-        assert!(Fault::ALL.into_iter().all(|fault| Mask::ALL.has(fault) && !Mask::NONE.has(fault)));
+        assert_eq!(mask.without(Fault::Loss), FaultMask::of(&[Fault::ClientGone]));
+        assert_eq!(FaultMask::ALL.to_string(), "all");
+        assert!(Fault::ALL.into_iter().all(|fault| FaultMask::ALL.has(fault) && !FaultMask::NONE.has(fault)));
     }
 
     #[test]
     fn a_phase_has_only_faults_of_its_mask() {
         let mut random = Random::new(3);
         for _ in 0..200 {
-            let phase = Phase::draw(Mask::of(&[Fault::Kill]), Mask::of(&[Fault::Kill, Fault::Loss]), &mut random);
+            let phase = FaultPhase::draw(
+                FaultMask::of(&[Fault::Kill]),
+                FaultMask::of(&[Fault::Kill, Fault::Loss]),
+                &mut random,
+            );
             assert!(!phase.events.is_empty());
             assert!(phase.events.iter().all(|&(at, fault)| fault == Fault::Kill && at < phase.length_us));
             assert_eq!((phase.rates.loss, phase.rates.duplicate, phase.rates.reorder), (0, 0, 0));

@@ -1,13 +1,13 @@
 //! A fault of the network stays for ever, and cameras must go on about as well as beside a dead node.
 
-use client::health::{Health, Slowness, Trouble, is_fit};
+use client::health::{Health, HealthIssue, SlowCause, is_ready_for_clients};
 use client::session::Routing;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::Lane;
 
-use crate::book::Want;
+use crate::book::WantedDelivery;
 use crate::faults::Fault;
-use crate::scenario::{Done, Run};
+use crate::scenario::{Run, RunSummary};
 use crate::user::{InboxUser, SenderUser, register};
 
 const SECOND_US: u64 = 1_000_000;
@@ -48,28 +48,28 @@ impl Defect {
 
 /// What one camera has achieved.
 #[derive(Clone, Copy, Debug, Default)]
-struct Take {
+struct CameraResult {
     frames: u64,
     gap_us: u64, // the longest time without an accepted frame
 }
 
 impl Run {
     /// The defect is at the leader, or at a follower.
-    pub fn node_is_half_broken(&mut self, defect: Defect, leads: bool) -> Done {
+    pub fn node_is_half_broken(&mut self, defect: Defect, leads: bool) -> RunSummary {
         let leader = self.set_up_cameras(2);
         let nodes = self.world.nodes();
         let victim = *nodes.iter().find(|node| (**node == leader) == leads).expect("there are several nodes");
         self.world.meter_ports();
-        self.film(4 * SECOND_US);
+        self.run_cameras(4 * SECOND_US);
         match defect {
             Defect::WrongMtu => {
                 self.world.black_holes.narrow.insert(victim);
-                self.film(REACTION_US);
+                self.run_cameras(REACTION_US);
                 self.expect_share(
                     90,
-                    |run| run.film(10 * SECOND_US),
+                    |run| run.run_cameras(10 * SECOND_US),
                     victim,
-                    |trouble| matches!(trouble, Trouble::SmallPackets { node, .. } if *node == victim),
+                    |issue| matches!(issue, HealthIssue::SmallPackets { node, .. } if *node == victim),
                 );
             }
             Defect::SlowPort | Defect::SlowFromStart => {
@@ -77,21 +77,21 @@ impl Run {
                 self.node(victim).pace.was_slowed = true;
                 if defect == Defect::SlowFromStart {
                     self.world.crash(victim, Fault::Kill);
-                    self.film(7 * SECOND_US);
+                    self.run_cameras(7 * SECOND_US);
                 }
                 // What was under way still has to pass the port, and each further node has two more cameras.
-                self.film(REACTION_US + 2 * SECOND_US * nodes.len().saturating_sub(3) as u64);
+                self.run_cameras(REACTION_US + 2 * SECOND_US * nodes.len().saturating_sub(3) as u64);
                 self.expect_share(
                     90,
-                    |run| run.film(10 * SECOND_US),
+                    |run| run.run_cameras(10 * SECOND_US),
                     victim,
-                    |trouble| matches!(trouble, Trouble::Slow { node, cause: Slowness::Port, .. } if *node == victim),
+                    |issue| matches!(issue, HealthIssue::Slow { node, cause: SlowCause::Port, .. } if *node == victim),
                 );
             }
             Defect::Flapping => {
                 (0..2).for_each(|_| _ = self.flap(victim));
-                self.expect_share(90, |run| run.flap(victim), victim, |trouble| {
-                    matches!(trouble, Trouble::Slow { node, cause: Slowness::Flapping, .. } if *node == victim)
+                self.expect_share(90, |run| run.flap(victim), victim, |issue| {
+                    matches!(issue, HealthIssue::Slow { node, cause: SlowCause::Flapping, .. } if *node == victim)
                 });
             }
             Defect::Forgotten => {
@@ -123,9 +123,9 @@ impl Run {
         self.set_up_cameras(2);
         self.world.meter_ports();
         self.world.lines.nodes.delay_us = 150_000;
-        self.film(10 * SECOND_US);
+        self.run_cameras(10 * SECOND_US);
         self.world.limit_port(self.world.nodes()[0], 100_000);
-        self.film(10 * SECOND_US);
+        self.run_cameras(10 * SECOND_US);
         assert_eq!(self.world.checks.marked_slow, 0, "a far node is marked");
         self.world.lines.nodes.delay_us = 0;
         self.settle();
@@ -136,7 +136,7 @@ impl Run {
         self.set_up_cameras(1);
         for node in self.world.nodes().repeat(2) {
             self.world.crash(node, Fault::Kill);
-            self.film(7 * SECOND_US);
+            self.run_cameras(7 * SECOND_US);
         }
         assert_eq!(self.world.checks.marked_slow, 0, "a node that has restarted is marked");
         self.settle();
@@ -156,14 +156,14 @@ impl Run {
     }
 
     /// A far node has missed appends that each take 8 s. Needs segments of 4 MiB.
-    pub fn log_arrives_on_a_thin_line(&mut self) {
+    pub fn log_arrives_at_low_bandwidth(&mut self) {
         let away = self.leave_one_behind(2500);
         self.world.lines.nodes.delay_us = 150_000;
         self.catches_up_at(away, 32_000);
     }
 
     /// A node needs a snapshot whose pages each take seconds. Needs segments of 512 KiB.
-    pub fn snapshot_arrives_on_a_thin_line(&mut self) {
+    pub fn snapshot_arrives_at_low_bandwidth(&mut self) {
         let away = self.leave_one_behind(3000);
         self.world.lines.nodes.delay_us = 100;
         self.catches_up_at(away, 16_000);
@@ -190,8 +190,9 @@ impl Run {
     }
 
     fn is_fit(&mut self, node: NodeId) -> bool {
-        let (status, condition) = self.survey().into_iter().find(|(status, _)| status.node == node).expect("it runs");
-        is_fit(&status, &condition)
+        let (status, condition) =
+            self.collect_statuses().into_iter().find(|(status, _)| status.node == node).expect("it runs");
+        is_ready_for_clients(&status, &condition)
     }
 
     /// Makes each node a home, and replaces the senders by so many at each node. Returns the leader.
@@ -220,7 +221,7 @@ impl Run {
     }
 
     pub(crate) fn submit_from(&mut self, sender: usize, receiver: usize, length: u64) {
-        let want = self.book.want(Want { sender, receivers: vec![receiver], length });
+        let want = self.oracle.want(WantedDelivery { sender, receivers: vec![receiver], length });
         self.send(want);
     }
 
@@ -232,17 +233,17 @@ impl Run {
     fn expect_share(
         &mut self,
         percent: u64,
-        measure: impl FnOnce(&mut Run) -> Vec<Take>,
+        measure: impl FnOnce(&mut Run) -> Vec<CameraResult>,
         victim: NodeId,
-        is_expected: impl Fn(&Trouble) -> bool,
+        is_expected: impl Fn(&HealthIssue) -> bool,
     ) {
         let during = measure(self);
-        let troubles = Health::of(&self.survey()).troubles;
-        assert!(troubles.iter().any(is_expected), "{victim} is not named: {troubles:?}, {during:?}");
+        let issues = Health::from_reports(&self.collect_statuses()).troubles;
+        assert!(issues.iter().any(is_expected), "{victim} is not named: {issues:?}, {during:?}");
         self.world.crash(victim, Fault::Kill);
         self.restarts.insert(victim, u64::MAX);
-        self.film(3 * SECOND_US);
-        let beside_dead = self.film(10 * SECOND_US);
+        self.run_cameras(3 * SECOND_US);
+        let beside_dead = self.run_cameras(10 * SECOND_US);
         for ((during, dead), first) in during.iter().zip(&beside_dead).zip(self.world.nodes().iter().cycle()) {
             let is_enough = 100 * during.frames >= percent * dead.frames && dead.frames > 0;
             assert!(is_enough, "a camera at {first}: {during:?}, and {dead:?} beside a dead {victim}");
@@ -250,22 +251,22 @@ impl Run {
     }
 
     fn expect_gap(&mut self, gap_us_max: u64) {
-        let takes = self.film(gap_us_max + 10 * SECOND_US);
+        let takes = self.run_cameras(gap_us_max + 10 * SECOND_US);
         assert!(takes.iter().all(|take| take.gap_us <= gap_us_max), "{takes:?}");
     }
 
-    fn flap(&mut self, node: NodeId) -> Vec<Take> {
+    fn flap(&mut self, node: NodeId) -> Vec<CameraResult> {
         self.world.isolate(node, true);
-        let mut takes = self.film(4 * SECOND_US);
+        let mut takes = self.run_cameras(4 * SECOND_US);
         self.world.isolate(node, false);
-        takes.iter_mut().zip(self.film(6 * SECOND_US)).for_each(|(take, later)| take.frames += later.frames);
+        takes.iter_mut().zip(self.run_cameras(6 * SECOND_US)).for_each(|(take, later)| take.frames += later.frames);
         takes
     }
 
     /// Each sender is a live camera for `us`, and sends to the receivers in turn.
-    fn film(&mut self, us: u64) -> Vec<Take> {
+    fn run_cameras(&mut self, us: u64) -> Vec<CameraResult> {
         let (count, begun_us) = (self.senders.len(), self.world.now_us);
-        let mut takes = vec![Take::default(); count];
+        let mut takes = vec![CameraResult::default(); count];
         let mut idle_us = vec![begun_us; count];
         for step in 0..us * count as u64 / FRAME_US {
             let (camera, now_us) = (step as usize % count, self.world.now_us);

@@ -7,7 +7,7 @@ const APART_US_MAX: u64 = 70_000_000;
 
 /// Records when a node hears from others, to check the marks for flapping.
 #[derive(Debug, Default)]
-pub(crate) struct Hearing {
+pub(crate) struct ArrivalTimes {
     /// One of its processes has lost all peers twice within a minute.
     pub has_flapped: bool,
     /// It has heard something since its last tick.
@@ -16,9 +16,9 @@ pub(crate) struct Hearing {
     silence_end_us: Option<u64>,
 }
 
-impl Hearing {
+impl ArrivalTimes {
     pub fn on_start(&mut self) {
-        *self = Hearing { has_flapped: self.has_flapped, ..Hearing::default() };
+        *self = ArrivalTimes { has_flapped: self.has_flapped, ..ArrivalTimes::default() };
     }
 
     pub fn on_arrival(&mut self, now_us: u64) {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use logic::group::state::{Outcome, State};
-use logic::seam::view::Grants;
+use logic::group::state::{ApplyOutcome, State};
+use logic::seam::view::GrantMap;
 use proto::grants::KeyId;
 use proto::ids::LogIndex;
 use proto::record::RecordBody;
@@ -13,7 +13,7 @@ use proto::terms::{SignIn, SignInStep};
 /// Checks the keys' rights against a reference model after each record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyChecks {
-    table: Arc<Grants>,
+    table: Arc<GrantMap>,
     parents: BTreeMap<KeyId, KeyId>,
     restricted: BTreeSet<KeyId>,
     ended: BTreeSet<KeyId>,
@@ -29,9 +29,9 @@ pub(crate) struct KeyChecks {
 
 impl KeyChecks {
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
         match record {
-            _ if *outcome != Outcome::Changed => return,
+            _ if *outcome != ApplyOutcome::Changed => return,
             RecordBody::Restrict(grant) => _ = self.restricted.insert(grant.key),
             RecordBody::Grant(grant) if grant.is_revoked() => _ = self.ended.insert(grant.key),
             RecordBody::SignIn(sign_in) => self.note(sign_in),

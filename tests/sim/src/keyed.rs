@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use client::sender::{ImageJob, Keyed, SenderEvent, SenderInput};
-use client::session::Key;
+use client::sender::{ImageJob, KeyedId, SenderEvent, SenderInput};
+use client::session::RequestKey;
 use proto::description::Details;
 use proto::ids::{ImageId, LogIndex};
 
 /// The images of one sender.
 #[derive(Default)]
-pub(crate) struct Chain {
+pub(crate) struct KeyedImages {
     opening: VecDeque<(ImageJob, Details, Option<ImageId>)>, // with its id, once its key is open
-    submitted: Vec<Key>,
+    submitted: Vec<RequestKey>,
     accepted: BTreeMap<usize, LogIndex>, // by position in `submitted`
 }
 
-impl Chain {
+impl KeyedImages {
     /// Opens the key of an image.
     pub fn open(&mut self, job: ImageJob, details: Details) -> SenderInput {
         let key = job.key;
@@ -28,7 +28,7 @@ impl Chain {
         let image = self.opening.front()?.2?;
         let (job, details, _) = self.opening.pop_front()?;
         self.submitted.push(job.key);
-        let keyed = Keyed { image, secret: secret_of(job.key), is_recall: false };
+        let keyed = KeyedId { image, secret: secret_of(job.key), is_recall: false };
         Some(SenderInput::SubmitKeyed(job, details, keyed))
     }
 
@@ -55,6 +55,6 @@ impl Chain {
     }
 }
 
-fn secret_of(key: Key) -> u128 {
+fn secret_of(key: RequestKey) -> u128 {
     0x6b65_7965 << 64 | u128::from(key.0)
 }

@@ -14,7 +14,7 @@ use proto::terms::{Secret, SignInStep};
 
 use crate::random::Random;
 use crate::user::connect_anywhere;
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 const REQUEST: RequestId = RequestId(1);
 /// Each round has keys of its own.
@@ -24,32 +24,32 @@ const STEPS_PER_ROUND: u8 = 8;
 const LOOK_US: u64 = 50_000;
 
 /// Simulated users who make, restrict and revoke keys concurrently.
-pub(crate) struct Keyholders {
+pub(crate) struct KeyUsers {
     random: Random,
     steps: u8,
     next_us: u64,
     look_us: u64,
-    open: BTreeMap<ConnId, Visit>,
+    open: BTreeMap<ConnId, KeyConnection>,
 }
 
 /// A connection. It stays open after its request.
-struct Visit {
+struct KeyConnection {
     node: NodeId,
     token: Option<KeyId>, // none for a certificate
     request: ClientRequest,
     void_since: Option<LogIndex>, // the record that ended its token, once the node has applied it
 }
 
-impl Keyholders {
-    pub fn new(seed: u64) -> Keyholders {
-        Keyholders { random: Random::new(seed ^ 0x6b65_7973), steps: 0, next_us: 0, look_us: 0, open: BTreeMap::new() }
+impl KeyUsers {
+    pub fn new(seed: u64) -> KeyUsers {
+        KeyUsers { random: Random::new(seed ^ 0x6b65_7973), steps: 0, next_us: 0, look_us: 0, open: BTreeMap::new() }
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
-        for heard in heard {
-            match heard {
-                Heard::Reply(conn, reply, _) => self.hear(world, *conn, reply),
-                Heard::Closed(conn) => _ = self.open.remove(conn),
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
+        for client_events in client_events {
+            match client_events {
+                ClientEvent::Reply(conn, reply, _) => self.hear(world, *conn, reply),
+                ClientEvent::Closed(conn) => _ = self.open.remove(conn),
             }
         }
         if world.now_us >= self.look_us {
@@ -68,7 +68,7 @@ impl Keyholders {
     }
 
     fn hear(&mut self, world: &mut World, conn: ConnId, reply: &ClientReply) {
-        let Some(Visit { node, token, request, void_since }) = self.open.get(&conn) else { return };
+        let Some(KeyConnection { node, token, request, void_since }) = self.open.get(&conn) else { return };
         let keys = &world.checks.keys;
         match (reply, request) {
             (ClientReply::Welcome { .. }, _) => {
@@ -83,11 +83,11 @@ impl Keyholders {
             (ClientReply::Seals { .. }, ClientRequest::Seals { names, .. }) => {
                 assert!(token.is_none_or(|key| keys.allowed[&key].contains(&names[0])), "{token:?} exceeds its grant");
             }
-            (ClientReply::ProbeDone { .. }, ClientRequest::SignIn { step: SignInStep::Redeem, secret, .. }) => {
+            (ClientReply::Done { .. }, ClientRequest::SignIn { step: SignInStep::Redeem, secret, .. }) => {
                 assert!(keys.tokens.contains_key(&secret.id()), "{secret:?} did not win");
             }
             (
-                ClientReply::ProbeDone { index, .. },
+                ClientReply::Done { index, .. },
                 ClientRequest::Restrict { grant: Grant { key, .. }, .. }
                 | ClientRequest::ChangeCluster {
                     change: ClusterChange::Grant(Grant { key, .. }) | ClusterChange::Revoke(key),
@@ -134,7 +134,7 @@ impl Keyholders {
     fn ask(&mut self, world: &mut World, key: &[u8], request: ClientRequest) {
         let (node, conn) = connect_anywhere(world, &mut self.random, key);
         let token = key.try_into().ok().map(|token| Secret(token).id());
-        self.open.insert(conn, Visit { node, token, request, void_since: None });
+        self.open.insert(conn, KeyConnection { node, token, request, void_since: None });
     }
 
     /// Pings on connections whose node had applied the end of their key at the last look.
@@ -145,7 +145,7 @@ impl Keyholders {
                 continue;
             }
             let Some(since) = visit.token.and_then(|token| world.checks.keys.void_since.get(&token)) else { continue };
-            let is_applied = world.standing(visit.node).is_some_and(|standing| standing.applied >= *since);
+            let is_applied = world.raft_status(visit.node).is_some_and(|raft_status| raft_status.applied >= *since);
             visit.void_since = is_applied.then_some(*since);
         }
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use logic::group::state::{Outcome, State};
+use logic::group::state::{ApplyOutcome, State};
 use proto::ids::InboxId;
 use proto::pools::{InboxAction, InboxChange};
 use proto::postponing::ALL_INBOXES;
@@ -15,12 +15,12 @@ use proto::rules::Rules;
 /// Checks the inboxes' limits against a reference model after each record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LimitChecks {
-    inboxes: BTreeMap<InboxId, [Limit; 4]>,
+    inboxes: BTreeMap<InboxId, [ExpectedLimit; 4]>,
 }
 
 /// 0 stands for no limit.
 #[derive(Clone, Copy, Debug, Default)]
-struct Limit {
+struct ExpectedLimit {
     present: u64,
     wanted: u64,
     earliest_ms: u64,
@@ -29,15 +29,15 @@ struct Limit {
 
 impl LimitChecks {
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
         let now_ms = state.log_time_ms();
         let changed = match (record, outcome) {
-            (RecordBody::Postpone(record), Outcome::Inbox(Ok(_), _)) if record.inbox != ALL_INBOXES => {
+            (RecordBody::Postpone(record), ApplyOutcome::Inbox(Ok(_), _)) if record.inbox != ALL_INBOXES => {
                 Some((record.inbox, record.change, record.delay_ms))
             }
             (
                 RecordBody::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _),
-                Outcome::Inbox(Ok(changed), _),
+                ApplyOutcome::Inbox(Ok(changed), _),
             ) => Some((changed.inbox, *rules, 0)),
             _ => None,
         };
@@ -55,7 +55,7 @@ impl LimitChecks {
     }
 }
 
-impl Limit {
+impl ExpectedLimit {
     fn check(&mut self, found: u64, named: Option<u64>, delay_ms: u64, now_ms: u64) {
         let is_right = match named.filter(|_| delay_ms == 0) {
             Some(at_once) => found == at_once,

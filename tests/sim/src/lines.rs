@@ -1,18 +1,18 @@
 //! Slow and long lines: between nodes, and from senders to nodes. Their receivers send pulses, as `net/link` does.
 
 use logic::seam::io::{ConnId, Input};
-use proto::ids::{Address, NodeId};
+use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
 
 use crate::scenario::Run;
-use crate::world::{Event, World};
+use crate::world::{World, WorldEvent};
 
-/// As `link::limits::PULSE_INTERVAL`.
-pub(crate) const PULSE_US: u64 = 250_000;
+/// As `link::limits::READER_KEEPALIVE_INTERVAL`.
+pub(crate) const KEEPALIVE_US: u64 = 250_000;
 
 /// A line. The default is as fast as loopback.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Line {
+pub struct NetworkPath {
     /// Microseconds that each message takes in one direction.
     pub delay_us: u64,
     /// Image bytes per second on each connection; 0 for any number.
@@ -21,11 +21,11 @@ pub struct Line {
 
 /// All lines of a world.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Lines {
+pub struct NetworkPaths {
     /// Between nodes.
-    pub nodes: Line,
+    pub nodes: NetworkPath,
     /// Between clients and nodes. Only uploads are slow.
-    pub clients: Line,
+    pub clients: NetworkPath,
     /// Image bytes that were given to the lines between nodes.
     pub node_bytes: u64,
     /// Image bytes that clients have sent.
@@ -34,28 +34,28 @@ pub struct Lines {
 
 /// Who hears of bytes that are moving.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Pulse {
+pub(crate) enum Keepalive {
     Client(ConnId),
-    Lane { to: Address, start: u64, at: Address, lane: Lane },
-    Arriving { to: Address, start: u64, from: Address },
+    Lane { to: CoreAddress, start: u64, at: CoreAddress, lane: Lane },
+    Arriving { to: CoreAddress, start: u64, from: CoreAddress },
 }
 
 impl World {
     /// When `bytes` have crossed a line that is busy until `free_us`. Meanwhile there are pulses.
-    pub(crate) fn cross(&mut self, line: Line, bytes: u64, free_us: u64, pulse: Pulse) -> u64 {
-        let begin_us = free_us.max(self.now_us + line.delay_us);
-        let end_us = begin_us + (bytes * 1_000_000).checked_div(line.bytes_per_second).unwrap_or(0);
-        for number in begin_us.div_ceil(PULSE_US)..end_us.div_ceil(PULSE_US) {
-            self.after(number * PULSE_US - self.now_us, Event::Moving(pulse));
+    pub(crate) fn cross(&mut self, path: NetworkPath, bytes: u64, free_us: u64, keepalive: Keepalive) -> u64 {
+        let begin_us = free_us.max(self.now_us + path.delay_us);
+        let end_us = begin_us + (bytes * 1_000_000).checked_div(path.bytes_per_second).unwrap_or(0);
+        for number in begin_us.div_ceil(KEEPALIVE_US)..end_us.div_ceil(KEEPALIVE_US) {
+            self.after(number * KEEPALIVE_US - self.now_us, WorldEvent::Moving(keepalive));
         }
         end_us
     }
 
-    pub(crate) fn on_pulse(&mut self, pulse: Pulse) {
-        match pulse {
-            Pulse::Client(conn) => self.pulse_client(conn),
-            Pulse::Lane { to, at, lane, .. } => self.input(to, Input::PeerPulse { at, lane }),
-            Pulse::Arriving { to, from, .. } => self.input(to, Input::StoreQueued { from }),
+    pub(crate) fn on_keepalive(&mut self, keepalive: Keepalive) {
+        match keepalive {
+            Keepalive::Client(conn) => self.send_client_keepalive(conn),
+            Keepalive::Lane { to, at, lane, .. } => self.input(to, Input::PeerKeepalive { at, lane }),
+            Keepalive::Arriving { to, from, .. } => self.input(to, Input::StoreQueued { from }),
         }
     }
 }
@@ -65,7 +65,12 @@ impl Run {
     /// meanwhile, so no node may be elected.
     pub fn carry(&mut self, lengths: &[u64], seconds_max: u64) {
         let terms = |world: &World| -> Vec<_> {
-            world.nodes().into_iter().filter_map(|node| world.standing(node)).map(|standing| standing.term).collect()
+            world
+                .nodes()
+                .into_iter()
+                .filter_map(|node| world.raft_status(node))
+                .map(|raft_status| raft_status.term)
+                .collect()
         };
         let before = terms(&self.world);
         lengths.iter().for_each(|&length| self.submit_one(length));

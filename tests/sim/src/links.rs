@@ -5,24 +5,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::health::Trouble;
+use client::health::HealthIssue;
 use client::relay::{RelayEvent, RelayInput, RelaySession};
-use client::session::{Action, Routing};
+use client::session::{Routing, SessionAction};
 use logic::seam::io::{ConnId, Input};
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, NodeId, RequestId};
-use proto::links::{Link, LinkAction, LinkChange, Relay, set_aside_inbox};
+use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId, RequestId};
+use proto::links::{Link, LinkAction, LinkChange, RelayTask, set_aside_inbox};
 
-use crate::disk::Facts;
-use crate::faults::{Fault, Phase};
+use crate::disk::ChunkFacts;
+use crate::faults::{Fault, FaultPhase};
 use crate::random::Random;
 use crate::readers::Readers;
-use crate::routes::administrator::{Administrator, LINE};
-use crate::scenario::{Done, Limits, PHASES_MAX, Run, plan};
+use crate::routes::administrator::{Administrator, ROUTE};
+use crate::scenario::{PHASES_MAX, Run, RunLimits, RunSummary, plan};
 use crate::stalls::NOTICED_US;
-use crate::user::{InboxUser, Links, Outcome, SenderUser, hello, register_as};
-use crate::world::Heard;
+use crate::user::{InboxUser, SendOutcome, SenderUser, UserConnections, hello, register_as};
+use crate::world::ClientEvent;
 
 /// Receivers of images from other clusters, in each cluster.
 const RECEIVERS: usize = 2;
@@ -32,12 +32,12 @@ const SENDERS: usize = 2;
 const HEALED_SECONDS: u64 = 180;
 
 /// A simulation of linked clusters, with the relays between them.
-pub struct Clusters {
+pub struct LinkedClusters {
     runs: Vec<Run>,
     relays: Vec<RelayUser>,
     senders: Vec<Vec<SenderUser>>,  // by cluster
     receivers: Vec<Vec<InboxUser>>, // by cluster
-    images: Vec<Image>,             // by content
+    images: Vec<LinkedImage>,       // by content
     doubled: usize,                 // images before it may have come twice
     first: usize,                   // images before it need not be there any more
     random: Random,
@@ -59,7 +59,7 @@ impl Cuts {
 }
 
 /// An image for receivers in several clusters.
-struct Image {
+struct LinkedImage {
     from: (usize, usize),         // cluster, sender
     to: BTreeSet<(usize, usize)>, // cluster, receiver
     submitted_us: u64,
@@ -70,12 +70,12 @@ struct Image {
 struct RelayUser {
     own: usize,
     other: usize,
-    at: Address,
+    at: CoreAddress,
     start: u64,
-    relay: Relay,
+    relay: RelayTask,
     session: RelaySession,
     home: Option<ConnId>,
-    links: Links,
+    links: UserConnections,
 }
 
 fn receiver_name(number: usize) -> String {
@@ -86,9 +86,9 @@ fn link_name(cluster: usize) -> String {
     format!("c{cluster}")
 }
 
-impl Clusters {
+impl LinkedClusters {
     /// Clusters that all have links to each other, and know each other's receivers.
-    pub fn new(seed: u64, limits: Limits) -> Clusters {
+    pub fn new(seed: u64, limits: RunLimits) -> LinkedClusters {
         let count = if seed % 3 == 2 { 3 } else { 2 };
         let mut random = Random::new(seed ^ 0x11d6_5ee7);
         let mut runs: Vec<Run> = (0..count).map(|number| Run::new(plan(seed + 1_000_003 * number, limits))).collect();
@@ -113,7 +113,7 @@ impl Clusters {
         };
         let receivers =
             |run: &mut Run| (0..RECEIVERS).map(|at| InboxUser::new(&mut run.world, &receiver_name(at))).collect();
-        Clusters {
+        LinkedClusters {
             senders: runs.iter_mut().map(senders).collect(),
             receivers: runs.iter_mut().map(receivers).collect(),
             relays: Vec::new(),
@@ -135,7 +135,7 @@ impl Clusters {
     }
 
     /// Faults in all clusters and between them, then healing and checks.
-    pub fn whole(&mut self, seed: u64, limits: Limits) -> Done {
+    pub fn run_to_end(&mut self, seed: u64, limits: RunLimits) -> RunSummary {
         self.runs[0].readers = limits.visitors.then(|| Readers::new(seed));
         let count = self.runs.len();
         for (own, run) in self.runs.iter_mut().enumerate().filter(|_| limits.history) {
@@ -166,7 +166,7 @@ impl Clusters {
         self.runs[0].world.loses_entries = true;
         self.send_some();
         self.pass_until(self.now_us() + NOTICED_US);
-        self.runs[0].expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { relays: 1.., .. }));
+        self.runs[0].expect_issue(|issue| matches!(issue, HealthIssue::Stalled { relays: 1.., .. }));
     }
 
     /// A receiver gets a public key while images for it wait in the other cluster, whose nodes then die as they set those aside.
@@ -206,7 +206,8 @@ impl Clusters {
     fn lose_contact(&mut self) {
         let first = self.images.len();
         self.send_some();
-        let stored = |clusters: &Clusters| clusters.receivers[1].iter().map(|user| user.stored.len()).sum::<usize>();
+        let stored =
+            |clusters: &LinkedClusters| clusters.receivers[1].iter().map(|user| user.stored.len()).sum::<usize>();
         let before = stored(self);
         let deadline_us = self.now_us() + HEALED_SECONDS * 1_000_000;
         while stored(self) == before {
@@ -220,7 +221,7 @@ impl Clusters {
         let rest_us = self.random.within(0, 60_000);
         self.pass_until(self.now_us() + rest_us);
         let back_us = self.now_us() + 130_000_000;
-        self.runs[0].go_dark(back_us);
+        self.runs[0].cut_all_power(back_us);
         self.pass_until(back_us);
         self.settle();
     }
@@ -238,12 +239,12 @@ impl Clusters {
 
     /// A cluster that was restored from an old copy goes on receiving, although the other has forgotten what it accepted since.
     fn restore_receiving(&mut self) {
-        self.runs[1].send_away(true);
+        self.runs[1].set_receivers_away(true);
         let backup = self.runs[1].world.back_up();
         self.send_some();
         self.settle();
         self.runs[1].world.restore(backup);
-        self.runs[1].send_away(false);
+        self.runs[1].set_receivers_away(false);
         self.begin_again(1);
         self.send_some();
         self.settle();
@@ -252,12 +253,12 @@ impl Clusters {
     /// A cluster that was restored from an old copy gives its places to other images. The other accepts none of them before the
     /// link is reset.
     fn restore_sending(&mut self) {
-        self.runs[0].send_away(true);
+        self.runs[0].set_receivers_away(true);
         let backup = self.runs[0].world.back_up();
         self.send_some();
         self.settle();
         self.runs[0].world.restore(backup);
-        self.runs[0].send_away(false);
+        self.runs[0].set_receivers_away(false);
         (0..self.runs.len()).for_each(|cluster| self.begin_again(cluster));
         self.send_some();
         self.pass_until(self.now_us() + 20_000_000);
@@ -272,7 +273,7 @@ impl Clusters {
     }
 
     /// The receiving cluster is lost for good, and formed anew. After a reset, it gets what waits.
-    fn form_anew(&mut self, limits: Limits) {
+    fn form_anew(&mut self, limits: RunLimits) {
         self.settle();
         self.runs[1] = Run::new(plan(self.random.draw(), limits));
         self.runs[1].others = self.images.len() as u64;
@@ -280,7 +281,10 @@ impl Clusters {
             self.runs[1].step();
         }
         self.relays.retain(|relay| relay.own != 1);
-        self.relays.iter_mut().filter(|relay| relay.other == 1).for_each(|relay| relay.links = Links::default());
+        self.relays
+            .iter_mut()
+            .filter(|relay| relay.other == 1)
+            .for_each(|relay| relay.links = UserConnections::default());
         for number in 0..RECEIVERS {
             ask(&mut self.runs[1], &register_as(&receiver_name(number)));
         }
@@ -316,13 +320,13 @@ impl Clusters {
         change_link(&mut self.runs[own], LinkChange { action, link });
     }
 
-    fn phase(&mut self, limits: Limits) {
+    fn phase(&mut self, limits: RunLimits) {
         let begin_us = self.now_us();
         let (mut events, mut end_us) = (Vec::new(), begin_us);
         for (at, run) in self.runs.iter_mut().enumerate() {
-            let phase = Phase::draw(limits.mask.without(Fault::Join), limits.focus, &mut run.weather);
+            let phase = FaultPhase::draw(limits.mask.without(Fault::Join), limits.focus, &mut run.fault_random);
             run.world.rates = phase.rates;
-            let images = run.weather.within(0, 3);
+            let images = run.fault_random.within(0, 3);
             run.submit(images);
             events.extend(phase.events.into_iter().map(|(after_us, fault)| (begin_us + after_us, at, fault)));
             end_us = end_us.max(begin_us + phase.length_us);
@@ -339,7 +343,7 @@ impl Clusters {
             if self.random.chance(30) {
                 self.submit();
             }
-            self.runs[run].strike(fault);
+            self.runs[run].inject(fault);
         }
         self.pass_until(end_us);
     }
@@ -374,16 +378,17 @@ impl Clusters {
         let mut to: BTreeSet<(usize, usize)> = all.filter(|_| random.chance(35)).collect();
         let next = ((from.0 + 1) % self.runs.len(), 0);
         to.insert(next);
-        let has_line = self.runs[cluster].world.checks.routes.route(LINE).is_some_and(|line| !line.default.is_empty());
+        let has_route =
+            self.runs[cluster].world.checks.routes.route(ROUTE).is_some_and(|line| !line.default.is_empty());
         let name = |&(cluster, receiver): &(usize, usize)| match cluster == from.0 {
             true => receiver_name(receiver),
-            false if has_line && (cluster, receiver) == next => LINE.to_owned(),
+            false if has_route && (cluster, receiver) == next => ROUTE.to_owned(),
             false => format!("{}@{}", receiver_name(receiver), link_name(cluster)),
         };
         let names: Vec<String> = to.iter().map(name).collect();
         let content = self.images.len() as u64;
         self.runs.iter_mut().for_each(|run| run.others += 1);
-        self.images.push(Image { from, to, submitted_us: self.runs[from.0].world.now_us, outcome: None });
+        self.images.push(LinkedImage { from, to, submitted_us: self.runs[from.0].world.now_us, outcome: None });
         self.senders[from.0][from.1].submit(&mut self.runs[from.0].world, content, &names, length);
     }
 
@@ -400,27 +405,27 @@ impl Clusters {
     /// The cluster whose time is behind takes its next step.
     fn step(&mut self) {
         let own = (0..self.runs.len()).min_by_key(|&at| self.runs[at].world.now_us).expect("there are clusters");
-        let heard = self.runs[own].step();
+        let client_events = self.runs[own].step();
         for user in &mut self.receivers[own] {
-            heard.iter().for_each(|heard| user.hear(&mut self.runs[own].world, heard));
+            client_events.iter().for_each(|client_events| user.hear(&mut self.runs[own].world, client_events));
             user.tick(&mut self.runs[own].world);
         }
         for user in &mut self.senders[own] {
-            heard.iter().for_each(|heard| user.hear(&mut self.runs[own].world, heard));
+            client_events.iter().for_each(|client_events| user.hear(&mut self.runs[own].world, client_events));
             user.tick(&mut self.runs[own].world);
             for outcome in user.outcomes.drain(..) {
                 let (content, is_accepted) = match outcome {
-                    Outcome::Accepted(content) => (content, true),
+                    SendOutcome::Accepted(content) => (content, true),
                     // It was accepted, and its bytes were lost later.
-                    Outcome::Unknown(_) | Outcome::Refused(_, Refusal::Damaged) => continue,
-                    Outcome::Refused(content, _) => (content, false),
+                    SendOutcome::Unknown(_) | SendOutcome::Refused(_, Refusal::Damaged) => continue,
+                    SendOutcome::Refused(content, _) => (content, false),
                 };
                 self.images[content as usize].outcome = Some((self.runs[own].world.now_us, is_accepted));
             }
         }
         self.change_relays(own);
         for relay in &mut self.relays {
-            relay.hear(&mut self.runs, own, &heard, &self.cuts);
+            relay.hear(&mut self.runs, own, &client_events, &self.cuts);
         }
     }
 
@@ -437,7 +442,7 @@ impl Clusters {
                 if !self.relays.iter().any(is_known) {
                     let other = relay.link.name[1..].parse().expect("a name of this module");
                     let session = RelaySession::new(relay.clone(), self.random.draw());
-                    let (home, links) = (None, Links::default());
+                    let (home, links) = (None, UserConnections::default());
                     self.relays.push(RelayUser { own, other, at, start, relay, session, home, links });
                 }
             }
@@ -450,7 +455,7 @@ impl Clusters {
     }
 
     /// Heals everything and waits until each image is where it belongs.
-    fn settle(&mut self) -> Done {
+    fn settle(&mut self) -> RunSummary {
         self.runs.iter_mut().for_each(Run::heal);
         self.cuts.clusters.clear();
         let deadline_us = self.now_us() + HEALED_SECONDS * 1_000_000;
@@ -465,12 +470,12 @@ impl Clusters {
     }
 
     /// What all clusters did, and what their receivers got.
-    fn done(&self, deliveries: u64) -> Done {
-        let mut done = Done::default();
+    fn done(&self, deliveries: u64) -> RunSummary {
+        let mut done = RunSummary::default();
         for run in &self.runs {
             done.add(&run.done());
         }
-        Done { images: done.images + self.images.len() as u64, deliveries: done.deliveries + deliveries, ..done }
+        RunSummary { images: done.images + self.images.len() as u64, deliveries: done.deliveries + deliveries, ..done }
     }
 
     fn is_settled(&self) -> bool {
@@ -537,16 +542,16 @@ impl Clusters {
 }
 
 impl RelayUser {
-    fn hear(&mut self, runs: &mut [Run], from: usize, heard: &[Heard], cuts: &Cuts) {
+    fn hear(&mut self, runs: &mut [Run], from: usize, client_events: &[ClientEvent], cuts: &Cuts) {
         let now_us = runs[from].world.now_us;
         let is_cut = cuts.hit(self, now_us);
         if from == self.own {
-            for heard in heard {
-                match heard {
-                    Heard::Reply(conn, reply, facts) if self.home == Some(*conn) => {
-                        self.step(runs, now_us, RelayInput::Home(reply.clone()), *facts, is_cut);
+            for client_events in client_events {
+                match client_events {
+                    ClientEvent::Reply(conn, reply, facts) if self.home == Some(*conn) => {
+                        self.step(runs, now_us, RelayInput::HomeConnection(reply.clone()), *facts, is_cut);
                     }
-                    Heard::Closed(conn) if self.home == Some(*conn) => {
+                    ClientEvent::Closed(conn) if self.home == Some(*conn) => {
                         self.home = None;
                         self.step(runs, now_us, RelayInput::HomeClosed, None, is_cut);
                     }
@@ -555,9 +560,9 @@ impl RelayUser {
             }
         }
         if from == self.other {
-            for heard in heard {
-                if let Some(input) = self.links.hear(heard) {
-                    self.step(runs, now_us, RelayInput::Link(input), None, is_cut);
+            for client_events in client_events {
+                if let Some(input) = self.links.hear(client_events) {
+                    self.step(runs, now_us, RelayInput::Connection(input), None, is_cut);
                 }
             }
         }
@@ -566,40 +571,42 @@ impl RelayUser {
         }
     }
 
-    fn step(&mut self, runs: &mut [Run], now_us: u64, input: RelayInput, facts: Option<Facts>, is_cut: bool) {
+    fn step(&mut self, runs: &mut [Run], now_us: u64, input: RelayInput, facts: Option<ChunkFacts>, is_cut: bool) {
         let mut actions = Vec::new();
         self.session.step(now_us, input, &mut actions);
         for action in actions {
             match action {
-                Action::Connect { link, address, target, cluster } => {
+                SessionAction::Connect { connection, address, target, cluster } => {
                     let world = &mut runs[self.other].world;
-                    self.links.connect(world, link, &address, target, cluster);
+                    self.links.connect(world, connection, &address, target, cluster);
                     if is_cut {
                         self.links.break_all(world);
                     }
                 }
-                Action::Close { link } => self.links.close(&mut runs[self.other].world, link),
-                Action::Send { link, request } => self.links.send(&mut runs[self.other].world, link, request),
-                Action::Event(RelayEvent::Open) => {
-                    let target = Target::Core(self.at.core);
+                SessionAction::Close { connection } => self.links.close(&mut runs[self.other].world, connection),
+                SessionAction::Send { connection, request } => {
+                    self.links.send(&mut runs[self.other].world, connection, request)
+                }
+                SessionAction::Event(RelayEvent::Open) => {
+                    let target = CoreSelector::Core(self.at.core);
                     self.home = Some(runs[self.own].world.connect(self.at, hello(target)));
                 }
-                Action::Event(RelayEvent::Close) => {
+                SessionAction::Event(RelayEvent::Close) => {
                     self.home.take().into_iter().for_each(|conn| runs[self.own].world.hang_up(conn));
                 }
-                Action::Event(RelayEvent::Ask(request)) => {
+                SessionAction::Event(RelayEvent::Ask(request)) => {
                     self.home.into_iter().for_each(|conn| runs[self.own].world.request(conn, request.clone(), None));
                 }
-                Action::Event(RelayEvent::Forward(link, head)) => {
+                SessionAction::Event(RelayEvent::Forward(link, head)) => {
                     self.links.send_chunk(&mut runs[self.other].world, link, head, facts);
                 }
-                Action::Event(RelayEvent::FullThere(receivers)) => {
+                SessionAction::Event(RelayEvent::FullThere(receivers)) => {
                     let world = &mut runs[self.own].world;
                     if world.is_running(self.at.node, self.start) {
-                        world.input(self.at, Input::FullThere { receivers });
+                        world.input(self.at, Input::RemoteInboxesFull { receivers });
                     }
                 }
-                Action::Event(RelayEvent::Stuck) => {
+                SessionAction::Event(RelayEvent::Stuck) => {
                     let status = self.session.status();
                     let world = &mut runs[self.own].world;
                     if world.is_running(self.at.node, self.start) {
@@ -633,17 +640,18 @@ fn ask(run: &mut Run, request: &ClientRequest) -> ClientReply {
     loop {
         let nodes = run.world.nodes();
         let node = nodes[run.world.random.within(0, nodes.len() as u64) as usize];
-        let conn = run.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
+        let conn = run.world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
         run.world.request(conn, request.clone(), None);
         let deadline_us = run.world.now_us + 3_000_000;
         while run.world.now_us < deadline_us {
-            for heard in run.step() {
-                match heard {
-                    Heard::Reply(from, ClientReply::Welcome { .. } | ClientReply::Guide(_), _) if from == conn => {}
-                    Heard::Reply(from, ClientReply::Failure { refusal, text, .. }, _) if from == conn => {
+            for client_events in run.step() {
+                match client_events {
+                    ClientEvent::Reply(from, ClientReply::Welcome { .. } | ClientReply::HomeInfo(_), _)
+                        if from == conn => {}
+                    ClientEvent::Reply(from, ClientReply::Failure { refusal, text, .. }, _) if from == conn => {
                         assert!(refusal.is_transient(), "{request:?} was refused: {text}");
                     }
-                    Heard::Reply(from, reply, _) if from == conn => {
+                    ClientEvent::Reply(from, reply, _) if from == conn => {
                         run.world.hang_up(conn);
                         return reply;
                     }
@@ -664,5 +672,5 @@ fn cluster_of(run: &mut Run) -> ClusterId {
 
 fn change_link(run: &mut Run, change: LinkChange) {
     let answer = ask(run, &ClientRequest::ChangeLink { request: RequestId(1), change });
-    assert!(matches!(answer, ClientReply::ProbeDone { .. }), "a link was answered by {answer:?}");
+    assert!(matches!(answer, ClientReply::Done { .. }), "a link was answered by {answer:?}");
 }

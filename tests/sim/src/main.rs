@@ -8,10 +8,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use sim::faults::{Fault, Mask};
+use sim::faults::{Fault, FaultMask};
 use sim::mutants::{self, CAUGHT_BY_LOGIC, Caught, Mutant};
-use sim::scenario::{Done, Limits, PHASES_MAX};
-use sim::shrink::{Failure, command, shrink, try_run};
+use sim::scenario::{PHASES_MAX, RunLimits, RunSummary};
+use sim::shrink::{Violation, command, shrink, try_run};
 use sim::size::measure;
 
 /// No further seeds are started after this many violations.
@@ -43,10 +43,10 @@ struct Arguments {
     mutant: Option<Mutant>,
     /// Faults that may be drawn, by name, separated by commas; "none" for none
     #[arg(long, value_parser = mask, default_value = "all")]
-    faults: Mask,
+    faults: FaultMask,
     /// Faults that every phase has, if they may be drawn; "none" means those that the mutant needs
     #[arg(long, value_parser = mask, default_value = "none")]
-    focus: Mask,
+    focus: FaultMask,
     /// Maximum phases of faults in a run
     #[arg(long, default_value_t = PHASES_MAX)]
     phases: u64,
@@ -74,16 +74,16 @@ fn mutant(name: &str) -> Result<Mutant, String> {
     })
 }
 
-fn mask(names: &str) -> Result<Mask, String> {
+fn mask(names: &str) -> Result<FaultMask, String> {
     match names {
-        "all" => return Ok(Mask::ALL),
-        "none" | "" => return Ok(Mask::NONE),
+        "all" => return Ok(FaultMask::ALL),
+        "none" | "" => return Ok(FaultMask::NONE),
         _ => {}
     }
     let all: Vec<_> = Fault::ALL.into_iter().map(Fault::name).collect();
     let find = |name: &str| Fault::ALL.into_iter().find(|fault| fault.name() == name);
     let faults: Option<Vec<Fault>> = names.split(',').map(find).collect();
-    faults.map(|faults| Mask::of(&faults)).ok_or_else(|| format!("known faults: {}", all.join(", ")))
+    faults.map(|faults| FaultMask::of(&faults)).ok_or_else(|| format!("known faults: {}", all.join(", ")))
 }
 
 fn main() -> ExitCode {
@@ -132,15 +132,15 @@ fn compare_sizes(arguments: &Arguments, nodes: u64, jobs: usize) -> ExitCode {
 fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     let (from, seeds) = arguments.seed.map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
     let mutant = arguments.mutant.unwrap_or_default();
-    let limits = Limits {
+    let limits = RunLimits {
         versions: true,
         unequal: mutant == Mutant::None,
         volumes: mutant == Mutant::None,
-        pools: mutant == Mutant::None || mutants::is_of_pools(mutant),
-        visitors: mutant == Mutant::None || mutants::is_of_visitors(mutant),
+        pools: mutant == Mutant::None || mutants::needs_pools(mutant),
+        visitors: mutant == Mutant::None || mutants::needs_visitors(mutant),
         history: mutant == Mutant::None || mutants::history_schedule(mutant).is_some(),
         mask: arguments.faults,
-        focus: if arguments.focus == Mask::NONE { mutants::focus(mutant) } else { arguments.focus },
+        focus: if arguments.focus == FaultMask::NONE { mutants::focus(mutant) } else { arguments.focus },
         phases: arguments.phases,
         mutant,
         trace_lines: if arguments.trace { usize::MAX } else { 0 },
@@ -148,8 +148,9 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     };
     println!("seeds {from} to {}", from + seeds - 1);
     let started = Instant::now();
-    let results: Vec<(u64, Result<Done, Failure>)> = in_parallel(from, seeds, jobs, |seed| try_run(seed, limits));
-    let (mut sum, mut failures) = (Done::default(), 0);
+    let results: Vec<(u64, Result<RunSummary, Violation>)> =
+        in_parallel(from, seeds, jobs, |seed| try_run(seed, limits));
+    let (mut sum, mut failures) = (RunSummary::default(), 0);
     for (seed, result) in &results {
         match result {
             Ok(done) => {
@@ -160,7 +161,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
             }
             Err(failure) => {
                 failures += 1;
-                tell(*seed, limits, failure);
+                report_failure(*seed, limits, failure);
             }
         }
     }
@@ -173,8 +174,8 @@ fn in_parallel<T: Send>(
     from: u64,
     seeds: u64,
     jobs: usize,
-    run: impl Fn(u64) -> Result<T, Failure> + Sync,
-) -> Vec<(u64, Result<T, Failure>)> {
+    run: impl Fn(u64) -> Result<T, Violation> + Sync,
+) -> Vec<(u64, Result<T, Violation>)> {
     let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
     let results = Mutex::new(Vec::new());
     let started = Instant::now();
@@ -206,7 +207,7 @@ fn in_parallel<T: Send>(
     results
 }
 
-fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
+fn summary(sum: &RunSummary, seeds: u64, failures: u64, took: Duration) {
     let faults: Vec<String> =
         Fault::ALL.into_iter().map(|fault| format!("{} {}", fault.name(), sum.faults.of(fault))).collect();
     println!("faults: {}", faults.join(", "));
@@ -218,7 +219,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.simulated_us as f64 / 3.6e9,
         sum.images,
         sum.deliveries,
-        sum.told,
+        sum.end_replies,
         sum.received,
         sum.survivals,
         sum.leases,
@@ -236,7 +237,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.checks,
         sum.snapshots,
         sum.caught_up,
-        sum.healed,
+        sum.repaired_logs,
         sum.rejoined,
         sum.refused_rejoins,
         sum.removed,
@@ -251,7 +252,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
 }
 
 /// Reduces a failing run and prints it.
-fn tell(seed: u64, limits: Limits, failure: &Failure) {
+fn report_failure(seed: u64, limits: RunLimits, failure: &Violation) {
     if limits.trace_lines > 0 {
         failure.trace.iter().for_each(|line| println!("{line}"));
         return println!("seed {seed}: {}", failure.text);

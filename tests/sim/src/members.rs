@@ -1,26 +1,26 @@
 //! Clusters that grow and shrink, with one schedule instead of random faults.
 
-use logic::group::consensus::RoleKind;
-use proto::client::{ClientRequest, Target};
-use proto::ids::{Address, CoreId, NodeId, RequestId};
-use proto::members::{ClusterChange, Leaving, Seat, Settings};
+use logic::group::consensus::RaftRole;
+use proto::client::{ClientRequest, CoreSelector};
+use proto::ids::{CoreAddress, CoreId, NodeId, RequestId};
+use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 
 use crate::faults::Fault;
 use crate::scenario::Run;
 use crate::user::hello;
 
 /// A node that had no room for a copy gets none for 30 s.
-const PATIENCE_US: u64 = 100_000_000;
+const TIMEOUT_US: u64 = 100_000_000;
 
 impl Run {
     /// Time passes until something holds.
     fn wait_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + PATIENCE_US;
+        let deadline_us = self.world.now_us + TIMEOUT_US;
         while !holds(self) {
             assert!(
                 self.world.now_us < deadline_us,
                 "not within {} s: {what}: {}",
-                PATIENCE_US / 1_000_000,
+                TIMEOUT_US / 1_000_000,
                 self.report()
             );
             self.step();
@@ -46,21 +46,21 @@ impl Run {
         self.world.start(founder);
         self.submit(4);
         self.pass(5_000_000);
-        let role = self.world.standing(founder).map(|standing| standing.role);
-        assert_ne!(role, Some(RoleKind::Leader), "it was the only voter once");
+        let role = self.world.raft_status(founder).map(|raft_status| raft_status.role);
+        assert_ne!(role, Some(RaftRole::Leader), "it was the only voter once");
         self.world.isolate(founder, false);
         self.settle();
     }
 
     /// A cluster of one grows to three nodes. Then the log of the first one rots, perhaps before the entry that says that others
     /// vote. The others have everything, so it recovers from them.
-    pub fn log_of_founder_rots(&mut self) {
+    pub fn log_of_founder_is_corrupted(&mut self) {
         self.grow_to_three();
         self.submit(8);
         self.settle();
         let founder = NodeId(1);
         self.world.crash(founder, Fault::Kill);
-        self.world.rot(founder, Fault::LogRot);
+        self.world.corrupt(founder, Fault::LogRot);
         assert!(self.world.start(founder), "it refused to start, although the others have everything");
         self.submit(4);
         self.settle();
@@ -77,7 +77,9 @@ impl Run {
         let until_us = self.world.now_us + hangs_us;
         self.world.hang(node, hangs_us);
         self.submit(20);
-        self.wait_until("all images arrive", |run| run.book.open() == 0 && run.book.missing(&run.inboxes).is_none());
+        self.wait_until("all images arrive", |run| {
+            run.oracle.open() == 0 && run.oracle.missing(&run.inboxes).is_none()
+        });
         assert!(self.world.now_us < until_us, "{}", self.report());
         self.settle();
     }
@@ -85,16 +87,16 @@ impl Run {
     /// A node that leaves dies before the others have copied what only it has. It stays a member until it is back and they have.
     pub fn only_holder_dies_while_it_leaves(&mut self) {
         assert_eq!(self.world.nodes().len(), 5);
-        self.change(ClusterChange::Set(Settings { copies: Some(1), ..Settings::default() }));
+        self.change(ClusterChange::Set(ClusterSettings { copies: Some(1), ..ClusterSettings::default() }));
         self.wait_until("one copy is enough", |run| run.world.checks.copies() == 1);
         self.submit(4);
         self.settle();
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.submit(40);
-        self.wait_until("all images are accepted", |run| run.book.open() == 0);
+        self.wait_until("all images are accepted", |run| run.oracle.open() == 0);
         let (node, images) = self.world.checks.fullest();
         assert!(images > 0);
-        self.change(ClusterChange::Leave(node, Leaving::Safely));
+        self.change(ClusterChange::Leave(node, LeaveMode::Safely));
         self.wait_until("it leaves", |run| run.world.checks.is_leaving(node));
         self.world.crash(node, Fault::Kill);
         self.restarts.insert(node, u64::MAX);
@@ -103,7 +105,7 @@ impl Run {
         self.restarts.remove(&node);
         self.world.start(node);
         self.wait_until("it is removed", |run| run.world.is_removed(node));
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.settle();
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
     }
@@ -111,16 +113,16 @@ impl Run {
     /// A node leaves whose images have enough other copies, since fewer are needed now. Everything arrives.
     pub fn spare_holder_leaves(&mut self) {
         assert_eq!(self.world.checks.copies(), 3);
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.submit(6);
-        self.wait_until("all images are accepted", |run| run.book.open() == 0);
-        self.change(ClusterChange::Set(Settings { copies: Some(2), ..Settings::default() }));
+        self.wait_until("all images are accepted", |run| run.oracle.open() == 0);
+        self.change(ClusterChange::Set(ClusterSettings { copies: Some(2), ..ClusterSettings::default() }));
         self.wait_until("two copies are enough", |run| run.world.checks.copies() == 2);
         let (node, _) = self.world.checks.fullest();
-        self.change(ClusterChange::Leave(node, Leaving::Safely));
+        self.change(ClusterChange::Leave(node, LeaveMode::Safely));
         self.wait_until("it is removed", |run| run.world.is_removed(node));
         assert!(!self.world.checks.lacks_copies(), "a copy was released that was needed");
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.settle();
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
     }
@@ -133,9 +135,9 @@ impl Run {
         self.world.isolate(slow, true);
         assert!(self.world.join());
         self.wait_until("the later one is a member", |run| run.world.checks.members().contains(&quick));
-        let one_voter = ClusterChange::Set(Settings { voters: Some(1), ..Settings::default() });
-        for change in [one_voter, ClusterChange::Seat(Seat { node: founder, weight: Some(0), zone: None })] {
-            let conn = self.world.connect(Address { node: founder, core: CoreId(0) }, hello(Target::Any));
+        let one_voter = ClusterChange::Set(ClusterSettings { voters: Some(1), ..ClusterSettings::default() });
+        for change in [one_voter, ClusterChange::Seat(SeatChange { node: founder, weight: Some(0), zone: None })] {
+            let conn = self.world.connect(CoreAddress { node: founder, core: CoreId(0) }, hello(CoreSelector::Any));
             self.world.request(conn, ClientRequest::ChangeCluster { request: RequestId(1), change }, None);
         }
         self.wait_until("it leads", |run| run.world.leader() == Some(quick));
@@ -148,8 +150,8 @@ impl Run {
         for _ in 0..2 {
             self.pass(2_000_000);
             let leader = self.world.leader().expect("nothing has failed");
-            let conn = self.world.connect(Address { node: leader, core: CoreId(0) }, hello(Target::Any));
-            let change = ClusterChange::Leave(leader, Leaving::Safely);
+            let conn = self.world.connect(CoreAddress { node: leader, core: CoreId(0) }, hello(CoreSelector::Any));
+            let change = ClusterChange::Leave(leader, LeaveMode::Safely);
             self.world.request(conn, ClientRequest::ChangeCluster { request: RequestId(1), change }, None);
             self.wait_until("the leader is removed", |run| run.world.is_removed(leader));
         }
@@ -159,19 +161,19 @@ impl Run {
     pub fn nodes_are_replaced_while_images_wait(&mut self) {
         assert_eq!(self.world.nodes().len(), 5);
         // Then some images are only on the two nodes that leave.
-        self.change(ClusterChange::Set(Settings { copies: Some(2), ..Settings::default() }));
+        self.change(ClusterChange::Set(ClusterSettings { copies: Some(2), ..ClusterSettings::default() }));
         self.submit(4);
         self.settle();
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.submit(40);
-        self.wait_until("all images are accepted", |run| run.book.open() == 0);
+        self.wait_until("all images are accepted", |run| run.oracle.open() == 0);
         for node in [4, 5].map(NodeId) {
-            self.change(ClusterChange::Leave(node, Leaving::Safely));
+            self.change(ClusterChange::Leave(node, LeaveMode::Safely));
         }
         self.wait_until("they are removed", |run| [4, 5].iter().all(|&node| run.world.is_removed(NodeId(node))));
         (0..2).for_each(|_| assert!(self.world.join()));
         self.wait_until("new ones are members", |run| run.world.checks.members().len() == 5);
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.settle();
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
     }

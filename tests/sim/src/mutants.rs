@@ -7,20 +7,20 @@ pub use logic::seam::mutant::Mutant;
 use logic::seam::mutant::with_tiny_pages;
 
 pub use crate::crew::worker::with_worker_mutant;
-use crate::cuts::Cut;
-use crate::faults::{Fault, Mask};
+use crate::cuts::NetworkCut;
+use crate::faults::{Fault, FaultMask};
 use crate::half_broken::Defect;
-use crate::scenario::{Limits, Run, plan};
-use crate::shrink::{Failure, try_planned, try_run, try_with};
-use crate::taking_back::Loss;
-use crate::world::Plan;
+use crate::scenario::{Run, RunLimits, plan};
+use crate::shrink::{Violation, try_planned, try_run, try_with};
+use crate::taking_back::CopyLoss;
+use crate::world::WorldPlan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
 pub const CAUGHT_BY_LOGIC: [Mutant; 7] = [
     Mutant::EraseStopsAtGaps,
     Mutant::InputWithoutResult,
     Mutant::VotersTwice,
-    Mutant::ReadyWithFormerLife,
+    Mutant::ReadyWithFormerIncarnation,
     Mutant::SessionOfOthers,
     Mutant::SnapshotTorn,
     Mutant::SettledBeforeRoot,
@@ -37,7 +37,7 @@ pub struct Caught {
     /// Seeds run until then.
     pub seeds: u64,
     /// The violation.
-    pub failure: Failure,
+    pub failure: Violation,
 }
 
 /// The mutant of that name.
@@ -46,24 +46,24 @@ pub fn by_name(name: &str) -> Option<Mutant> {
 }
 
 /// Faults without which a mutant would seldom do harm: its runs have them in every phase.
-pub fn focus(mutant: Mutant) -> Mask {
-    Mask::of(match mutant {
+pub fn focus(mutant: Mutant) -> FaultMask {
+    FaultMask::of(match mutant {
         Mutant::GatherDifferentBytes => &[Fault::Twins],
         Mutant::SessionOfOthers => &[Fault::Rude],
         Mutant::AckUnclamped => &[Fault::AckAhead],
-        Mutant::ReadyWithFormerLife => &[Fault::Emptied],
-        Mutant::TruncateRot | Mutant::TruncateUncertain | Mutant::VoteWhileHealing | Mutant::HealTooEarly => {
+        Mutant::ReadyWithFormerIncarnation => &[Fault::Emptied],
+        Mutant::TruncateCorruption | Mutant::TruncateUncertain | Mutant::VoteWhileHealing | Mutant::HealTooEarly => {
             &[Fault::LogRot, Fault::Kill]
         }
-        Mutant::LeapOverRot => &[Fault::LogRot, Fault::SnapshotRot, Fault::Kill],
+        Mutant::LeapOverCorruption => &[Fault::LogRot, Fault::SnapshotRot, Fault::Kill],
         Mutant::SnapshotTorn | Mutant::SnapshotForgetsImages | Mutant::InstallForgetsClaims => {
             &[Fault::Kill, Fault::Isolate, Fault::Overload]
         }
-        Mutant::EmptiedVotes | Mutant::EmptiedRejoins | Mutant::RejoinVotes | Mutant::RejoinKeepsLife => {
+        Mutant::EmptiedVotes | Mutant::EmptiedRejoins | Mutant::RejoinVotes | Mutant::RejoinKeepsIncarnation => {
             &[Fault::Emptied]
         }
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
-        Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::SlipByLogTime => &[Fault::ClockJump],
+        Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::DedupByLogTime => &[Fault::ClockJump],
         Mutant::SnapshotForgetsAttempts | Mutant::SnapshotForgetsEvents => &[Fault::Kill, Fault::Overload],
         Mutant::ConfirmOnFailedDrive => &[Fault::FailedDrive, Fault::Overload],
         Mutant::SettledBeforeRoot => &[Fault::FullDisk, Fault::Isolate, Fault::Kill, Fault::Overload],
@@ -76,7 +76,7 @@ pub fn focus(mutant: Mutant) -> Mask {
 }
 
 /// Whether a mutant does harm only between clusters.
-fn is_of_links(mutant: Mutant) -> bool {
+fn needs_links(mutant: Mutant) -> bool {
     matches!(
         mutant,
         Mutant::ForwardArrivals
@@ -89,7 +89,7 @@ fn is_of_links(mutant: Mutant) -> bool {
 }
 
 /// Whether a mutant does harm only in pools.
-pub fn is_of_pools(mutant: Mutant) -> bool {
+pub fn needs_pools(mutant: Mutant) -> bool {
     matches!(
         mutant,
         Mutant::StaleLease
@@ -104,12 +104,12 @@ pub fn is_of_pools(mutant: Mutant) -> bool {
             | Mutant::AgeByWallClock
             | Mutant::GraceByWallClock
             | Mutant::CorrectionIgnored
-            | Mutant::SlipByLogTime
+            | Mutant::DedupByLogTime
     )
 }
 
 /// Whether only readers, the watched folder or keyholders notice a mutant.
-pub fn is_of_visitors(mutant: Mutant) -> bool {
+pub fn needs_visitors(mutant: Mutant) -> bool {
     matches!(
         mutant,
         Mutant::TrackTellsRefused
@@ -160,10 +160,10 @@ fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
 }
 
 /// Runs `Run::claim_comes_from_a_snapshot` in a world that makes many snapshots.
-pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Failure> {
-    let limits = Limits { mutant, versions: false, links: false, pools: false, visitors: false, ..Limits::FULL };
+pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Violation> {
+    let limits = RunLimits { mutant, versions: false, links: false, pools: false, visitors: false, ..RunLimits::FULL };
     let schedule = |run: &mut Run| {
-        *run = Run::new(Plan { nodes: 3, cores: 1, segment_bytes: 16 << 10, ..plan(8 + seed, limits) });
+        *run = Run::new(WorldPlan { nodes: 3, cores: 1, segment_bytes: 16 << 10, ..plan(8 + seed, limits) });
         run.claim_comes_from_a_snapshot();
     };
     with_tiny_pages(|| try_with(seed, limits, schedule))
@@ -174,7 +174,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
     hunt_with(mutant, from..from + seeds_max, |seed, planted| failure_of(mutant, seed, planted))
 }
 
-fn hunt_with(mutant: Mutant, seeds: Range<u64>, run: impl Fn(u64, Mutant) -> Option<Failure>) -> Option<Caught> {
+fn hunt_with(mutant: Mutant, seeds: Range<u64>, run: impl Fn(u64, Mutant) -> Option<Violation>) -> Option<Caught> {
     seeds.zip(1..).find_map(|(seed, seeds)| {
         let failure = run(seed, mutant)?;
         if let Some(unrelated) = run(seed, Mutant::None) {
@@ -187,96 +187,99 @@ fn hunt_with(mutant: Mutant, seeds: Range<u64>, run: impl Fn(u64, Mutant) -> Opt
 }
 
 /// Runs the faults and the schedule that are meant for `mutant`, while `planted` is planted.
-fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
-    let limits = Limits {
+fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Violation> {
+    let limits = RunLimits {
         mutant: planted,
         focus: focus(mutant),
-        links: is_of_links(mutant),
-        pools: is_of_pools(mutant),
-        visitors: is_of_visitors(mutant),
-        ..Limits::FULL
+        links: needs_links(mutant),
+        pools: needs_pools(mutant),
+        visitors: needs_visitors(mutant),
+        ..RunLimits::FULL
     };
     // A schedule expects that every node which joins is admitted.
-    let scheduled = Limits { versions: false, ..limits };
+    let scheduled = RunLimits { versions: false, ..limits };
     match mutant {
         Mutant::FollowUncompared | Mutant::OneContradicts => {
             try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()
         }
         Mutant::DecidedDuringWalk => try_late_claim(seed, planted).err(),
         Mutant::TrackExpires => try_with(seed, scheduled, |run| run.track_outlasts_sessions(seed)).err(),
-        Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err(),
+        Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(FaultMask::of(&[Fault::ChunkRot]))).err(),
         Mutant::CopiesStayInZone => try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err(),
         Mutant::CopiedBeforeSync => try_with(3 + 4 * seed, scheduled, |run| run.new_holder_has_a_slow_drive()).err(),
         Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err(),
         Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {
-            try_with(seed, scheduled, |run| run.cut_lasts(Cut::FromLeader)).err()
+            try_with(seed, scheduled, |run| run.cut_lasts(NetworkCut::FromLeader)).err()
         }
         Mutant::DeafReturns | Mutant::CutOffKeepsClients => {
-            try_with(seed, scheduled, |run| run.cut_lasts(Cut::DeafFollower)).err()
+            try_with(seed, scheduled, |run| run.cut_lasts(NetworkCut::DeafFollower)).err()
         }
-        Mutant::ScrubForgetsRot => try_with(seed, scheduled, |run| run.log_of_leader_rots()).err(),
+        Mutant::ScrubForgetsCorruption => try_with(seed, scheduled, |run| run.log_of_leader_is_corrupted()).err(),
         Mutant::ReplacedIsLost => {
-            let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
+            let plan = WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(seed, 3) };
             try_planned(plan, scheduled, |run| run.node_ends_while_its_log_is_replaced(false)).err()
         }
         Mutant::InstallDropsEntries => {
-            let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
+            let plan = WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(seed, 3) };
             try_planned(plan, scheduled, Run::entries_overtake_a_fetched_snapshot).err()
         }
-        Mutant::ThinLineLooksLossy => {
-            let plan = Plan { segment_bytes: 512 << 10, ..Plan::quiet(seed, 3) };
-            try_planned(plan, scheduled, Run::snapshot_arrives_on_a_thin_line).err()
+        Mutant::LowBandwidthLooksLossy => {
+            let plan = WorldPlan { segment_bytes: 512 << 10, ..WorldPlan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::snapshot_arrives_at_low_bandwidth).err()
         }
-        Mutant::ThinLineLooksCut | Mutant::FullProbes | Mutant::BeatsDisplaceEntries => {
-            let plan = Plan { segment_bytes: 4 << 20, ..Plan::quiet(seed, 3) };
-            try_planned(plan, scheduled, Run::log_arrives_on_a_thin_line).err()
+        Mutant::LowBandwidthLooksCut | Mutant::FullProbes | Mutant::BeatsDisplaceEntries => {
+            let plan = WorldPlan { segment_bytes: 4 << 20, ..WorldPlan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::log_arrives_at_low_bandwidth).err()
         }
         Mutant::CurrentAtOnce => {
-            let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
+            let plan = WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(seed, 3) };
             try_planned(plan, scheduled, Run::node_that_catches_up_is_unfit).err()
         }
         _ if let Some(schedule) = network_schedule(mutant) => {
-            try_planned(Plan { cores: 3, ..Plan::quiet(seed, 3) }, scheduled, schedule).err()
+            try_planned(WorldPlan { cores: 3, ..WorldPlan::quiet(seed, 3) }, scheduled, schedule).err()
         }
         Mutant::VotersOfFoundation => try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err(),
-        Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
+        Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedIncarnationAgain => {
             try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()
         }
         Mutant::RejoinUnjudged | Mutant::RelyOnDownHolder | Mutant::RelyWithoutReading => {
-            try_with(seed, scheduled, |run| run.volumes_go_missing(Mask::NONE)).err()
+            try_with(seed, scheduled, |run| run.volumes_go_missing(FaultMask::NONE)).err()
         }
         Mutant::ReleaseLastCopy => try_with(4 * seed, scheduled, |run| run.holder_leaves_beside_a_failed_drive()).err(),
         Mutant::LastHolderRemoved => {
             try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()
         }
-        Mutant::SlowAmongEquals | Mutant::RivalAmongEquals => {
+        Mutant::SlowAmongEquals | Mutant::HedgeAmongEquals => {
             try_with(seed, scheduled, |run| run.all_nodes_are_slow(Fault::DyingDisk)).err()
         }
         // These seeds have lanes with little credit.
         Mutant::BusyIsSilent => {
-            try_planned(Plan::quiet(2 + 4 * seed, 3), scheduled, |run| run.drives_are_overloaded(&[4_000_000; 8])).err()
+            try_planned(WorldPlan::quiet(2 + 4 * seed, 3), scheduled, |run| run.drives_are_overloaded(&[4_000_000; 8]))
+                .err()
         }
         Mutant::RepeatLeases => {
-            try_planned(Plan::quiet(seed, 3), scheduled, |run| run.workers_ask_once(&[Fault::Isolate])).err()
+            try_planned(WorldPlan::quiet(seed, 3), scheduled, |run| run.workers_ask_once(&[Fault::Isolate])).err()
         }
         Mutant::RepairsUncounted => {
-            try_planned(Plan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(Loss::ChunkFiles)).err()
+            try_planned(WorldPlan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(CopyLoss::ChunkFiles))
+                .err()
         }
         Mutant::RejoinUncounted => {
-            try_planned(Plan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(Loss::Rejoin)).err()
+            try_planned(WorldPlan::quiet(seed, 3), scheduled, |run| run.take_back_follows_at_once(CopyLoss::Rejoin))
+                .err()
         }
         Mutant::SlowLeaderStays => try_with(seed, scheduled, |run| run.one_node_is_slow(Fault::Pauses, true)).err(),
-        Mutant::ErrorIsRot => try_with(seed, scheduled, |run| run.all_reads_fail(false)).err(),
+        Mutant::ErrorIsCorruption => try_with(seed, scheduled, |run| run.all_reads_fail(false)).err(),
         Mutant::UnscannedIsLost => try_with(seed, scheduled, |run| run.all_reads_fail(true)).err(),
         Mutant::ErrorIsNotHeld | Mutant::ForgetBadCopies => {
-            try_with(seed, scheduled, |run| run.one_copy_rots_while_others_are_unreadable()).err()
+            try_with(seed, scheduled, |run| run.one_copy_is_corrupted_while_others_are_unreadable()).err()
         }
-        Mutant::LogErrorIsRot => try_with(seed, scheduled, |run| run.log_is_unreadable()).err(),
+        Mutant::LogErrorIsCorruption => try_with(seed, scheduled, |run| run.log_is_unreadable()).err(),
         Mutant::GiveUpUnread => try_with(seed, scheduled, |run| run.operator_gives_up(true, true)).err(),
         Mutant::ScrubChasesSenders => try_with(seed, scheduled, |run| run.sender_outruns_the_scrub()).err(),
         // These seeds have a lone node with two drives.
         Mutant::ScrubEndsWithOneDrive | Mutant::NoSpaceWhileJoining => {
-            try_planned(Plan::quiet(1 + 5 * seed, 1), scheduled, |run| run.large_image_follows_small_ones()).err()
+            try_planned(WorldPlan::quiet(1 + 5 * seed, 1), scheduled, |run| run.large_image_follows_small_ones()).err()
         }
         Mutant::ScrubStartsOver => try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err(),
         // These seeds have two drives, and the last ones a single node.
@@ -301,7 +304,7 @@ mod tests {
     #[test]
     fn seed_that_fails_anyway_catches_no_mutant() {
         let run = |seed: u64, planted: Mutant| {
-            (seed == 1 || planted != Mutant::None).then(|| Failure { text: "wrong".to_owned(), trace: Vec::new() })
+            (seed == 1 || planted != Mutant::None).then(|| Violation { text: "wrong".to_owned(), trace: Vec::new() })
         };
         assert_eq!(hunt_with(Mutant::AdmitOlder, 1..3, run).map(|caught| caught.seed), Some(2));
     }

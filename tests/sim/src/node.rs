@@ -2,30 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use logic::group::consensus::Standing;
+use logic::group::consensus::RaftStatus;
 use logic::image::store::layout::{FILE_BYTES, drive_of};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{
-    BufId, DiskError, DriveId, Effect, Extent, FileId, Input, LogWrite, Now, Room, SegmentId, SnapshotFile, Ticket,
+    BufId, DiskError, DriveId, Effect, Extent, FileId, FilesystemSpace, Input, LogWrite, Now, SegmentId, SnapshotFile,
+    Ticket,
 };
-use logic::seam::limits::{DISK_HANGS_US, TICK_US};
-use logic::seam::start::{Beginning, ShardConfig, ShardStart};
+use logic::seam::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::seam::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;
 
-use crate::clock::Clock;
-use crate::credit::Dues;
-use crate::disk::{CoreDisk, Facts, GroupDisk, Tear};
+use crate::clock::SimClock;
+use crate::credit::SimCreditGuard;
+use crate::disk::{ChunkFacts, CoreDisk, GroupDisk, Tear};
 use crate::drives::DriveFaults;
 use crate::faults::Fault;
-use crate::hearing::Hearing;
+use crate::hearing::ArrivalTimes;
 use crate::mutants::Mutant;
-use crate::rejoin::Lives;
+use crate::rejoin::DirectoryHistory;
 use crate::setup::shard_config;
-use crate::slow::Pace;
+use crate::slow::NodeSlowness;
 use crate::snapshots::SnapshotPart;
-use crate::world::{Event, World};
+use crate::world::{World, WorldEvent};
 
 const FS_FREE_BYTES: u64 = 16 << 30;
 /// A slow disk is slower by this factor.
@@ -41,8 +42,8 @@ const SPACE_INTERVAL_US: u64 = 1_000_000;
 
 /// A disk operation under way.
 #[derive(Debug)]
-pub(crate) enum Done {
-    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, Facts)>, dues: Vec<Dues> },
+pub(crate) enum DiskOperation {
+    ChunkWrite { ticket: Ticket, chunks: Vec<(Slot, ChunkFacts)>, credit_guard: Vec<SimCreditGuard> },
     ChunkRead { ticket: Ticket, extent: Extent },
     Overwrite { extents: Vec<Extent> },
     File { file: FileId },
@@ -61,94 +62,94 @@ pub(crate) enum Done {
     Identity { ticket: Ticket, bytes: Vec<u8> },
 }
 
-impl Done {
+impl DiskOperation {
     fn is_sync(&self) -> bool {
         matches!(
             self,
-            Done::ChunkWrite { .. }
-                | Done::Overwrite { .. }
-                | Done::FileOpen { .. }
-                | Done::FileClose { .. }
-                | Done::Flush { .. }
-                | Done::Vote { .. }
-                | Done::Identity { .. }
-                | Done::SnapshotFinish { .. }
+            DiskOperation::ChunkWrite { .. }
+                | DiskOperation::Overwrite { .. }
+                | DiskOperation::FileOpen { .. }
+                | DiskOperation::FileClose { .. }
+                | DiskOperation::Flush { .. }
+                | DiskOperation::Vote { .. }
+                | DiskOperation::Identity { .. }
+                | DiskOperation::SnapshotFinish { .. }
         )
     }
 }
 
 /// A node: its disk outlives its process.
-pub(crate) struct Node {
+pub(crate) struct SimNode {
     pub cores: Vec<CoreDisk>,
     pub group: GroupDisk,
     pub drives: DriveFaults,
-    pub process: Option<Vec<Core>>,
+    pub process: Option<Vec<SimCore>>,
     /// The number of its current or last process.
     pub start: u64,
     /// The program of that process.
     pub version: Version,
-    pub clock: Clock,
+    pub clock: SimClock,
     /// Paused until this time.
     pub stopped_until_us: u64,
     /// Terms of the entries on disk, by index.
     pub durable: BTreeMap<u64, u64>,
     /// Refuses to start, because its log or vote is damaged, until it may rejoin.
     pub is_lost: bool,
-    heals: bool,                  // its log lost entries, and it does not vote until it has them
-    pub owed: BTreeMap<u64, u64>, // terms of entries that its log had and lost, by index
-    has_new_rot: bool,            // in the log, since its process started
-    pub(crate) has_rot: bool,     // in chunks or their index
-    pub(crate) lives: Lives,
+    repairs_log: bool, // its log lost entries, and it does not vote until it has them
+    pub lost_entries: BTreeMap<u64, u64>, // terms of entries that its log had and lost, by index
+    has_new_log_corruption: bool, // in the log, since its process started
+    pub(crate) has_corrupt_chunks: bool, // in chunks or their index
+    pub(crate) directory_history: DirectoryHistory,
     pub(crate) is_mapped: bool, // flushes its log through a memory map
     free_bytes: u64,
     is_full: bool,
-    pub(crate) pace: Pace,
-    pub(crate) hearing: Hearing,
+    pub(crate) pace: NodeSlowness,
+    pub(crate) arrival_times: ArrivalTimes,
     slow_until_us: u64,
     hangs_us: (u64, u64), // since when, and until when the disk finishes nothing
     fails_next_sync: bool,
 }
 
 /// A core's logic and the buffers it holds.
-pub(crate) struct Core {
+pub(crate) struct SimCore {
     pub shard: Shard,
-    pub buffers: BTreeMap<BufId, Buffer>,
+    pub buffers: BTreeMap<BufId, SimBuffer>,
     /// Its turn was postponed.
     pub is_turn_due: bool,
 }
 
 /// A chunk in memory.
-pub(crate) struct Buffer {
-    pub facts: Facts,
+pub(crate) struct SimBuffer {
+    pub facts: ChunkFacts,
     /// How often logic holds it.
     pub holds: u32,
     /// Until it is written or cached.
-    pub dues: Dues,
+    pub credit_guard: SimCreditGuard,
 }
 
-impl Node {
-    pub fn new(cores: u16, is_mapped: bool) -> Node {
-        Node {
+impl SimNode {
+    pub fn new(cores: u16, is_mapped: bool) -> SimNode {
+        SimNode {
             cores: (0..cores).map(|_| CoreDisk::default()).collect(),
             group: GroupDisk::default(),
             drives: DriveFaults::default(),
             process: None,
             start: 0,
-            version: Version::OWN,
-            clock: Clock::new(0),
+            version: Version::CURRENT,
+            clock: SimClock::new(0),
             stopped_until_us: 0,
             durable: BTreeMap::new(),
             is_lost: false,
-            heals: false,
-            owed: BTreeMap::new(),
-            has_new_rot: false,
-            has_rot: false,
-            lives: Lives::default(),
+            repairs_log: false,
+            lost_entries: BTreeMap::new(),
+            has_new_log_corruption: false,
+            has_corrupt_chunks: false,
+            directory_history: DirectoryHistory::default(),
             is_mapped,
-            hearing: Hearing::default(),
+            arrival_times: ArrivalTimes::default(),
             free_bytes: FS_FREE_BYTES,
             is_full: false,
-            pace: Pace::default(),
+            pace: NodeSlowness::default(),
             slow_until_us: 0,
             hangs_us: (0, 0),
             fails_next_sync: false,
@@ -156,22 +157,22 @@ impl Node {
     }
 
     /// Bytes free on its filesystem.
-    pub fn room(&self) -> u64 {
+    pub fn free_space(&self) -> u64 {
         if self.is_full { 0 } else { self.free_bytes }
     }
 
     /// Whether the world has damaged its disk, so that copies may be missing there.
-    pub fn is_spoiled(&self) -> bool {
-        self.has_rot || self.drives.is_given_up || self.is_lost || self.group.is_damaged
+    pub fn is_corrupt(&self) -> bool {
+        self.has_corrupt_chunks || self.drives.is_given_up || self.is_lost || self.group.is_damaged
     }
 
     /// Notes entries that its log had and lost.
-    pub(crate) fn owe(&mut self, entries: impl IntoIterator<Item = (u64, u64)>) {
-        self.owed.extend(entries);
+    pub(crate) fn note_lost_entries(&mut self, entries: impl IntoIterator<Item = (u64, u64)>) {
+        self.lost_entries.extend(entries);
     }
 
-    fn take_room(&mut self, bytes: u64) -> Result<(), DiskError> {
-        if self.room() < bytes {
+    fn take_space(&mut self, bytes: u64) -> Result<(), DiskError> {
+        if self.free_space() < bytes {
             return Err(DiskError::NoSpace);
         }
         self.free_bytes -= bytes;
@@ -195,48 +196,50 @@ impl World {
         self.nodes[&node].is_lost
     }
 
-    pub(crate) fn up_cores(&self) -> impl Iterator<Item = &Core> {
+    pub(crate) fn up_cores(&self) -> impl Iterator<Item = &SimCore> {
         self.nodes.values().filter_map(|node| node.process.as_ref()).flatten()
     }
 
-    pub(crate) fn core(&mut self, at: Address) -> &mut Core {
+    pub(crate) fn core(&mut self, at: CoreAddress) -> &mut SimCore {
         let node = self.nodes.get_mut(&at.node).expect("a known node");
         &mut node.process.as_mut().expect("the process runs")[usize::from(at.core.0)]
     }
 
     /// Why a node would refuse to start, if it would.
     pub fn refusal_of(&self, id: NodeId) -> Option<String> {
-        self.refusal_as(id, Version::OWN)
+        self.refusal_as(id, Version::CURRENT)
     }
 
     /// The same for the program of that version.
     pub(crate) fn refusal_as(&self, id: NodeId, version: Version) -> Option<String> {
         let group = &self.nodes[&id].group;
-        let start = ShardStart { files: Vec::new(), room: room(FS_FREE_BYTES), group: Some(group.start()) };
-        let config = shard_config(&self.plan, Address { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
+        let start =
+            ShardOnDisk { files: Vec::new(), free_space: free_space(FS_FREE_BYTES), group: Some(group.start()) };
+        let config = shard_config(&self.plan, CoreAddress { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
         Shard::new(ShardConfig { version, ..config }, start, Now::default(), &mut Vec::new())
             .err()
             .map(|error| error.text)
     }
 
     /// The state of consensus at a node, if it runs.
-    pub fn standing(&self, id: NodeId) -> Option<Standing> {
-        self.nodes[&id].process.as_ref()?[0].shard.standing()
+    pub fn raft_status(&self, id: NodeId) -> Option<RaftStatus> {
+        self.nodes[&id].process.as_ref()?[0].shard.raft_status()
     }
 
     /// Whether the node would have to heal if it started with its disk as it is now.
-    pub fn would_heal(&self, id: NodeId) -> bool {
+    pub fn would_repair_log(&self, id: NodeId) -> bool {
         // A lone node cannot heal, and refuses to start.
-        Mutant::None.while_planted(|| self.starts_healing(id)).unwrap_or(true)
+        Mutant::None.while_planted(|| self.starts_log_repair(id)).unwrap_or(true)
     }
 
     /// The same as the node itself judges it, with the mutant of this run. `None` if it would refuse to start.
-    pub(crate) fn starts_healing(&self, id: NodeId) -> Option<bool> {
+    pub(crate) fn starts_log_repair(&self, id: NodeId) -> Option<bool> {
         let group = &self.nodes[&id].group;
-        let start = ShardStart { files: Vec::new(), room: room(FS_FREE_BYTES), group: Some(group.start()) };
-        let config = shard_config(&self.plan, Address { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
+        let start =
+            ShardOnDisk { files: Vec::new(), free_space: free_space(FS_FREE_BYTES), group: Some(group.start()) };
+        let config = shard_config(&self.plan, CoreAddress { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
         let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).ok()?;
-        Some(shard.standing().is_some_and(|standing| standing.healing))
+        Some(shard.raft_status().is_some_and(|raft_status| raft_status.is_repairing))
     }
 
     /// How many of a node's snapshots are good, and how many are not.
@@ -249,8 +252,12 @@ impl World {
     pub fn start(&mut self, id: NodeId) -> bool {
         let members = self.members_for(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
-        if self.plan.is_unequal && node.group.read_vote().is_some() && !node.lives.rejoins && self.random.chance(15) {
-            node.lives.added_cores += 1;
+        if self.plan.is_unequal
+            && node.group.read_vote().is_some()
+            && !node.directory_history.rejoins
+            && self.random.chance(15)
+        {
+            node.directory_history.added_cores += 1;
         }
         let cores = self.cores_of(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
@@ -258,23 +265,23 @@ impl World {
         node.start += 1;
         node.version = self.programs.draw(node);
         let (start, version) = (node.start, node.version);
-        self.older_starts += u64::from(version < Version::OWN);
+        self.older_starts += u64::from(version < Version::CURRENT);
         let mut process = Vec::new();
         let mut effects = Vec::new();
         for core in 0..cores {
-            let address = Address { node: id, core: CoreId(core) };
+            let address = CoreAddress { node: id, core: CoreId(core) };
             let entropy = [0; 4].map(|_: u64| self.random.draw());
-            let beginning = match &node.lives {
-                Lives { rejoins: true, loses: true, .. } => Beginning::RejoinsAnyway,
-                Lives { rejoins: true, .. } => Beginning::Rejoins,
-                Lives { joined: true, .. } => Beginning::Joins,
-                _ => Beginning::Forms,
+            let start_mode = match &node.directory_history {
+                DirectoryHistory { rejoins: true, loses: true, .. } => StartMode::ForceRejoin,
+                DirectoryHistory { rejoins: true, .. } => StartMode::Rejoin,
+                DirectoryHistory { joined: true, .. } => StartMode::Join,
+                _ => StartMode::Bootstrap,
             };
             let config =
-                ShardConfig { cores, beginning, version, ..shard_config(&self.plan, address, &members, entropy) };
+                ShardConfig { cores, start_mode, version, ..shard_config(&self.plan, address, &members, entropy) };
             let mut out = Vec::new();
             match node.start_core(&config, self.plan.drives(), self.now_us, &mut out) {
-                Ok(shard) => process.push(Core { shard, buffers: BTreeMap::new(), is_turn_due: false }),
+                Ok(shard) => process.push(SimCore { shard, buffers: BTreeMap::new(), is_turn_due: false }),
                 Err(error)
                     if node.group.is_damaged
                         || self.astray == Some(id)
@@ -286,7 +293,7 @@ impl World {
                 }
                 // It ended between storing its removal and saying so.
                 Err(error) if error.text.contains("was removed") && !self.checks.members().contains(&id) => {
-                    node.lives.is_removed = true;
+                    node.directory_history.is_removed = true;
                     self.removed += 1;
                     return false;
                 }
@@ -297,46 +304,46 @@ impl World {
         let upto = node.newest_snapshot();
         let chosen = self.checks.chosen_upto(upto);
         let durable = node.group.durable(&chosen, upto);
-        let heals = process[0].shard.standing().is_some_and(|standing| standing.healing);
+        let repairs_log = process[0].shard.raft_status().is_some_and(|raft_status| raft_status.is_repairing);
         // A snapshot covers all entries up to its index. If it replaced another history, that log may be gone entirely.
         let is_joined = upto == 0 || node.durable.get(&upto) == chosen.get(&upto);
         let before: BTreeMap<u64, u64> =
             node.durable.range(upto + 1..).filter(|_| is_joined).map(|(&index, &term)| (index, term)).collect();
-        if !node.lives.is_new && !heals && self.astray != Some(id) {
+        if !node.directory_history.is_new && !repairs_log && self.astray != Some(id) {
             self.checks.started(id, &before, &durable);
         }
-        if heals {
-            node.owe(before.into_iter().filter(|(index, term)| durable.get(index) != Some(term)));
+        if repairs_log {
+            node.note_lost_entries(before.into_iter().filter(|(index, term)| durable.get(index) != Some(term)));
         }
-        if !node.lives.is_new {
+        if !node.directory_history.is_new {
             node.durable = durable;
         }
-        (node.heals, node.has_new_rot) = (heals, false);
+        (node.repairs_log, node.has_new_log_corruption) = (repairs_log, false);
         node.process = Some(process);
-        node.hearing.on_start();
+        node.arrival_times.on_start();
         node.group.rounds.resize(logic::group::log::ROUNDS_BYTES as usize, 0);
         self.trace.add(self.now_us, || format!("{id} starts with version {version}"));
-        self.new_links(id);
+        self.new_peer_connections(id);
         self.start_effects(id, start, effects);
         true
     }
 
-    fn start_effects(&mut self, id: NodeId, start: u64, effects: Vec<(Address, Vec<Effect>)>) {
+    fn start_effects(&mut self, id: NodeId, start: u64, effects: Vec<(CoreAddress, Vec<Effect>)>) {
         for (at, out) in effects {
             self.carry_out(at, out);
         }
-        self.after(TICK_US, Event::Tick { node: id, start });
+        self.after(TICK_US, WorldEvent::Tick { node: id, start });
     }
 
     fn is_damaged(&self, id: NodeId) -> bool {
         let node = &self.nodes[&id];
         let is_marked = node.is_lost
-            || node.has_rot
-            || node.lives.lacks_copies
+            || node.has_corrupt_chunks
+            || node.directory_history.lacks_copies
             || node.group.is_damaged
             || node.is_torn()
-            || node.heals;
-        is_marked && !node.lives.is_removed
+            || node.repairs_log;
+        is_marked && !node.directory_history.is_removed
     }
 
     /// Whether the node may be damaged now: only a minority may be damaged at once.
@@ -365,7 +372,7 @@ impl World {
         let SnapshotFile::Root(index) = file else {
             return self.nodes.get_mut(&id).expect("a known node").group.snapshots.remove(file);
         };
-        let is_ahead = self.standing(id).is_some_and(|standing| standing.applied < index);
+        let is_ahead = self.raft_status(id).is_some_and(|raft_status| raft_status.applied < index);
         let node = self.nodes.get_mut(&id).expect("a known node");
         let is_discarded = is_ahead && node.newest_snapshot() == index.0;
         node.group.snapshots.remove(file);
@@ -376,16 +383,16 @@ impl World {
     }
 
     /// Notes whether a node heals, and checks it when it has finished.
-    pub(crate) fn note_healing(&mut self, id: NodeId) {
+    pub(crate) fn note_log_repair(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
         let Some(process) = &node.process else { return };
-        let heals = process[0].shard.standing().is_some_and(|standing| standing.healing);
-        if node.heals && !heals {
-            self.checks.healed(id, &std::mem::take(&mut node.owed), &node.durable);
-            node.group.is_damaged &= node.has_new_rot;
-            self.healed += 1;
+        let repairs_log = process[0].shard.raft_status().is_some_and(|raft_status| raft_status.is_repairing);
+        if node.repairs_log && !repairs_log {
+            self.checks.check_repaired_log(id, &std::mem::take(&mut node.lost_entries), &node.durable);
+            node.group.is_damaged &= node.has_new_log_corruption;
+            self.repaired_logs += 1;
         }
-        node.heals = heals;
+        node.repairs_log = repairs_log;
     }
 
     /// How `fault` tears the writes under way of a node.
@@ -400,15 +407,16 @@ impl World {
 
     /// Rounds of several sectors that are being written.
     pub fn long_rounds(&self) -> usize {
-        let is_its =
-            |event: &&Event| matches!(event, Event::Done { done: Done::Flush { writes, .. }, .. } if is_long(writes));
+        let is_its = |event: &&WorldEvent| matches!(event, WorldEvent::Done { done: DiskOperation::Flush { writes, .. }, .. } if is_long(writes));
         self.events.values().filter(is_its).count()
     }
 
     /// The writes of a node's flush that is under way and removes segments, and the first of those.
     pub(crate) fn dropping_flush(&self, id: NodeId) -> Option<(&[LogWrite], SegmentId)> {
         self.events.values().find_map(|event| match event {
-            Event::Done { at, done: Done::Flush { writes, drop_from: Some(first), .. }, .. } if at.node == id => {
+            WorldEvent::Done { at, done: DiskOperation::Flush { writes, drop_from: Some(first), .. }, .. }
+                if at.node == id =>
+            {
                 Some((&writes[..], *first))
             }
             _ => None,
@@ -421,7 +429,7 @@ impl World {
         let tear = if self.may_damage(id) || self.may_tear(id) { unspared } else { Tear::Whole };
         let must_stay_whole = self.dropping_flush(id).is_some()
             && !self.nodes[&id].group.is_damaged
-            && self.starts_healing(id) == Some(false);
+            && self.starts_log_repair(id) == Some(false);
         let node = self.nodes.get_mut(&id).expect("a known node");
         if node.process.take().is_none() {
             return;
@@ -430,70 +438,70 @@ impl World {
         (node.stopped_until_us, node.fails_next_sync) = (0, false);
         node.group.tear = tear;
         // Disk operations under way are completed, lost, or done in part.
-        let is_its = |event: &Event| matches!(event, Event::Done { at, .. } if at.node == id);
+        let is_its = |event: &WorldEvent| matches!(event, WorldEvent::Done { at, .. } if at.node == id);
         let under_way: Vec<(u64, u64)> =
             self.events.iter().filter(|(_, event)| is_its(event)).map(|(&key, _)| key).collect();
         for key in under_way {
-            let Some(Event::Done { at, done, .. }) = self.events.remove(&key) else { continue };
+            let Some(WorldEvent::Done { at, done, .. }) = self.events.remove(&key) else { continue };
             let core = &mut node.cores[usize::from(at.core.0)];
             let happens = self.random.chance(50);
             match done {
-                Done::ChunkWrite { chunks, .. } if tear == Tear::Power => {
+                DiskOperation::ChunkWrite { chunks, .. } if tear == Tear::Power => {
                     chunks.into_iter().for_each(|(slot, facts)| core.tear(slot, facts, &mut self.random));
                 }
-                Done::ChunkWrite { chunks, .. } if happens => {
+                DiskOperation::ChunkWrite { chunks, .. } if happens => {
                     chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 }
-                Done::Overwrite { extents } => core.tear_zeros(&extents, &mut self.random),
-                Done::File { file } if happens => core.create(file, self.random.draw()),
-                Done::FileOpen { file } if happens => core.open(file),
-                Done::FileRemove { file } if happens => core.remove(file),
-                Done::FileClose { file, table } if happens => core.close(file, table),
-                Done::Flush { writes, drop_from, .. } => {
+                DiskOperation::Overwrite { extents } => core.tear_zeros(&extents, &mut self.random),
+                DiskOperation::File { file } if happens => core.create(file, self.random.draw()),
+                DiskOperation::FileOpen { file } if happens => core.open(file),
+                DiskOperation::FileRemove { file } if happens => core.remove(file),
+                DiskOperation::FileClose { file, table } if happens => core.close(file, table),
+                DiskOperation::Flush { writes, drop_from, .. } => {
                     let tear = if drop_from.is_some() { unspared } else { tear };
                     self.torn_rounds += u64::from(tear == Tear::Power && is_long(&writes));
                     let cut = self.random.within(0, node.group.cuts(drop_from));
                     node.group.cut_flush(&writes, cut, tear, &mut self.random);
                 }
-                Done::Retire { end } => {
+                DiskOperation::Retire { end } => {
                     let gone = node.group.segments.keys().copied().take_while(|segment| *segment < end).collect();
                     node.group.tear_removal(gone, &mut self.random);
                 }
-                Done::SnapshotFinish { file, .. } if happens => node.group.snapshots.finish(file),
-                Done::Vote { sector, .. } if happens => {
+                DiskOperation::SnapshotFinish { file, .. } if happens => node.group.snapshots.finish(file),
+                DiskOperation::Vote { sector, .. } if happens => {
                     let copies = node.group.vote.get_or_insert_with(|| [Box::new([0; 512]), Box::new([0; 512])]);
                     copies[0] = sector;
                 }
-                Done::Identity { bytes, .. } if happens => node.group.identity = Some(bytes),
+                DiskOperation::Identity { bytes, .. } if happens => node.group.identity = Some(bytes),
                 _ => {}
             }
         }
         node.group.snapshots.crash();
-        let has_lost = must_stay_whole && self.starts_healing(id) == Some(true);
+        let has_lost = must_stay_whole && self.starts_log_repair(id) == Some(true);
         assert!(!has_lost, "{id} must heal: it ended while its log was replaced");
         self.close_conns_of(id);
         self.drop_waiting(|from, to| from.node == id || to.node == id);
     }
 
     /// Corrupts data on the disk of a node. `true` if something was hit.
-    pub fn rot(&mut self, id: NodeId, fault: Fault) -> bool {
+    pub fn corrupt(&mut self, id: NodeId, fault: Fault) -> bool {
         let node = self.nodes.get_mut(&id).expect("a known node");
         let random = &mut self.random;
         match fault {
             Fault::ChunkRot | Fault::IndexRot => {
-                let rot = if fault == Fault::ChunkRot { CoreDisk::rot_chunks } else { CoreDisk::rot_index };
-                let count: u64 = node.cores.iter_mut().map(|core| rot(core, random)).sum();
-                node.has_rot |= count > 0;
+                let corrupt = if fault == Fault::ChunkRot { CoreDisk::corrupt_chunks } else { CoreDisk::corrupt_index };
+                let count: u64 = node.cores.iter_mut().map(|core| corrupt(core, random)).sum();
+                node.has_corrupt_chunks |= count > 0;
                 count > 0
             }
-            Fault::VoteRot => node.group.rot_vote(random),
+            Fault::VoteRot => node.group.corrupt_vote(random),
             Fault::LogRot | Fault::SnapshotRot => {
                 let is_hit = match fault {
-                    Fault::LogRot => node.group.rot_log(random),
-                    _ => node.group.snapshots.rot(random),
+                    Fault::LogRot => node.group.corrupt_log(random),
+                    _ => node.group.snapshots.corrupt(random),
                 };
                 node.group.is_damaged |= is_hit;
-                node.has_new_rot |= is_hit;
+                node.has_new_log_corruption |= is_hit;
                 is_hit
             }
             other => unreachable!("{other:?} is not a kind of rot"),
@@ -501,14 +509,14 @@ impl World {
     }
 
     /// Corrupts every chunk.
-    pub fn rot_all_chunks(&mut self, id: NodeId) {
+    pub fn corrupt_all_chunks(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        node.cores.iter_mut().for_each(|core| _ = core.rot_some_chunks(&mut self.random, 100));
-        node.has_rot = true;
+        node.cores.iter_mut().for_each(|core| _ = core.corrupt_some_chunks(&mut self.random, 100));
+        node.has_corrupt_chunks = true;
     }
 
     /// Pauses the process for `us`.
-    pub fn stop(&mut self, id: NodeId, us: u64) {
+    pub fn pause_process(&mut self, id: NodeId, us: u64) {
         let until_us = self.now_us + us;
         let node = self.nodes.get_mut(&id).expect("a known node");
         node.stopped_until_us = node.stopped_until_us.max(until_us);
@@ -533,7 +541,7 @@ impl World {
     }
 
     /// Leaves room for so many more chunk files.
-    pub fn leave_room(&mut self, id: NodeId, files: u64) {
+    pub fn leave_space(&mut self, id: NodeId, files: u64) {
         self.nodes.get_mut(&id).expect("a known node").free_bytes = files * FILE_BYTES + FILE_BYTES / 2;
         self.fill(id, false);
     }
@@ -545,7 +553,7 @@ impl World {
         node.drives.was_full |= is_full;
         if node.process.is_some() {
             let start = node.start;
-            self.after(100, Event::Space { node: id, start });
+            self.after(100, WorldEvent::Space { node: id, start });
         }
     }
 
@@ -572,37 +580,39 @@ impl World {
         }
     }
 
-    pub(crate) fn begin(&mut self, at: Address, done: Done) {
+    pub(crate) fn begin(&mut self, at: CoreAddress, done: DiskOperation) {
         let node = self.nodes.get_mut(&at.node).expect("a known node");
         let mut late_us = if done.is_sync() { node.pace.write_us(self.now_us) } else { 0 };
-        if let Done::ChunkWrite { chunks, .. } = &done {
+        if let DiskOperation::ChunkWrite { chunks, .. } = &done {
             node.pace.chunk_writes += 1;
             late_us += node.pace.queue_us(self.now_us, chunks.iter().map(|(slot, _)| u64::from(slot.length)).sum());
         }
         let factor = if node.slow_until_us > self.now_us { SLOW_FACTOR } else { 1 };
         let start = node.start;
         let wait = self.random.within(50, 400) * factor + late_us;
-        self.after(wait, Event::Done { at, start, done });
+        self.after(wait, WorldEvent::Done { at, start, done });
     }
 
-    pub(crate) fn finish(&mut self, at: Address, done: Done) {
+    pub(crate) fn finish(&mut self, at: CoreAddress, done: DiskOperation) {
         let node = self.nodes.get_mut(&at.node).expect("a known node");
         let (since_us, until_us) = node.hangs_us;
         if until_us > self.now_us {
             let start = node.start;
-            if self.now_us >= since_us + DISK_HANGS_US {
-                self.stop(at.node, until_us - self.now_us); // As `engine/node` does.
+            if self.now_us >= since_us + DISK_HANG_TIMEOUT_US {
+                self.pause_process(at.node, until_us - self.now_us); // As `engine/node` does.
             }
-            return self.after(HUNG_LOOK_US, Event::Done { at, start, done });
+            return self.after(HUNG_LOOK_US, WorldEvent::Done { at, start, done });
         }
-        if node.pace.holds_snapshots && matches!(done, Done::SnapshotFinish { file: SnapshotFile::Root(_), .. }) {
+        if node.pace.holds_snapshots
+            && matches!(done, DiskOperation::SnapshotFinish { file: SnapshotFile::Root(_), .. })
+        {
             let start = node.start;
-            return self.after(HUNG_LOOK_US, Event::Done { at, start, done });
+            return self.after(HUNG_LOOK_US, WorldEvent::Done { at, start, done });
         }
         if node.fails_next_sync && done.is_sync() {
             // Put back, so that it is still under way when the process ends.
             let start = node.start;
-            self.after(0, Event::Done { at, start, done });
+            self.after(0, WorldEvent::Done { at, start, done });
             self.counts.add(Fault::FailedSync);
             return self.crash(at.node, Fault::FailedSync);
         }
@@ -614,13 +624,13 @@ impl World {
         let forbids = |file| has_wrong_owner && !reads(drive_of(file));
         let core = &mut node.cores[usize::from(at.core.0)];
         let input = match done {
-            Done::Scan { drive } => return self.finish_scan(at, drive),
-            Done::ChunkWrite { ticket, chunks, dues } => {
-                drop(dues);
+            DiskOperation::Scan { drive } => return self.finish_scan(at, drive),
+            DiskOperation::ChunkWrite { ticket, chunks, credit_guard } => {
+                drop(credit_guard);
                 chunks.into_iter().for_each(|(slot, facts)| core.write(slot, facts));
                 Input::ChunkWritten { ticket }
             }
-            Done::Overwrite { extents } => {
+            DiskOperation::Overwrite { extents } => {
                 let file = extents[0].file;
                 if forbids(file) || node.is_full && file.0.is_multiple_of(2) {
                     Input::Overwritten { file, result: Err(DiskError::Refused) }
@@ -629,45 +639,45 @@ impl World {
                     Input::Overwritten { file, result: Ok(()) }
                 }
             }
-            Done::FileRemove { file } => {
+            DiskOperation::FileRemove { file } => {
                 core.remove(file);
                 node.free_bytes = node.free_bytes.saturating_add(FILE_BYTES);
                 Input::FileRemoved { file }
             }
             // As after a sparse copy.
-            Done::FileOpen { file } if node.is_full && file.0.is_multiple_of(2) => {
+            DiskOperation::FileOpen { file } if node.is_full && file.0.is_multiple_of(2) => {
                 node.drives.was_full = true;
                 Input::FileUnallocated { file }
             }
-            Done::FileOpen { file } if forbids(file) => Input::FileForbidden { file },
-            Done::FileOpen { file } => {
+            DiskOperation::FileOpen { file } if forbids(file) => Input::FileForbidden { file },
+            DiskOperation::FileOpen { file } => {
                 core.open(file);
                 Input::FileOpened { file }
             }
-            Done::FileClose { file, table } => {
+            DiskOperation::FileClose { file, table } => {
                 core.close(file, table);
                 Input::FileClosed { file }
             }
-            Done::ChunkRead { ticket, extent } => {
+            DiskOperation::ChunkRead { ticket, extent } => {
                 let error = if forbids(extent.file) { DiskError::Forbidden } else { DiskError::Unreadable };
                 let facts = core.read(extent).filter(|_| reads(drive_of(extent.file))).ok_or(error);
                 let found = if self.refuses_reads && is_refused(ticket) { Err(DiskError::Refused) } else { facts };
                 Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts, None)) }
             }
-            Done::File { file } => {
+            DiskOperation::File { file } => {
                 let no_descriptor = self.random.within(0, REFUSED_FILES) == 0;
-                let result = if no_descriptor { Err(DiskError::Refused) } else { node.take_room(FILE_BYTES) };
+                let result = if no_descriptor { Err(DiskError::Refused) } else { node.take_space(FILE_BYTES) };
                 let signature = self.random.draw();
                 if result.is_ok() {
                     node.cores[usize::from(at.core.0)].create(file, signature);
                 } else {
                     node.drives.was_full = true;
                     let start = node.start;
-                    self.after(SPACE_INTERVAL_US, Event::Space { node: at.node, start });
+                    self.after(SPACE_INTERVAL_US, WorldEvent::Space { node: at.node, start });
                 }
                 Input::FileCreated { file, result: result.map(|()| signature) }
             }
-            Done::Flush { ticket, drop_from, writes } => {
+            DiskOperation::Flush { ticket, drop_from, writes } => {
                 node.group.flush(&writes, drop_from);
                 node.group.add_durable(&writes, &mut node.durable);
                 if drop_from.is_some() {
@@ -677,16 +687,17 @@ impl World {
                 }
                 Input::LogFlushed { ticket }
             }
-            Done::Retire { end } => return node.group.retire(end),
-            Done::Snapshot { ticket, part } => {
-                let room = node.take_room(part.bytes.len() as u64);
-                let result = room.or_else(|error| node.group.snapshots.spend_ballast(&part).then_some(()).ok_or(error));
+            DiskOperation::Retire { end } => return node.group.retire(end),
+            DiskOperation::Snapshot { ticket, part } => {
+                let free_space = node.take_space(part.bytes.len() as u64);
+                let result =
+                    free_space.or_else(|error| node.group.snapshots.spend_ballast(&part).then_some(()).ok_or(error));
                 if result.is_ok() {
                     node.group.snapshots.write(part);
                 }
                 Input::SnapshotWritten { ticket, result }
             }
-            Done::SnapshotFinish { ticket, file } => {
+            DiskOperation::SnapshotFinish { ticket, file } => {
                 node.group.snapshots.finish(file);
                 if let SnapshotFile::Root(index) = file {
                     self.snapshots += 1;
@@ -699,7 +710,7 @@ impl World {
                 }
                 Input::SnapshotFinished { ticket, result: Ok(()) }
             }
-            Done::SnapshotRead { ticket, file, offset, length } => {
+            DiskOperation::SnapshotRead { ticket, file, offset, length } => {
                 let found = node
                     .group
                     .snapshots
@@ -709,10 +720,10 @@ impl World {
                 let result = if is_refused(ticket) { Err(DiskError::Refused) } else { found };
                 Input::SnapshotRead { ticket, result }
             }
-            Done::Segment { segment, header } => {
+            DiskOperation::Segment { segment, header } => {
                 let segment_bytes = self.plan.segment_bytes;
                 let is_recycled = std::mem::take(&mut node.group.has_spare);
-                let result = node.take_room(if is_recycled { 0 } else { u64::from(segment_bytes) });
+                let result = node.take_space(if is_recycled { 0 } else { u64::from(segment_bytes) });
                 if result.is_ok() {
                     let mut bytes = vec![0; segment_bytes as usize];
                     bytes[..512].copy_from_slice(&header[..]);
@@ -720,17 +731,17 @@ impl World {
                 }
                 Input::SegmentPrepared { segment, result }
             }
-            Done::LogRead { ticket, segment, offset, length } => {
+            DiskOperation::LogRead { ticket, segment, offset, length } => {
                 let bytes = node.group.segments.get(&segment);
                 let part = bytes.map(|bytes| bytes[offset as usize..(offset + length) as usize].to_vec());
                 let found = part.filter(|_| reads(DriveId(0))).ok_or(DiskError::Unreadable);
                 Input::LogRead { ticket, result: if is_refused(ticket) { Err(DiskError::Refused) } else { found } }
             }
-            Done::Vote { ticket, sector } => {
+            DiskOperation::Vote { ticket, sector } => {
                 node.group.write_vote(sector);
                 Input::VoteWritten { ticket }
             }
-            Done::Identity { ticket, bytes } => {
+            DiskOperation::Identity { ticket, bytes } => {
                 node.group.identity = Some(bytes);
                 Input::IdentityWritten { ticket }
             }
@@ -739,7 +750,7 @@ impl World {
     }
 }
 
-impl Node {
+impl SimNode {
     /// The last index that its newest readable snapshot covers; 0 if there is none.
     fn newest_snapshot(&self) -> u64 {
         self.group.snapshots.newest(self.group.cluster)
@@ -751,8 +762,8 @@ impl Node {
     }
 }
 
-fn room(free_bytes: u64) -> Room {
-    Room { free_bytes }
+fn free_space(free_bytes: u64) -> FilesystemSpace {
+    FilesystemSpace { free_bytes }
 }
 
 pub(crate) fn is_refused(read: Ticket) -> bool {

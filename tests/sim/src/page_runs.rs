@@ -11,12 +11,12 @@ const SECOND_US: u64 = 1_000_000;
 
 impl Run {
     /// One copy of every page is damaged on every node. Nothing waits for that, and the files are replaced.
-    pub fn one_copy_of_all_pages_rots(&mut self, copy: u8) {
+    pub fn one_copy_of_all_pages_is_corrupted(&mut self, copy: u8) {
         self.pile_up(40);
         for node in self.world.nodes() {
-            self.spoil_pages(node, &[copy]);
+            self.corrupt_pages(node, &[copy]);
             self.restart_now(node);
-            assert!(self.world.standing(node).is_some_and(|standing| !standing.healing));
+            assert!(self.world.raft_status(node).is_some_and(|raft_status| !raft_status.is_repairing));
         }
         self.until_pages_are_sound();
         self.receive_all();
@@ -25,7 +25,7 @@ impl Run {
     /// Both copies are damaged on all nodes but one, which has the names.
     pub fn pages_come_back_from_another_node(&mut self) {
         self.pile_up(40);
-        self.world.nodes()[1..].iter().for_each(|node| self.spoil_pages(*node, &[0, 1]));
+        self.world.nodes()[1..].iter().for_each(|node| self.corrupt_pages(*node, &[0, 1]));
         self.until_pages_are_sound();
         self.until_nothing_is_reported();
         self.world.nodes().into_iter().for_each(|node| self.restart_now(node));
@@ -37,9 +37,9 @@ impl Run {
         self.pile_up(40);
         let node = self.world.nodes()[0];
         let backup = self.node(node).group.snapshots.whole.clone();
-        self.world.nodes().into_iter().for_each(|node| self.spoil_pages(node, &[0, 1]));
+        self.world.nodes().into_iter().for_each(|node| self.corrupt_pages(node, &[0, 1]));
         self.ask_node(node, ClientRequest::GiveUp { request: RequestId(1), node });
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.eventually("the loss is reported", |run| run.condition_of(node).stranded > 0);
         assert!(self.world.checks.state().counts().2 > 0);
         for (file, bytes) in &mut self.node(node).group.snapshots.whole {
@@ -54,7 +54,7 @@ impl Run {
         self.pile_up(40);
         let nodes = self.world.nodes();
         self.world.isolate(nodes[0], true);
-        nodes[1..].iter().for_each(|node| self.spoil_pages(*node, &[0, 1]));
+        nodes[1..].iter().for_each(|node| self.corrupt_pages(*node, &[0, 1]));
         self.eventually("the loss is reported", |run| run.condition_of(nodes[1]).stranded > 0);
         self.ask_node(nodes[1], ClientRequest::GiveUp { request: RequestId(1), node: nodes[1] });
         assert!(self.condition_of(nodes[1]).stranded > 0);
@@ -90,13 +90,13 @@ impl Run {
     pub fn claim_comes_from_a_snapshot(&mut self) {
         self.pile_up(200);
         let leader = self.world.leader();
-        let before = self.world.checks.state().images().stored();
+        let before = self.world.checks.state().images().stored_per_node();
         self.submit_one(100);
-        while self.world.checks.state().images().stored() == before {
+        while self.world.checks.state().images().stored_per_node() == before {
             self.step();
         }
         let mut holders =
-            self.world.checks.state().images().stored().into_iter().filter(|stored| !before.contains(stored));
+            self.world.checks.state().images().stored_per_node().into_iter().filter(|stored| !before.contains(stored));
         let (away, _) = holders.find(|(node, _)| Some(*node) != leader).expect("it has two copies");
         self.world.isolate(away, true);
         self.pile_up(200);
@@ -113,15 +113,15 @@ impl Run {
     pub fn busy_inbox_is_spread(&mut self) {
         self.pile_up(20);
         let nodes = self.world.nodes();
-        assert!(self.world.checks.state().images().stored().len() < nodes.len(), "spread without need");
-        nodes.iter().for_each(|node| self.world.crawl(*node, Fault::DyingDisk, 5 * SECOND_US));
+        assert!(self.world.checks.state().images().stored_per_node().len() < nodes.len(), "spread without need");
+        nodes.iter().for_each(|node| self.world.slow_down(*node, Fault::DyingDisk, 5 * SECOND_US));
         // A drive writes 34 such images in each 100 ms.
         for _ in 0..20 {
             (0..60).for_each(|_| self.submit_one(60_000));
             self.pass(SECOND_US / 10);
         }
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
-        let stored = self.world.checks.state().images().stored();
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+        let stored = self.world.checks.state().images().stored_per_node();
         assert!(stored.len() == nodes.len() && self.world.checks.marked_slow == 0, "{stored:?}");
         self.receive_all();
     }
@@ -131,10 +131,11 @@ impl Run {
         self.pile_up(20);
         let full = self.world.checks.fullest().0;
         self.world.fill(full, true);
-        let is_empty = |run: &mut Run| run.world.checks.state().images().stored().iter().all(|(node, _)| *node != full);
+        let is_empty =
+            |run: &mut Run| run.world.checks.state().images().stored_per_node().iter().all(|(node, _)| *node != full);
         self.eventually("its copies have moved", is_empty);
         self.submit_one(10);
-        while self.book.open() > 0 {
+        while self.oracle.open() > 0 {
             self.pass(1000);
             assert!(is_empty(self));
         }
@@ -143,17 +144,17 @@ impl Run {
 
     /// Images wait, and snapshots have their descriptions if the segments are small.
     pub(crate) fn pile_up(&mut self, count: u64) {
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.pass(3 * SECOND_US);
         for _ in 0..count {
             self.submit_one(100);
             self.pass(SECOND_US / 20);
         }
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         self.pass(SECOND_US);
     }
 
-    fn spoil_pages(&mut self, node: NodeId, copies: &[u8]) {
+    fn corrupt_pages(&mut self, node: NodeId, copies: &[u8]) {
         let files = self.node(node).group.snapshots.whole.iter_mut();
         let chosen = files.filter(|(file, _)| matches!(file, SnapshotFile::Pages(_, copy) if copies.contains(copy)));
         chosen.for_each(|(_, bytes)| bytes.fill(0x55));

@@ -12,23 +12,23 @@
 
 use std::collections::BTreeMap;
 
-use logic::group::state::{Outcome, State};
-use proto::batches::leases_from;
+use logic::group::state::{ApplyOutcome, State};
+use proto::batches::lease_ids;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
-use proto::pools::{Back, InboxAction, InboxChange, Stage, Work};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange, PoolStage, WorkStatus};
 use proto::record::{Record, RecordBody};
-use proto::slips::WITHDRAWAL;
+use proto::slips::WITHDRAWAL_LEASE;
 use proto::versions::Version;
-use proto::workers::Retries;
+use proto::workers::RetryPolicy;
 
 use crate::limit_checks::LimitChecks;
-use crate::slip_checks::SlipChecks;
+use crate::slip_checks::DedupChecks;
 
 type Place = (InboxId, InboxSeq);
 
 #[derive(Clone, Debug, Default)]
-struct Image {
-    work: Option<Work>,
+struct PoolImage {
+    work: Option<WorkStatus>,
     accepted_ms: u64,
     is_shared: bool,                   // its last lease is one of a batch
     reviewer: Option<String>,          // who has that lease, if it named its place
@@ -39,24 +39,24 @@ struct Image {
     kept_until_ms: u64,                // for other workers
 }
 
-impl Image {
-    fn follow(&mut self, work: Option<Work>, record: &RecordBody, kept_until_ms: u64) {
-        let is_leased = |work: &Option<Work>| work.as_ref().is_some_and(|work| work.stage == Stage::Leased);
+impl PoolImage {
+    fn follow(&mut self, work: Option<WorkStatus>, record: &RecordBody, kept_until_ms: u64) {
+        let is_leased = |work: &Option<WorkStatus>| work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased);
         let has_ended = is_leased(&self.work) && !is_leased(&work);
-        let is_failed = work.as_ref().is_some_and(|work| work.stage == Stage::Failed);
+        let is_failed = work.as_ref().is_some_and(|work| work.stage == PoolStage::Failed);
         self.work = work;
         let RecordBody::ChangeInbox(InboxChange { body, .. }, _) = record else { return };
         let was_reviewed = has_ended && self.reviewer.take().is_some();
         if was_reviewed || has_ended && self.is_spared_by(record) {
             return;
         }
-        if has_ended && !matches!(body, InboxAction::GiveBack { how: Back::Untouched, .. }) {
+        if has_ended && !matches!(body, InboxAction::GiveBack { how: GiveBackKind::Untouched, .. }) {
             self.kept_until_ms = kept_until_ms;
         }
         if is_failed || self.is_corrected_by(record) {
             self.kept_until_ms = 0;
         }
-        if has_ended && matches!(body, InboxAction::Tidy { .. }) {
+        if has_ended && matches!(body, InboxAction::EnforceLimits { .. }) {
             self.lapsed = self.lease;
         } else if self.is_corrected_by(record) {
             self.lapsed = 0;
@@ -75,7 +75,7 @@ impl Image {
     /// If this record ends its lease.
     fn is_spared_by(&self, record: &RecordBody) -> bool {
         let RecordBody::ChangeInbox(change, _) = record else { return false };
-        self.is_shared && (matches!(change.body, InboxAction::Tidy { .. }) || batch_of(record) > 0)
+        self.is_shared && (matches!(change.body, InboxAction::EnforceLimits { .. }) || batch_of(record) > 0)
     }
 }
 
@@ -84,8 +84,8 @@ impl Image {
 pub struct PoolChecks {
     pools: Vec<InboxId>,
     limits: LimitChecks,
-    slips: SlipChecks,
-    images: BTreeMap<Place, Image>,
+    dedup: DedupChecks,
+    images: BTreeMap<Place, PoolImage>,
     leases: BTreeMap<u64, (Place, u64)>, // its image, and when it is over
     /// Leases that got an image.
     pub leased: u64,
@@ -97,7 +97,7 @@ pub struct PoolChecks {
 
 impl PoolChecks {
     /// The images of all pools, and their stages unless they are fresh.
-    pub fn images(&self) -> Vec<(Place, Option<Stage>)> {
+    pub fn images(&self) -> Vec<(Place, Option<PoolStage>)> {
         self.images.iter().map(|(place, image)| (*place, image.work.as_ref().map(|work| work.stage))).collect()
     }
 
@@ -112,8 +112,8 @@ impl PoolChecks {
     }
 
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
-        self.slips.after(record, outcome, state);
+    pub fn after(&mut self, record: &Record, outcome: &ApplyOutcome, state: &State) {
+        self.dedup.after(record, outcome, state);
         // Without keys, a reviewer has the name that it gives.
         let reviewer = record.by.as_ref().map(|by| match &record.body {
             RecordBody::ChangeInbox(_, Some(worker)) if by.key.is_empty() && !worker.name.is_empty() => &worker.name,
@@ -121,7 +121,7 @@ impl PoolChecks {
         });
         let record = &record.body;
         self.limits.after(record, outcome, state);
-        if let Outcome::Inbox(Ok(changed), _) = outcome
+        if let ApplyOutcome::Inbox(Ok(changed), _) = outcome
             && state.inboxes().is_pool(changed.inbox)
             && !self.pools.contains(&changed.inbox)
         {
@@ -130,7 +130,7 @@ impl PoolChecks {
         let of = |&pool: &InboxId| {
             state.reader().entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
         };
-        let now: BTreeMap<Place, Option<Work>> =
+        let now: BTreeMap<Place, Option<WorkStatus>> =
             self.pools.iter().flat_map(of).map(|place| (place, state.leases().work_at(place))).collect();
         if let (RecordBody::Ready(ready), Some(_)) = (record, outcome.accepted())
             && let Some(input) = ready.input
@@ -140,12 +140,12 @@ impl PoolChecks {
         }
         if let RecordBody::Ready(ready) = record
             && let Some(output) = &ready.output
-            && *outcome != Outcome::Ignored
+            && *outcome != ApplyOutcome::Ignored
         {
             // Outputs of the simulator that have the same bytes are equal.
             let content = (state.enabled() >= Version(14)).then_some(ready.fingerprint);
             let at = output.number as usize - 1;
-            let is_new = |input: &&mut Image| match input.outputs.get(at) {
+            let is_new = |input: &&mut PoolImage| match input.outputs.get(at) {
                 Some(last) => content.is_some() && *last != content,
                 None => at == input.outputs.len(),
             };
@@ -186,17 +186,20 @@ impl PoolChecks {
             }
         }
         let was_leased = |place: &Place| {
-            self.images.get(place).and_then(|image| image.work.as_ref()).is_some_and(|work| work.stage == Stage::Leased)
+            self.images
+                .get(place)
+                .and_then(|image| image.work.as_ref())
+                .is_some_and(|work| work.stage == PoolStage::Leased)
         };
-        let is_taken = |(place, work): &(&Place, &Option<Work>)| {
-            !was_leased(place) && work.as_ref().is_some_and(|work| work.stage == Stage::Leased)
+        let is_taken = |(place, work): &(&Place, &Option<WorkStatus>)| {
+            !was_leased(place) && work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased)
         };
         let taken: Vec<Place> = now.iter().filter(is_taken).map(|(place, _)| *place).collect();
         self.images.retain(|place, _| now.contains_key(place));
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
             assert!(attempts <= state.inboxes().rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
-            let fresh = Image { accepted_ms: state.log_time_ms(), ..Image::default() };
+            let fresh = PoolImage { accepted_ms: state.log_time_ms(), ..PoolImage::default() };
             self.images.entry(place).or_insert(fresh).follow(
                 work,
                 record,
@@ -237,8 +240,8 @@ impl PoolChecks {
         assert_eq!(left, 0, "{record:?} leases {taken:?} under other ids");
     }
 
-    fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, taken: &[Place], now_ms: u64) {
-        let (RecordBody::ChangeInbox(change, worker), Outcome::Inbox(Ok(changed), _)) = (record, outcome) else {
+    fn note_lease(&mut self, record: &RecordBody, outcome: &ApplyOutcome, taken: &[Place], now_ms: u64) {
+        let (RecordBody::ChangeInbox(change, worker), ApplyOutcome::Inbox(Ok(changed), _)) = (record, outcome) else {
             return;
         };
         let until_ms = now_ms + changed.lease_ms;
@@ -253,8 +256,8 @@ impl PoolChecks {
                 self.leased += u64::from(known.is_none());
                 let image = self.images.get_mut(&place).expect("a leased image is in its pool");
                 let worker = worker.as_deref().cloned().unwrap_or_default();
-                let is_passed_over = worker.retries == Retries::None
-                    || worker.retries == Retries::OfOthers && worker.name == image.worker;
+                let is_passed_over = worker.retries == RetryPolicy::None
+                    || worker.retries == RetryPolicy::OfOthers && worker.name == image.worker;
                 assert!(named.0 > 0 || !is_passed_over || now_ms >= image.kept_until_ms, "{worker:?} takes {image:?}");
                 image.lease = lease;
                 // A lease from before an upgrade has no name, even if its repeated request has one.
@@ -270,11 +273,11 @@ impl PoolChecks {
         }
     }
 
-    fn is_held(&self, image: &Image, now_ms: u64) -> bool {
-        image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased) && self.leases[&image.lease].1 > now_ms
+    fn is_held(&self, image: &PoolImage, now_ms: u64) -> bool {
+        image.work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased) && self.leases[&image.lease].1 > now_ms
     }
 
-    fn may_go(&self, place: Place, record: &RecordBody, outcome: &Outcome, state: &State) -> bool {
+    fn may_go(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome, state: &State) -> bool {
         let (image, rules, now_ms) = (&self.images[&place], state.inboxes().rules_of(place.0), state.log_time_ms());
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
@@ -286,14 +289,14 @@ impl PoolChecks {
         match action {
             InboxAction::Done { places } => places.contains(&place.1) && was_seen,
             InboxAction::Lease { done, .. } => *done == place.1 && was_seen,
-            InboxAction::Discard { places, lease: 0 | WITHDRAWAL, .. } => {
+            InboxAction::Discard { places, lease: 0 | WITHDRAWAL_LEASE, .. } => {
                 places.contains(&place.1) && !self.is_held(image, now_ms)
             }
             InboxAction::Discard { places, lease, .. } => {
-                let is_leased = image.work.as_ref().is_some_and(|work| work.stage == Stage::Leased);
+                let is_leased = image.work.as_ref().is_some_and(|work| work.stage == PoolStage::Leased);
                 places.contains(&place.1) && is_leased && *lease == image.lease
             }
-            InboxAction::Tidy { .. } => {
+            InboxAction::EnforceLimits { .. } => {
                 let is_old = rules.keep_ms.is_some_and(|keep_ms| now_ms >= image.accepted_ms + keep_ms);
                 let left = state.inbox_status(place.0).map(|status| status.images);
                 !self.is_held(image, now_ms) && (is_old || rules.is_dropping() && left >= rules.max_images)
@@ -302,25 +305,26 @@ impl PoolChecks {
         }
     }
 
-    fn check_change(&self, image: &Image, work: Option<&Work>, record: &RecordBody, now_ms: u64) {
+    fn check_change(&self, image: &PoolImage, work: Option<&WorkStatus>, record: &RecordBody, now_ms: u64) {
         let (RecordBody::ChangeInbox(change, _), Some(work)) = (record, work) else {
             panic!("{record:?} changes {image:?}")
         };
-        let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if leases_from(lease, batch_of(record)).any(|own| own == image.lease));
-        let was_leased = image.work.as_ref().is_some_and(|was| was.stage == Stage::Leased);
-        let is_spared = was_leased && work.stage != Stage::Leased && image.is_spared_by(record);
-        assert!(!is_spared || work.stage == Stage::Waiting && work.attempts == 0, "a batch has charged {image:?}");
+        let is_own = matches!(change.body, InboxAction::GiveBack { lease, .. } if lease_ids(lease, batch_of(record)).any(|own| own == image.lease));
+        let was_leased = image.work.as_ref().is_some_and(|was| was.stage == PoolStage::Leased);
+        let is_spared = was_leased && work.stage != PoolStage::Leased && image.is_spared_by(record);
+        assert!(!is_spared || work.stage == PoolStage::Waiting && work.attempts == 0, "a batch has charged {image:?}");
         let is_corrected = image.is_corrected_by(record);
         assert!(
-            is_own || is_corrected && work.stage == Stage::Leased || !self.is_held(image, now_ms),
+            is_own || is_corrected && work.stage == PoolStage::Leased || !self.is_held(image, now_ms),
             "{record:?} ends the lease of {image:?}"
         );
-        let has_closed = image.reviewer.is_some() && matches!(change.body, InboxAction::Tidy { .. });
-        let is_charged =
-            |was: &Work| work.stage == Stage::Waiting && work.attempts >= was.attempts || work.reason != was.reason;
+        let has_closed = image.reviewer.is_some() && matches!(change.body, InboxAction::EnforceLimits { .. });
+        let is_charged = |was: &WorkStatus| {
+            work.stage == PoolStage::Waiting && work.attempts >= was.attempts || work.reason != was.reason
+        };
         assert!(!has_closed || !image.work.as_ref().is_some_and(is_charged), "a closed tab has charged {image:?}");
         let may_fall =
-            has_closed || is_spared || is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
+            has_closed || is_spared || is_own || is_corrected || matches!(change.body, InboxAction::Retry { .. });
         assert!(
             may_fall || image.work.as_ref().is_none_or(|was| was.attempts <= work.attempts),
             "{image:?} loses attempts"

@@ -8,9 +8,9 @@ use proto::rules::Rules;
 
 use crate::crew::POOLS;
 use crate::faults::Fault;
-use crate::lines::Line;
+use crate::lines::NetworkPath;
 use crate::scenario::Run;
-use crate::user::{Outcome, SenderUser};
+use crate::user::{SendOutcome, SenderUser};
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -43,16 +43,16 @@ impl Cameras {
     }
 
     fn step(&mut self, run: &mut Run) {
-        let heard = run.step();
+        let client_events = run.step();
         for user in &mut self.users {
-            heard.iter().for_each(|heard| user.hear(&mut run.world, heard));
+            client_events.iter().for_each(|client_events| user.hear(&mut run.world, client_events));
             user.tick(&mut run.world);
         }
     }
 
     fn finish(&mut self, run: &mut Run) {
         let deadline_us = run.world.now_us + 60 * SECOND_US;
-        let is_accepted = |outcome: &&Outcome| matches!(outcome, Outcome::Accepted(_));
+        let is_accepted = |outcome: &&SendOutcome| matches!(outcome, SendOutcome::Accepted(_));
         while (self.users.iter().flat_map(|user| &user.outcomes).filter(is_accepted).count() as u64) < self.submitted {
             assert!(run.world.now_us < deadline_us, "not all images are accepted");
             self.step(run);
@@ -64,7 +64,7 @@ impl Run {
     /// After a rolling restart, each camera is back at its node, which stores one of the copies.
     pub fn cameras_spread_again(&mut self) {
         let mut cameras = self.cameras();
-        self.world.lines.nodes = Line { delay_us: 40_000, bytes_per_second: 0 };
+        self.world.lines.nodes = NetworkPath { delay_us: 40_000, bytes_per_second: 0 };
         cameras.stream(self, 1000, SECOND_US);
         for node in self.world.nodes() {
             self.world.crash(node, Fault::Kill);

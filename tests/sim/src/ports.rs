@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use logic::seam::io::{ConnId, Input};
-use logic::seam::traffic::Carried;
+use logic::seam::traffic::NetworkBytes;
 use proto::client::ClientRequest;
 use proto::codec::{Encoder, encode_peer_message};
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::peer::Lane;
 
-use crate::disk::Facts;
-use crate::lines::{PULSE_US, Pulse};
-use crate::world::{Event, Wire, World};
+use crate::disk::ChunkFacts;
+use crate::lines::{KEEPALIVE_US, Keepalive};
+use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a connection sends in its turn.
 const TURN_BYTES: u64 = 3000;
@@ -27,36 +27,36 @@ const REQUEST_BYTES: u64 = 250;
 #[derive(Debug, Default)]
 pub(crate) struct Ports {
     bytes_per_second: BTreeMap<NodeId, u64>,
-    queues: BTreeMap<Way, VecDeque<Flow>>, // a `Packet` event is pending for each
-    carried: Option<BTreeMap<NodeId, Carried>>, // since their last ticks; `None` until somebody cares
+    queues: BTreeMap<PortDirection, VecDeque<PortFlow>>, // a `Packet` event is pending for each
+    carried: Option<BTreeMap<NodeId, NetworkBytes>>,     // since their last ticks; `None` until somebody cares
 }
 
 /// One direction of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum PortDirection {
     In(NodeId),
     Out(NodeId),
 }
 
 /// A connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pipe {
+pub(crate) enum FlowId {
     Client(ConnId, NodeId),
-    Lane(Address, Address, Lane),
+    Lane(CoreAddress, CoreAddress, Lane),
 }
 
 /// A message, and what it needs to go on behind the port.
 #[derive(Debug)]
-pub(crate) enum Parcel {
-    Request(Box<ClientRequest>, Option<Facts>),
-    Wire(Box<Wire>),
+pub(crate) enum QueuedMessage {
+    Request(Box<ClientRequest>, Option<ChunkFacts>),
+    Wire(Box<PeerFrame>),
 }
 
 #[derive(Debug)]
-struct Flow {
-    pipe: Pipe,
-    parcels: VecDeque<(u64, Parcel)>, // with the bytes that are left
-    pulse_us: u64,                    // when the next one is due
+struct PortFlow {
+    pipe: FlowId,
+    queue: VecDeque<(u64, QueuedMessage)>, // with the bytes that are left
+    keepalive_us: u64,                     // when the next one is due
 }
 
 impl World {
@@ -77,93 +77,97 @@ impl World {
     }
 
     /// Tells a node what it has carried since its last tick. Without meters it learns only whether it heard a node.
-    pub(crate) fn tell_carried(&mut self, node: NodeId) {
-        let has_heard = std::mem::take(&mut self.nodes.get_mut(&node).expect("it runs").hearing.is_fresh);
+    pub(crate) fn report_carried(&mut self, node: NodeId) {
+        let has_heard = std::mem::take(&mut self.nodes.get_mut(&node).expect("it runs").arrival_times.is_fresh);
         let carried = match &mut self.ports.carried {
             Some(all) => all.remove(&node),
-            None => has_heard.then_some(Carried { from_nodes: 1, ..Carried::default() }),
+            None => has_heard.then_some(NetworkBytes { from_nodes: 1, ..NetworkBytes::default() }),
         };
         if let Some(carried) = carried {
-            self.input(Address { node, core: CoreId(0) }, Input::Carried(carried));
+            self.input(CoreAddress { node, core: CoreId(0) }, Input::Transferred(carried));
         }
     }
 
     /// Queues a message at a limited port. Gives it back if there is none on its way.
-    pub(crate) fn pass_port(&mut self, pipe: Pipe, parcel: Parcel) -> Option<Parcel> {
+    pub(crate) fn pass_port(&mut self, pipe: FlowId, queued: QueuedMessage) -> Option<QueuedMessage> {
         if self.ports.carried.is_none() {
-            return Some(parcel);
+            return Some(queued);
         }
-        let bytes = parcel.bytes();
+        let bytes = queued.bytes();
         let (from, to) = pipe.ends();
         let is_limited = |node: &NodeId| self.ports.bytes_per_second.contains_key(node);
-        let Some(way) = is_limited(&to).then_some(Way::In(to)).or(from.filter(is_limited).map(Way::Out)) else {
+        let Some(way) =
+            is_limited(&to).then_some(PortDirection::In(to)).or(from.filter(is_limited).map(PortDirection::Out))
+        else {
             self.ports.count(pipe, bytes);
-            return Some(parcel);
+            return Some(queued);
         };
         if !self.ports.queues.contains_key(&way) {
-            self.after(0, Event::Packet(way));
+            self.after(0, WorldEvent::Packet(way));
         }
         let flows = self.ports.queues.entry(way).or_default();
         match flows.iter_mut().find(|flow| flow.pipe == pipe) {
-            Some(flow) => flow.parcels.push_back((bytes, parcel)),
-            None => {
-                flows.push_front(Flow { pipe, parcels: [(bytes, parcel)].into(), pulse_us: self.now_us + PULSE_US })
-            }
+            Some(flow) => flow.queue.push_back((bytes, queued)),
+            None => flows.push_front(PortFlow {
+                pipe,
+                queue: [(bytes, queued)].into(),
+                keepalive_us: self.now_us + KEEPALIVE_US,
+            }),
         }
         None
     }
 
     /// The next connection of a port has its turn.
-    pub(crate) fn on_packet(&mut self, way: Way) {
+    pub(crate) fn on_packet(&mut self, way: PortDirection) {
         let flows = self.ports.queues.get_mut(&way).expect("it has this event");
         let Some(mut flow) = flows.pop_front() else { return drop(self.ports.queues.remove(&way)) };
         let mut bytes = 0;
         let mut passed = Vec::new();
-        while let Some((left, _)) = flow.parcels.front_mut().filter(|_| bytes < TURN_BYTES) {
+        while let Some((left, _)) = flow.queue.front_mut().filter(|_| bytes < TURN_BYTES) {
             let part = (TURN_BYTES - bytes).min(*left);
             bytes += part;
             *left -= part;
-            passed.extend(flow.parcels.pop_front_if(|(left, _)| *left == 0));
+            passed.extend(flow.queue.pop_front_if(|(left, _)| *left == 0));
         }
         let pipe = flow.pipe;
-        let has_pulse = !flow.parcels.is_empty() && self.now_us >= flow.pulse_us;
-        if has_pulse {
-            flow.pulse_us = self.now_us + PULSE_US;
+        let needs_keepalive = !flow.queue.is_empty() && self.now_us >= flow.keepalive_us;
+        if needs_keepalive {
+            flow.keepalive_us = self.now_us + KEEPALIVE_US;
         }
-        flows.extend((!flow.parcels.is_empty()).then_some(flow));
+        flows.extend((!flow.queue.is_empty()).then_some(flow));
         self.ports.count(pipe, bytes);
-        let (Way::In(node) | Way::Out(node)) = way;
+        let (PortDirection::In(node) | PortDirection::Out(node)) = way;
         let took_us = bytes * 1_000_000 / self.ports.bytes_per_second[&node];
-        self.after(took_us, Event::Packet(way));
-        passed.into_iter().for_each(|(_, parcel)| self.leave_port(pipe, parcel, took_us));
-        if has_pulse {
-            self.pulse(pipe);
+        self.after(took_us, WorldEvent::Packet(way));
+        passed.into_iter().for_each(|(_, queued)| self.leave_port(pipe, queued, took_us));
+        if needs_keepalive {
+            self.keepalive(pipe);
         }
     }
 
     /// Drops what waits on these connections.
-    pub(crate) fn drop_flows(&mut self, is_closed: impl Fn(Pipe) -> bool) {
+    pub(crate) fn drop_flows(&mut self, is_closed: impl Fn(FlowId) -> bool) {
         self.ports.queues.values_mut().for_each(|flows| flows.retain(|flow| !is_closed(flow.pipe)));
     }
 
-    fn pulse(&mut self, pipe: Pipe) {
-        let start = |at: Address| self.nodes[&at.node].start;
-        let pulses = match pipe {
-            Pipe::Client(conn, _) => vec![Pulse::Client(conn)],
-            Pipe::Lane(from, _, Lane::Control) if from.core != CoreId(0) => Vec::new(),
-            Pipe::Lane(to, at, lane @ Lane::Control) => vec![Pulse::Lane { to, start: start(to), at, lane }],
-            Pipe::Lane(at, to, lane @ Lane::Fetch) => vec![Pulse::Lane { to, start: start(to), at, lane }],
-            Pipe::Lane(from, to, lane @ Lane::Store) => vec![
-                Pulse::Lane { to: from, start: start(from), at: to, lane },
-                Pulse::Arriving { to, start: start(to), from },
+    fn keepalive(&mut self, pipe: FlowId) {
+        let start = |at: CoreAddress| self.nodes[&at.node].start;
+        let keepalives = match pipe {
+            FlowId::Client(conn, _) => vec![Keepalive::Client(conn)],
+            FlowId::Lane(from, _, Lane::Control) if from.core != CoreId(0) => Vec::new(),
+            FlowId::Lane(to, at, lane @ Lane::Control) => vec![Keepalive::Lane { to, start: start(to), at, lane }],
+            FlowId::Lane(at, to, lane @ Lane::Fetch) => vec![Keepalive::Lane { to, start: start(to), at, lane }],
+            FlowId::Lane(from, to, lane @ Lane::Store) => vec![
+                Keepalive::Lane { to: from, start: start(from), at: to, lane },
+                Keepalive::Arriving { to, start: start(to), from },
             ],
         };
-        pulses.into_iter().for_each(|pulse| self.after(0, Event::Moving(pulse)));
+        keepalives.into_iter().for_each(|keepalive| self.after(0, WorldEvent::Moving(keepalive)));
     }
 }
 
 impl Ports {
-    fn count(&mut self, pipe: Pipe, bytes: u64) {
+    fn count(&mut self, pipe: FlowId, bytes: u64) {
         let all = self.carried.get_or_insert_default();
         let (from, to) = pipe.ends();
         all.entry(to).or_default().received += bytes;
@@ -174,27 +178,27 @@ impl Ports {
     }
 }
 
-impl Pipe {
+impl FlowId {
     /// The source, if it is a node, and the target.
     pub(crate) fn ends(self) -> (Option<NodeId>, NodeId) {
         match self {
-            Pipe::Client(_, to) => (None, to),
-            Pipe::Lane(from, to, _) => (Some(from.node), to.node),
+            FlowId::Client(_, to) => (None, to),
+            FlowId::Lane(from, to, _) => (Some(from.node), to.node),
         }
     }
 }
 
-impl Parcel {
+impl QueuedMessage {
     fn bytes(&self) -> u64 {
         match self {
-            Parcel::Request(_, facts) => REQUEST_BYTES + facts.map_or(0, |facts| u64::from(facts.length)),
-            Parcel::Wire(wire) => bytes_of(wire),
+            QueuedMessage::Request(_, facts) => REQUEST_BYTES + facts.map_or(0, |facts| u64::from(facts.length)),
+            QueuedMessage::Wire(wire) => bytes_of(wire),
         }
     }
 }
 
 /// What a message between nodes takes on the network.
-pub(crate) fn bytes_of(wire: &Wire) -> u64 {
+pub(crate) fn bytes_of(wire: &PeerFrame) -> u64 {
     let body_bytes = wire.facts.map_or(0, |facts| facts.length as usize);
     let mut frame = Vec::new();
     encode_peer_message(&mut Encoder::new(), wire.from, wire.from, &wire.message, body_bytes, &mut frame);

@@ -12,13 +12,13 @@ use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::limits::GRANTS_PAGE;
 use proto::links::Link;
 use proto::record::RecordBody;
-use proto::search::Search;
-use proto::slips::Slip;
+use proto::search::InboxSearch;
+use proto::slips::DedupRecord;
 
 /// Checks that queries are linearizable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryChecks {
-    open: BTreeMap<ConnId, (ClientRequest, Vec<Truth>)>,
+    open: BTreeMap<ConnId, (ClientRequest, Vec<ExpectedReply>)>,
     seals: BTreeMap<String, Vec<String>>,
     /// Answers that were checked.
     pub answers: u64,
@@ -26,10 +26,10 @@ pub(crate) struct QueryChecks {
 
 /// What an answer must say.
 #[derive(Clone, Debug, PartialEq)]
-enum Truth {
+enum ExpectedReply {
     Unregistered,
     Seals(Vec<String>),
-    Slip(Option<Slip>),
+    Slip(Option<DedupRecord>),
     Links(Vec<Link>),
     Grants(Vec<Grant>),
     Inboxes(Vec<InboxStatus>),
@@ -70,50 +70,52 @@ impl QueryChecks {
 
     pub fn check(&mut self, conn: ConnId, reply: &ClientReply) {
         let (query, truths) = &self.open[&conn];
-        let is_true = truths.iter().any(|truth| truth.is_told_by(reply));
+        let is_true = truths.iter().any(|truth| truth.matches_reply(reply));
         assert!(is_true, "a wrong answer to {query:?}: {reply:?} is none of {truths:?}");
         self.answers += 1;
     }
 
-    fn truth(&self, query: &ClientRequest, state: &State) -> Truth {
+    fn truth(&self, query: &ClientRequest, state: &State) -> ExpectedReply {
         match query {
-            ClientRequest::Seals { names, .. } => {
-                Truth::Seals(names.iter().map(|name| self.seals_of(name).last().cloned().unwrap_or_default()).collect())
+            ClientRequest::Seals { names, .. } => ExpectedReply::Seals(
+                names.iter().map(|name| self.seals_of(name).last().cloned().unwrap_or_default()).collect(),
+            ),
+            ClientRequest::DedupRecord { sender, name, path, .. } => {
+                state.dedup_record(sender, name, path).map_or(ExpectedReply::Unregistered, ExpectedReply::Slip)
             }
-            ClientRequest::Slip { sender, name, path, .. } => {
-                state.slip(sender, name, path).map_or(Truth::Unregistered, Truth::Slip)
-            }
-            ClientRequest::Links { .. } => Truth::Links(state.links().all().to_vec()),
+            ClientRequest::Links { .. } => ExpectedReply::Links(state.links().all().to_vec()),
             ClientRequest::Grants { after, .. } => {
                 let all = state.keys().grants().values().map(|grant| Grant::clone(grant));
                 let listed = all.filter(|grant| Some(grant.key) > *after && !grant.is_revoked_token());
-                Truth::Grants(listed.take(GRANTS_PAGE).collect())
+                ExpectedReply::Grants(listed.take(GRANTS_PAGE).collect())
             }
             ClientRequest::Inboxes { prefix, after, .. } => {
                 let (mut inboxes, _) = state.inboxes_after("", "");
                 inboxes.retain(|inbox| inbox.name.starts_with(prefix) && inbox.name > *after);
-                Truth::Inboxes(inboxes)
+                ExpectedReply::Inboxes(inboxes)
             }
-            ClientRequest::Search { search, .. } => filter_listing(search, state).unwrap_or(Truth::Unregistered),
+            ClientRequest::Search { search, .. } => {
+                filter_listing(search, state).unwrap_or(ExpectedReply::Unregistered)
+            }
             other => unreachable!("no reader asks {other:?}"),
         }
     }
 }
 
-impl Truth {
-    fn is_told_by(&self, reply: &ClientReply) -> bool {
+impl ExpectedReply {
+    fn matches_reply(&self, reply: &ClientReply) -> bool {
         match (self, reply) {
-            (Truth::Unregistered, ClientReply::Failure { refusal, .. }) => *refusal == Refusal::UnknownReceiver,
-            (Truth::Seals(wanted), ClientReply::Seals { seals, .. }) => wanted == seals,
-            (Truth::Slip(wanted), ClientReply::Slip { slip, .. }) => wanted == slip,
-            (Truth::Links(wanted), ClientReply::Links { links, .. }) => wanted == links,
-            (Truth::Grants(wanted), ClientReply::Grants { page, .. }) => *wanted == page.grants,
-            (Truth::Inboxes(wanted), ClientReply::Inboxes { page, .. }) => {
+            (ExpectedReply::Unregistered, ClientReply::Failure { refusal, .. }) => *refusal == Refusal::UnknownReceiver,
+            (ExpectedReply::Seals(wanted), ClientReply::Seals { seals, .. }) => wanted == seals,
+            (ExpectedReply::Slip(wanted), ClientReply::DedupRecord { dedup_record, .. }) => wanted == dedup_record,
+            (ExpectedReply::Links(wanted), ClientReply::Links { links, .. }) => wanted == links,
+            (ExpectedReply::Grants(wanted), ClientReply::Grants { page, .. }) => *wanted == page.grants,
+            (ExpectedReply::Inboxes(wanted), ClientReply::Inboxes { page, .. }) => {
                 // Each node counts its own receivers.
                 let told = page.inboxes.iter().map(|inbox| InboxStatus { receivers: 0, ..inbox.clone() });
                 told.eq(wanted.iter().cloned())
             }
-            (Truth::Found { images, has_more }, ClientReply::Found { found, .. }) => {
+            (ExpectedReply::Found { images, has_more }, ClientReply::Found { found, .. }) => {
                 let goes_on = images.last().is_some_and(|last| last.seq == found.next);
                 *images == found.images && (goes_on || !has_more && found.next == InboxSeq(0))
             }
@@ -123,7 +125,7 @@ impl Truth {
 }
 
 /// Searches the slow way. No simulated inbox is so long that a node stops looking early.
-fn filter_listing(search: &Search, state: &State) -> Option<Truth> {
+fn filter_listing(search: &InboxSearch, state: &State) -> Option<ExpectedReply> {
     let mut images: Vec<WaitingImage> = Vec::new();
     loop {
         let page = state.reader().waiting_after(&search.name, images.last().map_or(InboxSeq(0), |last| last.seq))?;
@@ -138,10 +140,10 @@ fn filter_listing(search: &Search, state: &State) -> Option<Truth> {
     }
     let has_more = images.len() > search.limit as usize;
     images.truncate(search.limit as usize);
-    Some(Truth::Found { images, has_more })
+    Some(ExpectedReply::Found { images, has_more })
 }
 
-fn fits(search: &Search, image: &WaitingImage) -> bool {
+fn fits(search: &InboxSearch, image: &WaitingImage) -> bool {
     let is_past = if search.is_backwards { image.seq < search.past } else { image.seq > search.past };
     let path = image.details.path().unwrap_or(&image.name);
     (is_past || search.past == InboxSeq(0))

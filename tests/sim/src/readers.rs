@@ -7,13 +7,13 @@ use logic::seam::io::ConnId;
 use proto::client::{ClientReply, ClientRequest};
 use proto::grants::KeyId;
 use proto::ids::{InboxSeq, RequestId};
-use proto::search::Search;
+use proto::search::InboxSearch;
 
-use crate::crew::slip_query;
+use crate::crew::dedup_query;
 use crate::random::Random;
 use crate::user::connect_anywhere;
 use crate::watcher::RECEIVER;
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 const BARRIER: RequestId = RequestId(1);
 const QUERY: RequestId = RequestId(2);
@@ -32,11 +32,11 @@ impl Readers {
         Readers { random: Random::new(seed ^ 0x7265_6164), next_us: 0, open: BTreeMap::new() }
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
-        for heard in heard {
-            match heard {
-                Heard::Reply(conn, reply, _) => self.hear(world, *conn, reply),
-                Heard::Closed(conn) => self.close(world, *conn),
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
+        for client_events in client_events {
+            match client_events {
+                ClientEvent::Reply(conn, reply, _) => self.hear(world, *conn, reply),
+                ClientEvent::Closed(conn) => self.close(world, *conn),
             }
         }
         if world.now_us < self.next_us {
@@ -72,7 +72,7 @@ impl Readers {
             ClientReply::Welcome { .. } | ClientReply::Links { request: BARRIER, .. } => {
                 world.request(conn, query.clone(), None);
             }
-            ClientReply::Guide(_) => {}
+            ClientReply::HomeInfo(_) => {}
             ClientReply::Failure { refusal, .. } if refusal.is_transient() => self.close(world, conn),
             _ => {
                 world.checks.queries.check(conn, reply);
@@ -101,7 +101,7 @@ impl Readers {
                 let after = random.pick(&["", "detect", "gallery1"]).to_string();
                 ClientRequest::Inboxes { request: QUERY, prefix, after }
             }
-            3 | 4 => slip_query(QUERY),
+            3 | 4 => dedup_query(QUERY),
             5..=9 => ClientRequest::Search { request: QUERY, search: draw_search(random, state) },
             _ => ClientRequest::Seals { request: QUERY, names: vec!["gallery0".to_owned(), RECEIVER.to_owned()] },
         }
@@ -109,15 +109,15 @@ impl Readers {
 }
 
 /// The filters are taken from a waiting image, so that they admit some images and not others.
-fn draw_search(random: &mut Random, state: &State) -> Search {
+fn draw_search(random: &mut Random, state: &State) -> InboxSearch {
     let (mut inboxes, _) = state.inboxes_after("", "");
     inboxes.retain(|inbox| inbox.images > 0);
-    let mut search = Search {
+    let mut search = InboxSearch {
         name: "gallery3".to_owned(), // Not every run has it.
         is_backwards: random.chance(50),
         limit: random.within(1, 5) as u32,
         stages: if random.chance(30) { random.within(1, 16) as u8 } else { 0 },
-        ..Search::default()
+        ..InboxSearch::default()
     };
     if inboxes.is_empty() {
         return search;

@@ -7,12 +7,12 @@ use proto::ids::{Incarnation, NodeId};
 
 use crate::disk::{CoreDisk, GroupDisk};
 use crate::faults::Fault;
-use crate::node::{Core, Node};
+use crate::node::{SimCore, SimNode};
 use crate::world::World;
 
 /// What the world knows about a node's directories and lives.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lives {
+pub(crate) struct DirectoryHistory {
     /// The number of its current directory.
     pub(crate) directory: u64,
     /// Cores that were added to that directory.
@@ -43,7 +43,7 @@ const JOINS_MAX: usize = 2;
 impl World {
     /// A new node joins. `false` if enough have.
     pub fn join(&mut self) -> bool {
-        let has_joined = |node: &&Node| node.lives.joined && !node.lives.is_removed;
+        let has_joined = |node: &&SimNode| node.directory_history.joined && !node.directory_history.is_removed;
         let most = if self.plan.nodes == 1 { 2 * JOINS_MAX } else { JOINS_MAX };
         if self.nodes.values().filter(has_joined).count() >= most {
             return false;
@@ -52,8 +52,8 @@ impl World {
             return self.join_again(id);
         }
         let id = NodeId(self.nodes.len() as u64 + 1);
-        let mut node = Node::new(self.plan.cores, self.random.chance(50));
-        node.lives.joined = true;
+        let mut node = SimNode::new(self.plan.cores, self.random.chance(50));
+        node.directory_history.joined = true;
         self.nodes.insert(id, node);
         self.trace.add(self.now_us, || format!("{id} is to join"));
         self.start(id)
@@ -62,31 +62,33 @@ impl World {
     /// A new node gets the number of one that was removed.
     fn join_again(&mut self, id: NodeId) -> bool {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        let directory = node.lives.directory + 1;
+        let directory = node.directory_history.directory + 1;
         let start = node.start;
-        *node = Node::new(self.plan.cores, node.is_mapped);
+        *node = SimNode::new(self.plan.cores, node.is_mapped);
         node.start = start;
-        node.lives = Lives { directory, joined: true, ..Lives::default() };
+        node.directory_history = DirectoryHistory { directory, joined: true, ..DirectoryHistory::default() };
         self.trace.add(self.now_us, || format!("a new {id} is to join"));
         self.start(id)
     }
 
     /// Nodes that run, and are no members yet. One that lost its directory and was removed cannot rejoin.
-    pub fn strangers(&self) -> Vec<NodeId> {
+    pub fn joining_nodes(&self) -> Vec<NodeId> {
         let members = self.checks.members();
-        let lost_its_own = |id: &NodeId| self.nodes[id].lives.rejoins || self.nodes[id].lives.is_emptied;
-        let is_stranger = |id: &NodeId| self.is_up(*id) && !members.contains(id) && !lost_its_own(id);
-        self.nodes().into_iter().filter(is_stranger).collect()
+        let lost_its_own =
+            |id: &NodeId| self.nodes[id].directory_history.rejoins || self.nodes[id].directory_history.is_emptied;
+        let is_joining = |id: &NodeId| self.is_up(*id) && !members.contains(id) && !lost_its_own(id);
+        self.nodes().into_iter().filter(is_joining).collect()
     }
 
     /// Whether it was removed and ended. It is not started again.
     pub fn is_removed(&self, id: NodeId) -> bool {
-        self.nodes[&id].lives.is_removed
+        self.nodes[&id].directory_history.is_removed
     }
 
     /// The operator ends nodes that say that they were removed.
     pub fn end_removed(&mut self) {
-        let says_so = |cores: &Vec<Core>| cores[0].shard.shut_out().is_some_and(|why| why.contains("was removed"));
+        let says_so =
+            |cores: &Vec<SimCore>| cores[0].shard.excluded_because().is_some_and(|why| why.contains("was removed"));
         let removed = self.nodes.iter().find(|(_, node)| node.process.as_ref().is_some_and(says_so)).map(|(&id, _)| id);
         removed.into_iter().for_each(|id| self.retire(id));
     }
@@ -94,14 +96,14 @@ impl World {
     /// A node learned that it was removed: its process ends in order.
     pub(crate) fn retire(&mut self, id: NodeId) {
         self.crash(id, Fault::Leave);
-        self.nodes.get_mut(&id).expect("a known node").lives.is_removed = true;
+        self.nodes.get_mut(&id).expect("a known node").directory_history.is_removed = true;
         self.removed += 1;
     }
 
     /// What the operator tells a node about others.
     pub(crate) fn members_for(&self, id: NodeId) -> Vec<InitialMember> {
         let members = self.checks.members();
-        if self.nodes[&id].lives.joined && !members.is_empty() {
+        if self.nodes[&id].directory_history.joined && !members.is_empty() {
             let others = members.into_iter().filter(|node| *node != id);
             return others.chain([id]).map(|node| member(node.0)).collect();
         }
@@ -112,7 +114,7 @@ impl World {
     pub fn empty(&mut self, id: NodeId, is_all: bool) {
         self.crash(id, Fault::Emptied);
         let node = self.nodes.get_mut(&id).expect("a known node");
-        (node.lives.is_emptied, node.lives.rejoins) = (true, false);
+        (node.directory_history.is_emptied, node.directory_history.rejoins) = (true, false);
         if is_all {
             node.put_new_directory();
         } else {
@@ -125,14 +127,14 @@ impl World {
     /// The operator gives a node that lost its directory a new one and lets it rejoin. `false` if it lost none since it last
     /// rejoined.
     pub fn rejoin(&mut self, id: NodeId) -> bool {
-        if !self.nodes[&id].lives.is_emptied {
+        if !self.nodes[&id].directory_history.is_emptied {
             return false;
         }
         self.crash(id, Fault::Emptied);
         let node = self.nodes.get_mut(&id).expect("a known node");
         node.put_new_directory();
-        (node.lives.is_emptied, node.lives.rejoins) = (false, true);
-        node.lives.loses = false;
+        (node.directory_history.is_emptied, node.directory_history.rejoins) = (false, true);
+        node.directory_history.loses = false;
         node.is_lost = false;
         self.trace.add(self.now_us, || format!("{id} is to rejoin"));
         self.start(id)
@@ -143,27 +145,27 @@ impl World {
         self.crash(id, Fault::End);
         self.refused_rejoins += 1;
         let node = self.nodes.get_mut(&id).expect("a known node");
-        node.is_lost = node.lives.is_automatic;
-        node.lives.loses = true;
+        node.is_lost = node.directory_history.is_automatic;
+        node.directory_history.loses = true;
     }
 
     /// A process reports that it belongs to a cluster, with this incarnation.
-    pub(crate) fn note_life(&mut self, id: NodeId, incarnation: Incarnation) {
+    pub(crate) fn note_incarnation(&mut self, id: NodeId, incarnation: Incarnation) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        self.checks.lives(id, incarnation, node.lives.directory);
-        self.rejoined += u64::from(incarnation > node.lives.incarnation.max(Incarnation(1)));
-        node.lives.incarnation = incarnation;
+        self.checks.check_incarnation(id, incarnation, node.directory_history.directory);
+        self.rejoined += u64::from(incarnation > node.directory_history.incarnation.max(Incarnation(1)));
+        node.directory_history.incarnation = incarnation;
     }
 
     /// A node with a new directory begins to take part: it must heal if it had entries on disk before.
     pub(crate) fn note_begin(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).expect("a known node");
-        let standing = node.process.as_ref().and_then(|process| process[0].shard.standing());
-        let Some(standing) = standing.filter(|_| node.lives.is_new) else { return };
-        node.lives.is_new = false;
+        let raft_status = node.process.as_ref().and_then(|process| process[0].shard.raft_status());
+        let Some(raft_status) = raft_status.filter(|_| node.directory_history.is_new) else { return };
+        node.directory_history.is_new = false;
         let before = std::mem::take(&mut node.durable);
-        if standing.healing {
-            node.owe(before);
+        if raft_status.is_repairing {
+            node.note_lost_entries(before);
         } else {
             self.checks.started(id, &before, &BTreeMap::new());
         }
@@ -175,13 +177,13 @@ fn member(node: u64) -> InitialMember {
     InitialMember { node: NodeId(node), client_address: address(1), peer_address: address(2) }
 }
 
-impl Node {
+impl SimNode {
     fn put_new_directory(&mut self) {
         self.group = GroupDisk::default();
         self.group.is_damaged = true;
         self.cores.iter_mut().for_each(|core| *core = CoreDisk::default());
-        self.lives.directory += 1;
-        self.lives.added_cores = 0;
-        (self.lives.is_new, self.lives.lacks_copies) = (true, true);
+        self.directory_history.directory += 1;
+        self.directory_history.added_cores = 0;
+        (self.directory_history.is_new, self.directory_history.lacks_copies) = (true, true);
     }
 }

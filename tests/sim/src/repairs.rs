@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::client::{ClientReply, ClientRequest, RoleKind};
+use proto::client::{ClientReply, ClientRequest, RaftRole};
 use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 
@@ -23,7 +23,7 @@ impl Run {
         let away = std::mem::take(&mut self.inboxes);
         self.submit(count);
         let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
-        while self.book.open() > 0 {
+        while self.oracle.open() > 0 {
             assert!(self.world.now_us < deadline_us, "not stored\n{}", self.world.describe());
             self.step();
         }
@@ -63,7 +63,7 @@ impl Run {
 
     /// Corrupts chunks, or their index, on one node after the other, each after the last one is repaired. Returns how many
     /// copies were repaired, how many were given up, and how many images were delivered without bytes.
-    pub fn rot_one_after_the_other(&mut self, fault: Fault) -> (u64, u64, u64) {
+    pub fn corrupt_one_after_the_other(&mut self, fault: Fault) -> (u64, u64, u64) {
         self.store(20);
         let mut repaired = 0;
         for node in self.world.nodes() {
@@ -71,7 +71,7 @@ impl Run {
                 // The index is only read at start.
                 self.world.crash(node, Fault::Kill);
             }
-            self.world.rot(node, fault);
+            self.world.corrupt(node, fault);
             if fault == Fault::IndexRot {
                 assert!(self.world.start(node));
             }
@@ -115,7 +115,9 @@ impl Run {
             assert!(self.world.rejoin(node));
             let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
             // Its vote is needed for the next one, but not its copies.
-            while self.world.nodes[&node].lives.is_new || self.world.standing(node).is_none_or(|now| now.healing) {
+            while self.world.nodes[&node].directory_history.is_new
+                || self.world.raft_status(node).is_none_or(|now| now.is_repairing)
+            {
                 assert!(self.world.now_us < deadline_us, "{node} does not rejoin\n{}", self.world.describe());
                 self.pass(1_000);
             }
@@ -141,8 +143,8 @@ impl Run {
                 let empty = || node.cores.iter().map(|_| CoreDisk::default()).collect();
                 let other = drives.remove(&id).unwrap_or_else(empty);
                 drives.insert(id, std::mem::replace(&mut node.cores, other));
-                node.has_rot = true;
-                node.lives.lacks_copies = true;
+                node.has_corrupt_chunks = true;
+                node.directory_history.lacks_copies = true;
             }
             self.world.nodes().into_iter().for_each(|id| assert!(self.world.start(id)));
             let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
@@ -150,7 +152,7 @@ impl Run {
                 self.pass(1_000_000);
                 let asked = ask_once(&mut self.world, ClientRequest::Status { request: RequestId(1) });
                 if let Ok(ClientReply::Status { status, .. }) = asked
-                    && status.role == RoleKind::Leader
+                    && status.role == RaftRole::Leader
                     && status.damaged == if are_lost { status.undelivered } else { 0 }
                 {
                     damaged_max = damaged_max.max(status.damaged);
@@ -184,17 +186,17 @@ impl Run {
         else {
             return false;
         };
-        status.role == RoleKind::Leader && status.gone.contains(&node) && status.few_copies == 0
+        status.role == RaftRole::Leader && status.gone.contains(&node) && status.under_replicated == 0
     }
 
     /// Corrupts every chunk of every node. Returns how many images there were, and how many were delivered without bytes.
-    pub fn rot_everything(&mut self) -> (u64, u64) {
+    pub fn corrupt_everything(&mut self) -> (u64, u64) {
         self.store(12);
         let nodes: Vec<NodeId> = self.world.nodes();
         for node in nodes {
-            self.world.rot_all_chunks(node);
+            self.world.corrupt_all_chunks(node);
         }
         self.fetch();
-        (self.book.images(), self.world.damaged)
+        (self.oracle.images(), self.world.damaged)
     }
 }

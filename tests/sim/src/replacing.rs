@@ -1,15 +1,15 @@
 //! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need
 //! healing.
 
-use logic::group::consensus::Standing;
+use logic::group::consensus::RaftStatus;
 use logic::seam::io::SnapshotFile;
 use proto::ids::{LogIndex, NodeId};
 
 use crate::disk::Tear;
 use crate::faults::Fault;
-use crate::node::Done;
+use crate::node::DiskOperation;
 use crate::scenario::Run;
-use crate::world::Event;
+use crate::world::WorldEvent;
 
 /// Simulated time within which a lagging node has fetched a snapshot.
 const FETCHED_US: u64 = 20_000_000;
@@ -45,7 +45,7 @@ impl Run {
             assert!(self.world.start(away));
         }
         self.receive_all();
-        assert_eq!(self.world.healed, 0);
+        assert_eq!(self.world.repaired_logs, 0);
     }
 
     /// While a node writes a fetched snapshot, a new leader sends it the entries themselves, and a later one. That
@@ -59,11 +59,11 @@ impl Run {
         self.node(away).pace.holds_snapshots = true;
         self.world.isolate(away, true);
         self.pile_up(200);
-        while self.newest_snapshot(first) != Some(self.standing_of(first).last) {
+        while self.newest_snapshot(first) != Some(self.raft_status_of(first).last) {
             self.submit_one(100);
             self.pass(500_000);
         }
-        let snapshot = self.standing_of(first).last;
+        let snapshot = self.raft_status_of(first).last;
         self.world.cut(first, second, true); // A further entry would tell it what is committed.
         self.world.isolate(away, false);
         self.eventually("the snapshot is fetched", |run| run.is_finishing(away, snapshot));
@@ -72,23 +72,23 @@ impl Run {
         self.restarts.insert(first, u64::MAX);
         self.restart_now(second); // It forgets that its last entry is committed.
         let deadline_us = self.world.now_us + FETCHED_US;
-        while self.standing_of(away).last <= snapshot {
+        while self.raft_status_of(away).last <= snapshot {
             assert!(self.world.now_us < deadline_us, "{away} gets no entries: {}", self.report());
             self.step();
         }
         self.world.cut(second, away, true);
         self.pass(20_000);
-        let before = self.standing_of(away);
-        assert!(before.committed < snapshot && snapshot < self.standing_of(second).committed, "{}", self.report());
+        let before = self.raft_status_of(away);
+        assert!(before.committed < snapshot && snapshot < self.raft_status_of(second).committed, "{}", self.report());
 
         others.iter().for_each(|node| self.node(*node).pace.holds_snapshots = false);
         self.pass(200_000);
-        assert_eq!(self.standing_of(away).last, before.last, "{away} has dropped acknowledged entries");
+        assert_eq!(self.raft_status_of(away).last, before.last, "{away} has dropped acknowledged entries");
         self.receive_all();
     }
 
-    fn standing_of(&self, node: NodeId) -> Standing {
-        self.world.standing(node).expect("the node runs")
+    fn raft_status_of(&self, node: NodeId) -> RaftStatus {
+        self.world.raft_status(node).expect("the node runs")
     }
 
     fn newest_snapshot(&mut self, node: NodeId) -> Option<LogIndex> {
@@ -97,7 +97,7 @@ impl Run {
 
     fn is_finishing(&self, node: NodeId, snapshot: LogIndex) -> bool {
         self.world.events.values().any(|event| match event {
-            Event::Done { at, done: Done::SnapshotFinish { file, .. }, .. } => {
+            WorldEvent::Done { at, done: DiskOperation::SnapshotFinish { file, .. }, .. } => {
                 at.node == node && *file == SnapshotFile::Root(snapshot)
             }
             _ => false,
@@ -113,7 +113,7 @@ impl Run {
             let mut left = before.clone();
             left.cut_flush(&writes, cut, tear, &mut self.world.random);
             self.node(node).group = left;
-            let is_whole = self.world.starts_healing(node) == Some(false);
+            let is_whole = self.world.starts_log_repair(node) == Some(false);
             assert!(is_whole, "{node} must heal after cut {cut} ({tear:?}) of a replacement");
         }
         self.node(node).group = before;

@@ -4,30 +4,30 @@ use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
 
 use crate::faults::Fault;
-use crate::scenario::{Done, Run};
+use crate::scenario::{Run, RunSummary};
 use crate::user::{SenderUser, ask_once};
 
 const SECOND_US: u64 = 1_000_000;
 /// The node with the first history, and the one that was away for it.
-const WITNESS: NodeId = NodeId(2);
+const UNTOUCHED: NodeId = NodeId(2);
 const ABSENT: NodeId = NodeId(3);
 
 impl Run {
     /// The second history has so many `images`, and then so many further `records`. The witness must end with all that it had,
     /// and the others go on.
-    pub fn one_node_is_rolled_back(&mut self, images: u64, records: u64) -> Done {
+    pub fn one_node_is_rolled_back(&mut self, images: u64, records: u64) -> RunSummary {
         self.warm_up();
         self.settle();
-        self.send_away(true);
+        self.set_receivers_away(true);
         let backup = self.world.back_up();
         self.keep_down(ABSENT);
         self.write_first_history();
 
-        self.world.astray = Some(WITNESS);
-        self.world.restore(backup.without(WITNESS));
-        self.keep_down(WITNESS);
+        self.world.astray = Some(UNTOUCHED);
+        self.world.restore(backup.without(UNTOUCHED));
+        self.keep_down(UNTOUCHED);
         self.restarts.remove(&ABSENT);
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.submit(images);
         self.pass(10 * SECOND_US);
         let probe = ClientRequest::Probe { request: RequestId(1), payload: vec![7; 1000] };
@@ -36,20 +36,20 @@ impl Run {
         self.world.back_up();
 
         let kept = |run: &Run| {
-            let cores = run.world.nodes[&WITNESS].process.as_ref()?;
-            let bytes: u64 = cores.iter().map(|core| core.shard.load().image_bytes).sum();
-            Some((cores[0].shard.standing()?.applied, bytes))
+            let cores = run.world.nodes[&UNTOUCHED].process.as_ref()?;
+            let bytes: u64 = cores.iter().map(|core| core.shard.usage().image_bytes).sum();
+            Some((cores[0].shard.raft_status()?.applied, bytes))
         };
-        self.world.isolate(WITNESS, true);
+        self.world.isolate(UNTOUCHED, true);
         self.pass(3 * SECOND_US);
-        self.world.isolate(WITNESS, false);
+        self.world.isolate(UNTOUCHED, false);
         // So entries may come before the answer to a comparison.
         self.world.rates.loss = 200;
         let before = kept(self).expect("it has met nobody yet");
         assert!(before.1 > 0, "the witness has no image");
         let began_us = self.world.now_us;
         let mut deadline_us = began_us + 10 * SECOND_US;
-        while self.world.is_up(WITNESS) {
+        while self.world.is_up(UNTOUCHED) {
             // A shorter history may end before the witness's snapshot, and then has to grow before they can compare.
             if self.world.now_us >= deadline_us && self.world.checks.state().applied() < before.0 {
                 self.submit(before.0.0);
@@ -60,7 +60,7 @@ impl Run {
             assert!(self.world.now_us < deadline_us, "the witness still runs\n{}", self.world.describe());
             self.step();
         }
-        assert!(!self.world.start(WITNESS), "the witness starts again");
+        assert!(!self.world.start(UNTOUCHED), "the witness starts again");
         self.submit(4);
         self.settle()
     }
@@ -76,7 +76,7 @@ impl Run {
         for content in 1..=10 {
             sender.submit(&mut self.world, 1_000_000 + content, &self.names[..1], 1000);
             while !sender.is_idle() {
-                self.step().iter().for_each(|heard| sender.hear(&mut self.world, heard));
+                self.step().iter().for_each(|client_events| sender.hear(&mut self.world, client_events));
                 sender.tick(&mut self.world);
             }
         }

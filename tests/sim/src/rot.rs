@@ -7,22 +7,22 @@ use crate::scenario::Run;
 use crate::setup::SEGMENT_BYTES;
 
 /// Simulated time within which rot is found and repaired: a scrub begins every ten seconds.
-const MENDED_US: u64 = 60_000_000;
+const REPAIRED_US: u64 = 60_000_000;
 
 impl Run {
     /// Corrupts the log of a running node until its next start would have to heal.
-    fn rot_log(&mut self, node: NodeId) {
-        assert!(!self.world.would_heal(node));
-        while !self.world.would_heal(node) {
-            self.world.rot(node, Fault::LogRot);
+    fn corrupt_log(&mut self, node: NodeId) {
+        assert!(!self.world.would_repair_log(node));
+        while !self.world.would_repair_log(node) {
+            self.world.corrupt(node, Fault::LogRot);
         }
     }
 
     /// Sends images until `holds` returns true.
     fn send_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
-        let deadline_us = self.world.now_us + MENDED_US;
+        let deadline_us = self.world.now_us + REPAIRED_US;
         while !holds(self) {
-            assert!(self.world.now_us < deadline_us, "not within {} s: {what}", MENDED_US / 1_000_000);
+            assert!(self.world.now_us < deadline_us, "not within {} s: {what}", REPAIRED_US / 1_000_000);
             self.submit(1);
             self.pass(100_000);
         }
@@ -30,9 +30,11 @@ impl Run {
 
     /// Waits until the node reports no rot, and its next start would find nothing to heal, at a moment when nothing is being
     /// written.
-    fn wait_mended(&mut self, node: NodeId) {
-        let deadline_us = self.world.now_us + MENDED_US;
-        while self.world.would_heal(node) || self.world.standing(node).is_none_or(|standing| standing.rotten) {
+    fn wait_log_repaired(&mut self, node: NodeId) {
+        let deadline_us = self.world.now_us + REPAIRED_US;
+        while self.world.would_repair_log(node)
+            || self.world.raft_status(node).is_none_or(|raft_status| raft_status.is_corrupt)
+        {
             assert!(self.world.now_us < deadline_us, "{node} still reports rot, or would have to heal");
             self.submit(1);
             self.settle();
@@ -41,44 +43,44 @@ impl Run {
 
     /// The log of the leader rots. Another node soon takes over, the log is repaired without a restart, and the next start
     /// finds nothing to heal.
-    pub fn log_of_leader_rots(&mut self) {
+    pub fn log_of_leader_is_corrupted(&mut self) {
         self.submit(10);
         self.settle();
         let leader = self.world.leader().expect("a settled cluster has a leader");
         // With small segments a snapshot may already cover the damage.
         let is_missed = self.world.plan.segment_bytes == SEGMENT_BYTES[0];
         let is_alone = self.world.nodes().len() == 1;
-        self.rot_log(leader);
+        self.corrupt_log(leader);
         if is_missed && !is_alone {
             self.send_until("another node leads", |run| run.world.leader().is_some_and(|other| other != leader));
         }
         self.settle();
-        self.wait_mended(leader);
-        assert_eq!(self.world.healed, 0);
+        self.wait_log_repaired(leader);
+        assert_eq!(self.world.repaired_logs, 0);
         self.world.crash(leader, Fault::Kill);
         assert!(self.world.start(leader));
-        assert!(self.world.standing(leader).is_some_and(|standing| !standing.healing));
+        assert!(self.world.raft_status(leader).is_some_and(|raft_status| !raft_status.is_repairing));
         self.submit(5);
         self.settle();
-        assert_eq!(self.world.healed, 0, "the kill interrupted no write");
+        assert_eq!(self.world.repaired_logs, 0, "the kill interrupted no write");
     }
 
     /// Snapshots of a node rot and are replaced while it runs.
-    pub fn snapshots_rot(&mut self) {
+    pub fn snapshots_are_corrupted(&mut self) {
         let node = self.world.nodes()[1];
         self.send_until("snapshots are made", |run| run.world.snapshots_of(node).0 >= 2);
         self.settle();
         while self.world.snapshots_of(node).1 == 0 {
-            self.world.rot(node, Fault::SnapshotRot);
+            self.world.corrupt(node, Fault::SnapshotRot);
         }
         self.send_until("they are replaced", |run| run.world.snapshots_of(node) == (2, 0));
         self.settle();
-        assert!(!self.world.would_heal(node));
+        assert!(!self.world.would_repair_log(node));
     }
 
     /// A node is isolated while the logs of all others rot, one after the other. It catches up with a snapshot. Returns how
     /// many nodes installed a snapshot of another node.
-    pub fn logs_rot_while_one_lags(&mut self) -> u64 {
+    pub fn logs_are_corrupted_while_one_lags(&mut self) -> u64 {
         self.submit(5);
         self.settle();
         let leader = self.world.leader().expect("a settled cluster has a leader");
@@ -89,10 +91,10 @@ impl Run {
         self.submit(5);
         self.pass(3_000_000);
         for node in others {
-            while !self.world.would_heal(node) {
-                self.world.rot(node, Fault::LogRot);
+            while !self.world.would_repair_log(node) {
+                self.world.corrupt(node, Fault::LogRot);
             }
-            self.send_until("the log is repaired", |run| !run.world.would_heal(node));
+            self.send_until("the log is repaired", |run| !run.world.would_repair_log(node));
         }
         self.settle();
         self.world.caught_up

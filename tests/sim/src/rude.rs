@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logic::seam::io::ConnId;
-use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::Description;
-use proto::ids::{Address, ClusterId, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
+use proto::ids::{ClusterId, CoreAddress, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SESSION_WINDOW, UPLOAD_CREDIT_BYTES};
 use proto::ring::serving_core;
 
 use crate::random::Random;
 use crate::user::{chunk_facts, fingerprint, hello, register};
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 /// The receiver whose inbox they use.
 const NAME: &str = "hasty";
@@ -24,7 +24,7 @@ const FAR: InboxSeq = InboxSeq(1 << 40);
 const CONTENT: u64 = 1 << 50;
 
 /// Simulated clients that send valid messages in invalid orders.
-pub(crate) struct Rude {
+pub(crate) struct RudeClients {
     foreign: BTreeSet<SessionId>, // in which it has begun images
     inbox: InboxId,
     /// Maximum number of images that they sent to it.
@@ -38,10 +38,10 @@ pub(crate) struct Rude {
     sequence: Sequence,
 }
 
-impl Rude {
+impl RudeClients {
     /// Registers their receiver.
-    pub fn new(world: &mut World) -> Rude {
-        Rude {
+    pub fn new(world: &mut World) -> RudeClients {
+        RudeClients {
             inbox: register(world, NAME),
             foreign: BTreeSet::new(),
             images: 0,
@@ -60,7 +60,7 @@ impl Rude {
         let nodes = world.nodes();
         let open = |node| {
             let core = serving_core(NAME, world.cores_of(node));
-            let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
+            let conn = world.connect(CoreAddress { node, core }, hello(CoreSelector::Client(NAME.to_owned())));
             world.request(conn, open_inbox(0, 0, 0), None);
             conn
         };
@@ -74,7 +74,7 @@ impl Rude {
         let nodes = world.nodes();
         let node = nodes[random.within(0, nodes.len() as u64) as usize];
         let core = serving_core(NAME, world.cores_of(node));
-        let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
+        let conn = world.connect(CoreAddress { node, core }, hello(CoreSelector::Client(NAME.to_owned())));
         self.talkers.insert(conn);
         let mut image = None;
         for _ in 0..random.within(2, 16) {
@@ -100,7 +100,7 @@ impl Rude {
                 key: key_of(request),
                 is_temporary: false,
             },
-            12 if random.chance(20) => hello(Target::Any),
+            12 if random.chance(20) => hello(CoreSelector::Any),
             12 => ClientRequest::Register { request, name: NAME.to_owned(), seal: String::new() },
             13 => match self.begin(random) {
                 Some(begin) => {
@@ -178,9 +178,9 @@ impl Rude {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         })
     }
 
@@ -188,8 +188,8 @@ impl Rude {
     pub fn end_sessions(&mut self, world: &mut World) -> ConnId {
         let nodes = world.nodes();
         let node = nodes.iter().copied().find(|&node| world.is_up(node)).unwrap_or(nodes[0]);
-        let address = Address { node, core: serving_core(NAME, world.cores_of(node)) };
-        let conn = world.connect(address, hello(Target::Any));
+        let address = CoreAddress { node, core: serving_core(NAME, world.cores_of(node)) };
+        let conn = world.connect(address, hello(CoreSelector::Any));
         for (&session, &key) in &self.sessions {
             world.request(conn, ClientRequest::EndSession { session, key }, None);
         }
@@ -202,8 +202,8 @@ impl Rude {
     }
 
     /// Reacts to a reply.
-    pub fn hear(&mut self, world: &mut World, heard: &Heard) {
-        let Heard::Reply(conn, reply, _) = heard else { return };
+    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
+        let ClientEvent::Reply(conn, reply, _) = client_events else { return };
         match reply {
             ClientReply::InboxOpened { inbox, .. } if self.hasty.contains(conn) => {
                 world.request(*conn, ClientRequest::Ack { inbox: *inbox, upto: FAR }, None);

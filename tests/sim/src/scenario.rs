@@ -6,29 +6,29 @@ use std::collections::BTreeMap;
 use client::session::Routing;
 use logic::seam::io::{ConnId, Input};
 use logic::seam::mutant::{with_grants_max, with_tiny_pages};
-use proto::client::{Begin, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector};
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
+use proto::ids::{CoreAddress, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
 use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
-use proto::members::{ClusterChange, Leaving, Seat};
+use proto::members::{ClusterChange, LeaveMode, SeatChange};
 
-use crate::book::{Book, Want};
-use crate::clerk::{Clerk, Task};
-use crate::crew::{Crew, POOLS};
-use crate::faults::{Counts, Fault, Mask, Phase, Rates};
+use crate::book::{Oracle, WantedDelivery};
+use crate::clerk::{Operator, OperatorTask};
+use crate::crew::{POOLS, Pipeline};
+use crate::faults::{Fault, FaultCounts, FaultMask, FaultPhase, FaultRates};
 use crate::half_broken::Defect;
 use crate::history::draws::OWN;
-use crate::history::historian::{Historian, Mode};
-use crate::keyholders::Keyholders;
+use crate::history::historian::{HistoryUser, TaskSource};
+use crate::keyholders::KeyUsers;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::readers::Readers;
 use crate::routes::administrator::Administrator;
-use crate::rude::Rude;
+use crate::rude::RudeClients;
 use crate::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
 use crate::user::{InboxUser, SenderUser, ask_at, ask_once, fingerprint, hello, impostor, register, register_as};
-use crate::watcher::Watcher;
-use crate::world::{Heard, Plan, World};
+use crate::watcher::FolderWatcher;
+use crate::world::{ClientEvent, World, WorldPlan};
 
 /// A clock jumps by up to an hour back or forth, and rarely by as much as this.
 const CLOCK_JUMP_MS_MAX: u64 = HOUR_MS + 20 * 24 * HOUR_MS;
@@ -48,11 +48,11 @@ pub const PHASES_MAX: u64 = 12;
 
 /// What a run may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct RunLimits {
     /// Faults that may be drawn.
-    pub mask: Mask,
+    pub mask: FaultMask,
     /// Faults that every phase has, if they may be drawn.
-    pub focus: Mask,
+    pub focus: FaultMask,
     /// Maximum phases.
     pub phases: u64,
     /// A wrong decision planted into every node.
@@ -75,11 +75,11 @@ pub struct Limits {
     pub volumes: bool,
 }
 
-impl Limits {
+impl RunLimits {
     /// All faults, no mutant.
-    pub const FULL: Limits = Limits {
-        mask: Mask::ALL,
-        focus: Mask::NONE,
+    pub const FULL: RunLimits = RunLimits {
+        mask: FaultMask::ALL,
+        focus: FaultMask::NONE,
         phases: PHASES_MAX,
         mutant: Mutant::None,
         trace_lines: 0,
@@ -95,11 +95,11 @@ impl Limits {
 
 /// What a run did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct RunSummary {
     /// Images sent.
     pub images: u64,
     /// How often a receiver was told that no more images wait.
-    pub told: u64,
+    pub end_replies: u64,
     /// How often a sender was told that all receivers have an image.
     pub received: u64,
     /// How often an image was found to survive any one node while the cluster was called healthy.
@@ -133,11 +133,11 @@ pub struct Done {
     /// Checks made after steps.
     pub checks: u64,
     /// Faults that happened.
-    pub faults: Counts,
+    pub faults: FaultCounts,
     /// Nodes that refuse to start because their log or vote is damaged.
     pub lost: u64,
     /// How often a node finished healing.
-    pub healed: u64,
+    pub repaired_logs: u64,
     /// Copies of images that records declared lost.
     pub lost_copies: u64,
     /// Images delivered without bytes.
@@ -164,11 +164,11 @@ pub struct Done {
     pub hash: u64,
 }
 
-impl Done {
+impl RunSummary {
     /// Adds what another run did.
-    pub fn add(&mut self, done: &Done) {
+    pub fn add(&mut self, done: &RunSummary) {
         self.images += done.images;
-        self.told += done.told;
+        self.end_replies += done.end_replies;
         self.received += done.received;
         self.survivals += done.survivals;
         self.leases += done.leases;
@@ -187,7 +187,7 @@ impl Done {
         self.checks += done.checks;
         self.faults.merge(&done.faults);
         self.lost += done.lost;
-        self.healed += done.healed;
+        self.repaired_logs += done.repaired_logs;
         self.lost_copies += done.lost_copies;
         self.damaged += done.damaged;
         self.rejoined += done.rejoined;
@@ -209,22 +209,22 @@ pub struct Run {
     pub world: World,
     pub(crate) senders: Vec<SenderUser>,
     pub(crate) inboxes: Vec<InboxUser>,
-    keyholders: Option<Keyholders>,
+    key_users: Option<KeyUsers>,
     pub(crate) readers: Option<Readers>,
-    watcher: Option<Watcher>,
-    pub(crate) clerk: Option<Clerk>,                   // once he has something to do
+    watcher: Option<FolderWatcher>,
+    pub(crate) operator: Option<Operator>, // once he has something to do
     pub(crate) accepted: Option<(u64, Vec<LogIndex>)>, // the last image, with its records
     pub(crate) names: Vec<String>,
-    pub(crate) book: Book,
-    rude: Rude,
-    crew: Option<Crew>,
-    pub(crate) historian: Option<Historian>,
+    pub(crate) oracle: Oracle,
+    rude: RudeClients,
+    pipeline: Option<Pipeline>,
+    pub(crate) history_user: Option<HistoryUser>,
     pub(crate) administrator: Option<Administrator>,
-    pub(crate) weather: Random, // draws faults and work, independently of `World::random`
+    pub(crate) fault_random: Random, // draws faults and work, independently of `World::random`
     pub(crate) restarts: BTreeMap<NodeId, u64>,
-    endings: Vec<(u64, Ending)>,
-    pub(crate) ask_us: u64, // when receivers ask next whether there is more
-    pub(crate) told: u64,   // how often they were told that no more images wait
+    endings: Vec<(u64, FaultEnd)>,
+    pub(crate) next_end_query_us: u64, // when receivers ask next whether there is more
+    pub(crate) end_replies: u64,       // how often they were told that no more images wait
     pub(crate) received: u64,
     pub(crate) survivals: u64,
     pub(crate) others: u64,           // images that other users sent
@@ -235,7 +235,7 @@ pub struct Run {
 
 /// How a lasting fault ends.
 #[derive(Clone, Debug)]
-enum Ending {
+enum FaultEnd {
     Cut(NodeId, NodeId),
     Isolate(NodeId),
     Clog(NodeId, NodeId),
@@ -252,16 +252,16 @@ enum Ending {
 
 impl Run {
     /// A healthy world with registered receivers and senders.
-    pub fn new(plan: Plan) -> Run {
-        let mut weather = Random::new(plan.seed ^ 0x005e_ed0f_7ea7_4e12);
+    pub fn new(plan: WorldPlan) -> Run {
+        let mut fault_random = Random::new(plan.seed ^ 0x005e_ed0f_7ea7_4e12);
         let mut world = World::new(plan);
-        let names: Vec<String> = (0..weather.within(2, 5)).map(|number| format!("gallery{number}")).collect();
+        let names: Vec<String> = (0..fault_random.within(2, 5)).map(|number| format!("gallery{number}")).collect();
         for name in &names {
             register(&mut world, name);
         }
-        let rude = Rude::new(&mut world);
+        let rude = RudeClients::new(&mut world);
         let routings = [Routing::Home, Routing::Any, Routing::Rotate];
-        let senders = (0..weather.within(1, 4))
+        let senders = (0..fault_random.within(1, 4))
             .map(|number| {
                 let mut sender = SenderUser::new(&mut world, &format!("cam{number}"), routings[number as usize % 3]);
                 if !(plan.seed + number).is_multiple_of(3) {
@@ -271,28 +271,28 @@ impl Run {
             })
             .collect();
         let inboxes = names.iter().map(|name| InboxUser::new(&mut world, name)).collect();
-        let (book, restarts, endings) = (Book::default(), BTreeMap::new(), Vec::new());
-        let (ask_us, told, received, hash) = (world.now_us, 0, 0, 0);
+        let (oracle, restarts, endings) = (Oracle::default(), BTreeMap::new(), Vec::new());
+        let (next_end_query_us, end_replies, received, hash) = (world.now_us, 0, 0, 0);
         Run {
             world,
             senders,
             inboxes,
-            clerk: None,
-            keyholders: None,
+            operator: None,
+            key_users: None,
             readers: None,
             watcher: None,
             accepted: None,
             names,
-            book,
+            oracle,
             rude,
-            crew: None,
-            historian: None,
+            pipeline: None,
+            history_user: None,
             administrator: None,
-            weather,
+            fault_random,
             restarts,
             endings,
-            ask_us,
-            told,
+            next_end_query_us,
+            end_replies,
             received,
             survivals: 0,
             others: 0,
@@ -305,23 +305,23 @@ impl Run {
     /// Sends `count` more images, of sizes from one byte to many chunks, to one to three receivers.
     pub fn submit(&mut self, count: u64) {
         for _ in 0..count {
-            let weather = &mut self.weather;
-            let length = match weather.within(0, 12) {
+            let fault_random = &mut self.fault_random;
+            let length = match fault_random.within(0, 12) {
                 0 => 1,
-                1..=4 => weather.within(2, 100_000),
+                1..=4 => fault_random.within(2, 100_000),
                 5 | 6 => 1 << 20,
                 7 => (1 << 20) + 1,
-                8..=10 => weather.within(1, 6 << 20),
-                _ => weather.within(6 << 20, 20 << 20),
+                8..=10 => fault_random.within(1, 6 << 20),
+                _ => fault_random.within(6 << 20, 20 << 20),
             };
             let mut receivers: Vec<usize> = (0..self.names.len()).collect();
-            let keep = weather.within(1, 4) as usize;
+            let keep = fault_random.within(1, 4) as usize;
             while receivers.len() > keep {
-                let at = weather.within(0, receivers.len() as u64) as usize;
+                let at = fault_random.within(0, receivers.len() as u64) as usize;
                 receivers.remove(at);
             }
-            let sender = weather.within(0, self.senders.len() as u64) as usize;
-            let want = self.book.want(Want { sender, receivers, length });
+            let sender = fault_random.within(0, self.senders.len() as u64) as usize;
+            let want = self.oracle.want(WantedDelivery { sender, receivers, length });
             self.send(want);
         }
     }
@@ -333,7 +333,7 @@ impl Run {
 
     /// The same to another receiver.
     pub(crate) fn submit_to(&mut self, receiver: usize, length: u64) {
-        let want = self.book.want(Want { sender: 0, receivers: vec![receiver], length });
+        let want = self.oracle.want(WantedDelivery { sender: 0, receivers: vec![receiver], length });
         self.send(want);
     }
 
@@ -341,15 +341,16 @@ impl Run {
     pub(crate) fn submit_round(&mut self, length: u64) -> u64 {
         let (senders, receivers) = (self.senders.len().min(2), self.names.len());
         for at in 0..senders * receivers {
-            let want = self.book.want(Want { sender: at / receivers, receivers: vec![at % receivers], length });
+            let want =
+                self.oracle.want(WantedDelivery { sender: at / receivers, receivers: vec![at % receivers], length });
             self.send(want);
         }
         (senders * receivers) as u64
     }
 
     pub(crate) fn send(&mut self, want: usize) {
-        let content = self.book.submit(want, self.world.now_us);
-        let Want { sender, receivers, length } = self.book.wants[want].clone();
+        let content = self.oracle.submit(want, self.world.now_us);
+        let WantedDelivery { sender, receivers, length } = self.oracle.wants[want].clone();
         let names: Vec<String> = receivers.iter().map(|&at| self.names[at].clone()).collect();
         self.senders[sender].submit(&mut self.world, content, &names, length);
     }
@@ -363,10 +364,10 @@ impl Run {
     }
 
     /// Runs phases of faults while images are sent. Faults that last are left as they are: `settle` heals them.
-    pub fn torment(&mut self, mask: Mask, focus: Mask, phases: u64) {
+    pub fn inject_faults(&mut self, mask: FaultMask, focus: FaultMask, phases: u64) {
         for _ in 0..phases {
-            let phase = Phase::draw(mask, focus, &mut self.weather);
-            let images = self.weather.within(0, 8);
+            let phase = FaultPhase::draw(mask, focus, &mut self.fault_random);
+            let images = self.fault_random.within(0, 8);
             self.submit(images);
             self.ask();
             self.world.compare_states();
@@ -376,7 +377,7 @@ impl Run {
                 let now_us = self.world.now_us;
                 self.pass((begin_us + at_us).saturating_sub(now_us));
                 self.ask();
-                self.strike(fault);
+                self.inject(fault);
             }
             let now_us = self.world.now_us;
             self.pass((begin_us + phase.length_us).saturating_sub(now_us));
@@ -384,50 +385,50 @@ impl Run {
     }
 
     /// One fault happens now.
-    pub(crate) fn strike(&mut self, fault: Fault) {
+    pub(crate) fn inject(&mut self, fault: Fault) {
         let nodes = self.world.nodes();
-        let node = nodes[self.weather.within(0, nodes.len() as u64) as usize];
-        let other = nodes[self.weather.within(0, nodes.len() as u64) as usize];
-        let long_us = self.weather.within(1_000, 3_000_000);
+        let node = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
+        let other = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
+        let long_us = self.fault_random.within(1_000, 3_000_000);
         let end_us = self.world.now_us + long_us;
         match fault {
             Fault::Loss | Fault::Duplicate | Fault::Reorder => return, // They have rates, and are counted as they happen.
             Fault::FailedSync => return self.world.fail_sync(node),
             Fault::Clog => {
                 self.world.clog(node, other, long_us / 3);
-                self.endings.push((end_us, Ending::Clog(node, other)));
+                self.endings.push((end_us, FaultEnd::Clog(node, other)));
             }
-            Fault::LinkBreak => self.world.break_link(node, other),
+            Fault::LinkBreak => self.world.break_peer_connection(node, other),
             Fault::OneWay | Fault::LastingCut => {
                 let end_us = if fault == Fault::OneWay { end_us } else { end_us + 12_000_000 };
                 self.world.cut(node, other, true);
-                self.endings.push((end_us, Ending::Cut(node, other)));
+                self.endings.push((end_us, FaultEnd::Cut(node, other)));
             }
             Fault::Isolate => {
-                let node = if self.weather.chance(50) { self.world.leader().unwrap_or(node) } else { node };
+                let node = if self.fault_random.chance(50) { self.world.leader().unwrap_or(node) } else { node };
                 self.world.isolate(node, true);
-                self.endings.push((end_us, Ending::Isolate(node)));
+                self.endings.push((end_us, FaultEnd::Isolate(node)));
             }
             Fault::Kill | Fault::Power | Fault::End if !self.world.is_up(node) => return,
-            Fault::End => self.world.input(Address { node, core: CoreId(0) }, Input::End),
+            Fault::End => self.world.input(CoreAddress { node, core: CoreId(0) }, Input::End),
             Fault::Kill | Fault::Power => self.world.crash(node, fault),
             Fault::PowerAll => nodes.iter().for_each(|&node| self.world.crash(node, fault)),
-            Fault::Stop => self.world.stop(node, long_us),
+            Fault::Stop => self.world.pause_process(node, long_us),
             Fault::SlowDisk => self.world.slow(node, long_us),
-            Fault::Pauses | Fault::DyingDisk => self.world.crawl(node, fault, 2_000_000 + 3 * long_us),
+            Fault::Pauses | Fault::DyingDisk => self.world.slow_down(node, fault, 2_000_000 + 3 * long_us),
             Fault::HungDisk => self.world.hang(node, 2 * long_us),
             Fault::ReadErrors | Fault::ReadErrorsAll | Fault::BadSectors | Fault::FailedDrive => {
-                return self.world.strike_drive(node, fault, 5 * long_us);
+                return self.world.inject_drive_fault(node, fault, 5 * long_us);
             }
             Fault::FullDisk => {
                 self.world.fill(node, true);
-                self.endings.push((end_us, Ending::Full(node)));
+                self.endings.push((end_us, FaultEnd::Full(node)));
             }
             Fault::LogRot | Fault::SnapshotRot | Fault::VoteRot | Fault::ChunkRot | Fault::IndexRot => {
-                if !self.world.may_damage(node) || !self.world.rot(node, fault) {
+                if !self.world.may_damage(node) || !self.world.corrupt(node, fault) {
                     return;
                 }
-                if fault == Fault::LogRot && self.weather.chance(50) {
+                if fault == Fault::LogRot && self.fault_random.chance(50) {
                     self.world.crash(node, fault); // Before any more entries follow it.
                 }
             }
@@ -435,22 +436,22 @@ impl Run {
                 if !self.world.may_damage(node) || !self.world.is_up(node) {
                     return;
                 }
-                let is_all = self.weather.chance(50);
+                let is_all = self.fault_random.chance(50);
                 self.world.empty(node, is_all);
-                if self.weather.chance(70) {
-                    self.endings.push((end_us, Ending::Rejoin(node)));
+                if self.fault_random.chance(70) {
+                    self.endings.push((end_us, FaultEnd::Rejoin(node)));
                 }
             }
             Fault::GivenUp => {
                 self.world.crash(node, fault);
                 let now_us = self.world.now_us;
-                self.restarts.insert(node, now_us + self.weather.within(1_500_000, 6_000_000));
+                self.restarts.insert(node, now_us + self.fault_random.within(1_500_000, 6_000_000));
                 // The others notice first that it is down.
-                self.endings.push((now_us + 1_000_000, Ending::Change(ClusterChange::Gone(node))));
+                self.endings.push((now_us + 1_000_000, FaultEnd::Change(ClusterChange::Gone(node))));
                 // Images that wait get new copies.
-                if !self.is_away && self.weather.chance(50) {
-                    self.send_away(true);
-                    self.endings.push((now_us + 5_000_000, Ending::ComeBack));
+                if !self.is_away && self.fault_random.chance(50) {
+                    self.set_receivers_away(true);
+                    self.endings.push((now_us + 5_000_000, FaultEnd::ComeBack));
                 }
             }
             Fault::Join => {
@@ -462,27 +463,29 @@ impl Run {
                 if self.world.checks.staying_members() <= NODES_LEFT_MIN || self.world.damaged_nodes() > 1 {
                     return;
                 }
-                let change = ClusterChange::Leave(node, Leaving::Safely);
-                self.endings.push((self.world.now_us, Ending::Change(change)));
+                let change = ClusterChange::Leave(node, LeaveMode::Safely);
+                self.endings.push((self.world.now_us, FaultEnd::Change(change)));
             }
             Fault::Reseat => {
-                let (weight, zone) =
-                    (self.weather.within(0, 4) as u8, ["", "cellar", "roof"][self.weather.within(0, 3) as usize]);
-                let seat = Seat { node, weight: Some(weight), zone: Some(zone.to_owned()) };
-                self.endings.push((self.world.now_us, Ending::Change(ClusterChange::Seat(seat))));
+                let (weight, zone) = (
+                    self.fault_random.within(0, 4) as u8,
+                    ["", "cellar", "roof"][self.fault_random.within(0, 3) as usize],
+                );
+                let seat = SeatChange { node, weight: Some(weight), zone: Some(zone.to_owned()) };
+                self.endings.push((self.world.now_us, FaultEnd::Change(ClusterChange::Seat(seat))));
                 // One new zone seldom leaves all copies of an image in the same.
                 for node in self.world.checks.voters() {
-                    let zone = ["cellar", "roof"][self.weather.within(0, 2) as usize];
-                    let seat = Seat { node, weight: None, zone: Some(zone.to_owned()) };
-                    self.endings.push((self.world.now_us, Ending::Change(ClusterChange::Seat(seat))));
+                    let zone = ["cellar", "roof"][self.fault_random.within(0, 2) as usize];
+                    let seat = SeatChange { node, weight: None, zone: Some(zone.to_owned()) };
+                    self.endings.push((self.world.now_us, FaultEnd::Change(ClusterChange::Seat(seat))));
                 }
             }
             Fault::ChangedFile => {
-                let sender = self.weather.within(0, self.senders.len() as u64) as usize;
+                let sender = self.fault_random.within(0, self.senders.len() as u64) as usize;
                 self.senders[sender].changes_next = true;
             }
             Fault::OtherBytes => {
-                let sender = self.weather.within(0, self.senders.len() as u64) as usize;
+                let sender = self.fault_random.within(0, self.senders.len() as u64) as usize;
                 if !self.send_other_bytes(sender) {
                     return;
                 }
@@ -496,21 +499,21 @@ impl Run {
                 self.empty_inbox_of_the_rude();
             }
             Fault::Rude => {
-                let conn = self.rude.talk(&mut self.world, &mut self.weather);
-                self.endings.push((end_us, Ending::HangUp(conn)));
+                let conn = self.rude.talk(&mut self.world, &mut self.fault_random);
+                self.endings.push((end_us, FaultEnd::HangUp(conn)));
             }
             Fault::ClockJump => {
-                let most = if self.weather.chance(10) { CLOCK_JUMP_MS_MAX } else { HOUR_MS };
-                let ms = self.weather.within(0, HOUR_MS + most).cast_signed() - HOUR_MS.cast_signed();
+                let most = if self.fault_random.chance(10) { CLOCK_JUMP_MS_MAX } else { HOUR_MS };
+                let ms = self.fault_random.within(0, HOUR_MS + most).cast_signed() - HOUR_MS.cast_signed();
                 self.world.jump(node, ms);
             }
             Fault::ClockSkew => {
-                let ppm = self.weather.within(0, 200_000).cast_signed() - 100_000;
+                let ppm = self.fault_random.within(0, 200_000).cast_signed() - 100_000;
                 self.world.skew(node, ppm);
-                self.endings.push((end_us, Ending::Skew(node)));
+                self.endings.push((end_us, FaultEnd::Skew(node)));
             }
             Fault::Overload => {
-                let images = self.weather.within(20, 60);
+                let images = self.fault_random.within(20, 60);
                 self.submit(images);
             }
             Fault::ClientBreak => {
@@ -519,19 +522,23 @@ impl Run {
                 }
             }
             Fault::Reopen => {
-                let at = self.weather.within(0, self.inboxes.len() as u64) as usize;
+                let at = self.fault_random.within(0, self.inboxes.len() as u64) as usize;
                 self.inboxes[at].reopens = true;
                 return; // Counted when it happens.
             }
             Fault::Dropped | Fault::Unregistered => {
-                let receiver = self.weather.within(0, self.names.len() as u64) as usize;
-                let delete = Task::Delete { receiver, unregister: fault == Fault::Unregistered, found: None };
-                if !self.employ([Task::Receipt { content: None }, delete, Task::Receipt { content: None }]) {
+                let receiver = self.fault_random.within(0, self.names.len() as u64) as usize;
+                let delete = OperatorTask::Delete { receiver, unregister: fault == Fault::Unregistered, found: None };
+                if !self.assign_tasks([
+                    OperatorTask::Receipt { content: None },
+                    delete,
+                    OperatorTask::Receipt { content: None },
+                ]) {
                     return;
                 }
             }
             Fault::ClientGone => {
-                let at = self.weather.within(0, (self.senders.len() + self.inboxes.len()) as u64) as usize;
+                let at = self.fault_random.within(0, (self.senders.len() + self.inboxes.len()) as u64) as usize;
                 match self.senders.get_mut(at) {
                     Some(sender) => sender.vanish(&mut self.world),
                     None => self.inboxes[at - self.senders.len()].vanish(&mut self.world),
@@ -543,14 +550,14 @@ impl Run {
 
     fn empty_inbox_of_the_rude(&mut self) {
         for conn in self.rude.acknowledge(&mut self.world) {
-            self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+            self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
         }
     }
 
     /// Somebody sends other bytes under the id of an image that is being sent. `false` if there is none.
     fn send_other_bytes(&mut self, sender: usize) -> bool {
         let Some((content, begin)) = self.senders[sender].newest_begin() else { return false };
-        let other = self.book.rival(content, self.world.now_us);
+        let other = self.oracle.impostor(content, self.world.now_us);
         self.send_as(begin, other);
         true
     }
@@ -558,28 +565,28 @@ impl Run {
     /// One node stores an image and is then isolated; another node stores other bytes under the same id. Neither can pass its
     /// bytes on to further holders. Then both tell the leader what they have.
     fn send_twins(&mut self) -> bool {
-        let sender = self.weather.within(0, self.senders.len() as u64) as usize;
+        let sender = self.fault_random.within(0, self.senders.len() as u64) as usize;
         let Some((content, mut begin)) = self.senders[sender].newest_begin() else { return false };
-        begin.image.sequence.0 += self.weather.within(1, 100);
-        begin.fingerprint.length = self.weather.within(1, 100_000);
+        begin.image.sequence.0 += self.fault_random.within(1, 100);
+        begin.fingerprint.length = self.fault_random.within(1, 100_000);
         let now_us = self.world.now_us;
-        let first = self.book.stray(content, now_us);
+        let first = self.oracle.stray(content, now_us);
         self.world.cut_holders(true);
         self.send_as(begin.clone(), first);
-        self.endings.push((now_us + 400_000, Ending::FirstTwin(begin, first)));
-        self.endings.push((now_us + 9_000_000, Ending::Holders));
+        self.endings.push((now_us + 400_000, FaultEnd::FirstTwin(begin, first)));
+        self.endings.push((now_us + 9_000_000, FaultEnd::Holders));
         true
     }
 
     fn send_as(&mut self, begin: Begin, content: u64) {
         let conn = impostor(&mut self.world, begin, content);
-        self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
     }
 
     /// Heals everything and waits until every image is accepted, delivered and acknowledged, and nothing is left over.
     /// Panics with a report if it takes too long.
-    pub fn settle(&mut self) -> Done {
-        if let Some(holders) = self.keyholders.take() {
+    pub fn settle(&mut self) -> RunSummary {
+        if let Some(holders) = self.key_users.take() {
             holders.leave(&mut self.world);
         }
         self.heal();
@@ -587,18 +594,22 @@ impl Run {
         let mut has_given_up = false;
         while !self.is_settled() {
             if self.world.now_us >= deadline_us {
-                if self.has_rivals() && !has_given_up {
+                if self.has_impostors() && !has_given_up {
                     has_given_up = true;
-                    self.give_up_rivals();
+                    self.give_up_impostors();
                     deadline_us += HEALED_SECONDS * 1_000_000;
                     continue;
                 }
-                let crew = self.crew.as_ref().map(|crew| crew.progress(&self.world)).unwrap_or_default();
-                let historian =
-                    self.historian.as_ref().map(|historian| historian.progress(&self.world)).unwrap_or_default();
-                let watcher = self.watcher.as_ref().map(Watcher::progress).unwrap_or_default();
+                let pipeline =
+                    self.pipeline.as_ref().map(|pipeline| pipeline.progress(&self.world)).unwrap_or_default();
+                let history_user = self
+                    .history_user
+                    .as_ref()
+                    .map(|history_user| history_user.progress(&self.world))
+                    .unwrap_or_default();
+                let watcher = self.watcher.as_ref().map(FolderWatcher::progress).unwrap_or_default();
                 panic!(
-                    "not settled within {HEALED_SECONDS} s: {crew} {watcher} {historian} {}\n{}",
+                    "not settled within {HEALED_SECONDS} s: {pipeline} {watcher} {history_user} {}\n{}",
                     self.report(),
                     self.world.describe()
                 );
@@ -612,12 +623,12 @@ impl Run {
     }
 
     /// Checks what all receivers got.
-    pub(crate) fn done(&self) -> Done {
-        let deliveries = self.inboxes.iter().enumerate().map(|(at, user)| self.book.check_inbox(at, user)).sum();
+    pub(crate) fn done(&self) -> RunSummary {
+        let deliveries = self.inboxes.iter().enumerate().map(|(at, user)| self.oracle.check_inbox(at, user)).sum();
         let history = &self.world.checks.history;
-        Done {
-            images: self.book.images(),
-            told: self.told,
+        RunSummary {
+            images: self.oracle.images(),
+            end_replies: self.end_replies,
             received: self.received,
             survivals: self.survivals,
             leases: self.world.checks.pools.leased,
@@ -630,13 +641,13 @@ impl Run {
             routed: self.world.checks.routes.accepted.len() as u64,
             overtaken: self.world.checks.routes.outdated,
             erased: history.erased.len() as u64,
-            files: self.watcher.as_ref().map_or(0, Watcher::files),
+            files: self.watcher.as_ref().map_or(0, FolderWatcher::files),
             deliveries,
             records: self.world.checks.committed(),
             checks: self.world.checks.made + deliveries,
             faults: self.world.counts,
             lost: self.world.lost() as u64,
-            healed: self.world.healed,
+            repaired_logs: self.world.repaired_logs,
             damaged: self.world.damaged,
             lost_copies: self.world.checks.lost,
             rejoined: self.world.rejoined,
@@ -653,31 +664,32 @@ impl Run {
     }
 
     /// Whether somebody sent different bytes under one id.
-    fn has_rivals(&self) -> bool {
+    fn has_impostors(&self) -> bool {
         self.world.counts.of(Fault::OtherBytes) + self.world.counts.of(Fault::Twins) > 0
     }
 
     /// Two versions of an image may each have too few holders. Which one counts then stays undecided until the session ends
     /// (documented at `Begin`). The remedy is a new id.
-    fn give_up_rivals(&mut self) {
+    fn give_up_impostors(&mut self) {
         for sender in self.senders.iter_mut().filter(|sender| sender.newest_begin().is_some()) {
             sender.vanish(&mut self.world);
         }
     }
 
     pub(crate) fn heal(&mut self) {
-        self.world.rates = Rates::default();
-        self.crew.iter_mut().for_each(Crew::end);
-        self.historian.iter_mut().for_each(|historian| historian.mode = Mode::Ending);
+        self.world.rates = FaultRates::default();
+        self.pipeline.iter_mut().for_each(Pipeline::end);
+        self.history_user.iter_mut().for_each(|history_user| history_user.mode = TaskSource::Ending);
         self.administrator.iter_mut().for_each(|administrator| administrator.is_ending = true);
-        self.watcher.iter_mut().for_each(Watcher::end);
+        self.watcher.iter_mut().for_each(FolderWatcher::end);
         if let Some(readers) = self.readers.take() {
             readers.leave(&mut self.world);
         }
         self.world.heal_network();
         self.world.heal_nodes();
         self.world.upgrade(false);
-        self.endings.retain(|(_, ending)| matches!(ending, Ending::HangUp(_) | Ending::Rejoin(_) | Ending::ComeBack));
+        self.endings
+            .retain(|(_, ending)| matches!(ending, FaultEnd::HangUp(_) | FaultEnd::Rejoin(_) | FaultEnd::ComeBack));
         let now_us = self.world.now_us;
         self.restarts.values_mut().for_each(|at_us| *at_us = now_us);
     }
@@ -687,15 +699,15 @@ impl Run {
     fn check_nothing_is_held(&mut self) {
         let deadline_us = self.world.now_us + CLEAN_SECONDS * 1_000_000;
         let conn = self.rude.end_sessions(&mut self.world);
-        self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
         loop {
             self.end_history();
             self.pass(1_000_000);
             let retained = self.world.checks.history.retained.len();
             let left = self.world.under_way();
-            let strangers = self.world.strangers();
+            let joining_nodes = self.world.joining_nodes();
             let credit = self.world.held_credit();
-            if left.is_empty() && retained == 0 && strangers.is_empty() && credit.is_empty() && self.is_settled() {
+            if left.is_empty() && retained == 0 && joining_nodes.is_empty() && credit.is_empty() && self.is_settled() {
                 self.world.upgrade(true);
                 if self.world.is_upgraded() {
                     return;
@@ -705,11 +717,11 @@ impl Run {
             if self.world.now_us + 10_000_000 >= deadline_us {
                 self.rude.adopt_foreign_sessions(&self.world);
                 let conn = self.rude.end_sessions(&mut self.world);
-                self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+                self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
             }
             if self.world.now_us >= deadline_us {
                 panic!(
-                    "never released: {left:?}, {retained} retained, credit: {credit:?}, no members: {strangers:?}, version {}\n{}",
+                    "never released: {left:?}, {retained} retained, credit: {credit:?}, no members: {joining_nodes:?}, version {}\n{}",
                     self.world.checks.enabled(),
                     self.world.describe()
                 );
@@ -718,7 +730,7 @@ impl Run {
     }
 
     /// All nodes lose their power until then.
-    pub(crate) fn go_dark(&mut self, until_us: u64) {
+    pub(crate) fn cut_all_power(&mut self, until_us: u64) {
         for node in self.world.nodes() {
             self.world.crash(node, Fault::PowerAll);
             self.restarts.insert(node, until_us);
@@ -726,7 +738,7 @@ impl Run {
     }
 
     /// All receivers leave, or come back.
-    pub(crate) fn send_away(&mut self, is_away: bool) {
+    pub(crate) fn set_receivers_away(&mut self, is_away: bool) {
         self.is_away = is_away;
         for user in &mut self.inboxes {
             if is_away { user.leave(&mut self.world) } else { user.vanish(&mut self.world) }
@@ -734,66 +746,68 @@ impl Run {
     }
 
     pub(crate) fn is_settled(&self) -> bool {
-        let is_all_there = self.book.is_settled(&self.inboxes) && self.inboxes.iter().all(InboxUser::is_settled);
+        let is_all_there = self.oracle.is_settled(&self.inboxes) && self.inboxes.iter().all(InboxUser::is_settled);
         is_all_there
-            && self.clerk.as_ref().is_none_or(Clerk::is_idle)
-            && self.watcher.iter().all(Watcher::is_idle)
-            && self.crew.iter().all(|crew| crew.is_idle(&self.world))
-            && self.historian.iter().all(|historian| historian.is_settled(&self.world))
+            && self.operator.as_ref().is_none_or(Operator::is_idle)
+            && self.watcher.iter().all(FolderWatcher::is_idle)
+            && self.pipeline.iter().all(|pipeline| pipeline.is_idle(&self.world))
+            && self.history_user.iter().all(|history_user| history_user.is_settled(&self.world))
             && self.administrator.iter().all(|administrator| administrator.is_settled(&self.world))
     }
 
     /// Lets the next event happen. Returns what all users heard.
-    pub(crate) fn step(&mut self) -> Vec<Heard> {
-        let heard = self.world.run();
-        for heard in &heard {
-            let (Heard::Reply(conn, ..) | Heard::Closed(conn)) = heard;
+    pub(crate) fn step(&mut self) -> Vec<ClientEvent> {
+        let client_events = self.world.run();
+        for client_events in &client_events {
+            let (ClientEvent::Reply(conn, ..) | ClientEvent::Closed(conn)) = client_events;
             let event = [self.hash, self.world.now_us, conn.0].map(u64::to_le_bytes);
             self.hash = proto::checksum::crc64(event.as_flattened());
-            self.check_reply(heard);
-            self.rude.hear(&mut self.world, heard);
+            self.check_reply(client_events);
+            self.rude.hear(&mut self.world, client_events);
         }
         for user in &mut self.senders {
-            heard.iter().for_each(|heard| user.hear(&mut self.world, heard));
+            client_events.iter().for_each(|client_events| user.hear(&mut self.world, client_events));
             user.tick(&mut self.world);
             self.accepted = user.accepted.take().or(self.accepted.take());
             for outcome in user.outcomes.drain(..) {
-                let pause_us = self.weather.within(1_000, 2_000_000);
-                self.book.note(&outcome, self.world.now_us, pause_us);
+                let pause_us = self.fault_random.within(1_000, 2_000_000);
+                self.oracle.note(&outcome, self.world.now_us, pause_us);
             }
         }
         for (_, user) in self.inboxes.iter_mut().enumerate().filter(|(at, _)| !self.is_away && self.absent != Some(*at))
         {
-            heard.iter().for_each(|heard| user.hear(&mut self.world, heard));
+            client_events.iter().for_each(|client_events| user.hear(&mut self.world, client_events));
             user.tick(&mut self.world);
         }
-        self.go_on_with_clerk(&heard);
-        self.keyholders.iter_mut().for_each(|holders| holders.go_on(&mut self.world, &heard));
-        self.crew.iter_mut().for_each(|crew| crew.go_on(&mut self.world, &heard));
-        self.readers.iter_mut().for_each(|readers| readers.go_on(&mut self.world, &heard));
-        self.watcher.iter_mut().for_each(|watcher| watcher.go_on(&mut self.world, &heard));
-        self.historian.iter_mut().for_each(|historian| historian.go_on(&mut self.world, &heard));
-        self.administrator.iter_mut().for_each(|administrator| administrator.go_on(&mut self.world, &heard));
-        self.check_questions();
-        for want in self.book.take_retries(self.world.now_us) {
+        self.step_operator(&client_events);
+        self.key_users.iter_mut().for_each(|holders| holders.step_with(&mut self.world, &client_events));
+        self.pipeline.iter_mut().for_each(|pipeline| pipeline.step_with(&mut self.world, &client_events));
+        self.readers.iter_mut().for_each(|readers| readers.step_with(&mut self.world, &client_events));
+        self.watcher.iter_mut().for_each(|watcher| watcher.step_with(&mut self.world, &client_events));
+        self.history_user.iter_mut().for_each(|history_user| history_user.step_with(&mut self.world, &client_events));
+        self.administrator
+            .iter_mut()
+            .for_each(|administrator| administrator.step_with(&mut self.world, &client_events));
+        self.check_end_queries();
+        for want in self.oracle.take_retries(self.world.now_us) {
             self.send(want);
         }
         self.world.end_removed();
         self.restart();
         self.end_faults();
-        heard
+        client_events
     }
 
     /// Checks that a reply is true at this moment.
-    fn check_reply(&self, heard: &Heard) {
-        if let Heard::Reply(_, ClientReply::Acked { inbox, upto }, _) = heard {
-            let most = self.book.images()
+    fn check_reply(&self, client_events: &ClientEvent) {
+        if let ClientEvent::Reply(_, ClientReply::Acked { inbox, upto }, _) = client_events {
+            let most = self.oracle.images()
                 + self.rude.images
                 + self.others
                 + self.world.checks.routes.accepted.len() as u64
                 + self.world.checks.history.forwards()
-                + self.historian.as_ref().map_or(0, Historian::images)
-                + self.watcher.as_ref().map_or(0, Watcher::files);
+                + self.history_user.as_ref().map_or(0, HistoryUser::images)
+                + self.watcher.as_ref().map_or(0, FolderWatcher::files);
             assert!(upto.0 <= most, "{inbox:?} counts {} images as acknowledged, but only {most} were sent", upto.0);
         }
     }
@@ -805,8 +819,8 @@ impl Run {
                 continue;
             }
             let now_us = self.world.now_us;
-            let weather = &mut self.weather;
-            let at_us = *self.restarts.entry(node).or_insert_with(|| now_us + weather.within(1_000, 2_500_000));
+            let fault_random = &mut self.fault_random;
+            let at_us = *self.restarts.entry(node).or_insert_with(|| now_us + fault_random.within(1_000, 2_500_000));
             if now_us >= at_us {
                 self.restarts.remove(&node);
                 self.world.start(node);
@@ -821,62 +835,63 @@ impl Run {
                 continue;
             }
             match self.endings.swap_remove(at).1 {
-                Ending::Rejoin(node) => {
+                FaultEnd::Rejoin(node) => {
                     self.world.rejoin(node);
                 }
-                Ending::Holders => self.world.cut_holders(false),
-                Ending::ComeBack => self.send_away(false),
-                Ending::Change(change) => self.change(change),
-                Ending::FirstTwin(begin, first) => {
+                FaultEnd::Holders => self.world.cut_holders(false),
+                FaultEnd::ComeBack => self.set_receivers_away(false),
+                FaultEnd::Change(change) => self.change(change),
+                FaultEnd::FirstTwin(begin, first) => {
                     let whole = fingerprint(first, begin.fingerprint.length);
                     for node in self.world.copies(begin.image, whole) {
                         self.world.isolate(node, true);
-                        self.endings.push((now_us + 2_500_000, Ending::Isolate(node)));
+                        self.endings.push((now_us + 2_500_000, FaultEnd::Isolate(node)));
                     }
-                    self.endings.push((now_us + 1_500_000, Ending::SecondTwin(begin, first)));
+                    self.endings.push((now_us + 1_500_000, FaultEnd::SecondTwin(begin, first)));
                 }
-                Ending::SecondTwin(begin, first) => {
-                    let second = self.book.rival(first, now_us);
+                FaultEnd::SecondTwin(begin, first) => {
+                    let second = self.oracle.impostor(first, now_us);
                     self.send_as(begin, second);
                 }
-                Ending::Cut(from, to) => self.world.cut(from, to, false),
-                Ending::Isolate(node) => self.world.isolate(node, false),
-                Ending::Clog(from, to) => self.world.clog(from, to, 0),
-                Ending::Full(node) => self.world.fill(node, false),
-                Ending::Skew(node) => self.world.skew(node, 0),
-                Ending::HangUp(conn) => self.world.hang_up(conn),
+                FaultEnd::Cut(from, to) => self.world.cut(from, to, false),
+                FaultEnd::Isolate(node) => self.world.isolate(node, false),
+                FaultEnd::Clog(from, to) => self.world.clog(from, to, 0),
+                FaultEnd::Full(node) => self.world.fill(node, false),
+                FaultEnd::Skew(node) => self.world.skew(node, 0),
+                FaultEnd::HangUp(conn) => self.world.hang_up(conn),
             }
         }
     }
 
     /// An operator asks some node for a change.
     pub(crate) fn change(&mut self, change: ClusterChange) {
-        self.tell_any_node(ClientRequest::ChangeCluster { request: RequestId(1), change });
+        self.send_to_any_node(ClientRequest::ChangeCluster { request: RequestId(1), change });
     }
 
     /// Nobody waits for the answer.
-    pub(crate) fn tell_any_node(&mut self, request: ClientRequest) {
+    pub(crate) fn send_to_any_node(&mut self, request: ClientRequest) {
         let nodes = self.world.nodes();
-        let asked = nodes[self.weather.within(0, nodes.len() as u64) as usize];
-        let conn = self.world.connect(Address { node: asked, core: CoreId(0) }, hello(Target::Any));
+        let asked = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
+        let conn = self.world.connect(CoreAddress { node: asked, core: CoreId(0) }, hello(CoreSelector::Any));
         self.world.request(conn, request, None);
-        self.endings.push((self.world.now_us + 4_000_000, Ending::HangUp(conn)));
+        self.endings.push((self.world.now_us + 4_000_000, FaultEnd::HangUp(conn)));
     }
 
     pub(crate) fn report(&self) -> String {
         let inboxes: Vec<_> = self.inboxes.iter().map(InboxUser::progress).collect();
-        let (open, missing) = (self.book.open(), self.book.missing(&self.inboxes));
-        let standings: Vec<_> = self.world.nodes().into_iter().map(|node| (node, self.world.standing(node))).collect();
+        let (open, missing) = (self.oracle.open(), self.oracle.missing(&self.inboxes));
+        let raft_statuses: Vec<_> =
+            self.world.nodes().into_iter().map(|node| (node, self.world.raft_status(node))).collect();
         format!(
-            "{open} wants open; accepted and missing (image, receiver): {missing:?}; inboxes {inboxes:#?}; lost nodes {}; {standings:#?}",
+            "{open} wants open; accepted and missing (image, receiver): {missing:?}; inboxes {inboxes:#?}; lost nodes {}; {raft_statuses:#?}",
             self.world.lost()
         )
     }
 
     /// An impostor begins a sender's next image with other bytes and never completes it. The sender must not have to wait.
-    pub fn outlast_rival(&mut self) {
-        let want = Want { sender: 0, receivers: vec![0], length: 2 * UPLOAD_CREDIT_BYTES };
-        let first = self.book.want(want.clone());
+    pub fn outlast_impostor(&mut self) {
+        let want = WantedDelivery { sender: 0, receivers: vec![0], length: 2 * UPLOAD_CREDIT_BYTES };
+        let first = self.oracle.want(want.clone());
         self.send(first);
         let (content, begin) = loop {
             match self.senders[0].newest_begin() {
@@ -886,13 +901,13 @@ impl Run {
         };
         self.settle();
         let image = ImageId { sequence: Sequence(begin.image.sequence.0 + 1), ..begin.image };
-        let rival = self.book.stray(content, self.world.now_us);
+        let rival = self.oracle.stray(content, self.world.now_us);
         impostor(&mut self.world, Begin { image, ..begin }, rival);
         self.pass(300_000);
-        let second = self.book.want(want);
+        let second = self.oracle.want(want);
         self.send(second);
         let deadline_us = self.world.now_us + 10_000_000;
-        while self.book.open() > 0 {
+        while self.oracle.open() > 0 {
             assert!(self.world.now_us < deadline_us, "kept waiting by other bytes: {}", self.report());
             self.step();
         }
@@ -905,7 +920,7 @@ impl Run {
         self.settle();
         self.inboxes.iter_mut().for_each(|user| user.leave(&mut self.world));
         self.submit(10);
-        while self.book.open() > 0 {
+        while self.oracle.open() > 0 {
             self.step();
         }
         self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
@@ -970,7 +985,7 @@ impl Run {
             self.settle();
             self.submit(10);
             self.world.isolate(node, true);
-            let due: usize = self.book.wants.iter().map(|want| want.receivers.len()).sum();
+            let due: usize = self.oracle.wants.iter().map(|want| want.receivers.len()).sum();
             let deadline_us = self.world.now_us + 20_000_000;
             while self.inboxes.iter().map(|user| user.stored.len()).sum::<usize>() < due {
                 assert!(self.world.now_us < deadline_us, "{node} cut off, 20 s later: {}", self.report());
@@ -985,13 +1000,13 @@ impl Run {
         self.submit(10);
         self.settle();
         self.submit(4);
-        let pause_us = self.weather.within(1, 3_000);
+        let pause_us = self.fault_random.within(1, 3_000);
         self.pass(pause_us);
         let leader = self.world.leader().expect("a settled cluster has a leader");
         self.world.crash(leader, Fault::Kill);
         self.restarts.insert(leader, u64::MAX);
         let start_us = self.world.now_us;
-        while self.book.open() > 0 {
+        while self.oracle.open() > 0 {
             self.step();
             if self.world.now_us > start_us + 5_000_000 {
                 panic!("{leader} killed, 5 s later: {}\n{}", self.report(), self.world.describe());
@@ -1003,14 +1018,14 @@ impl Run {
 
 /// The size of a seed's cluster: three nodes, or five for every fourth seed, or one to which others come; one to three cores,
 /// or one to four on unequal nodes.
-pub fn plan(seed: u64, limits: Limits) -> Plan {
+pub fn plan(seed: u64, limits: RunLimits) -> WorldPlan {
     let nodes = match seed {
         _ if seed % 64 == 61 && !limits.links => 1,
         _ if seed % 4 == 3 => 5,
         _ => 3,
     };
     let is_unequal = limits.unequal && seed % 5 == 1;
-    Plan {
+    WorldPlan {
         seed,
         nodes,
         cores: if is_unequal { 4 } else { 1 + (seed / 4 % 3) as u16 },
@@ -1025,26 +1040,26 @@ pub fn plan(seed: u64, limits: Limits) -> Plan {
 }
 
 /// Runs one seed completely. Panics at a violation; `shrink::try_run` catches that.
-pub fn run(seed: u64, limits: Limits) -> Done {
-    limits.mutant.while_planted(|| Run::new(plan(seed, limits)).whole(seed, limits))
+pub fn run(seed: u64, limits: RunLimits) -> RunSummary {
+    limits.mutant.while_planted(|| Run::new(plan(seed, limits)).run_to_end(seed, limits))
 }
 
 impl Run {
     /// People sign in while things go wrong. Returns how many links were redeemed.
-    pub fn sign_in_under_faults(&mut self, seed: u64, limits: Limits) -> usize {
-        self.keyholders = Some(Keyholders::new(seed));
+    pub fn sign_in_under_faults(&mut self, seed: u64, limits: RunLimits) -> usize {
+        self.key_users = Some(KeyUsers::new(seed));
         // Some links are there before the first fault.
         self.pass(2_000_000);
-        self.torment(limits.mask, limits.focus, 6);
+        self.inject_faults(limits.mask, limits.focus, 6);
         self.settle();
         self.world.checks.keys.tokens.len()
     }
 
     /// A watched folder is away until other sessions have expired, and goes on with its track.
-    pub fn track_outlasts_sessions(&mut self, seed: u64) -> Done {
+    pub fn track_outlasts_sessions(&mut self, seed: u64) -> RunSummary {
         self.world.plan.session_idle_ms = 20_000;
-        self.go_dark(self.world.now_us); // Nodes read their settings when they start.
-        self.watcher = Some(Watcher::new(seed));
+        self.cut_all_power(self.world.now_us); // Nodes read their settings when they start.
+        self.watcher = Some(FolderWatcher::new(seed));
         self.pass(10_000_000);
         let sessions: Vec<_> = self.world.checks.secrets.keys().copied().collect();
         self.watcher.iter_mut().for_each(|watcher| watcher.kill(&mut self.world, 90_000_000));
@@ -1055,7 +1070,7 @@ impl Run {
     }
 
     /// Faults, healing, checks.
-    pub(crate) fn whole(&mut self, seed: u64, limits: Limits) -> Done {
+    pub(crate) fn run_to_end(&mut self, seed: u64, limits: RunLimits) -> RunSummary {
         if limits.volumes && seed % 19 < 2 && self.world.nodes().len() > 1 {
             return self.volumes_go_missing(limits.mask);
         }
@@ -1069,18 +1084,18 @@ impl Run {
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }
-        self.crew = limits.pools.then(|| Crew::new(&mut self.world, seed));
-        self.historian = limits.history.then(|| Historian::new(&mut self.world, Mode::Drawing));
+        self.pipeline = limits.pools.then(|| Pipeline::new(&mut self.world, seed));
+        self.history_user = limits.history.then(|| HistoryUser::new(&mut self.world, TaskSource::Drawing));
         let inboxes = OWN.into_iter().chain(POOLS).map(str::to_owned).collect();
         self.administrator = limits.history.then(|| Administrator::new(&mut self.world, inboxes, None));
         self.readers = limits.visitors.then(|| Readers::new(seed));
-        self.watcher = limits.visitors.then(|| Watcher::new(seed));
-        self.keyholders = (limits.visitors && seed % 13 < 4).then(|| Keyholders::new(seed));
+        self.watcher = limits.visitors.then(|| FolderWatcher::new(seed));
+        self.key_users = (limits.visitors && seed % 13 < 4).then(|| KeyUsers::new(seed));
         let grants_max = if seed % 13 < 2 { FEW_GRANTS } else { GRANTS_MAX };
-        with_tiny_pages(|| with_grants_max(grants_max, || self.torment_and_check(seed, limits)))
+        with_tiny_pages(|| with_grants_max(grants_max, || self.inject_faults_and_check(seed, limits)))
     }
 
-    fn torment_and_check(&mut self, seed: u64, limits: Limits) -> Done {
+    fn inject_faults_and_check(&mut self, seed: u64, limits: RunLimits) -> RunSummary {
         if limits.history && seed % 17 < 9 {
             // Some history is there before the first fault.
             self.submit_round(3000);
@@ -1088,14 +1103,14 @@ impl Run {
         }
         if limits.volumes && seed % 29 < 8 && !self.world.plan.is_mixed {
             self.pass(1_000_000);
-            self.tell_any_node(ClientRequest::RepairRate {
+            self.send_to_any_node(ClientRequest::RepairRate {
                 request: RequestId(1),
                 bytes_per_second: (seed % 29) << 24,
             });
-            self.tell_any_node(ClientRequest::CountRefusals { refusal: Refusal::ImageTooLarge, times: 1 });
+            self.send_to_any_node(ClientRequest::CountRefusals { refusal: Refusal::ImageTooLarge, times: 1 });
         }
         let drawn = 4 + seed % (PHASES_MAX - 3);
-        self.torment(limits.mask, limits.focus, drawn.min(limits.phases));
+        self.inject_faults(limits.mask, limits.focus, drawn.min(limits.phases));
         let done = self.settle();
         // It takes as long as the rest of a run.
         if seed % 11 >= 4 || limits.mutant != Mutant::None {

@@ -1,10 +1,10 @@
 //! How the nodes of a world are configured: small, so that segments roll over and caches overflow within a run.
 
-use logic::seam::start::{Beginning, InitialMember, ShardConfig};
-use proto::ids::Address;
+use logic::seam::start::{InitialMember, ShardConfig, StartMode};
+use proto::ids::CoreAddress;
 use proto::versions::Version;
 
-use crate::world::Plan;
+use crate::world::WorldPlan;
 
 /// Bytes of a log segment: one that lasts for a run, or one that is full soon, so that snapshots are made.
 pub const SEGMENT_BYTES: [u32; 2] = [1 << 20, 16 << 10];
@@ -19,7 +19,12 @@ pub const CACHE_BYTES: u64 = 4 << 20;
 pub(crate) const SCRUB_PASS_US: u64 = 10_000_000;
 
 /// The configuration of one core.
-pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], entropy: [u64; 4]) -> ShardConfig {
+pub fn shard_config(
+    plan: &WorldPlan,
+    address: CoreAddress,
+    members: &[InitialMember],
+    entropy: [u64; 4],
+) -> ShardConfig {
     ShardConfig {
         address,
         cores: plan.cores,
@@ -37,8 +42,8 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         scrub_pass_us: SCRUB_PASS_US,
         copy_bytes_per_second: 0,
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
-        beginning: Beginning::Forms,
-        version: Version::OWN,
+        start_mode: StartMode::Bootstrap,
+        version: Version::CURRENT,
         directory: 0,
     }
 }

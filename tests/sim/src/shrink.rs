@@ -5,19 +5,19 @@ use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
-use crate::faults::{Fault, Mask};
-use crate::links::Clusters;
+use crate::faults::{Fault, FaultMask};
+use crate::links::LinkedClusters;
 use crate::mutants;
-use crate::scenario::{Done, Limits, Run, plan};
+use crate::scenario::{Run, RunLimits, RunSummary, plan};
 use crate::trace::LINES;
-use crate::world::Plan;
+use crate::world::WorldPlan;
 
 /// Maximum lines of a violation's text; the states of cores can have thousands.
 const TEXT_LINES_MAX: usize = 600;
 
 /// A violation.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct Violation {
     /// What was violated, and where in the program it was noticed.
     pub text: String,
     /// The last events before it, if they were kept.
@@ -31,31 +31,35 @@ thread_local! {
 }
 
 /// Runs a seed. A panic of any part, ours or raft's, is a violation.
-pub fn try_run(seed: u64, limits: Limits) -> Result<Done, Failure> {
+pub fn try_run(seed: u64, limits: RunLimits) -> Result<RunSummary, Violation> {
     if limits.links {
         let mut clusters = None;
-        let result = guarded(limits, || clusters.insert(Clusters::new(seed, limits)).whole(seed, limits));
+        let result = guarded(limits, || clusters.insert(LinkedClusters::new(seed, limits)).run_to_end(seed, limits));
         let trace = || clusters.map(|mut clusters| clusters.take_trace()).unwrap_or_default();
-        return result.map_err(|text| Failure { text, trace: trace() });
+        return result.map_err(|text| Violation { text, trace: trace() });
     }
-    try_with(seed, limits, |run| run.whole(seed, limits))
+    try_with(seed, limits, |run| run.run_to_end(seed, limits))
 }
 
 /// Calls `does` with the world of a seed. A panic is a violation.
-pub fn try_with<T>(seed: u64, limits: Limits, does: impl FnOnce(&mut Run) -> T) -> Result<T, Failure> {
+pub fn try_with<T>(seed: u64, limits: RunLimits, does: impl FnOnce(&mut Run) -> T) -> Result<T, Violation> {
     try_planned(plan(seed, limits), limits, does)
 }
 
 /// The same in a world that no seed draws.
-pub(crate) fn try_planned<T>(plan: Plan, limits: Limits, does: impl FnOnce(&mut Run) -> T) -> Result<T, Failure> {
+pub(crate) fn try_planned<T>(
+    plan: WorldPlan,
+    limits: RunLimits,
+    does: impl FnOnce(&mut Run) -> T,
+) -> Result<T, Violation> {
     let mut run = None;
     let result = guarded(limits, || does(run.insert(Run::new(plan))));
     let trace = || run.map(|mut run| run.world.trace.take()).unwrap_or_default();
-    result.map_err(|text| Failure { text, trace: trace() })
+    result.map_err(|text| Violation { text, trace: trace() })
 }
 
 /// Returns the text of a panic as an error.
-fn guarded<T>(limits: Limits, does: impl FnOnce() -> T) -> Result<T, String> {
+fn guarded<T>(limits: RunLimits, does: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let usual = panic::take_hook();
@@ -93,9 +97,9 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The smallest limits that still fail.
-    pub limits: Limits,
+    pub limits: RunLimits,
     /// Its violation.
-    pub failure: Failure,
+    pub failure: Violation,
     /// Number of runs that the reduction took.
     pub runs: u64,
 }
@@ -103,50 +107,50 @@ pub struct Shrunk {
 /// Switches off one kind of fault after the other and halves the time, as long as the seed still fails.
 ///
 /// The result may fail with another violation than the first one.
-pub fn shrink(seed: u64, limits: Limits) -> Option<Shrunk> {
+pub fn shrink(seed: u64, limits: RunLimits) -> Option<Shrunk> {
     let mut runs = 0;
-    let mut fails = |limits: Limits| {
+    let mut fails = |limits: RunLimits| {
         runs += 1;
         try_run(seed, limits).err()
     };
     let mut least = limits;
     fails(least)?;
     loop {
-        let fewer = Limits { phases: least.phases / 2, ..least };
+        let fewer = RunLimits { phases: least.phases / 2, ..least };
         if fewer.phases == 0 || fails(fewer).is_none() {
             break;
         }
         least = fewer;
     }
     for fault in Fault::ALL {
-        let fewer = Limits { mask: least.mask.without(fault), ..least };
+        let fewer = RunLimits { mask: least.mask.without(fault), ..least };
         if fewer.mask != least.mask && fails(fewer).is_some() {
             least = fewer;
         }
     }
-    while least.phases > 1 && fails(Limits { phases: least.phases - 1, ..least }).is_some() {
+    while least.phases > 1 && fails(RunLimits { phases: least.phases - 1, ..least }).is_some() {
         least.phases -= 1;
     }
-    let failure = fails(Limits { trace_lines: LINES, ..least })?;
+    let failure = fails(RunLimits { trace_lines: LINES, ..least })?;
     Some(Shrunk { limits: least, failure, runs })
 }
 
 /// The command that repeats a run.
-pub fn command(seed: u64, limits: Limits) -> String {
+pub fn command(seed: u64, limits: RunLimits) -> String {
     let mut command = format!("cargo sim --seed {seed}");
     if limits.links {
         command.push_str(" --links");
     }
-    if limits.mask != Mask::ALL {
+    if limits.mask != FaultMask::ALL {
         command.push_str(&format!(" --faults {}", limits.mask));
     }
-    if limits.phases != Limits::FULL.phases {
+    if limits.phases != RunLimits::FULL.phases {
         command.push_str(&format!(" --phases {}", limits.phases));
     }
     if limits.focus != mutants::focus(limits.mutant) {
         command.push_str(&format!(" --focus {}", limits.focus));
     }
-    if limits.mutant != Limits::FULL.mutant {
+    if limits.mutant != RunLimits::FULL.mutant {
         command.push_str(&format!(" --mutant {}", limits.mutant.name()));
     }
     command

@@ -1,13 +1,13 @@
 //! What a large cluster costs its leader, beside a small one: messages between nodes, and how long until all know something.
 
-use logic::group::consensus::Standing;
+use logic::group::consensus::RaftStatus;
 use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
-use proto::members::{ClusterChange, Settings};
+use proto::members::{ClusterChange, ClusterSettings};
 
 use crate::faults::Fault;
 use crate::user::{ask_once, register_as};
-use crate::world::{Plan, World};
+use crate::world::{World, WorldPlan};
 
 /// Nodes that vote, whatever the size.
 const VOTERS: u8 = 3;
@@ -22,7 +22,7 @@ const AGREE_US: u64 = 60_000_000;
 
 /// The leader's messages and delays in a cluster of one size. All times are simulated.
 #[derive(Clone, Copy, Debug)]
-pub struct Cost {
+pub struct LeaderCost {
     /// How many nodes.
     pub nodes: u64,
     /// Until all nodes were members of one cluster and followed one leader, in milliseconds.
@@ -40,10 +40,10 @@ pub struct Cost {
 }
 
 /// Forms a cluster, watches its leader, and kills it. Panics if the nodes do not agree in time.
-pub fn measure(nodes: u64, seed: u64) -> Cost {
-    let mut world = World::new(Plan::quiet(seed, nodes));
+pub fn measure(nodes: u64, seed: u64) -> LeaderCost {
+    let mut world = World::new(WorldPlan::quiet(seed, nodes));
     let formed_us = agree(&mut world, nodes);
-    let change = ClusterChange::Set(Settings { voters: Some(VOTERS), ..Settings::default() });
+    let change = ClusterChange::Set(ClusterSettings { voters: Some(VOTERS), ..ClusterSettings::default() });
     while ask_once(&mut world, ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() }).is_err()
     {
     }
@@ -69,7 +69,7 @@ pub fn measure(nodes: u64, seed: u64) -> Cost {
 
     world.crash(leader, Fault::Kill);
     let replaced_us = agree(&mut world, nodes - 1);
-    Cost {
+    LeaderCost {
         nodes,
         formed_ms: formed_us / 1000,
         idle_sent,
@@ -91,11 +91,13 @@ fn pass(world: &mut World, us: u64) {
 fn agree(world: &mut World, nodes: u64) -> u64 {
     let begin_us = world.now_us;
     loop {
-        let standings = standings(world);
-        let leader = standings.first().and_then(|(_, standing)| standing.leader);
-        let is_led = leader.is_some_and(|leader| world.standing(leader).is_some_and(|standing| standing.serving));
-        let follows = |(_, standing): &&(NodeId, Standing)| standing.leader == leader && standing.applied.0 > 0;
-        let following = standings.iter().filter(follows).count() as u64;
+        let raft_statuses = raft_statuses(world);
+        let leader = raft_statuses.first().and_then(|(_, raft_status)| raft_status.leader);
+        let is_led =
+            leader.is_some_and(|leader| world.raft_status(leader).is_some_and(|raft_status| raft_status.is_serving));
+        let follows =
+            |(_, raft_status): &&(NodeId, RaftStatus)| raft_status.leader == leader && raft_status.applied.0 > 0;
+        let following = raft_statuses.iter().filter(follows).count() as u64;
         if is_led && following == nodes {
             return world.now_us - begin_us;
         }
@@ -104,13 +106,13 @@ fn agree(world: &mut World, nodes: u64) -> u64 {
     }
 }
 
-fn standings(world: &World) -> Vec<(NodeId, Standing)> {
-    world.nodes().into_iter().filter_map(|node| Some((node, world.standing(node)?))).collect()
+fn raft_statuses(world: &World) -> Vec<(NodeId, RaftStatus)> {
+    world.nodes().into_iter().filter_map(|node| Some((node, world.raft_status(node)?))).collect()
 }
 
 /// Registers a name. Returns how long after the leader the last node knew it.
 fn spread(world: &mut World, leader: NodeId, number: u64) -> u64 {
-    let applied = |world: &World, node| world.standing(node).map_or(0, |standing| standing.applied.0);
+    let applied = |world: &World, node| world.raft_status(node).map_or(0, |raft_status| raft_status.applied.0);
     let index = applied(world, leader) + 1;
     ask_once(world, register_as(&format!("name{number}"))).expect("the cluster is healthy");
     let mut waiting = world.nodes();

@@ -2,20 +2,20 @@
 //! within the last ten minutes, by log time and by the leader's clock, and were not withdrawn or deleted since.
 //! An accepted one leaves a slip with its place and bytes.
 
-use logic::group::state::{Outcome, State};
+use logic::group::state::{ApplyOutcome, State};
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
-use proto::slips::{REPEAT_MS, WITHDRAWAL};
+use proto::slips::{DEDUP_WINDOW_MS, WITHDRAWAL_LEASE};
 
 /// Checks the deduplication of uploads with an ETag. All uploads have one sender and one path.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SlipChecks {
-    accepted: Vec<Upload>,
+pub(crate) struct DedupChecks {
+    accepted: Vec<AcceptedUpload>,
 }
 
 #[derive(Clone, Debug)]
-struct Upload {
+struct AcceptedUpload {
     inbox: InboxId,
     place: InboxSeq,
     fingerprint: Fingerprint,
@@ -24,9 +24,9 @@ struct Upload {
     is_waiting: bool,
 }
 
-impl SlipChecks {
+impl DedupChecks {
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &Record, outcome: &ApplyOutcome, state: &State) {
         let is_deletion = deletes(&record.body);
         self.accepted.retain_mut(|upload| {
             let has_left = upload.is_waiting && !state.inboxes().is_waiting(upload.inbox, upload.place);
@@ -46,11 +46,16 @@ impl SlipChecks {
             let place = state.inboxes().last_of(inbox).expect("it has just got an image");
             let name = state.inboxes().name_of(inbox).expect("it has just got an image");
             let sender = state.reader().piece_at(name, place, 0, false).expect("the image waits").placed.image.sender;
-            let slip = state.slip(&sender, route.unwrap_or(name), ready.description.shown()).ok().flatten();
+            let dedup_record =
+                state.dedup_record(&sender, route.unwrap_or(name), ready.description.shown()).ok().flatten();
             // The sender is not told a place in an inbox of another name.
             let told = named.map_or(InboxSeq(0), |_| place);
-            assert_eq!(slip.map(|slip| (slip.place, slip.fingerprint)), Some((told, ready.fingerprint)), "its slip");
-            self.accepted.push(Upload {
+            assert_eq!(
+                dedup_record.map(|dedup_record| (dedup_record.place, dedup_record.fingerprint)),
+                Some((told, ready.fingerprint)),
+                "its slip"
+            );
+            self.accepted.push(AcceptedUpload {
                 inbox,
                 place,
                 fingerprint: ready.fingerprint,
@@ -58,10 +63,10 @@ impl SlipChecks {
                 wall_ms,
                 is_waiting: true,
             });
-        } else if *outcome == Outcome::Refused {
-            let is_first = |upload: &Upload| {
-                let is_recent = wall_ms < upload.wall_ms + REPEAT_MS;
-                upload.fingerprint == ready.fingerprint && log_ms < upload.log_ms + REPEAT_MS && is_recent
+        } else if *outcome == ApplyOutcome::Refused {
+            let is_first = |upload: &AcceptedUpload| {
+                let is_recent = wall_ms < upload.wall_ms + DEDUP_WINDOW_MS;
+                upload.fingerprint == ready.fingerprint && log_ms < upload.log_ms + DEDUP_WINDOW_MS && is_recent
             };
             assert!(self.accepted.iter().any(is_first), "a new upload counts as a repetition at {wall_ms}: {self:?}");
         }
@@ -73,8 +78,8 @@ fn deletes(record: &RecordBody) -> bool {
     let RecordBody::ChangeInbox(change, _) = record else { return matches!(record, RecordBody::ChangeHistory(_)) };
     matches!(
         change.body,
-        InboxAction::Tidy { .. }
+        InboxAction::EnforceLimits { .. }
             | InboxAction::Discard { is_received: false, .. }
-            | InboxAction::Discard { lease: WITHDRAWAL, .. }
+            | InboxAction::Discard { lease: WITHDRAWAL_LEASE, .. }
     )
 }

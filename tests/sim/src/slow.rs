@@ -3,8 +3,8 @@
 use proto::ids::NodeId;
 
 use crate::faults::Fault;
-use crate::scenario::{Done, Run};
-use crate::world::{Event, World};
+use crate::scenario::{Run, RunSummary};
+use crate::world::{World, WorldEvent};
 
 const SECOND_US: u64 = 1_000_000;
 /// `Fault::Pauses`: a pause, and the time from one to the next.
@@ -22,7 +22,7 @@ const PROMPT_US: u64 = 30_000;
 
 /// How slow a node is.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct NodeSlowness {
     /// By any fault, at any time.
     pub was_slowed: bool,
     /// Begun so far.
@@ -37,7 +37,7 @@ pub(crate) struct Pace {
     dies_until_us: u64,
 }
 
-impl Pace {
+impl NodeSlowness {
     /// How long a write of chunks takes, behind those that are queued.
     pub fn queue_us(&mut self, now_us: u64, bytes: u64) -> u64 {
         let own_us = (bytes * 1_000_000).checked_div(self.chunk_bytes_per_second).unwrap_or(0);
@@ -57,7 +57,7 @@ impl Pace {
 
 impl World {
     /// Slows a node down for `us`, by `Fault::Pauses` or `Fault::DyingDisk`.
-    pub(crate) fn crawl(&mut self, id: NodeId, fault: Fault, us: u64) {
+    pub(crate) fn slow_down(&mut self, id: NodeId, fault: Fault, us: u64) {
         let pace = &mut self.nodes.get_mut(&id).expect("a known node").pace;
         pace.was_slowed = true;
         if fault == Fault::DyingDisk {
@@ -67,7 +67,7 @@ impl World {
         pace.pauses_until_us = self.now_us + us;
         if !std::mem::replace(&mut pace.has_pause_due, true) {
             let wait_us = self.random.within(0, PAUSE_US.1);
-            self.after(wait_us, Event::Pause(id));
+            self.after(wait_us, WorldEvent::Pause(id));
         }
     }
 
@@ -75,8 +75,8 @@ impl World {
         let pace = &mut self.nodes.get_mut(&id).expect("a known node").pace;
         pace.has_pause_due = self.now_us < pace.pauses_until_us;
         if pace.has_pause_due {
-            self.stop(id, PAUSE_US.0);
-            self.after(PAUSE_US.1, Event::Pause(id));
+            self.pause_process(id, PAUSE_US.0);
+            self.after(PAUSE_US.1, WorldEvent::Pause(id));
         }
     }
 
@@ -101,16 +101,16 @@ impl Run {
         self.senders[0].ignore_queues();
         let before = self.world.lines.client_bytes;
         lengths.iter().for_each(|length| self.submit_one(*length));
-        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        self.eventually("the images are accepted", |run| run.oracle.open() == 0);
         assert_eq!(self.world.lines.client_bytes - before, lengths.iter().sum::<u64>(), "bytes were sent again");
     }
 
     /// The leader or a follower becomes slow. It is avoided, used when it is needed, and taken back when it has recovered.
-    pub fn one_node_is_slow(&mut self, fault: Fault, leads: bool) -> Done {
+    pub fn one_node_is_slow(&mut self, fault: Fault, leads: bool) -> RunSummary {
         let leader = self.warm_up();
         let nodes = self.world.nodes();
         let slow = *nodes.iter().find(|node| (**node == leader) == leads).expect("there are several nodes");
-        self.world.crawl(slow, fault, FOR_GOOD_US);
+        self.world.slow_down(slow, fault, FOR_GOOD_US);
         self.flow(5 * SECOND_US);
         assert_eq!(self.world.slow_nodes(), [slow]);
         assert_ne!(self.world.leader(), Some(slow), "a slow node leads");
@@ -136,15 +136,15 @@ impl Run {
     }
 
     /// All nodes become equally slow. Nobody is avoided, and no image is sent twice.
-    pub fn all_nodes_are_slow(&mut self, fault: Fault) -> Done {
+    pub fn all_nodes_are_slow(&mut self, fault: Fault) -> RunSummary {
         self.warm_up();
-        self.world.nodes().into_iter().for_each(|node| self.world.crawl(node, fault, FOR_GOOD_US));
+        self.world.nodes().into_iter().for_each(|node| self.world.slow_down(node, fault, FOR_GOOD_US));
         self.pass(PAUSE_US.1); // Until each has had its first pause.
         self.flow_without_avoiding(8 * SECOND_US)
     }
 
     /// One follower is far from all others. It is not avoided, and no image is sent twice.
-    pub fn one_node_is_far(&mut self) -> Done {
+    pub fn one_node_is_far(&mut self) -> RunSummary {
         self.wait_for_start();
         let (leader, nodes) = (self.world.leader(), self.world.nodes());
         let far = *nodes.iter().find(|node| Some(**node) != leader).expect("there are several nodes");
@@ -185,12 +185,12 @@ impl Run {
         self.world.leader().expect("images were accepted")
     }
 
-    fn flow_without_avoiding(&mut self, us: u64) -> Done {
-        let (bytes, images) = (self.world.lines.client_bytes, self.book.images());
+    fn flow_without_avoiding(&mut self, us: u64) -> RunSummary {
+        let (bytes, images) = (self.world.lines.client_bytes, self.oracle.images());
         self.flow(us);
         assert_eq!(self.world.checks.marked_slow, 0, "a node is avoided");
         let sent = (self.world.lines.client_bytes - bytes) / LENGTH;
-        assert_eq!(sent, self.book.images() - images, "images were sent twice");
+        assert_eq!(sent, self.oracle.images() - images, "images were sent twice");
         self.settle()
     }
 

@@ -7,7 +7,7 @@ use logic::group::state::State;
 use logic::seam::io::SnapshotFile;
 use proto::ids::{ClusterId, LogIndex};
 
-use crate::disk::spoil;
+use crate::disk::garble;
 use crate::random::Random;
 
 const SECTOR: usize = 512;
@@ -121,12 +121,12 @@ impl SnapshotDisk {
     }
 
     /// Corrupts some finished files. `false` if none was hit.
-    pub fn rot(&mut self, random: &mut Random) -> bool {
+    pub fn corrupt(&mut self, random: &mut Random) -> bool {
         let mut is_hit = false;
         for bytes in self.whole.values_mut() {
             if random.chance(60) {
                 let sector = random.within(0, (bytes.len() / SECTOR) as u64) as usize;
-                spoil(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
+                garble(&mut bytes[sector * SECTOR..(sector + 1) * SECTOR], random);
                 is_hit = true;
             }
         }

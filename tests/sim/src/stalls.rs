@@ -1,30 +1,30 @@
 //! All nodes are up and answer each other, and yet images do not get through. Health must say so in time.
 
-use client::health::{Health, State, Trouble};
+use client::health::{Health, HealthIssue, HealthState};
 
-use crate::scenario::{Done, Run};
+use crate::scenario::{Run, RunSummary};
 
 /// A stall is a trouble after this long at the latest.
 pub(crate) const NOTICED_US: u64 = 15_000_000;
 
 impl Run {
     /// No bytes get to their holders.
-    pub fn uploads_stall(&mut self) -> Done {
+    pub fn uploads_stall(&mut self) -> RunSummary {
         self.warm_up();
         self.settle();
         self.world.cut_holders(true);
         self.submit_one(100_000);
         self.pass(NOTICED_US);
-        self.expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { uploads: 1.., .. }));
+        self.expect_issue(|issue| matches!(issue, HealthIssue::Stalled { uploads: 1.., .. }));
         self.world.cut_holders(false);
         self.recover()
     }
 
     /// No bytes get from their holders to the homes that lack them.
-    pub fn deliveries_stall(&mut self) -> Done {
+    pub fn deliveries_stall(&mut self) -> RunSummary {
         self.warm_up();
         self.settle();
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.world.cut_fetches(true);
         // A home that is cut off misses the images of that time.
         for node in self.world.nodes() {
@@ -34,23 +34,23 @@ impl Run {
             self.world.isolate(node, false);
             self.pass(NOTICED_US / 3);
         }
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.pass(NOTICED_US);
-        self.expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { uploads: 0, deliveries: 1.., .. }));
+        self.expect_issue(|issue| matches!(issue, HealthIssue::Stalled { uploads: 0, deliveries: 1.., .. }));
         self.world.cut_fetches(false);
         self.recover()
     }
 
-    pub(crate) fn expect_trouble(&mut self, is_expected: impl Fn(&Trouble) -> bool) {
-        let health = Health::of(&self.survey());
+    pub(crate) fn expect_issue(&mut self, is_expected: impl Fn(&HealthIssue) -> bool) {
+        let health = Health::from_reports(&self.collect_statuses());
         assert!(health.troubles.iter().any(is_expected), "{health:?}: {}", self.report());
     }
 
-    fn recover(&mut self) -> Done {
+    fn recover(&mut self) -> RunSummary {
         let done = self.settle();
         self.pass(NOTICED_US);
-        let health = Health::of(&self.survey());
-        assert_eq!(health.state, State::Healthy, "{health:?}");
+        let health = Health::from_reports(&self.collect_statuses());
+        assert_eq!(health.state, HealthState::Healthy, "{health:?}");
         done
     }
 }

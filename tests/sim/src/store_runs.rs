@@ -22,22 +22,22 @@ impl Run {
     pub fn large_image_follows_small_ones(&mut self) {
         self.fill_store();
         self.node(NODE).cores[0].reads = Some(Vec::new());
-        self.send_away(false);
+        self.set_receivers_away(false);
         self.absent = Some(0);
         self.inboxes[0].leave(&mut self.world);
-        self.eventually("the room is free", |run| run.shown_room() > 16 << 20);
+        self.eventually("the room is free", |run| run.shown_free_bytes() > 16 << 20);
         self.pass(3 * SECOND_US);
         let first = (self.world.now_us - START_US).div_ceil(SCRUB_PASS_US) + 1;
         self.pass_until(beginning_of(first));
         let kept = self.claimed_chunks();
         assert!(self.moved_chunks() < kept.len() / 4, "gaps were joined that no image needs");
 
-        let delay_us = self.weather.within(0, 2 * SECOND_US);
+        let delay_us = self.fault_random.within(0, 2 * SECOND_US);
         self.pass(delay_us);
-        let length = self.shown_room().min(IMAGE_BYTES_MAX);
+        let length = self.shown_free_bytes().min(IMAGE_BYTES_MAX);
         self.submit_one(length);
-        self.eventually("the large image is accepted", |run| run.book.open() == 0);
-        assert_eq!(self.book.refusals(), [], "room for {length} bytes was shown");
+        self.eventually("the large image is accepted", |run| run.oracle.open() == 0);
+        assert_eq!(self.oracle.refusals(), [], "room for {length} bytes was shown");
         assert!(self.moved_chunks() >= kept.len() / 4, "too few chunks have moved to test the scrub");
 
         let end = (self.world.now_us - START_US).div_ceil(SCRUB_PASS_US) + 2;
@@ -62,27 +62,27 @@ impl Run {
 
     /// Images for two absent receivers lie in turns.
     fn fill_store(&mut self) {
-        self.send_away(true);
+        self.set_receivers_away(true);
         self.pass(3 * SECOND_US);
-        self.world.leave_room(NODE, 1);
+        self.world.leave_space(NODE, 1);
         self.pass(2 * SECOND_US);
         loop {
-            let pairs = self.shown_room() / (2 * CHUNK_BYTES_MAX as u64);
+            let pairs = self.shown_free_bytes() / (2 * CHUNK_BYTES_MAX as u64);
             if pairs == 0 {
                 return;
             }
             for number in 0..2 * pairs as usize {
-                let length = self.weather.within(300_000, 700_000);
+                let length = self.fault_random.within(300_000, 700_000);
                 self.submit_to(number % 2, length);
             }
-            self.eventually("the images are accepted", |run| run.book.open() == 0);
+            self.eventually("the images are accepted", |run| run.oracle.open() == 0);
             self.pass(SECOND_US);
         }
     }
 
-    fn shown_room(&mut self) -> u64 {
+    fn shown_free_bytes(&mut self) -> u64 {
         match self.ask_node(NODE, ClientRequest::Status { request: RequestId(1) }) {
-            ClientReply::Status { status, .. } => status.cores[0].room_bytes,
+            ClientReply::Status { status, .. } => status.cores[0].free_bytes,
             other => panic!("{other:?}"),
         }
     }

@@ -1,14 +1,14 @@
 //! An operator runs `helio cluster take-back`, perhaps before the cluster knows what it has lost. If the command finds
 //! nothing missing, they wipe the last copies.
 
-use client::losses::{Cores, Inquiry, Missing, is_up};
+use client::losses::{CoreQueries, LossSurvey, MissingImages, is_up};
 use proto::client::{ClientReply, ClientRequest};
-use proto::ids::{Address, CoreId, ImageId, ObjectId, RequestId};
+use proto::ids::{CoreAddress, CoreId, ImageId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::disk::CoreDisk;
 use crate::faults::Fault;
-use crate::lines::Line;
+use crate::lines::NetworkPath;
 use crate::scenario::Run;
 
 const REQUEST: RequestId = RequestId(1);
@@ -16,7 +16,7 @@ const DECIDED_US: u64 = 120_000_000;
 
 /// How all copies of some images go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
+pub enum CopyLoss {
     /// Their only holder rejoins on an empty volume.
     Rejoin,
     /// All nodes start without their chunk files, and ask each other for the images.
@@ -25,53 +25,54 @@ pub enum Loss {
 
 impl Run {
     /// Whenever the command takes its list for complete, that has every lost image.
-    pub fn take_back_follows_at_once(&mut self, loss: Loss) {
+    pub fn take_back_follows_at_once(&mut self, loss: CopyLoss) {
         self.until_all_take_part();
-        self.set_copies(if loss == Loss::Rejoin { 1 } else { 2 });
+        self.set_copies(if loss == CopyLoss::Rejoin { 1 } else { 2 });
         let fullest = self.keep_images(4);
-        let victims = if loss == Loss::Rejoin { vec![fullest] } else { self.world.nodes() };
+        let victims = if loss == CopyLoss::Rejoin { vec![fullest] } else { self.world.nodes() };
         let copies = self.sound_copies();
         let lost = copies.values().filter(|nodes| nodes.iter().all(|node| victims.contains(node))).count();
         assert!(lost > 0, "{victims:?} have no last copy: {copies:?}");
-        self.world.lines.nodes = Line { delay_us: self.weather.within(0, 20_000), bytes_per_second: 0 };
+        self.world.lines.nodes = NetworkPath { delay_us: self.fault_random.within(0, 20_000), bytes_per_second: 0 };
         let mut disks = Vec::new();
         for id in victims {
             self.world.crash(id, Fault::Kill);
             let node = self.node(id);
             disks.extend(node.cores.clone());
-            if loss == Loss::Rejoin {
+            if loss == CopyLoss::Rejoin {
                 self.world.empty(id, true);
                 assert!(self.world.rejoin(id));
             } else {
                 node.cores.fill_with(CoreDisk::default);
-                node.has_rot = true;
-                node.lives.lacks_copies = true;
+                node.has_corrupt_chunks = true;
+                node.directory_history.lacks_copies = true;
                 assert!(self.world.start(id));
             }
         }
         let deadline_us = self.world.now_us + DECIDED_US;
         let missing = loop {
             assert!(self.world.now_us < deadline_us, "the cluster never knows what it misses");
-            let pause_us = self.weather.within(1, 50_000);
+            let pause_us = self.fault_random.within(1, 50_000);
             self.pass(pause_us);
-            if let Some((missing, 0)) = self.take_stock() {
+            if let Some((missing, 0)) = self.find_missing() {
                 break missing;
             }
         };
         assert_eq!(missing.len(), lost, "take-back overlooks lost images");
         self.eventually("the images are taken back", |run| {
             run.take_back(&disks);
-            run.take_stock() == Some((Missing::new(), 0))
+            run.find_missing() == Some((MissingImages::new(), 0))
         });
-        self.send_away(false);
+        self.set_receivers_away(false);
         assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
     }
 
     /// As `helio cluster take-back`, at one core. It offers an image that nobody misses, too.
     pub(crate) fn take_back(&mut self, disks: &[CoreDisk]) {
         let nodes = self.world.nodes();
-        let node = nodes[self.weather.within(0, nodes.len() as u64) as usize];
-        let at = Address { node, core: CoreId(self.weather.within(0, self.world.cores_of(node).into()) as u16) };
+        let node = nodes[self.fault_random.within(0, nodes.len() as u64) as usize];
+        let at =
+            CoreAddress { node, core: CoreId(self.fault_random.within(0, self.world.cores_of(node).into()) as u16) };
         let first = self.world.checks.holders.values().next();
         let mut offered = Vec::from_iter(first.map(|&(image, fingerprint, _)| ObjectId { image, fingerprint }));
         for is_stranded in [false, true] {
@@ -91,18 +92,18 @@ impl Run {
     }
 
     /// `None` where the command would fail.
-    fn take_stock(&mut self) -> Option<(Missing, u64)> {
-        let answers = self.survey();
+    fn find_missing(&mut self) -> Option<(MissingImages, u64)> {
+        let answers = self.collect_statuses();
         let conditions = answers.iter().map(|(status, own)| (status.node, own.clone())).collect();
         let mut nodes = Vec::from_iter(answers.into_iter().map(|(status, _)| status));
         let ring = nodes.iter().max_by_key(|status| status.applied)?.ring.clone();
         nodes.retain(|status| is_up(&ring, status));
         nodes.first()?;
-        Inquiry { ring: &ring, nodes: &nodes, conditions: &conditions }.take_stock(self).ok()
+        LossSurvey { ring: &ring, nodes: &nodes, conditions: &conditions }.survey(self).ok()
     }
 
     /// All fit on the first page.
-    fn ask_missing(&mut self, at: Address, is_stranded: bool) -> Result<(Vec<ObjectId>, u64), ()> {
+    fn ask_missing(&mut self, at: CoreAddress, is_stranded: bool) -> Result<(Vec<ObjectId>, u64), ()> {
         let request = ClientRequest::Missing { request: REQUEST, after: ImageId::default(), is_stranded };
         let ClientReply::Missing { objects, unconfirmed, .. } = self.ask_core(at, request, None) else {
             return Err(());
@@ -111,14 +112,14 @@ impl Run {
     }
 }
 
-impl Cores for Run {
+impl CoreQueries for Run {
     type Error = ();
 
-    fn list(&mut self, at: Address, is_stranded: bool) -> Result<Vec<ObjectId>, ()> {
+    fn list(&mut self, at: CoreAddress, is_stranded: bool) -> Result<Vec<ObjectId>, ()> {
         Ok(self.ask_missing(at, is_stranded)?.0)
     }
 
-    fn count_unconfirmed(&mut self, at: Address, is_stranded: bool) -> Result<u64, ()> {
+    fn count_unconfirmed(&mut self, at: CoreAddress, is_stranded: bool) -> Result<u64, ()> {
         Ok(self.ask_missing(at, is_stranded)?.1)
     }
 }

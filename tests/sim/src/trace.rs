@@ -9,15 +9,15 @@ const LINE_CHARS_MAX: usize = 260;
 
 /// The last events of a run, printed when it fails.
 #[derive(Debug, Default)]
-pub struct Trace {
+pub struct EventTrace {
     lines: VecDeque<String>,
     lines_max: usize,
 }
 
-impl Trace {
+impl EventTrace {
     /// A trace that keeps the last `lines_max` lines.
-    pub fn new(lines_max: usize) -> Trace {
-        Trace { lines: VecDeque::new(), lines_max }
+    pub fn new(lines_max: usize) -> EventTrace {
+        EventTrace { lines: VecDeque::new(), lines_max }
     }
 
     /// Adds a line, if lines are kept.

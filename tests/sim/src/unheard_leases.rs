@@ -5,15 +5,15 @@ use client::session::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::pools::{InboxAction, InboxChange};
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
 use crate::crew::POOLS;
 use crate::faults::Fault;
-use crate::lines::Line;
+use crate::lines::NetworkPath;
 use crate::random::Random;
 use crate::scenario::Run;
 use crate::user::{SenderUser, connect_anywhere};
-use crate::world::Heard;
+use crate::world::ClientEvent;
 
 const WORKERS: u64 = 300;
 const WORKERS_PER_FAULT: u64 = 50;
@@ -22,15 +22,15 @@ impl Run {
     /// Returns how many workers have heard "no image", and how many were told to ask again.
     pub fn workers_ask_once(&mut self, faults: &[Fault]) -> (usize, usize) {
         let inbox = self.register_pool();
-        let mut random = Random::new(self.weather.draw());
+        let mut random = Random::new(self.fault_random.draw());
         let mut camera = SenderUser::new(&mut self.world, "camera", Routing::Any);
-        self.world.lines.nodes = Line { delay_us: random.within(1000, 60_000), bytes_per_second: 0 };
+        self.world.lines.nodes = NetworkPath { delay_us: random.within(1000, 60_000), bytes_per_second: 0 };
         let mut conns = Vec::new();
         let mut dismissed = Vec::new();
         let mut refused = 0;
         for lease in 1..=WORKERS {
             if lease % WORKERS_PER_FAULT == 10 {
-                self.strike(*random.pick(faults));
+                self.inject(*random.pick(faults));
             }
             if random.chance(40) {
                 camera.submit(&mut self.world, lease, &[POOLS[0].to_owned()], 100);
@@ -40,9 +40,9 @@ impl Run {
             conns.push(conn);
             let next_us = self.world.now_us + random.within(1, 200_000);
             while self.world.now_us < next_us {
-                for heard in self.step() {
-                    camera.hear(&mut self.world, &heard);
-                    let Heard::Reply(conn, reply, _) = heard else { continue };
+                for client_events in self.step() {
+                    camera.hear(&mut self.world, &client_events);
+                    let ClientEvent::Reply(conn, reply, _) = client_events else { continue };
                     match reply {
                         _ if !conns.contains(&conn) => continue,
                         ClientReply::InboxChanged { request, changed } => {
@@ -66,7 +66,7 @@ impl Run {
 fn request(inbox: InboxId, lease: u64, random: &mut Random) -> ClientRequest {
     let wait_ms = *random.pick(&[0, 300, 900, 1000, 2000]);
     let body = InboxAction::Lease { lease, lease_ms: 60_000, place: InboxSeq(0), done: InboxSeq(0), wait_ms };
-    let worker = random.chance(90).then(|| Box::new(WorkerFacts::new("once", 0)));
+    let worker = random.chance(90).then(|| Box::new(WorkerInfo::new("once", 0)));
     let change = InboxChange { name: POOLS[0].to_owned(), inbox, body };
     ClientRequest::ChangeInbox { request: RequestId(lease), change, worker }
 }

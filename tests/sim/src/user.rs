@@ -5,28 +5,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::inbox::{InboxEvent, InboxInput, InboxSession};
 use client::sender::{ImageJob, SenderEvent, SenderInput, SenderSession};
 use client::session::{
-    Action, BodyFacts, ConnectFailure, Key, LinkId, LinkInput, Routing, SessionFailure, SessionOptions, Welcome,
+    BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, RequestKey, Routing, SessionAction, SessionFailure,
+    SessionOptions, Welcome,
 };
 use logic::seam::io::ConnId;
-use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, ImageHead};
 use proto::description::{Description, Details};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
+use proto::ids::{
+    ClusterId, CoreAddress, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId,
+};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::pools::PoolPlace;
 use proto::ring::serving_core;
 
-use crate::disk::Facts;
+use crate::disk::ChunkFacts;
 use crate::faults::Fault;
-use crate::keyed::Chain;
+use crate::keyed::KeyedImages;
 use crate::random::Random;
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 /// The connections of a user, by the link ids of its session.
 #[derive(Default)]
-pub(crate) struct Links {
-    by_conn: BTreeMap<ConnId, (LinkId, bool)>, // whether the handshake is done
-    by_link: BTreeMap<LinkId, ConnId>,
+pub(crate) struct UserConnections {
+    by_conn: BTreeMap<ConnId, (ConnectionId, bool)>, // whether the handshake is done
+    by_id: BTreeMap<ConnectionId, ConnId>,
 }
 
 /// A sender with its images.
@@ -35,11 +38,11 @@ pub struct SenderUser {
     routing: Routing,
     ignores_queues: bool,
     session: SenderSession,
-    links: Links,
-    images: BTreeMap<Key, u64>, // length; the key is the content
-    begun: BTreeMap<Key, Begin>,
-    changed: BTreeSet<Key>, // images whose file does not match its checksum
-    chain: Option<Chain>,   // if each image has an idempotency key
+    connections: UserConnections,
+    images: BTreeMap<RequestKey, u64>, // length; the key is the content
+    begun: BTreeMap<RequestKey, Begin>,
+    changed: BTreeSet<RequestKey>, // images whose file does not match its checksum
+    chain: Option<KeyedImages>,    // if each image has an idempotency key
     /// The next image's file changes after its checksum was taken.
     pub changes_next: bool,
     /// The next image is the result of this one.
@@ -47,14 +50,14 @@ pub struct SenderUser {
     /// Unless it is 0, it is that further output instead.
     pub output: u32,
     /// Outcomes of images, not yet taken.
-    pub outcomes: Vec<Outcome>,
+    pub outcomes: Vec<SendOutcome>,
     /// The image accepted last, with its records.
     pub accepted: Option<(u64, Vec<LogIndex>)>,
 }
 
 /// The outcome of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum SendOutcome {
     /// Accepted.
     Accepted(u64),
     /// Refused, for that reason.
@@ -67,7 +70,7 @@ pub enum Outcome {
 pub struct InboxUser {
     name: String,
     session: InboxSession,
-    links: Links,
+    connections: UserConnections,
     current: Option<(InboxSeq, u64, u64)>, // sequence, length, content taken from the name
     /// Stored images in their order, by content.
     pub stored: Vec<u64>,
@@ -79,22 +82,22 @@ pub struct InboxUser {
     inbox: Option<InboxId>,
     orders: BTreeMap<SessionId, Sequence>, // the last image that came of each session
     heads: BTreeMap<InboxSeq, (String, Fingerprint)>,
-    asked_us: Option<u64>, // when it wanted to know whether there is more
-    remembered: InboxSeq,  // it recognises images up to here when they come again
-    came_upto: InboxSeq,   // the last image that came to this process
-    confirmed: InboxSeq,   // last acknowledgement that was confirmed
-    owed: InboxSeq,        // `confirmed` when it last opened its inbox
+    asked_us: Option<u64>,       // when it wanted to know whether there is more
+    remembered: InboxSeq,        // it recognises images up to here when they come again
+    came_upto: InboxSeq,         // the last image that came to this process
+    confirmed: InboxSeq,         // last acknowledgement that was confirmed
+    confirmed_at_open: InboxSeq, // `confirmed` when it last opened its inbox
     /// When its next acknowledgement is confirmed, it opens its inbox again without any memory of it.
     pub reopens: bool,
 }
 
 /// Facts of one chunk of a made-up image: two checksums stand for its bytes.
-pub fn chunk_facts(content: u64, offset: u64, length: u32) -> Facts {
+pub fn chunk_facts(content: u64, offset: u64, length: u32) -> ChunkFacts {
     let mut bytes = [0u8; 20];
     bytes[..8].copy_from_slice(&content.to_le_bytes());
     bytes[8..16].copy_from_slice(&offset.to_le_bytes());
     bytes[16..].copy_from_slice(&length.to_le_bytes());
-    Facts { length, crc32: proto::checksum::crc32(&bytes), crc64: proto::checksum::crc64(&bytes) }
+    ChunkFacts { length, crc32: proto::checksum::crc32(&bytes), crc64: proto::checksum::crc64(&bytes) }
 }
 
 /// The fingerprint of a made-up image.
@@ -126,19 +129,26 @@ pub(crate) fn options(world: &mut World, routing: Routing) -> SessionOptions {
     }
 }
 
-impl Links {
-    pub fn connect(&mut self, world: &mut World, link: LinkId, address: &str, target: Target, cluster: ClusterId) {
+impl UserConnections {
+    pub fn connect(
+        &mut self,
+        world: &mut World,
+        connection_id: ConnectionId,
+        address: &str,
+        target: CoreSelector,
+        cluster: ClusterId,
+    ) {
         let node = address.trim_start_matches("node").split(':').next().and_then(|id| id.parse().ok());
         let node = NodeId(node.expect("an address of this world"));
         let cores = world.cores_of(node);
         let core = match &target {
-            Target::Any => CoreId((world.random.draw() % u64::from(cores)) as u16),
-            Target::Core(core) => CoreId(core.0 % cores),
+            CoreSelector::Any => CoreId((world.random.draw() % u64::from(cores)) as u16),
+            CoreSelector::Core(core) => CoreId(core.0 % cores),
             // A node deals out the connections of a name that has many.
-            Target::Client(_) if cores > 1 && world.random.chance(40) => {
+            CoreSelector::Client(_) if cores > 1 && world.random.chance(40) => {
                 CoreId(world.random.within(0, cores.into()) as u16)
             }
-            Target::Client(name) => serving_core(name, cores),
+            CoreSelector::Client(name) => serving_core(name, cores),
         };
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
@@ -147,19 +157,25 @@ impl Links {
             target,
             credentials: Vec::new(),
         };
-        let conn = world.connect(Address { node, core }, hello);
-        self.by_conn.insert(conn, (link, false));
-        self.by_link.insert(link, conn);
+        let conn = world.connect(CoreAddress { node, core }, hello);
+        self.by_conn.insert(conn, (connection_id, false));
+        self.by_id.insert(connection_id, conn);
     }
 
-    pub fn send(&self, world: &mut World, link: LinkId, request: ClientRequest) {
-        if let Some(&conn) = self.by_link.get(&link) {
+    pub fn send(&self, world: &mut World, connection_id: ConnectionId, request: ClientRequest) {
+        if let Some(&conn) = self.by_id.get(&connection_id) {
             world.request(conn, request, None);
         }
     }
 
-    pub fn send_chunk(&self, world: &mut World, link: LinkId, head: ChunkHead, facts: Option<Facts>) {
-        if let Some(&conn) = self.by_link.get(&link) {
+    pub fn send_chunk(
+        &self,
+        world: &mut World,
+        connection_id: ConnectionId,
+        head: ChunkHead,
+        facts: Option<ChunkFacts>,
+    ) {
+        if let Some(&conn) = self.by_id.get(&connection_id) {
             world.request(conn, ClientRequest::Chunk(head), facts);
         }
     }
@@ -169,41 +185,47 @@ impl Links {
         self.by_conn.keys().for_each(|&conn| world.break_conn(conn));
     }
 
-    pub fn close(&mut self, world: &mut World, link: LinkId) {
-        if let Some(conn) = self.by_link.remove(&link) {
+    pub fn close(&mut self, world: &mut World, connection_id: ConnectionId) {
+        if let Some(conn) = self.by_id.remove(&connection_id) {
             self.by_conn.remove(&conn);
             world.hang_up(conn);
         }
     }
 
     /// Turns something heard into an input of the session, if it concerns one of its connections.
-    pub fn hear(&mut self, heard: &Heard) -> Option<LinkInput> {
-        match heard {
-            Heard::Reply(conn, reply, facts) => {
-                let (link, ready) = self.by_conn.get_mut(conn)?;
-                let link = *link;
+    pub fn hear(&mut self, client_events: &ClientEvent) -> Option<ConnectionInput> {
+        match client_events {
+            ClientEvent::Reply(conn, reply, facts) => {
+                let (connection_id, ready) = self.by_conn.get_mut(conn)?;
+                let connection_id = *connection_id;
                 if *ready {
                     let body = facts.map(|facts| BodyFacts { length: u64::from(facts.length), crc64: facts.crc64 });
-                    return Some(LinkInput::Reply { link, reply: reply.clone(), body });
+                    return Some(ConnectionInput::Reply { connection: connection_id, reply: reply.clone(), body });
                 }
                 *ready = true;
                 Some(match Welcome::from_reply(reply.clone()).map_err(|other| *other) {
-                    Ok(welcome) => LinkInput::Connected { link, welcome: Box::new(welcome) },
+                    Ok(welcome) => ConnectionInput::Connected { connection: connection_id, welcome: Box::new(welcome) },
                     Err(ClientReply::Failure { refusal, text, .. }) => {
                         self.forget(*conn);
-                        LinkInput::ConnectFailed { link, failure: ConnectFailure::Refused { refusal, text } }
+                        ConnectionInput::ConnectFailed {
+                            connection: connection_id,
+                            failure: ConnectFailure::Refused { refusal, text },
+                        }
                     }
                     Err(other) => panic!("a handshake was answered by {other:?}"),
                 })
             }
-            Heard::Closed(conn) => {
-                let (link, ready) = *self.by_conn.get(conn)?;
+            ClientEvent::Closed(conn) => {
+                let (connection_id, ready) = *self.by_conn.get(conn)?;
                 self.forget(*conn);
                 let text = "closed".to_owned();
                 Some(if ready {
-                    LinkInput::Disconnected { link, text }
+                    ConnectionInput::Disconnected { connection: connection_id, text }
                 } else {
-                    LinkInput::ConnectFailed { link, failure: ConnectFailure::Unreachable { text } }
+                    ConnectionInput::ConnectFailed {
+                        connection: connection_id,
+                        failure: ConnectFailure::Unreachable { text },
+                    }
                 })
             }
         }
@@ -217,8 +239,8 @@ impl Links {
     }
 
     fn forget(&mut self, conn: ConnId) {
-        if let Some((link, _)) = self.by_conn.remove(&conn) {
-            self.by_link.remove(&link);
+        if let Some((connection_id, _)) = self.by_conn.remove(&conn) {
+            self.by_id.remove(&connection_id);
         }
     }
 }
@@ -244,7 +266,7 @@ impl SenderUser {
             routing,
             ignores_queues: false,
             session,
-            links: Links::default(),
+            connections: UserConnections::default(),
             images: BTreeMap::new(),
             begun: BTreeMap::new(),
             changed: BTreeSet::new(),
@@ -267,8 +289,8 @@ impl SenderUser {
 
     /// Ends its session for good.
     pub fn leave(&mut self, world: &mut World) {
-        if let Some((link, request)) = self.session.end() {
-            self.links.send(world, link, request);
+        if let Some((connection_id, request)) = self.session.end() {
+            self.connections.send(world, connection_id, request);
         }
     }
 
@@ -280,12 +302,12 @@ impl SenderUser {
     /// Gives each of its images an idempotency key.
     #[must_use]
     pub fn with_keys(self) -> SenderUser {
-        SenderUser { chain: Some(Chain::default()), ..self }
+        SenderUser { chain: Some(KeyedImages::default()), ..self }
     }
 
     /// Sends an image whose content is `content`.
     pub fn submit(&mut self, world: &mut World, content: u64, receivers: &[String], length: u64) {
-        let key = Key(content);
+        let key = RequestKey(content);
         self.images.insert(key, length);
         if std::mem::take(&mut self.changes_next) {
             self.changed.insert(key);
@@ -307,12 +329,12 @@ impl SenderUser {
 
     /// Its connection breaks, at both ends.
     pub fn break_connection(&mut self, world: &mut World) {
-        self.links.break_all(world);
+        self.connections.break_all(world);
     }
 
     /// Sends a file as the S3 API does. Each length makes other bytes under the same path.
     pub fn upload(&mut self, world: &mut World, content: u64, receiver: &str, length: u64) {
-        let key = Key(content);
+        let key = RequestKey(content);
         self.images.insert(key, length);
         let name = format!("0{content}.img");
         let details = details_of(&name).with_etag(&format!("{length:x}")).expect("hex digits are an ETag");
@@ -330,7 +352,7 @@ impl SenderUser {
     pub fn pass_on(&mut self, world: &mut World, input: PoolPlace, receiver: &str) {
         let image = world.checks.history.image_at((input.inbox, input.place));
         let name = image.description.name().to_owned();
-        let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));
+        let key = RequestKey(name.trim_end_matches(".img").parse().expect("a name of this world"));
         // The rules have the composed form.
         let passed = "re\u{301}ussi";
         let verdict = ["raté", passed, "True", passed, "true", "TRUE"][key.0 as usize % 6];
@@ -358,16 +380,16 @@ impl SenderUser {
     /// Ends, abruptly if images are under way; a successor starts, which knows nothing of them.
     pub fn vanish(&mut self, world: &mut World) {
         match self.session.end() {
-            Some((link, request)) => {
-                self.links.send(world, link, request);
-                self.links = Links::default(); // Its end closes the connection after that.
+            Some((connection_id, request)) => {
+                self.connections.send(world, connection_id, request);
+                self.connections = UserConnections::default(); // Its end closes the connection after that.
             }
-            None => self.links.close_all(world),
+            None => self.connections.close_all(world),
         }
-        self.outcomes.extend(self.images.keys().map(|key| Outcome::Unknown(key.0)));
+        self.outcomes.extend(self.images.keys().map(|key| SendOutcome::Unknown(key.0)));
         self.images.clear();
         self.begun.clear();
-        self.chain.iter_mut().for_each(|chain| *chain = Chain::default());
+        self.chain.iter_mut().for_each(|chain| *chain = KeyedImages::default());
         self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
         if self.ignores_queues {
             self.session.ignore_queues();
@@ -376,9 +398,9 @@ impl SenderUser {
     }
 
     /// Passes on to the session what concerns it.
-    pub fn hear(&mut self, world: &mut World, heard: &Heard) {
-        if let Some(input) = self.links.hear(heard) {
-            self.step(world, SenderInput::Link(input));
+    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
+        if let Some(input) = self.connections.hear(client_events) {
+            self.step(world, SenderInput::Connection(input));
         }
     }
 
@@ -394,36 +416,42 @@ impl SenderUser {
         let mut actions = Vec::new();
         self.session.step(world.now_us, input, &mut actions);
         for action in actions {
-            if let (Some(chain), Action::Event(event)) = (&mut self.chain, &action) {
+            if let (Some(chain), SessionAction::Event(event)) = (&mut self.chain, &action) {
                 chain.on_event(event);
             }
             match action {
-                Action::Connect { link, address, target, cluster } => {
-                    self.links.connect(world, link, &address, target, cluster);
+                SessionAction::Connect { connection: connection_id, address, target, cluster } => {
+                    self.connections.connect(world, connection_id, &address, target, cluster);
                 }
-                Action::Close { link } => self.links.close(world, link),
-                Action::Send { link, request } => {
+                SessionAction::Close { connection: connection_id } => self.connections.close(world, connection_id),
+                SessionAction::Send { connection: connection_id, request } => {
                     if let ClientRequest::Begin(begin) = &request
                         && let Ok(content) = begin.description.name().trim_end_matches(".img").parse()
                     {
-                        self.begun.insert(Key(content), begin.clone());
+                        self.begun.insert(RequestKey(content), begin.clone());
                     }
-                    if let Some(&conn) = self.links.by_link.get(&link) {
+                    if let Some(&conn) = self.connections.by_id.get(&connection_id) {
                         world.request(conn, request, None);
                     }
                 }
-                Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }) => {
+                SessionAction::Event(SenderEvent::SendChunk {
+                    connection: connection_id,
+                    key,
+                    image,
+                    offset,
+                    length,
+                }) => {
                     assert!(
-                        self.begun.get(&key).is_none_or(|begin| !begin.passes),
+                        self.begun.get(&key).is_none_or(|begin| !begin.reuses_input),
                         "{image} is passed on, and uploaded"
                     );
-                    let Some(&conn) = self.links.by_link.get(&link) else { continue };
+                    let Some(&conn) = self.connections.by_id.get(&connection_id) else { continue };
                     let content = if self.changed.contains(&key) { key.0 | 1 << 40 } else { key.0 };
                     let facts = chunk_facts(content, offset, length);
                     let chunk = ClientRequest::Chunk(ChunkHead { image, offset, crc32: facts.crc32 });
                     world.request(conn, chunk, Some(facts));
                 }
-                Action::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
+                SessionAction::Event(SenderEvent::Accepted { key, holders, records, .. }) => {
                     records.iter().for_each(|&index| world.checks.accepted(index));
                     self.begun.remove(&key).inspect(|begin| world.checks.routes.check_answer(begin, Ok(records[0])));
                     self.accepted = Some((key.0, records));
@@ -436,30 +464,33 @@ impl SenderUser {
                     let is_enough = nodes.is_empty() || nodes.len() >= copies || has_lost_copies;
                     assert!(is_enough, "accepted with fewer than {copies} copies: {holders:?}");
                     self.images.remove(&key);
-                    self.outcomes.push(Outcome::Accepted(key.0));
+                    self.outcomes.push(SendOutcome::Accepted(key.0));
                 }
-                Action::Event(SenderEvent::Refused { key, refusal, .. }) => {
+                SessionAction::Event(SenderEvent::Refused { key, refusal, .. }) => {
                     self.begun.remove(&key).inspect(|begin| world.checks.routes.check_answer(begin, Err(refusal)));
                     self.images.remove(&key);
-                    self.outcomes.push(Outcome::Refused(key.0, refusal));
+                    self.outcomes.push(SendOutcome::Refused(key.0, refusal));
                 }
                 // There is no deadline, so this only happens when the session ends.
-                Action::Event(SenderEvent::GaveUp { key, .. }) => {
+                SessionAction::Event(SenderEvent::GaveUp { key, .. }) => {
                     self.images.remove(&key);
-                    self.outcomes.push(Outcome::Unknown(key.0));
+                    self.outcomes.push(SendOutcome::Unknown(key.0));
                 }
-                Action::Event(SenderEvent::Failed(SessionFailure::SessionUnknown { .. })) => is_over = true,
+                SessionAction::Event(SenderEvent::Failed(SessionFailure::SessionUnknown { .. })) => is_over = true,
                 // The session was not opened. People would free space; this sender just starts again.
-                Action::Event(SenderEvent::Failed(SessionFailure::Refused { refusal: Refusal::NoSpace, .. })) => {
+                SessionAction::Event(SenderEvent::Failed(SessionFailure::Refused {
+                    refusal: Refusal::NoSpace,
+                    ..
+                })) => {
                     is_over = true;
                 }
-                Action::Event(SenderEvent::Failed(failure)) => panic!("a sender's session failed: {failure:?}"),
-                Action::Event(_) => {}
+                SessionAction::Event(SenderEvent::Failed(failure)) => panic!("a sender's session failed: {failure:?}"),
+                SessionAction::Event(_) => {}
             }
         }
         if is_over {
             self.vanish(world);
-        } else if let Some(input) = self.chain.as_mut().and_then(Chain::next_opened) {
+        } else if let Some(input) = self.chain.as_mut().and_then(KeyedImages::next_opened) {
             self.step(world, input);
         }
     }
@@ -472,7 +503,7 @@ impl InboxUser {
         let mut user = InboxUser {
             name: name.to_owned(),
             session: session.expect("a valid name"),
-            links: Links::default(),
+            connections: UserConnections::default(),
             current: None,
             stored: Vec::new(),
             dropped_upto: InboxSeq(0),
@@ -485,7 +516,7 @@ impl InboxUser {
             remembered: InboxSeq(0),
             came_upto: InboxSeq(0),
             confirmed: InboxSeq(0),
-            owed: InboxSeq(0),
+            confirmed_at_open: InboxSeq(0),
             reopens: false,
         };
         user.step(world, InboxInput::Start, None);
@@ -504,7 +535,7 @@ impl InboxUser {
     fn forget_places(&mut self, inbox: InboxId) {
         (self.inbox, self.last, self.dropped_upto) = (Some(inbox), InboxSeq(0), InboxSeq(0));
         (self.remembered, self.came_upto) = (InboxSeq(0), InboxSeq(0));
-        (self.confirmed, self.owed) = (InboxSeq(0), InboxSeq(0));
+        (self.confirmed, self.confirmed_at_open) = (InboxSeq(0), InboxSeq(0));
         self.heads.clear();
     }
 
@@ -514,7 +545,7 @@ impl InboxUser {
     }
 
     fn begin_anew(&mut self, world: &mut World, remembered: InboxSeq) {
-        self.links.close_all(world);
+        self.connections.close_all(world);
         self.session = InboxSession::new(options(world, Routing::Any), &self.name, self.inbox).expect("a valid name");
         (self.remembered, self.came_upto) = (remembered, InboxSeq(0));
         (self.current, self.asked_us) = (None, None);
@@ -536,7 +567,7 @@ impl InboxUser {
 
     /// Ends abruptly; `vanish` makes it come back.
     pub fn leave(&mut self, world: &mut World) {
-        self.links.close_all(world);
+        self.connections.close_all(world);
     }
 
     /// Whether everything stored is acknowledged and committed, and its question was answered.
@@ -555,13 +586,13 @@ impl InboxUser {
     }
 
     /// Passes on to the session what concerns it.
-    pub fn hear(&mut self, world: &mut World, heard: &Heard) {
-        let facts = match heard {
-            Heard::Reply(_, _, facts) => *facts,
-            Heard::Closed(_) => None,
+    pub fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
+        let facts = match client_events {
+            ClientEvent::Reply(_, _, facts) => *facts,
+            ClientEvent::Closed(_) => None,
         };
-        if let Some(input) = self.links.hear(heard) {
-            self.step(world, InboxInput::Link(input), facts);
+        if let Some(input) = self.connections.hear(client_events) {
+            self.step(world, InboxInput::Connection(input), facts);
         }
         let was_confirmed = self.confirmed;
         self.confirmed = was_confirmed.max(self.session.acked_upto());
@@ -586,7 +617,7 @@ impl InboxUser {
         assert!(head.index.0 > head.inbox.0, "{head:?} was sent before the name had this inbox");
         let is_next = seq.0 <= self.last.0.max(self.dropped_upto.0) + 1;
         assert!(seq > self.came_upto && is_next, "{seq} comes twice or out of order, after {}", self.last);
-        assert!(seq > self.owed, "{seq} was confirmed as acknowledged, but comes again");
+        assert!(seq > self.confirmed_at_open, "{seq} was confirmed as acknowledged, but comes again");
         if seq > self.last && !self.heads.contains_key(&seq) {
             let before = self.orders.insert(head.image.session, head.image.sequence).unwrap_or_default();
             assert!(head.image.sequence > before, "{} comes after {before} of its session", head.image);
@@ -607,13 +638,13 @@ impl InboxUser {
         }
     }
 
-    fn step(&mut self, world: &mut World, input: InboxInput, facts: Option<Facts>) {
+    fn step(&mut self, world: &mut World, input: InboxInput, facts: Option<ChunkFacts>) {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
             self.session.step(world.now_us, input, &mut actions);
             for mut action in actions {
-                if let Action::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head }) = &mut action
+                if let SessionAction::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head }) = &mut action
                     && let Some(name) = world.checks.history.check_head(head)
                 {
                     // From here on it is checked as the image whose bytes it has.
@@ -621,19 +652,19 @@ impl InboxUser {
                     name.clone_into(&mut head.name);
                 }
                 match action {
-                    Action::Connect { link, address, target, cluster } => {
-                        self.links.connect(world, link, &address, target, cluster);
+                    SessionAction::Connect { connection: connection_id, address, target, cluster } => {
+                        self.connections.connect(world, connection_id, &address, target, cluster);
                     }
-                    Action::Close { link } => self.links.close(world, link),
-                    Action::Send { link, request } => {
+                    SessionAction::Close { connection: connection_id } => self.connections.close(world, connection_id),
+                    SessionAction::Send { connection: connection_id, request } => {
                         if matches!(request, ClientRequest::OpenInbox { .. }) {
-                            self.owed = self.confirmed;
+                            self.confirmed_at_open = self.confirmed;
                         }
-                        if let Some(&conn) = self.links.by_link.get(&link) {
+                        if let Some(&conn) = self.connections.by_id.get(&connection_id) {
                             world.request(conn, request, None);
                         }
                     }
-                    Action::Event(InboxEvent::Opened { inbox, acked_upto }) => {
+                    SessionAction::Event(InboxEvent::Opened { inbox, acked_upto }) => {
                         if self.inbox.is_none() {
                             self.last = acked_upto; // Somebody else received those.
                         }
@@ -641,38 +672,38 @@ impl InboxUser {
                             assert!(self.may_end, "{} has another inbox", self.name);
                             self.forget_places(inbox);
                         }
-                        let owed = self.owed;
+                        let confirmed_at_open = self.confirmed_at_open;
                         assert!(
-                            acked_upto >= owed,
-                            "opened at {acked_upto}; up to {owed} was confirmed as acknowledged"
+                            acked_upto >= confirmed_at_open,
+                            "opened at {acked_upto}; up to {confirmed_at_open} was confirmed as acknowledged"
                         );
                     }
-                    Action::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head })
+                    SessionAction::Event(InboxEvent::Begin { head } | InboxEvent::Damaged { head })
                         if head.seq <= self.remembered =>
                     {
                         self.note_head(&head);
-                        inputs.push(InboxInput::Had(head.seq));
+                        inputs.push(InboxInput::AlreadyStored(head.seq));
                     }
-                    Action::Event(InboxEvent::Begin { head }) => {
+                    SessionAction::Event(InboxEvent::Begin { head }) => {
                         self.note_head(&head);
                         let content = head.name.trim_end_matches(".img").parse().expect("a name of this world");
                         self.current = Some((head.seq, head.fingerprint.length, content));
                     }
-                    Action::Event(InboxEvent::Write { seq, offset }) => {
+                    SessionAction::Event(InboxEvent::Write { seq, offset }) => {
                         let (current, length, content) = self.current.expect("bytes follow a head");
                         assert_eq!(current, seq);
                         let facts = facts.expect("a write comes with a body");
                         let part = (length - offset).min(CHUNK_BYTES_MAX as u64) as u32;
                         assert_eq!(facts, chunk_facts(content, offset, part), "wrong bytes were delivered");
                     }
-                    Action::Event(InboxEvent::Finish { seq }) => {
+                    SessionAction::Event(InboxEvent::Finish { seq }) => {
                         let (name, found) = self.heads[&seq].clone();
                         let content = name.trim_end_matches(".img").parse().expect("a name of this world");
                         assert_eq!(found, fingerprint(content, found.length));
                         self.store(seq, content);
                         inputs.push(InboxInput::Stored(seq));
                     }
-                    Action::Event(InboxEvent::Damaged { head }) => {
+                    SessionAction::Event(InboxEvent::Damaged { head }) => {
                         self.note_head(&head);
                         // `Checks` verified that nobody has it any more when the record that says so was committed.
                         let content = head.name.trim_end_matches(".img").parse().expect("a name of this world");
@@ -680,12 +711,16 @@ impl InboxUser {
                         self.store(head.seq, content);
                         inputs.push(InboxInput::Stored(head.seq));
                     }
-                    Action::Event(InboxEvent::Corrupt { seq, .. }) => panic!("wrong bytes of {seq:?} were delivered"),
-                    Action::Event(InboxEvent::Failed(
+                    SessionAction::Event(InboxEvent::Corrupt { seq, .. }) => {
+                        panic!("wrong bytes of {seq:?} were delivered")
+                    }
+                    SessionAction::Event(InboxEvent::Failed(
                         SessionFailure::UnknownReceiver { .. } | SessionFailure::InboxChanged { .. },
                     )) if self.may_end => {}
-                    Action::Event(InboxEvent::Failed(failure)) => panic!("a receiver's session failed: {failure:?}"),
-                    Action::Event(InboxEvent::Abort { .. } | InboxEvent::Acked { .. }) => {}
+                    SessionAction::Event(InboxEvent::Failed(failure)) => {
+                        panic!("a receiver's session failed: {failure:?}")
+                    }
+                    SessionAction::Event(InboxEvent::Abort { .. } | InboxEvent::Acked { .. }) => {}
                 }
             }
         }
@@ -693,7 +728,7 @@ impl InboxUser {
 }
 
 /// The first message of a connection.
-pub fn hello(target: Target) -> ClientRequest {
+pub fn hello(target: CoreSelector) -> ClientRequest {
     ClientRequest::Hello {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
@@ -707,11 +742,11 @@ pub fn hello(target: Target) -> ClientRequest {
 pub(crate) fn connect_anywhere(world: &mut World, random: &mut Random, key: &[u8]) -> (NodeId, ConnId) {
     let node = *random.pick(&world.nodes());
     let core = CoreId(random.within(0, world.cores_of(node).into()) as u16);
-    let mut first = hello(Target::Any);
+    let mut first = hello(CoreSelector::Any);
     if let ClientRequest::Hello { credentials, .. } = &mut first {
         *credentials = key.to_vec();
     }
-    (node, world.connect(Address { node, core }, first))
+    (node, world.connect(CoreAddress { node, core }, first))
 }
 
 /// An image has details if its number is written with a leading zero.
@@ -727,7 +762,7 @@ fn details_of(name: &str) -> Details {
 pub fn impostor(world: &mut World, begin: Begin, content: u64) -> ConnId {
     let nodes = world.nodes();
     let node = nodes[world.random.within(0, nodes.len() as u64) as usize];
-    let conn = world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
+    let conn = world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
     let length = begin.fingerprint.length;
     let image = begin.image;
     let (fingerprint, description) = (fingerprint(content, length), Description::named(&format!("{content}.img")));
@@ -764,20 +799,20 @@ pub fn ask_once(world: &mut World, request: ClientRequest) -> Result<ClientReply
 
 /// Like `ask_once`, at this node.
 pub fn ask_at(world: &mut World, node: NodeId, request: ClientRequest) -> Result<ClientReply, Option<Refusal>> {
-    let conn = world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
+    let conn = world.connect(CoreAddress { node, core: CoreId(0) }, hello(CoreSelector::Any));
     world.request(conn, request, None);
     let deadline_us = world.now_us + 3_000_000;
     let mut refusal = None;
     'waiting: while world.now_us < deadline_us {
-        for heard in world.run() {
-            match heard {
-                Heard::Reply(from, ClientReply::Welcome { .. }, _) if from == conn => {}
-                Heard::Reply(from, ClientReply::Failure { refusal: found, .. }, _) if from == conn => {
+        for client_events in world.run() {
+            match client_events {
+                ClientEvent::Reply(from, ClientReply::Welcome { .. }, _) if from == conn => {}
+                ClientEvent::Reply(from, ClientReply::Failure { refusal: found, .. }, _) if from == conn => {
                     refusal = Some(found);
                     break 'waiting;
                 }
-                Heard::Reply(from, reply, _) if from == conn => return Ok(reply),
-                Heard::Closed(from) if from == conn => break 'waiting,
+                ClientEvent::Reply(from, reply, _) if from == conn => return Ok(reply),
+                ClientEvent::Closed(from) if from == conn => break 'waiting,
                 _ => {}
             }
         }

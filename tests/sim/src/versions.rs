@@ -2,7 +2,7 @@
 //!
 //! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by `tests/sim/tests/logs.rs`.
 
-use logic::group::membership::identity::Identity;
+use logic::group::membership::identity::NodeIdentity;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
 use proto::ids::{NodeId, RequestId};
@@ -10,11 +10,11 @@ use proto::members::ClusterChange;
 use proto::versions::Version;
 
 use crate::faults::Fault;
-use crate::node::Node;
+use crate::node::SimNode;
 use crate::random::Random;
 use crate::scenario::Run;
 use crate::user::ask_once;
-use crate::world::{Plan, World};
+use crate::world::{World, WorldPlan};
 
 /// Of 100 first starts of a node, and of 100 later ones, so many are with the older program.
 const OLDER_PERCENT: (u64, u64) = (40, 20);
@@ -27,24 +27,24 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    pub fn new(plan: &Plan) -> Programs {
+    pub fn new(plan: &WorldPlan) -> Programs {
         Programs { random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
     }
 
     /// The program for this start of a node.
-    pub fn draw(&mut self, node: &Node) -> Version {
+    pub fn draw(&mut self, node: &SimNode) -> Version {
         let percent = if node.start <= 1 { OLDER_PERCENT.0 } else { OLDER_PERCENT.1 };
         let is_older = self.random.as_mut().is_some_and(|random| random.chance(percent));
-        let drawn = self.next.take().unwrap_or(if is_older { Version::BASE } else { Version::OWN });
+        let drawn = self.next.take().unwrap_or(if is_older { Version::BASE } else { Version::CURRENT });
         // The operator reads why the older one is refused, and starts the newer one.
-        drawn.max(node.identity().map_or(Version::BASE, |identity| identity.floor))
+        drawn.max(node.identity().map_or(Version::BASE, |identity| identity.min_version))
     }
 }
 
-impl Node {
+impl SimNode {
     /// The identity on its disk.
-    pub(crate) fn identity(&self) -> Option<Identity> {
-        Identity::decode(self.group.identity.as_ref()?).ok()
+    pub(crate) fn identity(&self) -> Option<NodeIdentity> {
+        NodeIdentity::decode(self.group.identity.as_ref()?).ok()
     }
 }
 
@@ -53,7 +53,7 @@ impl World {
     pub(crate) fn upgrade(&mut self, is_all: bool) {
         self.programs.random = None;
         for id in self.nodes() {
-            if self.nodes[&id].version < Version::OWN && (is_all || self.standing(id).is_none()) {
+            if self.nodes[&id].version < Version::CURRENT && (is_all || self.raft_status(id).is_none()) {
                 self.crash(id, Fault::End);
             }
         }
@@ -62,8 +62,8 @@ impl World {
     /// Whether all nodes that can run do, and the cluster has enabled their version if it can.
     pub(crate) fn is_upgraded(&self) -> bool {
         let is_back = |id: NodeId| self.is_up(id) || self.is_lost(id) || self.is_removed(id);
-        let can_report = |id: NodeId| self.standing(id).is_some();
-        let is_due = self.checks.enabled() < Version::OWN && self.checks.members().into_iter().all(can_report);
+        let can_report = |id: NodeId| self.raft_status(id).is_some();
+        let is_due = self.checks.enabled() < Version::CURRENT && self.checks.members().into_iter().all(can_report);
         self.nodes().into_iter().all(is_back) && !is_due
     }
 }
@@ -83,7 +83,7 @@ impl Run {
     /// Asks for today's version, until the answer is final.
     fn require(&mut self) -> Result<(), Refusal> {
         let request =
-            ClientRequest::ChangeCluster { request: RequestId(1), change: ClusterChange::Require(Version::OWN) };
+            ClientRequest::ChangeCluster { request: RequestId(1), change: ClusterChange::Require(Version::CURRENT) };
         let mut answers = (0..1000).map(|_| ask_once(&mut self.world, request.clone()));
         let last = answers.find_map(|answer| match answer {
             Ok(_) => Some(Ok(())),
@@ -99,18 +99,18 @@ impl Run {
         if self.world.nodes[&third].version != Version::BASE {
             return false;
         }
-        self.run_as(first, Version::OWN);
-        self.run_as(second, Version::OWN);
+        self.run_as(first, Version::CURRENT);
+        self.run_as(second, Version::CURRENT);
         self.run_as(first, Version::BASE);
-        self.run_as(third, Version::OWN);
+        self.run_as(third, Version::CURRENT);
         self.run_as(third, Version::BASE);
-        self.run_as(first, Version::OWN);
+        self.run_as(first, Version::CURRENT);
         self.world.crash(third, Fault::End);
         self.restarts.insert(third, u64::MAX);
         self.pass(20_000_000);
         assert_eq!(self.require(), Err(Refusal::VersionUnsupported));
-        self.run_as(third, Version::OWN);
-        assert_eq!((self.require(), self.world.checks.enabled()), (Ok(()), Version::OWN));
+        self.run_as(third, Version::CURRENT);
+        assert_eq!((self.require(), self.world.checks.enabled()), (Ok(()), Version::CURRENT));
         for id in [first, second, third] {
             let refusal = self.world.refusal_as(id, Version::BASE).unwrap_or_default();
             assert!(refusal.contains("upgrade the program"), "{id}: {refusal}");

@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::limits::CACHED_US;
+use logic::seam::limits::CACHE_TTL_US;
 use proto::ids::{LogIndex, NodeId};
-use proto::members::{ClusterChange, Leaving, Settings};
+use proto::members::{ClusterChange, ClusterSettings, LeaveMode};
 
 use crate::disk::{CoreDisk, GroupDisk};
-use crate::faults::{Fault, Mask};
-use crate::rejoin::Lives;
-use crate::scenario::{Done, Run};
+use crate::faults::{Fault, FaultMask};
+use crate::rejoin::DirectoryHistory;
+use crate::scenario::{Run, RunSummary};
 
 const SECOND_US: u64 = 1_000_000;
 /// What else goes wrong while the leader judges.
@@ -22,28 +22,29 @@ const MEANWHILE: [Fault; 7] =
 struct Volume {
     cores: Vec<CoreDisk>,
     group: GroupDisk,
-    lives: Lives,
+    directory_history: DirectoryHistory,
 }
 
 impl Run {
     /// Restarts nodes on empty volumes. The seed draws the copies, the nodes, the failed drive, and what the operator does.
-    pub fn volumes_go_missing(&mut self, mask: Mask) -> Done {
+    pub fn volumes_go_missing(&mut self, mask: FaultMask) -> RunSummary {
         self.world.upgrade(true);
-        if self.world.nodes().len() == 3 && self.weather.chance(60) {
+        if self.world.nodes().len() == 3 && self.fault_random.chance(60) {
             (0..2).for_each(|_| assert!(self.world.join()));
         }
-        let copies = if self.weather.chance(15) { 1 } else { 2 };
+        let copies = if self.fault_random.chance(15) { 1 } else { 2 };
         self.set_copies(copies);
-        let meanwhile = Mask::of(&Vec::from_iter(MEANWHILE.into_iter().filter(|fault| mask.has(*fault))));
+        let meanwhile = FaultMask::of(&Vec::from_iter(MEANWHILE.into_iter().filter(|fault| mask.has(*fault))));
         for _ in 0..3 {
             self.until_all_take_part();
-            self.send_away(true);
+            self.set_receivers_away(true);
             self.submit(8);
-            self.eventually("the images are accepted", |run| run.book.open() == 0);
-            let pause_us = self.weather.within(0, 10 * SECOND_US) + if self.weather.chance(50) { CACHED_US } else { 0 };
+            self.eventually("the images are accepted", |run| run.oracle.open() == 0);
+            let pause_us = self.fault_random.within(0, 10 * SECOND_US)
+                + if self.fault_random.chance(50) { CACHE_TTL_US } else { 0 };
             self.pass(pause_us);
             self.lose_volumes(meanwhile);
-            self.send_away(false);
+            self.set_receivers_away(false);
             assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
         }
         self.done()
@@ -54,25 +55,25 @@ impl Run {
         let leaving = self.keep_images(4);
         self.set_copies(1);
         self.world.nodes().into_iter().filter(|node| *node != leaving).for_each(|node| self.break_drives(node));
-        self.change(ClusterChange::Leave(leaving, Leaving::Safely));
+        self.change(ClusterChange::Leave(leaving, LeaveMode::Safely));
         self.eventually("it is removed", |run| run.world.is_removed(leaving));
         assert!(self.sound_copies().values().all(|nodes| !nodes.is_empty()), "{leaving} has left with last copies");
         self.receive_all();
     }
 
-    fn lose_volumes(&mut self, meanwhile: Mask) {
+    fn lose_volumes(&mut self, meanwhile: FaultMask) {
         let emptied = self.draw_victims();
         let mut readable = self.sound_copies();
         readable.retain(|_, nodes| !nodes.is_empty());
         let volumes: BTreeMap<NodeId, Volume> = emptied.iter().map(|&node| (node, self.start_empty(node))).collect();
-        self.torment(meanwhile, Mask::NONE, 1);
+        self.inject_faults(meanwhile, FaultMask::NONE, 1);
         self.world.rates = Default::default();
         self.pass(4 * SECOND_US);
         self.eventually("each is admitted or refused", |run| {
-            emptied.iter().all(|node| run.world.is_lost(*node) || !run.world.nodes[node].lives.is_new)
+            emptied.iter().all(|node| run.world.is_lost(*node) || !run.world.nodes[node].directory_history.is_new)
         });
         let is_refused = |node: &NodeId| {
-            self.world.checks.state().members().incarnation_of(*node) == volumes[node].lives.incarnation
+            self.world.checks.state().members().incarnation_of(*node) == volumes[node].directory_history.incarnation
         };
         let refused: BTreeSet<NodeId> = emptied.iter().copied().filter(is_refused).collect();
         for record in self.unreadable(&readable) {
@@ -80,7 +81,7 @@ impl Run {
             assert!(readable[&record].is_subset(&refused), "one of {emptied:?} has relied on another for {record}");
         }
         emptied.iter().for_each(|&node| self.node(node).is_lost = false);
-        if self.weather.chance(40) {
+        if self.fault_random.chance(40) {
             // They start again, and insist.
             self.until_all_take_part();
             let disks = Vec::from_iter(volumes.into_values().flat_map(|volume| volume.cores));
@@ -94,7 +95,7 @@ impl Run {
             let node = self.node(id);
             node.cores = volume.cores;
             node.group = volume.group;
-            node.lives = volume.lives;
+            node.directory_history = volume.directory_history;
             assert!(self.world.start(id), "{id} was refused, and cannot start on its former volume");
         }
     }
@@ -103,16 +104,16 @@ impl Run {
     /// stays.
     fn draw_victims(&mut self) -> Vec<NodeId> {
         let mut all: Vec<BTreeSet<NodeId>> = self.sound_copies().into_values().collect();
-        let holders = all.swap_remove(self.weather.within(0, all.len() as u64) as usize);
+        let holders = all.swap_remove(self.fault_random.within(0, all.len() as u64) as usize);
         let voters = self.world.checks.voters();
         let mut spare_votes = (voters.len() - 1) / 2;
         let mut emptied = Vec::new();
         for node in holders {
             let votes = usize::from(voters.contains(&node));
-            if votes <= spare_votes && (emptied.is_empty() || self.weather.chance(60)) {
+            if votes <= spare_votes && (emptied.is_empty() || self.fault_random.chance(60)) {
                 spare_votes -= votes;
                 emptied.push(node);
-            } else if self.weather.chance(60) {
+            } else if self.fault_random.chance(60) {
                 self.break_drives(node);
             }
         }
@@ -126,8 +127,12 @@ impl Run {
     fn start_empty(&mut self, id: NodeId) -> Volume {
         self.world.crash(id, Fault::End);
         let node = self.node(id);
-        let volume = Volume { cores: node.cores.clone(), group: node.group.clone(), lives: node.lives.clone() };
-        node.lives.is_automatic = true;
+        let volume = Volume {
+            cores: node.cores.clone(),
+            group: node.group.clone(),
+            directory_history: node.directory_history.clone(),
+        };
+        node.directory_history.is_automatic = true;
         self.world.empty(id, true);
         assert!(self.world.rejoin(id));
         volume
@@ -142,7 +147,7 @@ impl Run {
 
     pub(crate) fn set_copies(&mut self, copies: u8) {
         self.eventually("the copies are set", |run| {
-            run.change(ClusterChange::Set(Settings { copies: Some(copies), ..Settings::default() }));
+            run.change(ClusterChange::Set(ClusterSettings { copies: Some(copies), ..ClusterSettings::default() }));
             run.world.checks.copies() == copies
         });
     }
@@ -150,7 +155,7 @@ impl Run {
     pub(crate) fn until_all_take_part(&mut self) {
         self.eventually("all nodes take part", |Run { world, .. }| {
             let takes_part = |node| {
-                world.standing(node).is_some_and(|standing| !standing.healing)
+                world.raft_status(node).is_some_and(|raft_status| !raft_status.is_repairing)
                     && world.checks.ring().member(node).is_some_and(|member| member.up)
             };
             world.nodes().into_iter().all(takes_part) && world.is_upgraded()

@@ -4,40 +4,40 @@
 //! - A track lasts until it is closed.
 //! - No image arrives that is plain, or sealed for a key whose replacement was confirmed before the image was sent.
 
-use client::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
-use client::session::{Action, Key, Routing};
+use client::sender::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
+use client::session::{RequestKey, Routing, SessionAction};
 use logic::seam::io::ConnId;
 use proto::client::{ChunkHead, ClientReply, ClientRequest};
 use proto::description::Details;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};
-use proto::seals::number_of;
+use proto::seals::digest;
 use proto::tracks::track_secret;
 
 use crate::random::Random;
-use crate::user::{InboxUser, Links, chunk_facts, connect_anywhere, fingerprint, options};
-use crate::world::{Heard, World};
+use crate::user::{InboxUser, UserConnections, chunk_facts, connect_anywhere, fingerprint, options};
+use crate::world::{ClientEvent, World};
 
 pub(crate) const RECEIVER: &str = "vault";
 const SENDER: &str = "watcher";
 /// No image has this key.
-const OPENING: Key = Key(0);
+const OPENING: RequestKey = RequestKey(0);
 
 /// A simulated watcher of a folder, which is killed at any moment.
-pub(crate) struct Watcher {
+pub(crate) struct FolderWatcher {
     random: Random,
-    journal: Journal,
+    journal: WatcherJournal,
     process: Option<SenderSession>,
-    links: Links,
-    switch_us: u64,         // when the process starts, or is killed
-    seal: String,           // the public key that it looked up last
-    attempts: Vec<Attempt>, // by content, from 1
-    receiver: Receiver,
+    connections: UserConnections,
+    switch_us: u64,                // when the process starts, or is killed
+    seal: String,                  // the public key that it looked up last
+    attempts: Vec<SealingAttempt>, // by content, from 1
+    receiver: RekeyingReceiver,
     is_ending: bool, // no new files, kills or keys
 }
 
 /// What outlives a process.
 #[derive(Debug, Default)]
-struct Journal {
+struct WatcherJournal {
     track: Option<SessionId>,
     file: usize,              // all before it were accepted
     unsure: Option<Sequence>, // under which that file was sent
@@ -45,14 +45,14 @@ struct Journal {
 
 /// Sealing a file again gives other bytes.
 #[derive(Debug)]
-struct Attempt {
+struct SealingAttempt {
     file: usize,
     seal: String,
-    retired: usize, // `Receiver::retired` when it was sent
+    retired: usize, // `RekeyingReceiver::retired` when it was sent
 }
 
 #[derive(Default)]
-struct Receiver {
+struct RekeyingReceiver {
     inbox: Option<InboxUser>, // once it is registered
     checked: usize,
     registering: Option<(ConnId, String)>,
@@ -60,17 +60,17 @@ struct Receiver {
     retired: usize, // so many of its keys are confirmed as replaced
 }
 
-impl Watcher {
-    pub fn new(seed: u64) -> Watcher {
-        Watcher {
+impl FolderWatcher {
+    pub fn new(seed: u64) -> FolderWatcher {
+        FolderWatcher {
             random: Random::new(seed ^ 0x7472_616b),
-            journal: Journal::default(),
+            journal: WatcherJournal::default(),
             process: None,
-            links: Links::default(),
+            connections: UserConnections::default(),
             switch_us: 0,
             seal: String::new(),
             attempts: Vec::new(),
-            receiver: Receiver::default(),
+            receiver: RekeyingReceiver::default(),
             is_ending: false,
         }
     }
@@ -98,19 +98,19 @@ impl Watcher {
 
     /// Kills the process. The next one starts after `pause_us`.
     pub fn kill(&mut self, world: &mut World, pause_us: u64) {
-        self.links.close_all(world);
+        self.connections.close_all(world);
         self.process = None;
         self.switch_us = world.now_us + pause_us;
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         if !self.is_ending && world.now_us >= self.receiver.register_us {
             self.receiver.change_key(world, &mut self.random);
         }
-        for heard in heard {
-            self.receiver.hear(world, heard);
-            if let Some(input) = self.links.hear(heard) {
-                self.step(world, SenderInput::Link(input));
+        for client_events in client_events {
+            self.receiver.hear(world, client_events);
+            if let Some(input) = self.connections.hear(client_events) {
+                self.step(world, SenderInput::Connection(input));
             }
         }
         self.receiver.check(world, &self.attempts);
@@ -142,16 +142,21 @@ impl Watcher {
         let mut events = Vec::new();
         for action in actions {
             match action {
-                Action::Connect { link, address, target, cluster } => {
-                    self.links.connect(world, link, &address, target, cluster);
+                SessionAction::Connect { connection, address, target, cluster } => {
+                    self.connections.connect(world, connection, &address, target, cluster);
                 }
-                Action::Close { link } => self.links.close(world, link),
-                Action::Send { link, request } => self.links.send(world, link, request),
-                Action::Event(SenderEvent::SendChunk { link, key, image, offset, length }) => {
+                SessionAction::Close { connection } => self.connections.close(world, connection),
+                SessionAction::Send { connection, request } => self.connections.send(world, connection, request),
+                SessionAction::Event(SenderEvent::SendChunk { connection, key, image, offset, length }) => {
                     let facts = chunk_facts(key.0, offset, length);
-                    self.links.send_chunk(world, link, ChunkHead { image, offset, crc32: facts.crc32 }, Some(facts));
+                    self.connections.send_chunk(
+                        world,
+                        connection,
+                        ChunkHead { image, offset, crc32: facts.crc32 },
+                        Some(facts),
+                    );
                 }
-                Action::Event(event) => events.push(event),
+                SessionAction::Event(event) => events.push(event),
             }
         }
         events.iter().for_each(|event| self.on_event(world, event));
@@ -185,24 +190,24 @@ impl Watcher {
         }
         self.journal.unsure = Some(image.sequence);
         let file = self.journal.file;
-        self.attempts.push(Attempt { file, seal: self.seal.clone(), retired: self.receiver.retired });
+        self.attempts.push(SealingAttempt { file, seal: self.seal.clone(), retired: self.receiver.retired });
         let content = self.attempts.len() as u64;
         let job = ImageJob {
-            key: Key(content),
+            key: RequestKey(content),
             receivers: vec![RECEIVER.to_owned()],
             fingerprint: fingerprint(content, [300, 70_000, 1_500_000][file % 3]),
             name: format!("{content}.img"),
-            seals: number_of([self.seal.as_str()]),
+            seals: digest([self.seal.as_str()]),
         };
         if self.random.chance(50) {
             self.switch_us = world.now_us + self.random.within(0, 5_000);
         }
-        let keyed = Keyed { image, secret: secret(), is_recall: false };
+        let keyed = KeyedId { image, secret: secret(), is_recall: false };
         self.step(world, SenderInput::SubmitKeyed(job, Details::default(), keyed));
     }
 }
 
-impl Receiver {
+impl RekeyingReceiver {
     fn change_key(&mut self, world: &mut World, random: &mut Random) {
         self.register_us = world.now_us + random.within(100_000, 2_000_000);
         let seal = format!("age1{:x}", random.draw());
@@ -214,9 +219,9 @@ impl Receiver {
         }
     }
 
-    fn hear(&mut self, world: &mut World, heard: &Heard) {
-        self.inbox.iter_mut().for_each(|inbox| inbox.hear(world, heard));
-        if let Heard::Reply(from, ClientReply::Registered { .. }, _) = heard
+    fn hear(&mut self, world: &mut World, client_events: &ClientEvent) {
+        self.inbox.iter_mut().for_each(|inbox| inbox.hear(world, client_events));
+        if let ClientEvent::Reply(from, ClientReply::Registered { .. }, _) = client_events
             && let Some((conn, seal)) = self.registering.take_if(|(conn, _)| conn == from)
         {
             let position = world.checks.queries.seals_of(RECEIVER).iter().position(|known| *known == seal);
@@ -226,7 +231,7 @@ impl Receiver {
         }
     }
 
-    fn check(&mut self, world: &mut World, attempts: &[Attempt]) {
+    fn check(&mut self, world: &mut World, attempts: &[SealingAttempt]) {
         let Some(inbox) = &mut self.inbox else { return };
         inbox.tick(world);
         for &content in &inbox.stored[self.checked..] {

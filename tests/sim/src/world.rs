@@ -3,29 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use logic::group::consensus::RaftManager;
-use logic::group::membership::identity::Identity;
+use logic::group::membership::identity::NodeIdentity;
 use logic::image::store::slot::Slot;
-use logic::seam::io::{Body, BufId, ConnId, CoreNote, DriveId, Effect, Input, Room};
+use logic::seam::io::{Body, BufId, ConnId, CoreNote, DriveId, Effect, FilesystemSpace, Input};
 use logic::seam::limits::TICK_US;
 use logic::seam::mutant::sized;
 use proto::client::{ClientReply, ClientRequest};
-use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
-use proto::links::Relay;
-use proto::peer::{Lane, LeaderAnswer, PeerMessage};
+use proto::ids::{CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
+use proto::links::RelayTask;
+use proto::peer::{Lane, LeaderReply, PeerMessage};
 
 use crate::black_holes::{BlackHoles, Connection};
 use crate::checks::Checks;
-use crate::credit::{Credit, Dues};
-use crate::disk::Facts;
-use crate::faults::{Counts, Fault, Rates};
-use crate::lines::{Lines, Pulse};
-use crate::network::Network;
-use crate::node::{Buffer, Done, Node, is_refused};
-use crate::ports::{Ports, Way};
+use crate::credit::{CreditLedger, SimCreditGuard};
+use crate::disk::ChunkFacts;
+use crate::faults::{Fault, FaultCounts, FaultRates};
+use crate::lines::{Keepalive, NetworkPaths};
+use crate::network::SimNetwork;
+use crate::node::{DiskOperation, SimBuffer, SimNode, is_refused};
+use crate::ports::{PortDirection, Ports};
 use crate::random::Random;
 use crate::setup::SESSION_IDLE_MS;
 use crate::snapshots::SnapshotPart;
-use crate::trace::Trace;
+use crate::trace::EventTrace;
 use crate::versions::Programs;
 
 /// Maximum events and inputs within a millisecond.
@@ -34,21 +34,21 @@ pub(crate) const START_US: u64 = 1_000_000;
 /// Voters of a cluster from which nodes were removed.
 const VOTERS_LEFT: usize = 3;
 /// Time between two pulses.
-const PULSE_US: u64 = 5_000;
+const KEEPALIVE_US: u64 = 5_000;
 
 /// What happens at some time.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub(crate) enum WorldEvent {
     /// Keeps time going when no process runs.
-    Pulse,
-    Moving(Pulse),
+    Keepalive,
+    Moving(Keepalive),
     /// The next turn at a limited port.
-    Packet(Way),
+    Packet(PortDirection),
     /// A blocked connection may have waited long enough.
     Timeout(Connection),
     /// What the connections of a core have found out.
     Told {
-        at: Address,
+        at: CoreAddress,
         start: u64,
         input: Box<Input>,
     },
@@ -59,14 +59,14 @@ pub(crate) enum Event {
         start: u64,
     },
     Input {
-        to: Address,
+        to: CoreAddress,
         start: u64,
-        input: Box<Wire>,
+        input: Box<PeerFrame>,
     },
     Done {
-        at: Address,
+        at: CoreAddress,
         start: u64,
-        done: Done,
+        done: DiskOperation,
     },
     Space {
         node: NodeId,
@@ -74,79 +74,81 @@ pub(crate) enum Event {
     },
     /// A core asks for more claims. That takes a while, so that other things happen during a walk.
     ClaimsTaken {
-        at: Address,
+        at: CoreAddress,
         start: u64,
     },
     Turn {
-        at: Address,
+        at: CoreAddress,
         start: u64,
     },
     Unreachable {
-        at: Address,
+        at: CoreAddress,
         start: u64,
         node: NodeId,
     },
     Reply {
         conn: ConnId,
         reply: Box<ClientReply>,
-        facts: Option<Facts>,
+        facts: Option<ChunkFacts>,
     },
     Closed {
         conn: ConnId,
     },
     HungUp {
         conn: ConnId,
-        to: Address,
+        to: CoreAddress,
         start: u64,
     },
     Request {
         conn: ConnId,
         request: Box<ClientRequest>,
-        facts: Option<Facts>,
+        facts: Option<ChunkFacts>,
     },
 }
 
-impl Event {
+impl WorldEvent {
     /// The process that must still run for the event to happen.
-    fn of(&self) -> Option<(NodeId, u64)> {
+    fn required_process(&self) -> Option<(NodeId, u64)> {
         match self {
-            Event::Tick { node, start } | Event::Space { node, start } => Some((*node, *start)),
-            Event::Input { to, start, .. } | Event::HungUp { to, start, .. } => Some((to.node, *start)),
-            Event::Done { at, start, .. }
-            | Event::Turn { at, start }
-            | Event::Told { at, start, .. }
-            | Event::ClaimsTaken { at, start }
-            | Event::Unreachable { at, start, .. } => Some((at.node, *start)),
-            Event::Moving(Pulse::Lane { to, start, .. } | Pulse::Arriving { to, start, .. }) => Some((to.node, *start)),
-            Event::Pulse
-            | Event::Pause(_)
-            | Event::Packet(_)
-            | Event::Timeout(_)
-            | Event::Moving(Pulse::Client(_))
-            | Event::Reply { .. }
-            | Event::Closed { .. }
-            | Event::Request { .. } => None,
+            WorldEvent::Tick { node, start } | WorldEvent::Space { node, start } => Some((*node, *start)),
+            WorldEvent::Input { to, start, .. } | WorldEvent::HungUp { to, start, .. } => Some((to.node, *start)),
+            WorldEvent::Done { at, start, .. }
+            | WorldEvent::Turn { at, start }
+            | WorldEvent::Told { at, start, .. }
+            | WorldEvent::ClaimsTaken { at, start }
+            | WorldEvent::Unreachable { at, start, .. } => Some((at.node, *start)),
+            WorldEvent::Moving(Keepalive::Lane { to, start, .. } | Keepalive::Arriving { to, start, .. }) => {
+                Some((to.node, *start))
+            }
+            WorldEvent::Keepalive
+            | WorldEvent::Pause(_)
+            | WorldEvent::Packet(_)
+            | WorldEvent::Timeout(_)
+            | WorldEvent::Moving(Keepalive::Client(_))
+            | WorldEvent::Reply { .. }
+            | WorldEvent::Closed { .. }
+            | WorldEvent::Request { .. } => None,
         }
     }
 }
 
 /// A message between cores.
 #[derive(Clone, Debug)]
-pub(crate) struct Wire {
-    pub from: Address,
+pub(crate) struct PeerFrame {
+    pub from: CoreAddress,
     pub incarnation: Incarnation,
     pub link: u64,
     pub lane: Lane,
     pub message: PeerMessage,
-    pub facts: Option<Facts>,
+    pub facts: Option<ChunkFacts>,
     /// Of whoever sent these bytes to `from`.
     #[allow(dead_code, reason = "held for its Drop")]
-    pub dues: Dues,
+    pub credit_guard: SimCreditGuard,
 }
 
 /// What lies on the disks, for checks.
 pub(crate) struct Disks<'a> {
-    nodes: &'a BTreeMap<NodeId, Node>,
+    nodes: &'a BTreeMap<NodeId, SimNode>,
 }
 
 impl Disks<'_> {
@@ -156,7 +158,9 @@ impl Disks<'_> {
     pub fn has_majority(&self, index: u64, term: u64, voters: &BTreeSet<NodeId>) -> bool {
         let has = |id: &&NodeId| {
             let node = self.nodes.get(id);
-            node.is_some_and(|node| [&node.durable, &node.owed].iter().any(|log| log.get(&index) == Some(&term)))
+            node.is_some_and(|node| {
+                [&node.durable, &node.lost_entries].iter().any(|log| log.get(&index) == Some(&term))
+            })
         };
         let processes = self.nodes.values().filter_map(|node| node.process.as_ref());
         let mut all = processes.filter_map(|cores| Some(cores[0].shard.consensus()?.voters())).chain([voters]);
@@ -164,17 +168,17 @@ impl Disks<'_> {
     }
 
     /// The identity in the directory of a node.
-    pub fn identity(&self, node: NodeId) -> Option<Identity> {
+    pub fn identity(&self, node: NodeId) -> Option<NodeIdentity> {
         self.nodes.get(&node)?.identity()
     }
 
     /// Whether a core has all bytes of an image.
-    pub fn has(&self, at: Address, image: ImageId, fingerprint: Fingerprint) -> bool {
+    pub fn has(&self, at: CoreAddress, image: ImageId, fingerprint: Fingerprint) -> bool {
         self.nodes[&at.node].cores[usize::from(at.core.0)].has(ObjectId { image, fingerprint })
     }
 
     /// What a core has of an image, for people.
-    pub fn describe(&self, at: Address, image: ImageId) -> String {
+    pub fn describe(&self, at: CoreAddress, image: ImageId) -> String {
         self.nodes[&at.node].cores[usize::from(at.core.0)].describe(image)
     }
 
@@ -183,9 +187,9 @@ impl Disks<'_> {
         self.nodes[&node].pace.was_slowed
     }
 
-    /// See `Hearing::has_flapped`.
+    /// See `ArrivalTimes::has_flapped`.
     pub fn has_flapped(&self, node: NodeId) -> bool {
-        self.nodes[&node].hearing.has_flapped
+        self.nodes[&node].arrival_times.has_flapped
     }
 
     /// Whether that node has ever lacked room for a chunk file.
@@ -194,25 +198,25 @@ impl Disks<'_> {
     }
 
     /// Whether this world has damaged that node since it became a holder.
-    pub fn is_spoiled(&self, holder: &Holder) -> bool {
+    pub fn is_corrupt(&self, holder: &Holder) -> bool {
         let node = &self.nodes[&holder.address.node];
-        node.is_spoiled() || holder.incarnation < node.lives.incarnation
+        node.is_corrupt() || holder.incarnation < node.directory_history.incarnation
     }
 }
 
 /// What users hear.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all are replies")]
-pub enum Heard {
+pub enum ClientEvent {
     /// A node replied.
-    Reply(ConnId, ClientReply, Option<Facts>),
+    Reply(ConnId, ClientReply, Option<ChunkFacts>),
     /// The connection is gone.
     Closed(ConnId),
 }
 
 /// What a world is made of.
 #[derive(Clone, Copy, Debug)]
-pub struct Plan {
+pub struct WorldPlan {
     /// Everything random is drawn from it.
     pub seed: u64,
     /// How many nodes, all of them voters.
@@ -235,10 +239,10 @@ pub struct Plan {
     pub session_idle_ms: u64,
 }
 
-impl Plan {
+impl WorldPlan {
     /// Equal nodes of this release with one core each, which is never busy.
-    pub fn quiet(seed: u64, nodes: u64) -> Plan {
-        Plan {
+    pub fn quiet(seed: u64, nodes: u64) -> WorldPlan {
+        WorldPlan {
             seed,
             nodes,
             cores: 1,
@@ -262,33 +266,33 @@ pub struct World {
     /// Microseconds.
     pub now_us: u64,
     /// Faults that happened.
-    pub counts: Counts,
+    pub counts: FaultCounts,
     /// Rates of message faults between nodes.
-    pub rates: Rates,
+    pub rates: FaultRates,
     /// What is checked after every step.
     pub checks: Checks,
     /// The last events.
-    pub trace: Trace,
-    pub(crate) plan: Plan,
-    pub(crate) nodes: BTreeMap<NodeId, Node>,
+    pub trace: EventTrace,
+    pub(crate) plan: WorldPlan,
+    pub(crate) nodes: BTreeMap<NodeId, SimNode>,
     /// How slow and long the lines are.
-    pub lines: Lines,
+    pub lines: NetworkPaths,
     /// Whether the system refuses a read of a chunk now and then. Another holder then sends the chunk.
     pub refuses_reads: bool,
-    pub(crate) network: Network,
+    pub(crate) network: SimNetwork,
     pub(crate) ports: Ports,
     pub(crate) black_holes: BlackHoles,
     pub(crate) programs: Programs,
-    pub(crate) credit: Credit,
-    pub(crate) events: BTreeMap<(u64, u64), Event>,
+    pub(crate) credit: CreditLedger,
+    pub(crate) events: BTreeMap<(u64, u64), WorldEvent>,
     next_event: u64,
     next_buf: u64,
     steps: u64, // within this millisecond
-    pub(crate) heard: Vec<Heard>,
+    pub(crate) client_events: Vec<ClientEvent>,
     /// What cores want relayed from now on: which core of which process.
-    pub relays: Vec<(Address, u64, Vec<Relay>)>,
+    pub relays: Vec<(CoreAddress, u64, Vec<RelayTask>)>,
     /// How often a node finished healing.
-    pub healed: u64,
+    pub repaired_logs: u64,
     /// Images that came to a receiver without bytes, because nobody had them any more.
     pub damaged: u64,
     /// Nodes that began a new life with a new directory.
@@ -313,31 +317,31 @@ pub struct World {
 
 impl World {
     /// Empty nodes, all started.
-    pub fn new(plan: Plan) -> World {
+    pub fn new(plan: WorldPlan) -> World {
         let mut world = World {
             astray: None,
             random: Random::new(plan.seed),
             now_us: START_US,
-            counts: Counts::default(),
-            rates: Rates::default(),
+            counts: FaultCounts::default(),
+            rates: FaultRates::default(),
             checks: Checks::new(plan.nodes),
-            trace: Trace::new(plan.trace_lines),
+            trace: EventTrace::new(plan.trace_lines),
             plan,
             nodes: BTreeMap::new(),
-            lines: Lines::default(),
+            lines: NetworkPaths::default(),
             refuses_reads: true,
-            network: Network::default(),
+            network: SimNetwork::default(),
             ports: Ports::default(),
             black_holes: BlackHoles::default(),
             programs: Programs::new(&plan),
-            credit: Credit::default(),
+            credit: CreditLedger::default(),
             events: BTreeMap::new(),
             next_event: 0,
             next_buf: 1,
             steps: 0,
-            heard: Vec::new(),
+            client_events: Vec::new(),
             relays: Vec::new(),
-            healed: 0,
+            repaired_logs: 0,
             damaged: 0,
             rejoined: 0,
             refused_rejoins: 0,
@@ -349,10 +353,10 @@ impl World {
             finished_us: BTreeMap::new(),
             loses_entries: false,
         };
-        world.after(PULSE_US, Event::Pulse);
+        world.after(KEEPALIVE_US, WorldEvent::Keepalive);
         for node in 1..=plan.nodes {
             let is_mapped = world.random.chance(50);
-            let mut new = Node::new(plan.cores, is_mapped);
+            let mut new = SimNode::new(plan.cores, is_mapped);
             new.group.has_large_sectors = (plan.seed % 3 + node).is_multiple_of(3);
             world.nodes.insert(NodeId(node), new);
             world.start(NodeId(node));
@@ -378,19 +382,19 @@ impl World {
     pub fn cores_of(&self, id: NodeId) -> u16 {
         let Some(node) = self.nodes.get(&id).filter(|_| self.plan.is_unequal) else { return self.plan.cores };
         // Each new directory has fewer cores than the last one, or the most again.
-        let fewer = (self.plan.seed + id.0 + node.lives.directory) % u64::from(self.plan.cores);
-        self.plan.cores.min(self.plan.cores - fewer as u16 + node.lives.added_cores)
+        let fewer = (self.plan.seed + id.0 + node.directory_history.directory) % u64::from(self.plan.cores);
+        self.plan.cores.min(self.plan.cores - fewer as u16 + node.directory_history.added_cores)
     }
 
     /// Lets the next event happen and returns what users heard.
-    pub fn run(&mut self) -> Vec<Heard> {
+    pub fn run(&mut self) -> Vec<ClientEvent> {
         let Some(((at_us, _), event)) = self.events.pop_first() else { return Vec::new() };
         if at_us / 1000 > self.now_us / 1000 {
             self.steps = 0;
         }
         self.now_us = self.now_us.max(at_us);
         self.step_made();
-        if let Some((node, start)) = event.of() {
+        if let Some((node, start)) = event.required_process() {
             if !self.is_running(node, start) {
                 return Vec::new();
             }
@@ -400,73 +404,79 @@ impl World {
                 return Vec::new();
             }
         }
-        self.happen(event);
+        self.handle_event(event);
         self.give_credit();
-        std::mem::take(&mut self.heard)
+        std::mem::take(&mut self.client_events)
     }
 
-    fn happen(&mut self, event: Event) {
-        if !matches!(event, Event::Pulse | Event::Packet(_) | Event::Tick { .. } | Event::Closed { .. }) {
+    fn handle_event(&mut self, event: WorldEvent) {
+        if !matches!(
+            event,
+            WorldEvent::Keepalive | WorldEvent::Packet(_) | WorldEvent::Tick { .. } | WorldEvent::Closed { .. }
+        ) {
             self.trace.add(self.now_us, || format!("{event:?}"));
         }
         match event {
-            Event::Pulse => self.after(PULSE_US, Event::Pulse),
-            Event::Pause(node) => self.pause(node),
-            Event::Moving(pulse) => self.on_pulse(pulse),
-            Event::Packet(way) => self.on_packet(way),
-            Event::Timeout(connection) => self.on_timeout(connection),
-            Event::Told { at, input, .. } => self.input(at, *input),
-            Event::Tick { node, start } => {
+            WorldEvent::Keepalive => self.after(KEEPALIVE_US, WorldEvent::Keepalive),
+            WorldEvent::Pause(node) => self.pause(node),
+            WorldEvent::Moving(keepalive) => self.on_keepalive(keepalive),
+            WorldEvent::Packet(way) => self.on_packet(way),
+            WorldEvent::Timeout(connection) => self.on_timeout(connection),
+            WorldEvent::Told { at, input, .. } => self.input(at, *input),
+            WorldEvent::Tick { node, start } => {
                 self.take_all_waiting(node);
-                self.tell_carried(node);
+                self.report_carried(node);
                 for core in 0..self.cores_of(node) {
                     // A core may end the process.
                     if self.is_running(node, start) {
-                        self.input(Address { node, core: CoreId(core) }, Input::Tick);
+                        self.input(CoreAddress { node, core: CoreId(core) }, Input::Tick);
                     }
                 }
                 let wait = self.nodes[&node].clock.real_us(TICK_US);
-                self.after(wait, Event::Tick { node, start });
+                self.after(wait, WorldEvent::Tick { node, start });
             }
-            Event::Input { to, input, start } => self.on_arrival(to, start, *input),
-            Event::Done { at, done, .. } => self.finish(at, done),
-            Event::Space { node, .. } => {
-                let room = Room { free_bytes: self.nodes[&node].room() };
+            WorldEvent::Input { to, input, start } => self.on_arrival(to, start, *input),
+            WorldEvent::Done { at, done, .. } => self.finish(at, done),
+            WorldEvent::Space { node, .. } => {
+                let free_space = FilesystemSpace { free_bytes: self.nodes[&node].free_space() };
                 for core in 0..self.cores_of(node) {
                     for drive in (0..self.plan.drives()).map(DriveId) {
-                        self.input(Address { node, core: CoreId(core) }, Input::Space { drive, room });
+                        self.input(
+                            CoreAddress { node, core: CoreId(core) },
+                            Input::FreeSpaceMeasured { drive, free_space },
+                        );
                     }
                 }
             }
-            Event::ClaimsTaken { at, .. } => {
+            WorldEvent::ClaimsTaken { at, .. } => {
                 self.input(
-                    Address { core: CoreId(0), ..at },
-                    Input::Core { from: at.core, note: CoreNote::ClaimsTaken },
+                    CoreAddress { core: CoreId(0), ..at },
+                    Input::Core { from: at.core, note: CoreNote::ClaimsReady },
                 );
             }
-            Event::Turn { at, .. } => {
+            WorldEvent::Turn { at, .. } => {
                 self.core(at).is_turn_due = false;
                 let effects = self.step(at, Input::Turn);
                 self.carry_out(at, effects);
                 self.check(at.node);
             }
-            Event::Unreachable { at, node, .. } => self.input(at, Input::PeerUnreachable { node }),
-            Event::HungUp { conn, to, .. } => self.input(to, Input::ClientClosed { conn }),
-            Event::Reply { conn, reply, facts } => self.hear_reply(conn, *reply, facts),
-            Event::Closed { conn } => self.hear_closed(conn),
-            Event::Request { conn, request, facts } => self.deliver_request(conn, *request, facts),
+            WorldEvent::Unreachable { at, node, .. } => self.input(at, Input::PeerUnreachable { node }),
+            WorldEvent::HungUp { conn, to, .. } => self.input(to, Input::ClientClosed { conn }),
+            WorldEvent::Reply { conn, reply, facts } => self.hear_reply(conn, *reply, facts),
+            WorldEvent::Closed { conn } => self.hear_closed(conn),
+            WorldEvent::Request { conn, request, facts } => self.deliver_request(conn, *request, facts),
         }
     }
 
-    /// Gives a core a message. `dues` are those of its bytes.
-    pub(crate) fn take_wire(&mut self, to: Address, wire: Wire, dues: Dues) {
-        let Wire { from, incarnation, link, message, facts, .. } = wire;
-        let body = facts.map(|facts| self.new_body(to, facts, dues));
-        let taken = self.taken(to);
+    /// Gives a core a message. `credit_guard` are those of its bytes.
+    pub(crate) fn take_wire(&mut self, to: CoreAddress, wire: PeerFrame, credit_guard: SimCreditGuard) {
+        let PeerFrame { from, incarnation, link: connection, message, facts, .. } = wire;
+        let body = facts.map(|facts| self.new_body(to, facts, credit_guard));
+        let taken = self.raft_messages_taken(to);
         let start = self.nodes[&to.node].start;
-        self.input(to, Input::Peer { from, incarnation, link, message, body });
-        if taken.is_some() && taken < self.taken(to) {
-            self.checks.taken((to.node, start), from.node, link);
+        self.input(to, Input::Peer { from, incarnation, connection, message, body });
+        if taken.is_some() && taken < self.raft_messages_taken(to) {
+            self.checks.check_message_order((to.node, start), from.node, connection);
         }
     }
 
@@ -478,21 +488,24 @@ impl World {
     }
 
     /// Messages that a core has given to raft, if it takes part and runs.
-    fn taken(&self, at: Address) -> Option<u64> {
-        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)].shard.consensus().map(RaftManager::taken)
+    fn raft_messages_taken(&self, at: CoreAddress) -> Option<u64> {
+        self.nodes[&at.node].process.as_ref()?[usize::from(at.core.0)]
+            .shard
+            .consensus()
+            .map(RaftManager::messages_stepped)
     }
 
     /// Nodes with all of an image's bytes on disk.
     pub fn copies(&self, image: ImageId, fingerprint: Fingerprint) -> Vec<NodeId> {
         let disks = Disks { nodes: &self.nodes };
         let has = |&id: &NodeId| {
-            (0..self.plan.cores).any(|core| disks.has(Address { node: id, core: CoreId(core) }, image, fingerprint))
+            (0..self.plan.cores).any(|core| disks.has(CoreAddress { node: id, core: CoreId(core) }, image, fingerprint))
         };
         self.nodes().into_iter().filter(has).collect()
     }
 
     /// Copies that committed records name and that are not whole on a disk.
-    pub fn missing_copies(&self) -> Vec<(Address, ImageId)> {
+    pub fn missing_copies(&self) -> Vec<(CoreAddress, ImageId)> {
         let disks = Disks { nodes: &self.nodes };
         let named = self.checks.holders.values();
         let each = named.flat_map(|(image, print, holders)| holders.iter().map(move |at| (*at, *image, *print)));
@@ -509,7 +522,7 @@ impl World {
 
     /// Images whose bytes some core fetches again.
     pub fn repairs(&self) -> u64 {
-        self.up_cores().map(|core| core.shard.load().repairs).sum()
+        self.up_cores().map(|core| core.shard.usage().repairs).sum()
     }
 
     /// What is under way on every core that runs, for people.
@@ -519,8 +532,8 @@ impl World {
 
     /// Cores on which something is under way: uploads passed on, uploads stored, requests, image bytes stored.
     pub fn under_way(&self) -> Vec<[u64; 4]> {
-        let loads = self.up_cores().map(|core| core.shard.load());
-        let counts = loads.map(|load| [load.ingest_uploads, load.receiving, load.requests, load.image_bytes]);
+        let loads = self.up_cores().map(|core| core.shard.usage());
+        let counts = loads.map(|load| [load.ingest_uploads, load.partial_images, load.requests, load.image_bytes]);
         counts.filter(|counts| counts.iter().any(|&n| n > 0)).collect()
     }
 
@@ -529,13 +542,13 @@ impl World {
         node.start == start && node.process.is_some()
     }
 
-    pub(crate) fn after(&mut self, wait_us: u64, event: Event) {
+    pub(crate) fn after(&mut self, wait_us: u64, event: WorldEvent) {
         self.next_event += 1;
         self.events.insert((self.now_us + wait_us, self.next_event), event);
     }
 
     /// Gives a core an input and a turn. Its messages to itself and to other cores of its node are delivered at once.
-    pub(crate) fn input(&mut self, at: Address, input: Input) {
+    pub(crate) fn input(&mut self, at: CoreAddress, input: Input) {
         let mut inputs = VecDeque::from([(at, input)]);
         let mut touched = BTreeSet::new();
         loop {
@@ -545,7 +558,7 @@ impl World {
                     continue;
                 }
                 let effects = self.step(at, Input::Turn);
-                self.sort(at, effects, &mut inputs);
+                self.route_effects(at, effects, &mut inputs);
                 if !self.is_up(at.node) {
                     return;
                 }
@@ -553,7 +566,7 @@ impl World {
             };
             touched.insert(at);
             let effects = self.step(at, input);
-            self.sort(at, effects, &mut inputs);
+            self.route_effects(at, effects, &mut inputs);
             if !self.is_up(at.node) {
                 return;
             }
@@ -562,14 +575,14 @@ impl World {
     }
 
     /// A busy core takes further inputs before its turn.
-    fn puts_off_turn(&mut self, at: Address) -> bool {
+    fn puts_off_turn(&mut self, at: CoreAddress) -> bool {
         if !self.plan.is_busy || !self.random.chance(40) {
             return false;
         }
         if !self.core(at).is_turn_due {
             self.core(at).is_turn_due = true;
             let (wait, start) = (self.random.within(10, 300), self.nodes[&at.node].start);
-            self.after(wait, Event::Turn { at, start });
+            self.after(wait, WorldEvent::Turn { at, start });
         }
         true
     }
@@ -581,7 +594,7 @@ impl World {
         assert!(self.steps <= steps_max, "more than {steps_max} events within a millisecond");
     }
 
-    fn step(&mut self, at: Address, input: Input) -> Vec<Effect> {
+    fn step(&mut self, at: CoreAddress, input: Input) -> Vec<Effect> {
         self.step_made();
         let now = self.nodes[&at.node].clock.now(self.now_us);
         let mut effects = Vec::new();
@@ -594,7 +607,7 @@ impl World {
             return;
         }
         self.note_begin(id);
-        self.note_healing(id);
+        self.note_log_repair(id);
         let node = &self.nodes[&id];
         let Some(process) = &node.process else { return };
         let disks = Disks { nodes: &self.nodes };
@@ -604,16 +617,16 @@ impl World {
         }
     }
 
-    pub(crate) fn carry_out(&mut self, at: Address, effects: Vec<Effect>) {
+    pub(crate) fn carry_out(&mut self, at: CoreAddress, effects: Vec<Effect>) {
         let mut inputs = VecDeque::new();
-        self.sort(at, effects, &mut inputs);
+        self.route_effects(at, effects, &mut inputs);
         for (at, input) in inputs {
             self.input(at, input);
         }
     }
 
     /// Carries out effects; notes to cores of this node and messages of the core to itself go to `inputs`.
-    fn sort(&mut self, at: Address, effects: Vec<Effect>, inputs: &mut VecDeque<(Address, Input)>) {
+    fn route_effects(&mut self, at: CoreAddress, effects: Vec<Effect>, inputs: &mut VecDeque<(CoreAddress, Input)>) {
         if self.astray == Some(at.node) && effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })) {
             return self.crash(at.node, Fault::End);
         }
@@ -632,60 +645,59 @@ impl World {
             {
                 self.checks.asked(at, *request, body);
             }
-            if let Effect::Send { to, message: PeerMessage::Answer { request, body }, .. } = &effect {
+            if let Effect::Send { to, message: PeerMessage::Reply { request, body }, .. } = &effect {
                 self.checks.answered(*to, *request, body);
             }
-            if let Effect::Send {
-                message: PeerMessage::Answer { body: LeaderAnswer::Ready { index, .. }, .. }, ..
-            } = &effect
+            if let Effect::Send { message: PeerMessage::Reply { body: LeaderReply::Ready { index, .. }, .. }, .. } =
+                &effect
             {
                 let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
-                self.checks.told_ready(at, *index, leader);
+                self.checks.reported_ready(at, *index, leader);
             }
-            if let Effect::Send { message: PeerMessage::Accepted(accepted), .. } = &effect {
+            if let Effect::Send { message: PeerMessage::AcceptedBatch(accepted), .. } = &effect {
                 let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
-                accepted.iter().for_each(|(_, index, _)| self.checks.told_ready(at, index, leader));
+                accepted.iter().for_each(|(_, index, _)| self.checks.reported_ready(at, index, leader));
             }
             match effect {
-                Effect::Tell { note: CoreNote::ClaimsTaken, .. } => {
+                Effect::Notify { note: CoreNote::ClaimsReady, .. } => {
                     let wait_us = self.random.within(10, sized(300, 40_000));
-                    self.after(wait_us, Event::ClaimsTaken { at, start: self.nodes[&at.node].start });
+                    self.after(wait_us, WorldEvent::ClaimsTaken { at, start: self.nodes[&at.node].start });
                 }
-                Effect::Tell { note: CoreNote::InboxEntries { .. }, .. } if self.loses_entries => {}
-                Effect::Tell { core, note } => {
+                Effect::Notify { note: CoreNote::InboxEntries { .. }, .. } if self.loses_entries => {}
+                Effect::Notify { core, note } => {
                     if matches!(note, CoreNote::Finished { .. }) {
                         self.finished_us.insert(at.node, self.now_us);
                     }
-                    inputs.push_back((Address { node: at.node, core }, Input::Core { from: at.core, note }));
+                    inputs.push_back((CoreAddress { node: at.node, core }, Input::Core { from: at.core, note }));
                 }
                 Effect::Send { to, message, body, .. } if to == at => {
                     let body = body.map(|body| self.hold(at, body));
-                    let incarnation = self.nodes[&at.node].lives.incarnation;
-                    inputs.push_back((at, Input::Peer { from: at, incarnation, link: 0, message, body }));
+                    let incarnation = self.nodes[&at.node].directory_history.incarnation;
+                    inputs.push_back((at, Input::Peer { from: at, incarnation, connection: 0, message, body }));
                 }
                 effect => self.effect(at, effect),
             }
         }
     }
 
-    fn effect(&mut self, at: Address, effect: Effect) {
+    fn effect(&mut self, at: CoreAddress, effect: Effect) {
         let done = match effect {
-            Effect::Tell { .. } | Effect::End { .. } | Effect::NotAdmitted { .. } => unreachable!("sorted out"),
+            Effect::Notify { .. } | Effect::End { .. } | Effect::NotAdmitted { .. } => unreachable!("sorted out"),
             Effect::Send { to, lane, message, body } => return self.send(at, to, lane, message, body),
             Effect::ClientSend { conn, message, body } => {
                 let facts = body.map(|body| self.facts(at, body.buf));
-                return self.tell_client(conn, Event::Reply { conn, reply: Box::new(message), facts });
+                return self.reply_to_client(conn, WorldEvent::Reply { conn, reply: Box::new(message), facts });
             }
-            Effect::ClientClose { conn } => return self.tell_client(conn, Event::Closed { conn }),
+            Effect::ClientClose { conn } => return self.reply_to_client(conn, WorldEvent::Closed { conn }),
             Effect::Release { buf } => return self.release(at, buf),
-            Effect::Cached { buf } => return drop(self.buffer(at, buf).dues.take()),
-            Effect::HangUp { node } => return self.hang_up_on(at, node),
+            Effect::Cached { buf } => return drop(self.buffer(at, buf).credit_guard.take()),
+            Effect::AbortTransfers { node } => return self.hang_up_on(at, node),
             // Connections on which bytes arrive are spared, and an idle one loses nothing.
-            Effect::Renew { node } => return self.replace_connections(at, node, |_, _| true),
+            Effect::Reconnect { node } => return self.replace_connections(at, node, |_, _| true),
             Effect::SmallPackets { node, is_small } => return self.set_small_packets(at, node, is_small),
             Effect::TestPackets { node } => return self.test_packets(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
-                let dues = chunks.iter().map(|(buf, _)| self.buffer(at, *buf).dues.take()).collect();
+                let credit_guard = chunks.iter().map(|(buf, _)| self.buffer(at, *buf).credit_guard.take()).collect();
                 let signature = self.nodes[&at.node].cores[usize::from(at.core.0)].files[&extent.file].signature;
                 let mut block = extent.block;
                 let chunks = chunks.into_iter().map(|(buf, slot)| {
@@ -696,43 +708,48 @@ impl World {
                 });
                 let chunks = chunks.collect();
                 assert_eq!(block, extent.block + extent.blocks, "the chunks fill their extent");
-                Done::ChunkWrite { ticket, chunks, dues }
+                DiskOperation::ChunkWrite { ticket, chunks, credit_guard }
             }
-            Effect::Overwrite { extents, .. } => Done::Overwrite { extents },
-            Effect::FileRemove { file } => Done::FileRemove { file },
-            Effect::FileOpen { file, .. } => Done::FileOpen { file },
-            Effect::FileClose { file, table, .. } => Done::FileClose { file, table },
+            Effect::Overwrite { extents, .. } => DiskOperation::Overwrite { extents },
+            Effect::FileRemove { file } => DiskOperation::FileRemove { file },
+            Effect::FileOpen { file, .. } => DiskOperation::FileOpen { file },
+            Effect::FileClose { file, table, .. } => DiskOperation::FileClose { file, table },
             Effect::ChunkRead { ticket, extent, .. } => {
                 let node = self.nodes.get_mut(&at.node).expect("a known node");
                 if !(self.refuses_reads && is_refused(ticket)) {
                     node.cores[usize::from(at.core.0)].note_read(self.now_us, extent);
                 }
-                Done::ChunkRead { ticket, extent }
+                DiskOperation::ChunkRead { ticket, extent }
             }
-            Effect::FileCreate { file, .. } => Done::File { file },
-            Effect::DriveScan { drive, .. } => Done::Scan { drive },
+            Effect::FileCreate { file, .. } => DiskOperation::File { file },
+            Effect::DriveScan { drive, .. } => DiskOperation::Scan { drive },
             Effect::BookmarkWrite(bytes) => {
                 self.nodes.get_mut(&at.node).expect("a known node").cores[usize::from(at.core.0)].bookmark =
                     Some(bytes);
                 return;
             }
-            Effect::LogFlush { ticket, drop_from, writes } => Done::Flush { ticket, drop_from, writes },
-            Effect::SegmentsRetire { end } => Done::Retire { end },
+            Effect::LogFlush { ticket, drop_from, writes } => DiskOperation::Flush { ticket, drop_from, writes },
+            Effect::SegmentsRetire { end } => DiskOperation::Retire { end },
             Effect::SnapshotWrite { ticket, file, offset, bytes } => {
-                Done::Snapshot { ticket, part: SnapshotPart { file, offset, bytes } }
+                DiskOperation::Snapshot { ticket, part: SnapshotPart { file, offset, bytes } }
             }
-            Effect::SnapshotFinish { ticket, file } => Done::SnapshotFinish { ticket, file },
+            Effect::SnapshotFinish { ticket, file } => DiskOperation::SnapshotFinish { ticket, file },
             Effect::SnapshotRead { ticket, file, offset, length } => {
-                Done::SnapshotRead { ticket, file, offset, length }
+                DiskOperation::SnapshotRead { ticket, file, offset, length }
             }
             Effect::SnapshotRemove { file } => return self.remove_snapshot(at.node, file),
             Effect::Ballast { .. } => return, // No simulated state outgrows the least one.
-            Effect::SegmentPrepare { segment, header } => Done::Segment { segment, header },
-            Effect::LogRead { ticket, segment, offset, length } => Done::LogRead { ticket, segment, offset, length },
-            Effect::VoteWrite { ticket, sector } => Done::Vote { ticket, sector },
-            Effect::IdentityWrite { ticket, bytes } => Done::Identity { ticket, bytes },
-            Effect::ClusterKnown { incarnation, .. } => return self.note_life(at.node, incarnation),
-            Effect::PeerAddress { .. } | Effect::Revoked { .. } | Effect::Terms { .. } | Effect::ClientRest { .. } => {
+            Effect::SegmentPrepare { segment, header } => DiskOperation::Segment { segment, header },
+            Effect::LogRead { ticket, segment, offset, length } => {
+                DiskOperation::LogRead { ticket, segment, offset, length }
+            }
+            Effect::VoteWrite { ticket, sector } => DiskOperation::Vote { ticket, sector },
+            Effect::IdentityWrite { ticket, bytes } => DiskOperation::Identity { ticket, bytes },
+            Effect::ClusterKnown { incarnation, .. } => return self.note_incarnation(at.node, incarnation),
+            Effect::PeerAddress { .. }
+            | Effect::Revoked { .. }
+            | Effect::KeyTerms { .. }
+            | Effect::ThrottleClient { .. } => {
                 return;
             }
             Effect::Relays { relays } => {
@@ -744,7 +761,7 @@ impl World {
         self.begin(at, done);
     }
 
-    fn release(&mut self, at: Address, buf: BufId) {
+    fn release(&mut self, at: CoreAddress, buf: BufId) {
         let buffer = self.buffer(at, buf);
         buffer.holds -= 1;
         if buffer.holds == 0 {
@@ -752,24 +769,24 @@ impl World {
         }
     }
 
-    pub(crate) fn new_body(&mut self, at: Address, facts: Facts, dues: Dues) -> Body {
+    pub(crate) fn new_body(&mut self, at: CoreAddress, facts: ChunkFacts, credit_guard: SimCreditGuard) -> Body {
         let buf = BufId(self.next_buf);
         self.next_buf += 1;
-        self.core(at).buffers.insert(buf, Buffer { facts, holds: 1, dues });
+        self.core(at).buffers.insert(buf, SimBuffer { facts, holds: 1, credit_guard });
         Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
     }
 
-    fn hold(&mut self, at: Address, body: Body) -> Body {
-        let Buffer { facts, holds, .. } = self.buffer(at, body.buf);
+    fn hold(&mut self, at: CoreAddress, body: Body) -> Body {
+        let SimBuffer { facts, holds, .. } = self.buffer(at, body.buf);
         *holds += 1;
         Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
     }
 
-    pub(crate) fn facts(&mut self, at: Address, buf: BufId) -> Facts {
+    pub(crate) fn facts(&mut self, at: CoreAddress, buf: BufId) -> ChunkFacts {
         self.buffer(at, buf).facts
     }
 
-    pub(crate) fn buffer(&mut self, at: Address, buf: BufId) -> &mut Buffer {
+    pub(crate) fn buffer(&mut self, at: CoreAddress, buf: BufId) -> &mut SimBuffer {
         self.core(at).buffers.get_mut(&buf).unwrap_or_else(|| panic!("{at} used {buf:?} without holding it"))
     }
 }

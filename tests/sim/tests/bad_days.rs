@@ -1,25 +1,25 @@
 //! Lasting cuts, a node that is rolled back, what health says, unequal nodes, history, and routes.
 
 use logic::seam::mutant::with_tiny_pages;
-use sim::cuts::Cut;
-use sim::faults::{Fault, Mask};
-use sim::links::Clusters;
-use sim::scenario::{Limits, Run, plan};
+use sim::cuts::NetworkCut;
+use sim::faults::{Fault, FaultMask};
+use sim::links::LinkedClusters;
+use sim::scenario::{Run, RunLimits, plan};
 use sim::shrink::try_run;
-use sim::world::Plan;
+use sim::world::WorldPlan;
 
 /// Clusters of three and five nodes; more, also with several cores, with `HELIO_FULL`.
 pub fn runs(count: u64) -> impl Iterator<Item = Run> {
     let count = if std::env::var_os("HELIO_FULL").is_some() { 56 } else { count };
     (2..2 + count).map(|seed| {
         println!("seed {seed}");
-        Run::new(plan(seed, Limits { versions: false, ..Limits::FULL }))
+        Run::new(plan(seed, RunLimits { versions: false, ..RunLimits::FULL }))
     })
 }
 
 #[test]
 fn cluster_settles_with_any_one_connection_cut() {
-    for cut in Cut::ALL {
+    for cut in NetworkCut::ALL {
         println!("{cut:?}");
         runs(3).for_each(|mut run| _ = run.cut_lasts(cut));
     }
@@ -27,9 +27,9 @@ fn cluster_settles_with_any_one_connection_cut() {
 
 #[test]
 fn cluster_that_is_too_large_to_ping_all_pairs_settles_too() {
-    for cut in [Cut::FromLeader, Cut::ToLeader, Cut::DeafFollower] {
+    for cut in [NetworkCut::FromLeader, NetworkCut::ToLeader, NetworkCut::DeafFollower] {
         println!("{cut:?}");
-        Run::new(Plan { nodes: 17, ..plan(1, Limits { versions: false, ..Limits::FULL }) }).cut_lasts(cut);
+        Run::new(WorldPlan { nodes: 17, ..plan(1, RunLimits { versions: false, ..RunLimits::FULL }) }).cut_lasts(cut);
     }
 }
 
@@ -46,7 +46,7 @@ fn node_that_a_majority_contradicts_ends_and_frees_nothing() {
 
 #[test]
 fn cluster_that_is_called_healthy_survives_any_one_node() {
-    for mask in [Mask::of(&[Fault::ChunkRot]), Mask::ALL] {
+    for mask in [FaultMask::of(&[Fault::ChunkRot]), FaultMask::ALL] {
         assert!(runs(6).map(|mut run| run.audit(mask).survivals).sum::<u64>() > 0, "it was never healthy");
     }
 }
@@ -98,15 +98,15 @@ fn images_that_a_change_of_their_route_overtakes_are_proposed_anew() {
 }
 
 #[test]
-fn images_that_do_not_get_through_are_a_trouble_although_all_nodes_are_up() {
+fn images_that_do_not_get_through_are_a_health_issue_although_all_nodes_are_up() {
     runs(4).for_each(|mut run| _ = run.uploads_stall());
     runs(4).for_each(|mut run| _ = run.deliveries_stall());
-    (1..=2).for_each(|seed| Clusters::new(4 * seed, Limits { links: true, ..Limits::FULL }).relays_stall());
+    (1..=2).for_each(|seed| LinkedClusters::new(4 * seed, RunLimits { links: true, ..RunLimits::FULL }).relays_stall());
 }
 
 #[test]
 fn nodes_have_different_cores_and_rejoin_with_others() {
-    let limits = Limits { unequal: true, focus: Mask::of(&[Fault::Emptied]), ..Limits::FULL };
+    let limits = RunLimits { unequal: true, focus: FaultMask::of(&[Fault::Emptied]), ..RunLimits::FULL };
     for seed in (1..40).step_by(5) {
         assert!(plan(seed, limits).is_unequal);
         if let Err(failure) = try_run(seed, limits) {
@@ -126,6 +126,6 @@ fn listeners_at_every_node_hear_of_an_image_long_before_the_next_tick() {
 #[test]
 fn plain_images_for_a_sealed_receiver_are_set_aside_and_hold_up_no_other() {
     for seed in 1..=6 {
-        Clusters::new(4 * seed, Limits { links: true, ..Limits::FULL }).receiver_turns_sealing_on();
+        LinkedClusters::new(4 * seed, RunLimits { links: true, ..RunLimits::FULL }).receiver_turns_sealing_on();
     }
 }

@@ -3,15 +3,15 @@
 use proto::client::ClientRequest;
 use proto::ids::RequestId;
 use sim::scenario::Run;
-use sim::world::Plan;
+use sim::world::WorldPlan;
 
 fn small_logs(seed: u64, segment_bytes: u32) -> Run {
-    Run::new(Plan { segment_bytes, ..Plan::quiet(seed, 3) })
+    Run::new(WorldPlan { segment_bytes, ..WorldPlan::quiet(seed, 3) })
 }
 
 /// Small records filled the log to its last byte, and then no leader could be elected and nothing acknowledged.
 #[test]
-fn full_disks_leave_room_for_elections_and_acknowledgements() {
+fn full_disks_leave_space_for_elections_and_acknowledgements() {
     for seed in 1..=10 {
         // The reserve is a quarter of that. Six elections and all acknowledgements can need more than 4 KiB.
         let fitted = small_logs(seed, 32 << 10).fill_logs();

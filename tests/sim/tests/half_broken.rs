@@ -2,10 +2,10 @@
 
 use sim::half_broken::Defect;
 use sim::scenario::Run;
-use sim::world::Plan;
+use sim::world::WorldPlan;
 
 fn run(seed: u64) -> Run {
-    Run::new(Plan { cores: 3, ..Plan::quiet(seed, 3) })
+    Run::new(WorldPlan { cores: 3, ..WorldPlan::quiet(seed, 3) })
 }
 
 fn at_follower_and_leader(defect: Defect) {
@@ -29,7 +29,7 @@ fn node_that_starts_behind_a_slow_port_is_avoided() {
 }
 
 #[test]
-fn node_whose_link_flaps_is_avoided() {
+fn node_whose_network_flaps_is_avoided() {
     at_follower_and_leader(Defect::Flapping);
 }
 
@@ -56,13 +56,13 @@ fn rolling_restarts_mark_nobody() {
 
 #[test]
 fn node_is_unfit_until_it_has_caught_up() {
-    Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(1, 3) }).node_that_catches_up_is_unfit();
+    Run::new(WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(1, 3) }).node_that_catches_up_is_unfit();
 }
 
 #[test]
-fn node_catches_up_on_a_thin_line() {
-    Run::new(Plan { segment_bytes: 4 << 20, ..Plan::quiet(1, 3) }).log_arrives_on_a_thin_line();
-    Run::new(Plan { segment_bytes: 512 << 10, ..Plan::quiet(1, 3) }).snapshot_arrives_on_a_thin_line();
+fn node_catches_up_at_low_bandwidth() {
+    Run::new(WorldPlan { segment_bytes: 4 << 20, ..WorldPlan::quiet(1, 3) }).log_arrives_at_low_bandwidth();
+    Run::new(WorldPlan { segment_bytes: 512 << 10, ..WorldPlan::quiet(1, 3) }).snapshot_arrives_at_low_bandwidth();
 }
 
 #[test]

@@ -1,18 +1,18 @@
 //! Clusters and senders on slow and long lines.
 
 use proto::ids::NodeId;
-use sim::faults::{Fault, Mask};
-use sim::lines::Line;
-use sim::scenario::{Limits, Run, plan};
-use sim::world::Plan;
+use sim::faults::{Fault, FaultMask};
+use sim::lines::NetworkPath;
+use sim::scenario::{Run, RunLimits, plan};
+use sim::world::WorldPlan;
 
 const MIB: u64 = 1 << 20;
-const FAR: Line = Line { delay_us: 150_000, bytes_per_second: 0 };
-const SATELLITE: Line = Line { delay_us: 300_000, bytes_per_second: 16_000 };
+const FAR: NetworkPath = NetworkPath { delay_us: 150_000, bytes_per_second: 0 };
+const SATELLITE: NetworkPath = NetworkPath { delay_us: 300_000, bytes_per_second: 16_000 };
 
 /// Three nodes that have run on these lines for a while.
-fn run_on(seed: u64, nodes: Line, clients: Line) -> Run {
-    let mut run = Run::new(Plan { nodes: 3, is_mixed: false, ..plan(seed, Limits::FULL) });
+fn run_on(seed: u64, nodes: NetworkPath, clients: NetworkPath) -> Run {
+    let mut run = Run::new(WorldPlan { nodes: 3, is_mixed: false, ..plan(seed, RunLimits::FULL) });
     (run.world.lines.nodes, run.world.lines.clients) = (nodes, clients);
     run.pass(5_000_000);
     run
@@ -21,9 +21,9 @@ fn run_on(seed: u64, nodes: Line, clients: Line) -> Run {
 #[test]
 fn distant_nodes_take_a_late_packet_neither_for_a_dead_leader_nor_for_a_dead_follower() {
     for seed in 0..4 {
-        let mut run = run_on(seed, FAR, Line::default());
+        let mut run = run_on(seed, FAR, NetworkPath::default());
         run.carry(&[3 * MIB, 1, 5 * MIB], 30);
-        let term = |run: &Run| run.world.standing(NodeId(1)).map(|standing| standing.term);
+        let term = |run: &Run| run.world.raft_status(NodeId(1)).map(|raft_status| raft_status.term);
         let before = (term(&run), run.world.checks.marked_down);
         (1..=3).for_each(|node| run.hold_up(NodeId(node), 1_100_000));
         assert_eq!((term(&run), run.world.checks.marked_down), before, "seed {seed}");
@@ -33,16 +33,22 @@ fn distant_nodes_take_a_late_packet_neither_for_a_dead_leader_nor_for_a_dead_fol
 #[test]
 fn distant_nodes_replace_their_leader_and_survive_faults() {
     for seed in 0..6 {
-        let mut run = run_on(seed, FAR, Line::default());
-        run.torment(Mask::of(&[Fault::Kill, Fault::Loss, Fault::Isolate, Fault::Stop]), Mask::of(&[Fault::Kill]), 4);
+        let mut run = run_on(seed, FAR, NetworkPath::default());
+        run.inject_faults(
+            FaultMask::of(&[Fault::Kill, Fault::Loss, Fault::Isolate, Fault::Stop]),
+            FaultMask::of(&[Fault::Kill]),
+            4,
+        );
         run.settle();
     }
 }
 
 #[test]
-fn each_byte_crosses_a_slow_line_once() {
-    let slow = Line { bytes_per_second: 200_000, ..FAR };
-    for (seed, nodes, clients) in [(0, Line::default(), SATELLITE), (1, FAR, SATELLITE), (4, slow, Line::default())] {
+fn each_byte_crosses_a_slow_network_once() {
+    let slow = NetworkPath { bytes_per_second: 200_000, ..FAR };
+    for (seed, nodes, clients) in
+        [(0, NetworkPath::default(), SATELLITE), (1, FAR, SATELLITE), (4, slow, NetworkPath::default())]
+    {
         let mut run = run_on(seed, nodes, clients);
         let (lengths, before) = ([3 * MIB + 5, 100_000, 2 * MIB], run.world.lines);
         run.world.refuses_reads = false;
@@ -55,9 +61,9 @@ fn each_byte_crosses_a_slow_line_once() {
 }
 
 #[test]
-fn full_line_between_nodes_carries_each_image_once() {
+fn saturated_network_between_nodes_carries_each_image_once() {
     for seed in 0..4 {
-        let mut run = run_on(seed, Line { delay_us: 100, bytes_per_second: 2 * MIB }, Line::default());
+        let mut run = run_on(seed, NetworkPath { delay_us: 100, bytes_per_second: 2 * MIB }, NetworkPath::default());
         let (lengths, before) = ([100_000; 200], run.world.lines.node_bytes);
         run.world.refuses_reads = false;
         run.carry(&lengths, 60);
@@ -70,22 +76,22 @@ fn image_that_queues_for_a_busy_drive_is_sent_once() {
     for seed in 1..=4 {
         for lengths in [&[200_000; 120][..], &[900_000; 30], &[3 * MIB + 5; 8]] {
             println!("seed {seed}, {} bytes", lengths[0]);
-            Run::new(Plan::quiet(seed, 3)).drives_are_overloaded(lengths);
+            Run::new(WorldPlan::quiet(seed, 3)).drives_are_overloaded(lengths);
         }
     }
     // The run that catches the mutant `busy-is-silent`.
-    Run::new(Plan::quiet(6, 3)).drives_are_overloaded(&[4_000_000; 8]);
+    Run::new(WorldPlan::quiet(6, 3)).drives_are_overloaded(&[4_000_000; 8]);
 }
 
 #[test]
 fn cameras_of_a_pool_use_all_nodes_after_a_rolling_restart_and_each_keeps_one_copy() {
-    Run::new(Plan::quiet(1, 3)).cameras_spread_again();
-    Run::new(Plan { cores: 2, ..Plan::quiet(1, 4) }).cameras_spread_again();
+    Run::new(WorldPlan::quiet(1, 3)).cameras_spread_again();
+    Run::new(WorldPlan { cores: 2, ..WorldPlan::quiet(1, 4) }).cameras_spread_again();
 }
 
 #[test]
 fn large_upload_to_a_pool_is_resumed_at_another_node() {
     for seed in 1..=8 {
-        Run::new(Plan { cores: 2, ..Plan::quiet(seed, 4 + seed % 2) }).upload_to_a_pool_is_resumed();
+        Run::new(WorldPlan { cores: 2, ..WorldPlan::quiet(seed, 4 + seed % 2) }).upload_to_a_pool_is_resumed();
     }
 }

@@ -40,7 +40,7 @@ fn replay(entries: &[Vec<u8>]) -> u64 {
         } else {
             state.apply(LogIndex(index), &decode_record(entry).expect("an old record decodes"));
         }
-        state.extend_chain(before, entry);
+        state.extend_checksum_chain(before, entry);
         if index % DIGEST_EVERY == 0 || index == entries.len() as u64 {
             digests.extend(state.digest().to_le_bytes());
         }

@@ -1,16 +1,16 @@
 //! Clusters that grow and shrink.
 
-use sim::faults::Mask;
+use sim::faults::FaultMask;
 use sim::scenario::Run;
-use sim::taking_back::Loss;
-use sim::world::Plan;
+use sim::taking_back::CopyLoss;
+use sim::world::WorldPlan;
 
 fn world(seed: u64, nodes: u64) -> Run {
-    Run::new(Plan {
+    Run::new(WorldPlan {
         segment_bytes: if seed.is_multiple_of(2) { 1 << 20 } else { 16 << 10 },
         cores: 2,
         is_busy: seed.is_multiple_of(3),
-        ..Plan::quiet(seed, nodes)
+        ..WorldPlan::quiet(seed, nodes)
     })
 }
 
@@ -21,7 +21,7 @@ fn first_node_of_a_cluster_that_grew_does_not_lead_alone() {
 
 #[test]
 fn first_node_of_a_cluster_that_grew_recovers_its_log_from_the_others() {
-    (1..=20).for_each(|seed| world(seed, 1).log_of_founder_rots());
+    (1..=20).for_each(|seed| world(seed, 1).log_of_founder_is_corrupted());
 }
 
 /// O6 (`docs/design/scaling.md#observers`).
@@ -52,7 +52,7 @@ fn node_joins_a_cluster_whose_leader_it_does_not_know() {
 
 #[test]
 fn nodes_on_empty_volumes_give_up_no_last_copy() {
-    let runs = Vec::from_iter((1..=8).map(|seed| world(seed, 3 + seed % 2 * 2).volumes_go_missing(Mask::ALL)));
+    let runs = Vec::from_iter((1..=8).map(|seed| world(seed, 3 + seed % 2 * 2).volumes_go_missing(FaultMask::ALL)));
     assert!(runs.iter().any(|done| done.refused_rejoins > 0));
     assert!(runs.iter().any(|done| done.rejoined > done.refused_rejoins));
 }
@@ -64,7 +64,7 @@ fn node_that_leaves_keeps_its_copies_until_others_can_be_read() {
 
 #[test]
 fn take_back_waits_until_the_cluster_knows_what_it_has_lost() {
-    for loss in [Loss::Rejoin, Loss::ChunkFiles] {
+    for loss in [CopyLoss::Rejoin, CopyLoss::ChunkFiles] {
         (1..=20).for_each(|seed| world(seed, 3 + seed % 2 * 2).take_back_follows_at_once(loss));
     }
 }

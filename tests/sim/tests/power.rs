@@ -1,7 +1,7 @@
 //! Nodes lose their power again and again, in the middle of writes, and come back by themselves.
 
 use sim::scenario::Run;
-use sim::world::Plan;
+use sim::world::WorldPlan;
 
 const CUTS: u64 = 40;
 
@@ -11,16 +11,16 @@ fn a_cluster_comes_back_by_itself_from_power_cuts() {
     let worlds: u64 = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
     let (mut torn, mut healed, mut snapshots, mut images) = (0, 0, 0, 0);
     for seed in 1..=worlds {
-        let mut run = Run::new(Plan {
+        let mut run = Run::new(WorldPlan {
             cores: 1 + (seed % 2) as u16,
             is_busy: seed.is_multiple_of(2),
             segment_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 16 << 10 },
-            ..Plan::quiet(seed, 3)
+            ..WorldPlan::quiet(seed, 3)
         });
         run.cut_power(CUTS, seed);
         let done = run.settle();
         torn += run.world.torn_rounds;
-        healed += done.healed;
+        healed += done.repaired_logs;
         snapshots += done.snapshots;
         images += done.images;
     }
@@ -32,14 +32,14 @@ fn a_cluster_comes_back_by_itself_from_power_cuts() {
 }
 
 #[test]
-fn node_that_ends_while_its_log_is_replaced_need_not_heal() {
+fn node_that_ends_while_its_log_is_replaced_needs_no_log_repair() {
     for seed in 1..=4 {
-        Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) })
+        Run::new(WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(seed, 3) })
             .node_ends_while_its_log_is_replaced(seed > 2);
     }
 }
 
 #[test]
 fn fetched_snapshot_keeps_the_entries_that_overtook_it() {
-    Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(1, 3) }).entries_overtake_a_fetched_snapshot();
+    Run::new(WorldPlan { segment_bytes: 16 << 10, ..WorldPlan::quiet(1, 3) }).entries_overtake_a_fetched_snapshot();
 }

@@ -1,28 +1,28 @@
 //! Stored bytes that rot and drives that fail, in whole worlds.
 
 use sim::faults::Fault;
-use sim::scenario::{Limits, Run, plan};
-use sim::world::Plan;
+use sim::scenario::{Run, RunLimits, plan};
+use sim::world::WorldPlan;
 
 fn world(seed: u64) -> Run {
     let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
-    Run::new(Plan { cores: 2, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
+    Run::new(WorldPlan { cores: 2, is_busy: seed.is_multiple_of(2), ..WorldPlan::quiet(seed, nodes) })
 }
 
 #[test]
-fn rotten_chunks_are_fetched_from_the_other_holder() {
+fn corrupt_chunks_are_fetched_from_the_other_holder() {
     for seed in 1..=6 {
-        let (repaired, given_up, damaged) = world(seed).rot_one_after_the_other(Fault::ChunkRot);
+        let (repaired, given_up, damaged) = world(seed).corrupt_one_after_the_other(Fault::ChunkRot);
         assert!(repaired > 0, "seed {seed}");
         assert_eq!((given_up, damaged), (0, 0), "seed {seed}");
     }
 }
 
 #[test]
-fn chunks_missing_from_a_rotten_index_are_fetched_from_the_other_holder() {
+fn chunks_missing_from_a_corrupt_index_are_fetched_from_the_other_holder() {
     let mut sum = 0;
     for seed in 1..=6 {
-        let (repaired, given_up, damaged) = world(seed).rot_one_after_the_other(Fault::IndexRot);
+        let (repaired, given_up, damaged) = world(seed).corrupt_one_after_the_other(Fault::IndexRot);
         assert_eq!((given_up, damaged), (0, 0), "seed {seed}");
         sum += repaired;
     }
@@ -40,7 +40,7 @@ fn images_survive_the_loss_of_as_many_nodes_as_they_have_copies() {
 fn an_image_without_a_good_copy_is_delivered_as_damaged() {
     let (mut images, mut damaged) = (0, 0);
     for seed in 1..=8 {
-        let found = world(seed).rot_everything();
+        let found = world(seed).corrupt_everything();
         (images, damaged) = (images + found.0, damaged + found.1);
     }
     // Chunks in memory are still good.
@@ -53,7 +53,7 @@ const SEEDS: [u64; 5] = [1, 2, 3, 4, 61];
 fn check(seeds: &[u64], schedule: impl Fn(&mut Run)) {
     for &seed in seeds {
         println!("seed {seed}");
-        schedule(&mut Run::new(plan(seed, Limits { versions: false, ..Limits::FULL })));
+        schedule(&mut Run::new(plan(seed, RunLimits { versions: false, ..RunLimits::FULL })));
     }
 }
 
@@ -65,7 +65,7 @@ fn read_errors_on_all_nodes_lose_nothing_and_are_reported_while_they_last() {
 
 #[test]
 fn holder_with_wrong_bytes_waits_for_one_that_cannot_read() {
-    check(&SEEDS[..4], Run::one_copy_rots_while_others_are_unreadable);
+    check(&SEEDS[..4], Run::one_copy_is_corrupted_while_others_are_unreadable);
 }
 
 #[test]
@@ -128,9 +128,9 @@ fn bytes_that_come_back_are_delivered_although_their_images_were_called_damaged(
 }
 
 #[test]
-fn shown_room_can_be_used_and_the_scrub_misses_no_chunk_that_moves_for_it() {
+fn shown_free_space_can_be_used_and_the_scrub_misses_no_chunk_that_moves_for_it() {
     for seed in 1..=10 {
         println!("seed {seed}");
-        Run::new(Plan { is_busy: seed % 2 == 0, ..Plan::quiet(seed, 1) }).large_image_follows_small_ones();
+        Run::new(WorldPlan { is_busy: seed % 2 == 0, ..WorldPlan::quiet(seed, 1) }).large_image_follows_small_ones();
     }
 }

@@ -1,46 +1,46 @@
 //! Logs and snapshots that rot on disk while their node runs.
 
 use logic::seam::mutant::with_tiny_pages;
-use sim::scenario::{Limits, Run, plan};
-use sim::world::Plan;
+use sim::scenario::{Run, RunLimits, plan};
+use sim::world::WorldPlan;
 
 fn world(seed: u64, nodes: u64, segment_bytes: u32) -> Run {
-    Run::new(Plan { segment_bytes, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
+    Run::new(WorldPlan { segment_bytes, is_busy: seed.is_multiple_of(2), ..WorldPlan::quiet(seed, nodes) })
 }
 
 #[test]
-fn a_leader_whose_log_rots_hands_over_and_repairs_it_without_a_restart() {
+fn a_leader_with_a_corrupt_log_hands_over_and_repairs_it_without_a_restart() {
     for seed in 1..=10 {
-        world(seed, 3 + seed % 2 * 2, 1 << 20).log_of_leader_rots();
+        world(seed, 3 + seed % 2 * 2, 1 << 20).log_of_leader_is_corrupted();
     }
 }
 
 /// The scenario that catches the mutant `scrub-forgets-rot` passes without it, in the same worlds.
 #[test]
-fn worlds_that_catch_scrub_forgets_rot_pass_without_it() {
+fn worlds_that_catch_a_scrub_that_forgets_corruption_pass_without_it() {
     for seed in 1..=9 {
-        Run::new(plan(seed, Limits::FULL)).log_of_leader_rots();
+        Run::new(plan(seed, RunLimits::FULL)).log_of_leader_is_corrupted();
     }
 }
 
 #[test]
-fn the_rotten_log_of_a_lone_node_is_replaced_by_a_snapshot() {
+fn the_corrupt_log_of_a_lone_node_is_replaced_by_a_snapshot() {
     for seed in 1..=4 {
-        world(seed, 1, 1 << 20).log_of_leader_rots();
+        world(seed, 1, 1 << 20).log_of_leader_is_corrupted();
     }
 }
 
 #[test]
-fn snapshots_that_rot_are_replaced_while_their_node_runs() {
+fn corrupt_snapshots_are_replaced_while_their_node_runs() {
     for seed in 1..=5 {
-        world(seed, 3, 16 << 10).snapshots_rot();
+        world(seed, 3, 16 << 10).snapshots_are_corrupted();
     }
 }
 
 #[test]
-fn a_lagging_node_gets_a_snapshot_instead_of_rotten_entries() {
+fn a_lagging_node_gets_a_snapshot_instead_of_corrupt_entries() {
     for seed in 1..=5 {
-        let caught_up = world(seed, 3, 1 << 20).logs_rot_while_one_lags();
+        let caught_up = world(seed, 3, 1 << 20).logs_are_corrupted_while_one_lags();
         assert!(caught_up > 0, "seed {seed}");
     }
 }
@@ -48,7 +48,7 @@ fn a_lagging_node_gets_a_snapshot_instead_of_rotten_entries() {
 #[test]
 fn one_damaged_copy_of_every_page_costs_nothing() {
     for seed in 1..=3 {
-        with_tiny_pages(|| world(seed, 1 + seed / 2 * 2, 16 << 10).one_copy_of_all_pages_rots(seed as u8 % 2));
+        with_tiny_pages(|| world(seed, 1 + seed / 2 * 2, 16 << 10).one_copy_of_all_pages_is_corrupted(seed as u8 % 2));
     }
 }
 
@@ -75,7 +75,7 @@ fn transfer_keeps_its_root_and_the_later_log() {
 
 #[test]
 fn holder_keeps_an_accepted_copy_while_it_waits_for_its_claims() {
-    assert_eq!(sim::mutants::try_late_claim(1, Limits::FULL.mutant).map_err(|failure| failure.text), Ok(()));
+    assert_eq!(sim::mutants::try_late_claim(1, RunLimits::FULL.mutant).map_err(|failure| failure.text), Ok(()));
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 mod logs;
 
-use sim::scenario::Limits;
+use sim::scenario::RunLimits;
 use sim::shrink::{command, try_run};
 
-const SHORT: Limits = Limits { phases: 3, ..Limits::FULL };
+const SHORT: RunLimits = RunLimits { phases: 3, ..RunLimits::FULL };
 
-fn check(seed: u64, limits: Limits) {
+fn check(seed: u64, limits: RunLimits) {
     match try_run(seed, limits) {
         Ok(done) => assert!(done.deliveries > 0, "seed {seed} delivered nothing"),
         Err(failure) => panic!("{}\nrepeat: {}", failure.text, command(seed, limits)),
@@ -21,10 +21,10 @@ fn inboxes_get_every_image_through_faults() {
 
 #[test]
 fn pools_and_history_keep_their_promises_through_faults() {
-    check(2, Limits { pools: true, history: true, ..SHORT });
+    check(2, RunLimits { pools: true, history: true, ..SHORT });
 }
 
 #[test]
 fn images_cross_to_another_cluster_through_faults() {
-    check(3, Limits { links: true, ..SHORT });
+    check(3, RunLimits { links: true, ..SHORT });
 }

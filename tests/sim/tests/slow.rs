@@ -27,6 +27,6 @@ fn distant_node_is_not_slow() {
 }
 
 #[test]
-fn holder_that_stalls_gets_a_rival() {
+fn holder_that_stalls_gets_a_hedged_write() {
     assert!(runs(4).map(|mut run| run.holder_stalls()).filter(|has_stalled| *has_stalled).count() > 0);
 }

@@ -1,13 +1,13 @@
 //! The walk of images through whole worlds.
 
 use sim::census;
-use sim::faults::{Fault, Mask};
-use sim::links::Clusters;
-use sim::scenario::{Done, Limits, Run, plan, run};
-use sim::world::Plan;
+use sim::faults::{Fault, FaultMask};
+use sim::links::LinkedClusters;
+use sim::scenario::{Run, RunLimits, RunSummary, plan, run};
+use sim::world::WorldPlan;
 
 fn healthy(seed: u64, nodes: u64) -> Run {
-    Run::new(Plan { cores: 2, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
+    Run::new(WorldPlan { cores: 2, is_busy: seed.is_multiple_of(2), ..WorldPlan::quiet(seed, nodes) })
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn a_cluster_of_one_works() {
 #[test]
 fn no_image_is_lost_whatever_breaks() {
     for seed in 100..115 {
-        run(seed, Limits::FULL);
+        run(seed, RunLimits::FULL);
     }
 }
 
@@ -50,25 +50,25 @@ fn images_arrive_while_any_one_node_is_cut_off() {
 /// If this fails for a new kind, let a simulated user cause it, and check what it promises.
 #[test]
 fn every_kind_of_record_and_request_occurs() {
-    let limits = Limits { pools: true, visitors: true, history: true, ..Limits::FULL };
-    let linked = Limits { links: true, ..limits };
+    let limits = RunLimits { pools: true, visitors: true, history: true, ..RunLimits::FULL };
+    let linked = RunLimits { links: true, ..limits };
     let mut met = census::met_in(|| {
-        Clusters::new(1, linked).whole(1, linked);
+        LinkedClusters::new(1, linked).run_to_end(1, linked);
         // Drawn faults do not lead to these situations, or only rarely.
         healthy(1, 3).operator_gives_up(false, false);
         healthy(1, 5).nodes_are_replaced_while_images_wait();
         healthy(1, 5).spare_holder_leaves();
-        Run::new(plan(4, Limits::FULL)).one_node_is_slow(Fault::Pauses, false);
+        Run::new(plan(4, RunLimits::FULL)).one_node_is_slow(Fault::Pauses, false);
         for seed in [6, 26, 46] {
-            Run::new(plan(seed, Limits { versions: false, ..Limits::FULL })).full_node_has_the_last_copy();
+            Run::new(plan(seed, RunLimits { versions: false, ..RunLimits::FULL })).full_node_has_the_last_copy();
         }
-        Run::new(plan(46, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
+        Run::new(plan(46, RunLimits { versions: false, ..RunLimits::FULL })).full_node_loses_a_drive();
         healthy(1, 3).senders_never_pause();
-        healthy(1, 3).every_node_tells_of_a_worker();
+        healthy(1, 3).every_node_reports_a_worker();
         healthy(1, 3).refusals_are_shown_and_forgotten();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();
-        (1..=4).for_each(|seed| _ = healthy(seed, 5).volumes_go_missing(Mask::NONE));
+        (1..=4).for_each(|seed| _ = healthy(seed, 5).volumes_go_missing(FaultMask::NONE));
     });
     let declared = census::declared();
     for seed in 1..=100 {
@@ -83,7 +83,7 @@ fn every_kind_of_record_and_request_occurs() {
 
 #[test]
 fn the_same_seed_does_the_same() {
-    assert_eq!(run(42, Limits::FULL), run(42, Limits::FULL));
+    assert_eq!(run(42, RunLimits::FULL), run(42, RunLimits::FULL));
 }
 
 /// A node that had lost its log, but not its identity and vote, began a new log and voted for one that lacked accepted images.
@@ -99,9 +99,9 @@ fn a_member_without_its_log_refuses_to_start() {
 
 /// Runs seeds with these faults in every phase, and no others, until three runs have had them all and `is_reached` says
 /// that they reached the case. No seed is pinned, since any change of the simulator gives each seed another run.
-fn reach(faults: &[Fault], is_reached: fn(&Done) -> bool) {
-    let limits = Limits { mask: Mask::of(faults), focus: Mask::of(faults), phases: 5, ..Limits::FULL };
-    let has_all = |done: &Done| faults.iter().all(|&fault| done.faults.of(fault) > 0);
+fn reach(faults: &[Fault], is_reached: fn(&RunSummary) -> bool) {
+    let limits = RunLimits { mask: FaultMask::of(faults), focus: FaultMask::of(faults), phases: 5, ..RunLimits::FULL };
+    let has_all = |done: &RunSummary| faults.iter().all(|&fault| done.faults.of(fault) > 0);
     let reached = (1..=100).map(|seed| run(seed, limits)).filter(|done| has_all(done) && is_reached(done));
     assert_eq!(reached.take(3).count(), 3, "too few runs with {faults:?} reach their case");
 }
@@ -128,7 +128,7 @@ fn every_holder_that_a_record_names_has_the_bytes_although_disks_are_full() {
 }
 
 #[test]
-fn images_find_room_while_a_node_is_full_and_another_rejoins() {
+fn images_find_space_while_a_node_is_full_and_another_rejoins() {
     reach(&[Fault::FullDisk, Fault::Emptied, Fault::Stop], |done| done.rejoined > 0);
 }
 
@@ -150,7 +150,7 @@ fn a_node_that_lost_its_log_or_all_data_rejoins_when_its_operator_says_so() {
         assert!(run.world.rejoin(node) && !run.world.rejoin(node), "seed {seed}");
         run.submit(4);
         run.settle();
-        assert_eq!((run.world.rejoined, run.world.healed), (1, 1), "seed {seed}");
+        assert_eq!((run.world.rejoined, run.world.repaired_logs), (1, 1), "seed {seed}");
     }
 }
 
@@ -173,7 +173,7 @@ fn a_node_that_lost_everything_is_passed_over() {
 #[test]
 fn an_incomplete_upload_of_other_bytes_keeps_nobody_waiting() {
     for seed in 1..=8 {
-        healthy(seed, 3).outlast_rival();
+        healthy(seed, 3).outlast_impostor();
     }
 }
 
@@ -181,6 +181,6 @@ fn an_incomplete_upload_of_other_bytes_keeps_nobody_waiting() {
 #[test]
 fn seeds_differ_in_the_size_of_their_cluster() {
     let sizes: std::collections::BTreeSet<(u64, u16)> =
-        (0..24).map(|seed| plan(seed, Limits::FULL)).map(|plan| (plan.nodes, plan.cores)).collect();
+        (0..24).map(|seed| plan(seed, RunLimits::FULL)).map(|plan| (plan.nodes, plan.cores)).collect();
     assert_eq!(sizes.len(), 6);
 }

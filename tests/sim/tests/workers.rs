@@ -2,13 +2,13 @@
 
 use sim::faults::Fault;
 use sim::mutants::{SEEDS_MAX, WorkerMutant, with_worker_mutant};
-use sim::scenario::{Limits, Run};
+use sim::scenario::{Run, RunLimits};
 use sim::shrink::try_run;
-use sim::world::Plan;
+use sim::world::WorldPlan;
 
 #[test]
 fn every_mutant_of_the_worker_is_caught() {
-    let limits = Limits { pools: true, ..Limits::FULL };
+    let limits = RunLimits { pools: true, ..RunLimits::FULL };
     for (mutant, complaint) in [
         (WorkerMutant::DoneBeforeResult, "which is not done"),
         (WorkerMutant::NoRenewal, "does not renew"),
@@ -30,7 +30,8 @@ fn every_mutant_of_the_worker_is_caught() {
 #[test]
 fn worker_that_hears_of_no_image_gets_no_lease() {
     let faults = [Fault::Isolate, Fault::Stop, Fault::Clog, Fault::Kill, Fault::OneWay, Fault::LinkBreak];
-    let run = |seed| Run::new(Plan { cores: 2, ..Plan::quiet(seed, 3 + seed % 2 * 2) }).workers_ask_once(&faults);
+    let run =
+        |seed| Run::new(WorldPlan { cores: 2, ..WorldPlan::quiet(seed, 3 + seed % 2 * 2) }).workers_ask_once(&faults);
     let runs = Vec::from_iter((1..=20).map(run));
     assert!(runs.iter().any(|(dismissed, refused)| *dismissed > 50 && *refused > 0), "{runs:?}");
 }

@@ -34,11 +34,11 @@ impl Modules {
             of_tests.iter().any(|test| path.starts_with(test)) || path.iter().any(|name| name.ends_with("_test"))
         };
         files.retain(|(path, _)| !is_of_tests(path));
-        Modules::of(&files.iter().map(|(path, file)| (path.clone(), file.code_without_tests())).collect())
+        Modules::from_sources(&files.iter().map(|(path, file)| (path.clone(), file.code_without_tests())).collect())
     }
 
     /// From the code of each module.
-    fn of(files: &BTreeMap<Path, &str>) -> Modules {
+    fn from_sources(files: &BTreeMap<Path, &str>) -> Modules {
         let mut exported: BTreeMap<Path, Path> = BTreeMap::new();
         let mut used: BTreeMap<&Path, Vec<Path>> = BTreeMap::new();
         for (path, code) in files {
@@ -200,7 +200,7 @@ mod tests {
 
     fn has_circle(files: &[(&str, &str)]) -> bool {
         let files = files.iter().map(|&(file, code)| (path_of(file), code)).collect();
-        circle(&Modules::of(&files).between_files()).is_some()
+        circle(&Modules::from_sources(&files).between_files()).is_some()
     }
 
     #[test]

@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use archive::{Archive, Bytes, Damage, Fate, Fates, Row};
+use archive::{Archive, Bytes, Damage, IndexRow, WriteOutcome, WriteOutcomes};
 use client::{Client, ClientError, FoundImage, Query};
 use proto::error::Refusal;
 use proto::timelines::Timelines;
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 use terminal::table::counted;
 
 use crate::access::archives;
-use crate::inboxes::history::Search;
+use crate::inboxes::history::PagedSearch;
 
 /// So many images are compared with the index at a time.
 const STEP_IMAGES: usize = 8192;
@@ -27,7 +27,7 @@ const FILES_MIN: usize = 100;
 
 /// What has become of the images of the history.
 #[derive(Default, Serialize)]
-pub struct Report {
+pub struct RefillReport {
     pub refilled: u64,
     pub bytes: u64,
     /// The archive had their rows and objects.
@@ -42,13 +42,14 @@ pub struct Report {
 }
 
 /// Refills the retained images that fit `query`, which names one pool. After an error, `report` has what was done.
-pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mut Report) -> Result<(), Failure> {
+pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mut RefillReport) -> Result<(), Failure> {
     let mut query = query.clone();
     query.fates = client::Fate::Received.bit();
-    let (images, _) = Search::new(query.clone()).total(client)?;
+    let (images, _) = PagedSearch::new(query.clone()).total(client)?;
     let timelines = client.timelines()?;
-    let mut refill = Refill { client, archive, report, timelines, steps: Steps::new(images, "image", "checked") };
-    let mut search = Search::new(query);
+    let mut refill =
+        Refill { client, archive, report, timelines, progress: ProgressMeter::new(images, "image", "checked") };
+    let mut search = PagedSearch::new(query);
     loop {
         let found = std::iter::from_fn(|| search.next(refill.client).transpose());
         let step: Vec<FoundImage> = found.take(STEP_IMAGES).collect::<Result<_, _>>()?;
@@ -62,14 +63,14 @@ pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mu
 struct Refill<'a> {
     client: &'a mut Client,
     archive: &'a Archive,
-    report: &'a mut Report,
+    report: &'a mut RefillReport,
     timelines: Timelines,
-    steps: Steps,
+    progress: ProgressMeter,
 }
 
-struct Retained {
+struct RetainedImage {
     found: FoundImage,
-    row: Row,
+    row: IndexRow,
 }
 
 impl Refill<'_> {
@@ -81,14 +82,14 @@ impl Refill<'_> {
                 continue;
             }
             let pool = found.receivers.first().map(|at| at.name.clone()).unwrap_or_default();
-            let row = Row { pool, place: found.place().0, ..Row::of_found(self.client.cluster(), &found) };
-            images.push(Retained { found, row: row.within(&self.timelines) });
+            let row = IndexRow { pool, place: found.place().0, ..IndexRow::from_found(self.client.cluster(), &found) };
+            images.push(RetainedImage { found, row: row.with_timelines(&self.timelines) });
         }
         let absent = self.absent_of(images)?;
         let mut rest = absent.as_slice();
         while !rest.is_empty() {
             let mut bytes = 0;
-            let fits = |image: &&Retained| {
+            let fits = |image: &&RetainedImage| {
                 bytes += image.row.bytes;
                 bytes <= BATCH_BYTES
             };
@@ -104,7 +105,7 @@ impl Refill<'_> {
     }
 
     /// Those that lack a row or an object. A copy of an archive can have either without the other.
-    fn absent_of(&mut self, images: Vec<Retained>) -> Result<Vec<Retained>, Failure> {
+    fn absent_of(&mut self, images: Vec<RetainedImage>) -> Result<Vec<RetainedImage>, Failure> {
         let seconds = || images.iter().map(|image| image.row.object.accepted_s());
         let Some((first, last)) = seconds().min().zip(seconds().max()) else { return Ok(images) };
         let mut times = Query::everywhere();
@@ -126,24 +127,24 @@ impl Refill<'_> {
         Ok(absent)
     }
 
-    fn write(&mut self, images: &[Retained]) -> Result<(), Failure> {
+    fn write(&mut self, images: &[RetainedImage]) -> Result<(), Failure> {
         let mut batch = Vec::new();
-        for Retained { found, row } in images {
+        for RetainedImage { found, row } in images {
             match self.read(found)? {
                 Some(bytes) => batch.push((row.clone(), bytes)),
                 None => self.on_failed(row, "the cluster no longer has its bytes"),
             }
         }
-        let mut fates = Fates::new();
+        let mut fates = WriteOutcomes::new();
         let written = self.archive.write_each(batch, &mut fates);
-        for Retained { row, .. } in images {
+        for RetainedImage { row, .. } in images {
             match fates.get(&row.object) {
-                Some(Fate::Stored) => {
+                Some(WriteOutcome::Stored) => {
                     self.report.refilled += 1;
                     self.report.bytes += row.bytes;
                 }
-                Some(Fate::Erased) => self.report.erased += 1,
-                Some(Fate::Refused(reason)) => self.on_failed(row, reason),
+                Some(WriteOutcome::Erased) => self.report.erased += 1,
+                Some(WriteOutcome::Refused(reason)) => self.on_failed(row, reason),
                 None => {}
             }
         }
@@ -164,18 +165,18 @@ impl Refill<'_> {
         }
     }
 
-    fn on_failed(&mut self, row: &Row, reason: &str) {
+    fn on_failed(&mut self, row: &IndexRow, reason: &str) {
         self.report.failed += 1;
-        self.steps.note(&format!("{}, place {}: not refilled: {reason}", row.pool, row.place));
+        self.progress.note(&format!("{}, place {}: not refilled: {reason}", row.pool, row.place));
     }
 
     fn show_progress(&mut self) {
-        let Report { refilled, present, erased, failed, .. } = *self.report;
-        self.steps.show(refilled + present + erased + failed);
+        let RefillReport { refilled, present, erased, failed, .. } = *self.report;
+        self.progress.show(refilled + present + erased + failed);
     }
 }
 
-impl Report {
+impl RefillReport {
     /// Fails if an image could not be refilled.
     pub fn outcome(&self) -> Result<(), Failure> {
         archives::check_damage(&self.damage)?;

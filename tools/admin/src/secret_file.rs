@@ -11,41 +11,41 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 use terminal::exit::{Cause, Failure};
 
-/// Copies that `keep_copy` makes of one file.
+/// Copies that `backup` makes of one file.
 const COPIES_MAX: u32 = 10_000;
 
 /// A file that is on the disk, but does not have its name yet. Dropping it removes it.
-pub struct Draft {
+pub struct StagedFile {
     file: NamedTempFile,
     target: PathBuf,
 }
 
-impl Draft {
-    pub fn new(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<Draft> {
+impl StagedFile {
+    pub fn new(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<StagedFile> {
         let target = target_of(path)?;
         let mut file = tempfile::Builder::new().prefix(".helio-").suffix(".new").tempfile_in(folder_of(&target))?;
         file.write_all(bytes.as_ref())?;
         file.as_file().sync_all()?;
-        Ok(Draft { file, target })
+        Ok(StagedFile { file, target })
     }
 
     /// Gives it its name, unless another file has that: then the draft is returned. Either file's name is durable afterwards.
-    pub fn create(self) -> io::Result<Option<Draft>> {
-        let Draft { file, target } = self;
+    pub fn create(self) -> io::Result<Option<StagedFile>> {
+        let StagedFile { file, target } = self;
         let unused = match file.persist_noclobber(&target) {
             Ok(_) => None,
-            Err(failed) if is_taken(&target) => Some(failed.file),
+            Err(failed) if exists(&target) => Some(failed.file),
             // exFAT through FUSE has neither hard links nor `RENAME_NOREPLACE`.
             Err(failed) => failed.file.persist(&target).map(|_| None)?,
         };
-        sync_name(&target)?;
-        Ok(unused.map(|file| Draft { file, target }))
+        sync_parent(&target)?;
+        Ok(unused.map(|file| StagedFile { file, target }))
     }
 
     /// Gives it its name, in place of any file that has it.
     pub fn replace(self) -> io::Result<()> {
         self.file.persist(&self.target)?;
-        sync_name(&self.target)
+        sync_parent(&self.target)
     }
 
     /// As `replace`, and the owner and group that could read the former file can read this one, if this user may arrange that.
@@ -63,18 +63,18 @@ impl Draft {
 }
 
 /// Whether anything has this name, even a link that leads nowhere.
-pub fn is_taken(path: &Path) -> bool {
+pub fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
 
 /// Copies a file that is about to be replaced, as `cp --backup=numbered` would name it. Returns the copy.
-pub fn keep_copy(path: &Path) -> io::Result<PathBuf> {
+pub fn backup(path: &Path) -> io::Result<PathBuf> {
     let bytes = fs::read(path)?;
     for number in 1..=COPIES_MAX {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".~{number}~"));
         let copy = PathBuf::from(name);
-        if !is_taken(&copy) && Draft::new(&copy, &bytes)?.create()?.is_none() {
+        if !exists(&copy) && StagedFile::new(&copy, &bytes)?.create()?.is_none() {
             return Ok(copy);
         }
     }
@@ -85,7 +85,7 @@ pub fn keep_copy(path: &Path) -> io::Result<PathBuf> {
 pub fn make_folder(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.exists()).collect();
     fs::create_dir_all(path)?;
-    missing.into_iter().try_for_each(sync_name)
+    missing.into_iter().try_for_each(sync_parent)
 }
 
 /// Names the file that an error is about.
@@ -95,7 +95,7 @@ pub fn file_failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
 
 /// The regular file that `path` leads to, or `path` if nothing has that name.
 fn target_of(path: &Path) -> io::Result<PathBuf> {
-    if !is_taken(path) {
+    if !exists(path) {
         return Ok(path.to_owned());
     }
     match fs::metadata(path) {
@@ -113,7 +113,7 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 /// Makes it durable that a file has this name, or no longer has it.
-pub fn sync_name(path: &Path) -> io::Result<()> {
+pub fn sync_parent(path: &Path) -> io::Result<()> {
     match File::open(folder_of(path)).and_then(|folder| folder.sync_all()) {
         // Some shares cannot sync folders, and a folder may allow writing but not reading.
         Err(error)

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use proto::limits::IMAGE_BYTES_MAX;
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use units::SECONDS;
 
 /// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.
@@ -16,23 +16,23 @@ macro_rules! settings {
 
         impl SettingFlags {
             /// The settings that have a flag.
-            pub fn change(&self) -> Settings {
-                Settings { $($field: self.$name,)* }
+            pub fn change(&self) -> ClusterSettings {
+                ClusterSettings { $($field: self.$name,)* }
             }
         }
 
         /// The known settings after a change.
-        pub fn changed(known: &Settings, change: &Settings) -> Settings {
-            Settings { $($field: change.$field.or(known.$field),)* }
+        pub fn changed(known: &ClusterSettings, change: &ClusterSettings) -> ClusterSettings {
+            ClusterSettings { $($field: change.$field.or(known.$field),)* }
         }
 
         /// The change that turns one into the other.
-        pub fn difference(before: &Settings, after: &Settings) -> Settings {
-            Settings { $($field: after.$field.filter(|_| after.$field != before.$field),)* }
+        pub fn difference(before: &ClusterSettings, after: &ClusterSettings) -> ClusterSettings {
+            ClusterSettings { $($field: after.$field.filter(|_| after.$field != before.$field),)* }
         }
 
         /// Each setting with its name.
-        pub fn named(settings: &Settings) -> Vec<(&'static str, Option<u64>)> {
+        pub fn named(settings: &ClusterSettings) -> Vec<(&'static str, Option<u64>)> {
             vec![$((stringify!($name), settings.$field.map(u64::from)),)*]
         }
     };

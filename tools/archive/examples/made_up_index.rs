@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use archive::{Archive, Bytes, Entry, Error, Intent, Location, Object, Row, Store};
+use archive::{Archive, ArchiveLocation, ArchiveStore, Bytes, Error, IndexRow, ListedObject, NewObject, OpenMode};
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
 use proto::finding::FoundImage;
@@ -19,10 +19,10 @@ const DAY_MS: u64 = 86_400_000;
 const DAY_ROWS: u64 = 1_000_000;
 const THREADS: usize = 4;
 
-struct WithoutImages(Box<dyn Store>);
+struct WithoutImages(Box<dyn ArchiveStore>);
 
-impl Store for WithoutImages {
-    fn put(&self, objects: &[Object]) -> Result<(), Error> {
+impl ArchiveStore for WithoutImages {
+    fn put(&self, objects: &[NewObject]) -> Result<(), Error> {
         self.0.put(&Vec::from_iter(objects.iter().filter(|object| !object.name.starts_with("images/")).cloned()))
     }
 
@@ -34,7 +34,7 @@ impl Store for WithoutImages {
         self.0.size(name)
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
+    fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error> {
         self.0.list(folder)
     }
 
@@ -54,8 +54,8 @@ fn main() -> Outcome<()> {
     };
     let numbers = Vec::from_iter(first.parse::<u64>()?..end.parse()?);
     let files = Vec::from_iter(numbers.chunks(rows.parse::<usize>()?.max(1)));
-    let store = Location::parse(address.as_ref())?.connect(Intent::Create, Duration::from_secs(60))?;
-    let archive = &Archive::on(Box::new(WithoutImages(store)), address, Intent::Create)?;
+    let store = ArchiveLocation::parse(address.as_ref())?.connect(OpenMode::Create, Duration::from_secs(60))?;
+    let archive = &Archive::from_store(Box::new(WithoutImages(store)), address, OpenMode::Create)?;
     thread::scope(|scope| {
         let shares = files.chunks(files.len().div_ceil(THREADS).max(1));
         let writers = Vec::from_iter(shares.map(|share| scope.spawn(move || write(archive, share))));
@@ -70,7 +70,7 @@ fn write(archive: &Archive, files: &[&[u64]]) -> Outcome<()> {
     Ok(())
 }
 
-fn row(number: u64) -> Outcome<Row> {
+fn row(number: u64) -> Outcome<IndexRow> {
     let first = number - number % 2;
     let random = crc64(&first.to_le_bytes());
     let accepted_ms = |number| START_MS + number * DAY_MS / DAY_ROWS;
@@ -105,6 +105,7 @@ fn row(number: u64) -> Outcome<Row> {
     found.description = Description::new(&name, details)?;
     found.accepted_ms = accepted_ms(number);
     let timeline = Timeline { id: u64::MAX / 53, start: LogIndex(1), end: LogIndex(0) };
-    let row = Row::of_found(ClusterId(u128::MAX / 47), &found).within(&Timelines::new(vec![timeline], found.record));
-    Ok(Row { pool: "records".to_owned(), place: number + 1, ..row })
+    let row = IndexRow::from_found(ClusterId(u128::MAX / 47), &found)
+        .with_timelines(&Timelines::new(vec![timeline], found.record));
+    Ok(IndexRow { pool: "records".to_owned(), place: number + 1, ..row })
 }

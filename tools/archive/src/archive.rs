@@ -14,11 +14,11 @@ use crate::error::{Damage, Error};
 use crate::merging::{self, Merger};
 use crate::names::{Day, ERASED, INDEX, MARKER, ObjectName};
 use crate::parallel::in_parallel;
-use crate::reading::Reader;
-use crate::row::Row;
-use crate::search::Search;
-use crate::store::{Intent, Location, Object, Store};
-use crate::writing::{Fate, Fates, Writer};
+use crate::reading::ObjectReader;
+use crate::row::IndexRow;
+use crate::search::IndexSearch;
+use crate::store::{ArchiveLocation, ArchiveStore, NewObject, OpenMode};
+use crate::writing::{BatchWriter, WriteOutcome, WriteOutcomes};
 
 const FORMAT: &str = "heliograph-archive";
 const VERSION: u64 = 1;
@@ -29,36 +29,36 @@ const RECENT: Duration = Duration::from_secs(31 * 86_400);
 /// Any number of threads and processes may use one archive at once. Every change may be repeated after an error or a
 /// kill.
 pub struct Archive {
-    store: Box<dyn Store>,
+    store: Box<dyn ArchiveStore>,
     name: String,
     id: u64,
     is_new: bool,
-    reader: Reader,
-    writer: Writer,
+    reader: ObjectReader,
+    writer: BatchWriter,
     merged_bytes_max: AtomicU64,
 }
 
 impl Archive {
     /// See `Location::connect`.
-    pub fn open(location: &Location, intent: Intent, timeout: Duration) -> Result<Archive, Error> {
-        Archive::on(location.connect(intent, timeout)?, &location.to_string(), intent)
+    pub fn open(location: &ArchiveLocation, mode: OpenMode, timeout: Duration) -> Result<Archive, Error> {
+        Archive::from_store(location.connect(mode, timeout)?, &location.to_string(), mode)
     }
 
     /// `name` is what messages call it.
-    pub fn on(store: Box<dyn Store>, name: &str, intent: Intent) -> Result<Archive, Error> {
+    pub fn from_store(store: Box<dyn ArchiveStore>, name: &str, mode: OpenMode) -> Result<Archive, Error> {
         let mut archive = Archive {
             store,
             name: name.to_owned(),
             id: 0,
             is_new: false,
-            reader: Reader::default(),
-            writer: Writer::default(),
+            reader: ObjectReader::default(),
+            writer: BatchWriter::default(),
             merged_bytes_max: merging::BYTES_MAX.into(),
         };
-        if intent == Intent::Create && archive.is_empty()? {
+        if mode == OpenMode::Create && archive.is_empty()? {
             archive.is_new = true;
-            let text = format!("{}\n", marker_with(getrandom::u64().expect("the kernel has random numbers")));
-            archive.store.put(&[Object { name: MARKER.to_owned(), bytes: text.into() }])?;
+            let text = format!("{}\n", marker_text(getrandom::u64().expect("the kernel has random numbers")));
+            archive.store.put(&[NewObject { name: MARKER.to_owned(), bytes: text.into() }])?;
         }
         archive.id = archive.read_id()?;
         Ok(archive)
@@ -80,7 +80,7 @@ impl Archive {
     }
 
     /// Its bucket or folder.
-    pub fn store(&self) -> &dyn Store {
+    pub fn store(&self) -> &dyn ArchiveStore {
         &*self.store
     }
 
@@ -112,7 +112,7 @@ impl Archive {
         let marker: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         let id = marker["id"].as_str().and_then(|id| u64::from_str_radix(id.get(..16)?, 16).ok()).unwrap_or(0);
         match marker["version"].as_u64() {
-            _ if bytes.trim_ascii() == marker_with(id).as_bytes() => Ok(id),
+            _ if bytes.trim_ascii() == marker_text(id).as_bytes() => Ok(id),
             Some(version) if version != VERSION && marker["format"] == FORMAT => {
                 wrong(&format!("has format {version}: upgrade helio"))
             }
@@ -121,23 +121,23 @@ impl Archive {
     }
 
     /// On return each image has a durable row and object, or is erased. Returns how many are erased.
-    pub fn write(&self, images: Vec<(Row, Bytes)>) -> Result<u64, Error> {
-        let mut fates = Fates::new();
-        self.write_each(images, &mut fates)?;
-        fates.into_values().try_fold(0, |erased, fate| match fate {
-            Fate::Stored => Ok(erased),
-            Fate::Erased => Ok(erased + 1),
-            Fate::Refused(reason) => Err(Error::Rejected(reason)),
+    pub fn write(&self, images: Vec<(IndexRow, Bytes)>) -> Result<u64, Error> {
+        let mut outcomes = WriteOutcomes::new();
+        self.write_each(images, &mut outcomes)?;
+        outcomes.into_values().try_fold(0, |erased, outcome| match outcome {
+            WriteOutcome::Stored => Ok(erased),
+            WriteOutcome::Erased => Ok(erased + 1),
+            WriteOutcome::Refused(reason) => Err(Error::Rejected(reason)),
         })
     }
 
-    /// On return each image is in `fates`. After an error some may be.
-    pub fn write_each(&self, mut images: Vec<(Row, Bytes)>, fates: &mut Fates) -> Result<(), Error> {
+    /// On return each image is in `outcomes`. After an error some may be.
+    pub fn write_each(&self, mut images: Vec<(IndexRow, Bytes)>, outcomes: &mut WriteOutcomes) -> Result<(), Error> {
         self.check()?;
         images.sort_by_key(|(row, _)| row.object);
         images
             .chunk_by(|(one, _), (other, _)| one.object.day() == other.object.day())
-            .try_for_each(|day| self.writer.write_day(self.store(), day, fates))
+            .try_for_each(|day| self.writer.write_day(self.store(), day, outcomes))
     }
 
     /// Whether an upload of this image has failed lately. Only other images can show whether that was its own fault, so
@@ -147,12 +147,12 @@ impl Archive {
     }
 
     /// The images that fit. Receivers, states and places do not count.
-    pub fn search(&self, query: &Query) -> Result<Search<'_>, Error> {
-        Ok(Search::new(self.store(), query, self.store.days(INDEX)?))
+    pub fn search(&self, query: &Query) -> Result<IndexSearch<'_>, Error> {
+        Ok(IndexSearch::new(self.store(), query, self.store.days(INDEX)?))
     }
 
     /// Gives the bytes of an image to `take`, piece by piece. The last piece is only given if all were right.
-    pub fn read<E: From<Error>>(&self, row: &Row, take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+    pub fn read<E: From<Error>>(&self, row: &IndexRow, take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         self.reader.read(self.store(), row, take)
     }
 
@@ -174,7 +174,10 @@ impl Archive {
 
     /// The days with lists that no erasure has finished.
     pub fn unfinished_days(&self) -> Result<BTreeSet<Day>, Error> {
-        Ok(erasure_list::marks(self.store())?.iter().filter_map(|mark| erasure_list::day_of_mark(mark)).collect())
+        Ok(erasure_list::unfinished_markers(self.store())?
+            .iter()
+            .filter_map(|marker| erasure_list::day_of_marker(marker))
+            .collect())
     }
 
     /// Deletes the objects and rows that those lists name.
@@ -212,7 +215,7 @@ impl Archive {
 }
 
 /// The content of `archive.json`. The id is followed by its checksum.
-fn marker_with(id: u64) -> String {
+fn marker_text(id: u64) -> String {
     let id = if id == 0 { String::new() } else { format!(r#","id":"{id:016x}-{:08x}""#, crc32(&id.to_le_bytes())) };
     format!(r#"{{"format":"{FORMAT}","version":{VERSION}{id}}}"#)
 }

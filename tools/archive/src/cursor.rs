@@ -9,48 +9,48 @@ use proto::finding::Query;
 use crate::error::Error;
 use crate::index::IndexFile;
 use crate::names::ObjectName;
-use crate::row::Row;
-use crate::store::Store;
+use crate::row::IndexRow;
+use crate::store::ArchiveStore;
 
 /// Beyond this, only `ROWS_MIN` of a group are kept, and it is read again for the rest.
-const HELD_BYTES_MAX: usize = 48 << 20;
+const BUFFERED_BYTES_MAX: usize = 48 << 20;
 const ROWS_MIN: usize = 256;
 
 /// An object's position in the direction of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum SortKey {
     Forwards(ObjectName),
     Backwards(Reverse<ObjectName>),
 }
 
 /// The rows of a group from a position on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Unread {
-    from: Rank,
+struct UnreadGroup {
+    from: SortKey,
     file: usize,
     group: usize,
 }
 
-pub struct Cursor<'a> {
-    store: &'a dyn Store,
+pub struct MergeCursor<'a> {
+    store: &'a dyn ArchiveStore,
     query: Query,
     files: Vec<IndexFile>,
-    unread: BTreeSet<Unread>,
-    held: BTreeMap<Rank, Row>,
-    held_bytes: usize,
-    given: Option<Rank>,
+    unread: BTreeSet<UnreadGroup>,
+    buffered: BTreeMap<SortKey, IndexRow>,
+    buffered_bytes: usize,
+    last_returned: Option<SortKey>,
 }
 
-impl<'a> Cursor<'a> {
-    pub fn new(store: &'a dyn Store, query: Query) -> Cursor<'a> {
-        Cursor {
+impl<'a> MergeCursor<'a> {
+    pub fn new(store: &'a dyn ArchiveStore, query: Query) -> MergeCursor<'a> {
+        MergeCursor {
             store,
             query,
             files: Vec::new(),
             unread: BTreeSet::new(),
-            held: BTreeMap::new(),
-            held_bytes: 0,
-            given: None,
+            buffered: BTreeMap::new(),
+            buffered_bytes: 0,
+            last_returned: None,
         }
     }
 
@@ -59,8 +59,8 @@ impl<'a> Cursor<'a> {
         for group in groups {
             let span = &file.spans()[group];
             let [one, other] = [span.start(), span.end()].map(|name| self.rank(*name));
-            if Some(one.max(other)) > self.given {
-                self.unread.insert(Unread { from: one.min(other), file: self.files.len(), group });
+            if Some(one.max(other)) > self.last_returned {
+                self.unread.insert(UnreadGroup { from: one.min(other), file: self.files.len(), group });
             }
         }
         self.files.push(file);
@@ -68,24 +68,24 @@ impl<'a> Cursor<'a> {
 
     /// Keeps its position.
     pub fn forget_files(&mut self) {
-        *self = Cursor { given: self.given, ..Cursor::new(self.store, self.query.clone()) };
+        *self = MergeCursor { last_returned: self.last_returned, ..MergeCursor::new(self.store, self.query.clone()) };
     }
 
     /// After an error it goes on without the group that failed.
-    pub fn next(&mut self) -> Result<Option<Row>, Error> {
+    pub fn next(&mut self) -> Result<Option<IndexRow>, Error> {
         while let Some(&unread) = self.unread.first()
-            && self.held.first_key_value().is_none_or(|(first, _)| unread.from <= *first)
+            && self.buffered.first_key_value().is_none_or(|(first, _)| unread.from <= *first)
         {
             self.unread.pop_first();
             self.read(unread)?;
         }
-        let Some((rank, row)) = self.held.pop_first() else { return Ok(None) };
-        self.given = Some(rank);
-        self.held_bytes -= row.memory_bytes();
+        let Some((rank, row)) = self.buffered.pop_first() else { return Ok(None) };
+        self.last_returned = Some(rank);
+        self.buffered_bytes -= row.memory_bytes();
         Ok(Some(row))
     }
 
-    fn read(&mut self, unread: Unread) -> Result<(), Error> {
+    fn read(&mut self, unread: UnreadGroup) -> Result<(), Error> {
         let mut rows = self.files[unread.file].rows(self.store, unread.group)?;
         if self.query.is_backwards {
             rows.reverse();
@@ -93,26 +93,26 @@ impl<'a> Cursor<'a> {
         let mut kept = 0;
         for row in rows {
             let rank = self.rank(row.object);
-            if let Some(twin) = self.held.get_mut(&rank) {
-                twin.original = twin.original.or(row.original);
-                twin.records = twin.records.max(row.records);
+            if let Some(duplicate) = self.buffered.get_mut(&rank) {
+                duplicate.original = duplicate.original.or(row.original);
+                duplicate.records = duplicate.records.max(row.records);
                 continue;
             }
-            if rank < unread.from || Some(rank) <= self.given || !row.fits(&self.query) {
+            if rank < unread.from || Some(rank) <= self.last_returned || !row.fits(&self.query) {
                 continue;
             }
-            if kept >= ROWS_MIN && self.held_bytes >= HELD_BYTES_MAX {
-                self.unread.insert(Unread { from: rank, ..unread });
+            if kept >= ROWS_MIN && self.buffered_bytes >= BUFFERED_BYTES_MAX {
+                self.unread.insert(UnreadGroup { from: rank, ..unread });
                 break;
             }
             kept += 1;
-            self.held_bytes += row.memory_bytes();
-            self.held.insert(rank, row);
+            self.buffered_bytes += row.memory_bytes();
+            self.buffered.insert(rank, row);
         }
         Ok(())
     }
 
-    fn rank(&self, name: ObjectName) -> Rank {
-        if self.query.is_backwards { Rank::Backwards(Reverse(name)) } else { Rank::Forwards(name) }
+    fn rank(&self, name: ObjectName) -> SortKey {
+        if self.query.is_backwards { SortKey::Backwards(Reverse(name)) } else { SortKey::Forwards(name) }
     }
 }

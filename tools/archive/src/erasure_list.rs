@@ -13,7 +13,7 @@ use proto::checksum::crc64;
 use crate::error::Error;
 use crate::names::{Day, ERASED, ObjectName, has_extension};
 use crate::parallel::in_parallel;
-use crate::store::{Entry, Object, Store};
+use crate::store::{ArchiveStore, ListedObject, NewObject};
 
 /// A list stays below the 1 MiB that many proxies take. Those of 0.4.0 have twice as many.
 const NAMES_MAX: usize = 5000;
@@ -22,20 +22,20 @@ const UNFINISHED: &str = "erased/unfinished";
 
 /// What the lists of one day name.
 #[derive(Clone, Debug, Default)]
-pub struct Erased {
+pub struct ErasedSet {
     lists: BTreeSet<String>,
     names: Vec<ObjectName>, // ascending
 }
 
-impl Erased {
-    pub fn read(store: &dyn Store, day: Day) -> Result<Erased, Error> {
-        let mut erased = Erased::default();
+impl ErasedSet {
+    pub fn read(store: &dyn ArchiveStore, day: Day) -> Result<ErasedSet, Error> {
+        let mut erased = ErasedSet::default();
         erased.add(store, &list(store, day)?)?;
         Ok(erased)
     }
 
     /// Reads those lists that are new. Returns whether there were any.
-    pub fn add(&mut self, store: &dyn Store, lists: &[Entry]) -> Result<bool, Error> {
+    pub fn add(&mut self, store: &dyn ArchiveStore, lists: &[ListedObject]) -> Result<bool, Error> {
         let new = Vec::from_iter(lists.iter().filter(|entry| !self.lists.contains(&entry.name)));
         if new.is_empty() {
             return Ok(false);
@@ -65,37 +65,37 @@ impl Erased {
     }
 }
 
-pub fn list(store: &dyn Store, day: Day) -> Result<Vec<Entry>, Error> {
+pub fn list(store: &dyn ArchiveStore, day: Day) -> Result<Vec<ListedObject>, Error> {
     let mut lists = store.list(&format!("{ERASED}/{day}"))?;
     lists.retain(|entry| has_extension(&entry.name, ".txt"));
     Ok(lists)
 }
 
 /// The names ascend.
-pub fn write(store: &dyn Store, names: &[ObjectName]) -> Result<(), Error> {
+pub fn write(store: &dyn ArchiveStore, names: &[ObjectName]) -> Result<(), Error> {
     for some in names.chunk_by(|one, other| one.day() == other.day()).flat_map(|day| day.chunks(NAMES_MAX)) {
         let text = String::from_iter(some.iter().map(|name| format!("{name}\n")));
         let name = format!("{ERASED}/{}/{}", some[0].day(), file_name(text.as_bytes()));
-        store.put(&[Object { name: mark_of(&name), bytes: format!("{name}\n").into() }])?;
-        store.put(&[Object { name, bytes: text.into() }])?;
+        store.put(&[NewObject { name: unfinished_marker(&name), bytes: format!("{name}\n").into() }])?;
+        store.put(&[NewObject { name, bytes: text.into() }])?;
     }
     Ok(())
 }
 
 /// The object that marks a list as unfinished.
-pub fn mark_of(list: &str) -> String {
+pub fn unfinished_marker(list: &str) -> String {
     format!("{UNFINISHED}/{}", list[ERASED.len() + 1..].trim_end_matches(".txt").replace('/', "-"))
 }
 
-pub fn marks(store: &dyn Store) -> Result<BTreeSet<String>, Error> {
+pub fn unfinished_markers(store: &dyn ArchiveStore) -> Result<BTreeSet<String>, Error> {
     Ok(store.list(UNFINISHED)?.into_iter().map(|entry| entry.name).collect())
 }
 
-pub fn day_of_mark(mark: &str) -> Option<Day> {
-    Day::parse(mark.rsplit('/').next()?.rsplit_once('-')?.0)
+pub fn day_of_marker(marker: &str) -> Option<Day> {
+    Day::parse(marker.rsplit('/').next()?.rsplit_once('-')?.0)
 }
 
-pub fn delete_objects(store: &dyn Store, names: &[ObjectName]) -> Result<(), Error> {
+pub fn delete_objects(store: &dyn ArchiveStore, names: &[ObjectName]) -> Result<(), Error> {
     names.chunks(NAMES_MAX).try_for_each(|some| store.delete(&Vec::from_iter(some.iter().map(ObjectName::to_string))))
 }
 
@@ -104,7 +104,7 @@ fn file_name(bytes: &[u8]) -> String {
 }
 
 /// A damaged list must neither delete another image, nor bring an erased one back. So it stops all work on its day.
-fn names_in(store: &dyn Store, entry: &Entry) -> Result<Vec<ObjectName>, Error> {
+fn names_in(store: &dyn ArchiveStore, entry: &ListedObject) -> Result<Vec<ObjectName>, Error> {
     let bytes = store.read(&entry.name, 0..entry.bytes.min(LIST_BYTES_MAX))?;
     match String::from_utf8_lossy(&bytes).lines().map(ObjectName::parse).collect() {
         Some(names) if entry.name.ends_with(&file_name(&bytes)) => Ok(names),

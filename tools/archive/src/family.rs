@@ -11,13 +11,13 @@ use proto::description::Details;
 use proto::finding::Query;
 use proto::ids::{ImageId, LogIndex};
 
-use self::members::{Contradiction, Member, Pictures};
+use self::members::{Contradiction, FamilyMember, Pictures};
 use crate::archive::Archive;
 use crate::error::{Damage, Error};
-use crate::index::{KEYS_MAX, Key};
+use crate::index::{KEYS_MAX, LookupKey};
 use crate::names::ObjectName;
-use crate::row::Row;
-use crate::stages::{Stage, digest};
+use crate::row::IndexRow;
+use crate::stages::{PictureStage, digest};
 
 /// As in the cluster.
 const TAKEN_MAX: usize = 1_000_000;
@@ -30,20 +30,20 @@ pub struct Family<'a> {
     archives: &'a [Archive],
     takes_results: bool,
     labels: Details,
-    members: Vec<Member>,
+    members: Vec<FamilyMember>,
     positions: HashMap<u64, usize>, // by `Stage::name`
     rows: Vec<HashSet<u64>>,        // the members that each archive has
     offered: HashSet<u64>,          // the same for the cluster, as far as it was asked
     lookalikes: Vec<BTreeSet<ObjectName>>,
     damage: Vec<Damage>,
-    traits: Traits,
+    taken_keys: TakenKeys,
     round: u32,
     taken: usize,
 }
 
 /// Of the taken members.
 #[derive(Default)]
-struct Traits {
+struct TakenKeys {
     contents: HashSet<u64>,
     checksums: HashSet<u64>, // a copy may be in another cluster
     records: HashSet<u64>,   // with their cluster
@@ -54,7 +54,7 @@ struct Traits {
 }
 
 /// An image that goes.
-pub struct Taken {
+pub struct TakenImage {
     /// Its name in any archive.
     pub object: ObjectName,
     /// The image whose bytes it has, as far as that is known.
@@ -65,7 +65,7 @@ pub struct Taken {
 
 /// What an erasure means for one archive. All lists ascend.
 #[derive(Default)]
-pub struct Reached {
+pub struct ErasureReach {
     /// The rows that go, in the rounds that have found them.
     pub rounds: Vec<Vec<ObjectName>>,
     /// Proven results that stay.
@@ -89,7 +89,7 @@ impl<'a> Family<'a> {
             offered: HashSet::new(),
             lookalikes: vec![BTreeSet::new(); archives.len()],
             damage: vec![Damage::new(); archives.len()],
-            traits: Traits::default(),
+            taken_keys: TakenKeys::default(),
             round: 0,
             taken: 0,
         }
@@ -102,7 +102,7 @@ impl<'a> Family<'a> {
     }
 
     /// This image goes. `archive` is the position of the one that has the row; a cluster's image has none.
-    pub fn take(&mut self, row: &Row, archive: Option<usize>) -> Result<(), Error> {
+    pub fn take(&mut self, row: &IndexRow, archive: Option<usize>) -> Result<(), Error> {
         let at = self.add(row, archive)?;
         self.take_member(at)
     }
@@ -120,8 +120,8 @@ impl<'a> Family<'a> {
 
     /// An image of a cluster that may be a relative, once the family is complete. Returns whether `judge_offered` will
     /// look at it.
-    pub fn offer(&mut self, row: &Row) -> Result<bool, Error> {
-        let is_linked = self.traits.link(&Member::new(row, &self.labels));
+    pub fn offer(&mut self, row: &IndexRow) -> Result<bool, Error> {
+        let is_linked = self.taken_keys.is_linked(&FamilyMember::new(row, &self.labels));
         if is_linked {
             self.add(row, None)?;
             self.offered.insert(digest(row.object));
@@ -131,15 +131,15 @@ impl<'a> Family<'a> {
 
     /// Takes the offered images that are proven relatives, and completes the family. Returns what that means for all
     /// that were ever offered.
-    pub fn judge_offered(&mut self) -> Result<Reached, Error> {
+    pub fn judge_offered(&mut self) -> Result<ErasureReach, Error> {
         self.judge()?;
         self.complete()?;
-        Ok(self.reached_among(&self.offered, Reached::default()))
+        Ok(self.reached_among(&self.offered, ErasureReach::default()))
     }
 
     /// The images that go.
-    pub fn taken(&self) -> impl Iterator<Item = Taken> {
-        self.members.iter().filter(|member| member.taken_in.is_some()).map(|member| Taken {
+    pub fn taken(&self) -> impl Iterator<Item = TakenImage> {
+        self.members.iter().filter(|member| member.taken_in.is_some()).map(|member| TakenImage {
             object: member.object,
             original: member.original,
             records: member.stage_records().map(|entry| entry.index).collect(),
@@ -148,29 +148,29 @@ impl<'a> Family<'a> {
 
     /// Whether a taken image may have earlier stages, which need not have its labels.
     pub fn has_later_stages(&self) -> bool {
-        let is_later = |stage: &Stage| stage.is_forward() || stage.original == 0 && stage.input != 0;
+        let is_later = |stage: &PictureStage| stage.is_forward() || stage.original == 0 && stage.input != 0;
         self.members.iter().any(|member| member.taken_in.is_some() && is_later(&member.stage))
     }
 
     /// For each taken picture that has one, the newest stage that contradicts the labels of an earlier match.
     pub fn overturned(&self) -> Vec<Contradiction> {
-        Pictures::of(&self.members).overturned()
+        Pictures::new(&self.members).overturned()
     }
 
     /// For the archive at this position.
-    pub fn reached(&self, archive: usize) -> Reached {
+    pub fn reached(&self, archive: usize) -> ErasureReach {
         let suspects = self.lookalikes[archive].iter().copied().collect();
         let damage = self.damage[archive].clone();
-        self.reached_among(&self.rows[archive], Reached { suspects, damage, ..Reached::default() })
+        self.reached_among(&self.rows[archive], ErasureReach { suspects, damage, ..ErasureReach::default() })
     }
 
-    fn reached_among(&self, rows: &HashSet<u64>, mut reached: Reached) -> Reached {
+    fn reached_among(&self, rows: &HashSet<u64>, mut reached: ErasureReach) -> ErasureReach {
         reached.rounds.resize(self.round as usize + 1, Vec::new());
         for member in self.members.iter().filter(|member| rows.contains(&member.stage.name)) {
             match member.taken_in {
                 Some(round) => reached.rounds[round as usize].push(member.object),
                 None if member.is_result => reached.results.push(member.object),
-                None if self.traits.suspect(member) => reached.suspects.push(member.object),
+                None if self.taken_keys.is_suspect(member) => reached.suspects.push(member.object),
                 None => {}
             }
         }
@@ -179,7 +179,7 @@ impl<'a> Family<'a> {
         reached
     }
 
-    fn add(&mut self, row: &Row, archive: Option<usize>) -> Result<usize, Error> {
+    fn add(&mut self, row: &IndexRow, archive: Option<usize>) -> Result<usize, Error> {
         let name = digest(row.object);
         if let Some(archive) = archive {
             self.rows[archive].insert(name);
@@ -193,7 +193,7 @@ impl<'a> Family<'a> {
         let at = *self.positions.entry(name).or_insert(self.members.len());
         match self.members.get_mut(at) {
             Some(member) => member.learn(row),
-            None => self.members.push(Member::new(row, &self.labels)),
+            None => self.members.push(FamilyMember::new(row, &self.labels)),
         }
         if at < MEMBERS_MAX { Ok(at) } else { Err(too_many()) }
     }
@@ -205,10 +205,10 @@ impl<'a> Family<'a> {
     }
 
     /// Returns what to look up for the members that this round has taken.
-    fn end_round(&mut self) -> Vec<Key> {
+    fn end_round(&mut self) -> Vec<LookupKey> {
         let mut keys = BTreeSet::new();
         for member in self.members.iter().filter(|it| it.taken_in == Some(self.round)) {
-            if self.traits.add(member) && keys.len() <= KEYS_MAX {
+            if self.taken_keys.add(member) && keys.len() <= KEYS_MAX {
                 keys.extend(member.keys());
             }
         }
@@ -216,14 +216,14 @@ impl<'a> Family<'a> {
         keys.into_iter().collect()
     }
 
-    fn gather(&mut self, archive: usize, keys: Vec<Key>) -> Result<(), Error> {
+    fn gather(&mut self, archive: usize, keys: Vec<LookupKey>) -> Result<(), Error> {
         let mut search = self.archives[archive].search(&Query::everywhere())?.with_erased().near(keys);
         let no_labels = Details::default();
         while let Some(row) = search.next_row()? {
-            let candidate = Member::new(&row, &no_labels);
-            if self.traits.link(&candidate) || self.positions.contains_key(&candidate.stage.name) {
+            let candidate = FamilyMember::new(&row, &no_labels);
+            if self.taken_keys.is_linked(&candidate) || self.positions.contains_key(&candidate.stage.name) {
                 self.add(&row, Some(archive))?;
-            } else if self.traits.suspect(&candidate) && self.lookalikes[archive].len() < LOOKALIKES_MAX {
+            } else if self.taken_keys.is_suspect(&candidate) && self.lookalikes[archive].len() < LOOKALIKES_MAX {
                 self.lookalikes[archive].insert(row.object);
             }
         }
@@ -232,8 +232,8 @@ impl<'a> Family<'a> {
     }
 
     fn judge(&mut self) -> Result<(), Error> {
-        let pictures = Pictures::of(&self.members);
-        let results = pictures.results(&self.traits.ids);
+        let pictures = Pictures::new(&self.members);
+        let results = pictures.results(&self.taken_keys.ids);
         let stages = Vec::from_iter((0..self.members.len()).map(|at| pictures.is_taken(at)));
         for (at, (is_stage, is_result)) in stages.into_iter().zip(results).enumerate() {
             self.members[at].is_result = is_result;
@@ -245,9 +245,9 @@ impl<'a> Family<'a> {
     }
 }
 
-impl Traits {
+impl TakenKeys {
     /// Returns whether anything is new.
-    fn add(&mut self, member: &Member) -> bool {
+    fn add(&mut self, member: &FamilyMember) -> bool {
         let stage = &member.stage;
         if stage.modified != 0 {
             self.sources.insert(digest((member.first_sender, stage.modified)));
@@ -263,21 +263,21 @@ impl Traits {
             | (stage.input != 0 && stage.is_forward() && self.forwarded.insert(stage.input))
     }
 
-    fn link(&self, member: &Member) -> bool {
+    fn is_linked(&self, member: &FamilyMember) -> bool {
         let stage = &member.stage;
         [stage.id, stage.original].iter().any(|id| self.ids.contains(id))
             || self.has_input_of(member)
             || self.inputs.contains(&stage.id) && self.contents.contains(&stage.content)
     }
 
-    fn suspect(&self, member: &Member) -> bool {
+    fn is_suspect(&self, member: &FamilyMember) -> bool {
         member.stage.input != 0 && self.sources.contains(&digest((member.first_sender, member.stage.modified)))
             || self.checksums.contains(&member.object.checksum())
             || self.has_input_of(member)
     }
 
     /// By label or record, which both may mean another image.
-    fn has_input_of(&self, member: &Member) -> bool {
+    fn has_input_of(&self, member: &FamilyMember) -> bool {
         let record = member.records.and_then(|records| records.input);
         self.ids.contains(&member.stage.input)
             || self.forwarded.contains(&member.stage.input)

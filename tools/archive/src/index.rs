@@ -3,7 +3,7 @@
 //! ```text
 //! index/DAY/GENERATION-ROWS-CRC64.parquet      PAR1 | row groups | label filter | footer | its length | PAR1
 //! ```
-//! The name has the checksum of the footer, and the footer's `Summary` has those of the row groups. So no damaged byte
+//! The name has the checksum of the footer, and the footer's `FooterSummary` has those of the row groups. So no damaged byte
 //! is parsed, and none hides a row.
 
 mod columns;
@@ -20,11 +20,11 @@ use proto::finding::Query;
 use serde::{Deserialize, Serialize};
 
 use self::label_filter::LabelFilter;
-pub use self::label_filter::{KEYS_MAX, Key};
+pub use self::label_filter::{KEYS_MAX, LookupKey};
 use crate::error::Error;
 use crate::names::{Day, INDEX, ObjectName, has_extension};
-use crate::row::{Row, overlaps};
-use crate::store::{Entry, Object, Store};
+use crate::row::{IndexRow, overlaps};
+use crate::store::{ArchiveStore, ListedObject, NewObject};
 
 /// How often a reader begins again because merges replace its files.
 pub const LISTINGS_MAX: usize = 100;
@@ -38,16 +38,16 @@ const SUMMARY_KEY: &str = "heliograph";
 
 /// Our part of the footer, as JSON.
 #[derive(Debug, Default, Deserialize, Serialize)]
-struct Summary {
+struct FooterSummary {
     nonce: u64,  // so that no two writers choose the same name
     erased: u64, // the `Erased::digest` of lists that name none of its rows
     has_sealed: bool,
-    groups: Vec<Group>,
+    groups: Vec<GroupSummary>,
     filter: LabelFilter,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
-struct Group {
+struct GroupSummary {
     first: String,
     last: String,
     bytes: Range<u64>,
@@ -56,17 +56,17 @@ struct Group {
 
 /// What the name of a file says.
 #[derive(Clone, Copy, Debug)]
-pub struct FileName {
+pub struct IndexFileName {
     /// Above that of every file that was merged into it, so an ascending listing cannot miss both.
     pub generation: u64,
     pub rows: u64,
     checksum: u64,
 }
 
-impl FileName {
-    pub fn parse(name: &str) -> Option<FileName> {
+impl IndexFileName {
+    pub fn parse(name: &str) -> Option<IndexFileName> {
         let mut parts = name.rsplit('/').next()?.strip_suffix(".parquet")?.splitn(3, '-');
-        Some(FileName {
+        Some(IndexFileName {
             generation: parts.next()?.parse::<u32>().ok()?.into(),
             rows: parts.next()?.parse::<u32>().ok()?.into(),
             checksum: u64::from_str_radix(parts.next()?, 16).ok()?,
@@ -76,7 +76,7 @@ impl FileName {
 
 /// The files of a day. Some stores read a page's names first, and then leave out what was deleted meanwhile. So only
 /// a listing counts that still has all files of the one before it.
-pub fn list(store: &dyn Store, day: Day) -> Result<Vec<Entry>, Error> {
+pub fn list(store: &dyn ArchiveStore, day: Day) -> Result<Vec<ListedObject>, Error> {
     let folder = format!("{INDEX}/{day}");
     let mut before = store.list(&folder)?;
     for _ in 0..LISTINGS_MAX {
@@ -97,9 +97,9 @@ pub fn unsettled(day: Day) -> Error {
 /// Builds a file in memory.
 pub struct IndexWriter {
     file: SerializedFileWriter<Vec<u8>>,
-    summary: Summary,
+    summary: FooterSummary,
     labels: Vec<Vec<u64>>, // the hashes of each group
-    group: Vec<Row>,
+    group: Vec<IndexRow>,
     group_bytes: usize,
     last: Option<ObjectName>,
     rows: u64,
@@ -111,7 +111,7 @@ impl IndexWriter {
         let nonce = getrandom::u64().expect("the kernel has random numbers");
         IndexWriter {
             file: columns::new_file().expect("the schema is valid"),
-            summary: Summary { nonce, erased, ..Summary::default() },
+            summary: FooterSummary { nonce, erased, ..FooterSummary::default() },
             labels: Vec::new(),
             group: Vec::new(),
             group_bytes: 0,
@@ -121,7 +121,7 @@ impl IndexWriter {
     }
 
     /// Rows must ascend.
-    pub fn push(&mut self, row: Row) {
+    pub fn push(&mut self, row: IndexRow) {
         assert!(self.last <= Some(row.object), "{} after {:?}", row.object, self.last);
         self.last = Some(row.object);
         self.rows += 1;
@@ -134,11 +134,11 @@ impl IndexWriter {
     }
 
     /// `None` without rows.
-    pub fn finish(self, generation: u64) -> Option<Object> {
+    pub fn finish(self, generation: u64) -> Option<NewObject> {
         let start = format!("{INDEX}/{}/{generation:08}-{}", self.last?.day(), self.rows);
         let bytes = self.into_bytes().expect("memory can be written");
         let footer = bytes.len() - footer_bytes(&bytes).expect("it was just written") as usize;
-        Some(Object { name: format!("{start}-{:016x}.parquet", crc64(&bytes[footer..])), bytes: bytes.into() })
+        Some(NewObject { name: format!("{start}-{:016x}.parquet", crc64(&bytes[footer..])), bytes: bytes.into() })
     }
 
     fn into_bytes(mut self) -> Result<Vec<u8>, ParquetError> {
@@ -157,7 +157,7 @@ impl IndexWriter {
         let start = self.summary.groups.last().map_or(0, |group| group.bytes.end);
         columns::write_group(&mut self.file, &rows)?;
         self.file.flush()?;
-        self.summary.groups.push(Group {
+        self.summary.groups.push(GroupSummary {
             first: first.object.to_string(),
             last: last.object.to_string(),
             bytes: start..self.file.bytes_written() as u64,
@@ -175,15 +175,16 @@ pub struct IndexFile {
     generation: u64,
     whole: Option<Bytes>,
     metadata: ParquetMetaData,
-    summary: Summary,
+    summary: FooterSummary,
     spans: Vec<RangeInclusive<ObjectName>>,
 }
 
 impl IndexFile {
-    pub fn open(store: &dyn Store, entry: &Entry) -> Result<IndexFile, Error> {
+    pub fn open(store: &dyn ArchiveStore, entry: &ListedObject) -> Result<IndexFile, Error> {
         let name = &entry.name;
         let damaged = |reason: &str| Error::damaged(name, reason);
-        let parsed = FileName::parse(name).ok_or_else(|| damaged("it was renamed, or is another program's file"))?;
+        let parsed =
+            IndexFileName::parse(name).ok_or_else(|| damaged("it was renamed, or is another program's file"))?;
         let mut tail = store.read(name, entry.bytes.saturating_sub(TAIL_BYTES)..entry.bytes)?;
         let length = footer_bytes(&tail).ok_or_else(|| damaged("it has no footer"))?;
         if length > tail.len() as u64 && length <= entry.bytes.min(FOOTER_BYTES_MAX) {
@@ -200,7 +201,7 @@ impl IndexFile {
         if summary.filter.end() + length != entry.bytes {
             return Err(damaged("its length is wrong"));
         }
-        let span = |group: &Group| Some(ObjectName::parse(&group.first)?..=ObjectName::parse(&group.last)?);
+        let span = |group: &GroupSummary| Some(ObjectName::parse(&group.first)?..=ObjectName::parse(&group.last)?);
         let spans: Vec<_> = summary.groups.iter().filter_map(span).collect();
         let is_of_day = |span: &RangeInclusive<ObjectName>| name.starts_with(&format!("{INDEX}/{}/", span.end().day()));
         if spans.len() != metadata.num_row_groups() || !spans.iter().all(is_of_day) {
@@ -229,7 +230,7 @@ impl IndexFile {
     }
 
     /// The row groups in which a row may fit, and have one of the keys if there are any.
-    pub fn groups_for(&self, store: &dyn Store, query: &Query, keys: &[Key]) -> Result<Vec<usize>, Error> {
+    pub fn groups_for(&self, store: &dyn ArchiveStore, query: &Query, keys: &[LookupKey]) -> Result<Vec<usize>, Error> {
         let seconds = |group: usize| self.spans[group].start().accepted_s()..=self.spans[group].end().accepted_s();
         let mut groups = Vec::from_iter((0..self.spans.len()).filter(|group| overlaps(query, seconds(*group))));
         for (key, value) in query.details.labels() {
@@ -243,8 +244,8 @@ impl IndexFile {
         Ok(groups)
     }
 
-    pub fn rows(&self, store: &dyn Store, group: usize) -> Result<Vec<Row>, Error> {
-        let Group { bytes: range, checksum, .. } = &self.summary.groups[group];
+    pub fn rows(&self, store: &dyn ArchiveStore, group: usize) -> Result<Vec<IndexRow>, Error> {
+        let GroupSummary { bytes: range, checksum, .. } = &self.summary.groups[group];
         let bytes = self.read(store, range.clone())?;
         if crc64(&bytes) != *checksum {
             return Err(Error::damaged(&self.name, "some rows have a wrong checksum"));
@@ -254,14 +255,14 @@ impl IndexFile {
     }
 
     /// A search only gets slower by a damaged filter.
-    pub fn check_filter(&self, store: &dyn Store) -> Result<(), Error> {
+    pub fn check_filter(&self, store: &dyn ArchiveStore) -> Result<(), Error> {
         if self.summary.filter.is_intact(|range| self.read(store, range))? {
             return Ok(());
         }
         Err(Error::damaged(&self.name, "its label filter has a wrong checksum"))
     }
 
-    fn read(&self, store: &dyn Store, range: Range<u64>) -> Result<Bytes, Error> {
+    fn read(&self, store: &dyn ArchiveStore, range: Range<u64>) -> Result<Bytes, Error> {
         match &self.whole {
             Some(whole) if range.end <= whole.len() as u64 => Ok(whole.slice(range.start as usize..range.end as usize)),
             _ => store.read(&self.name, range),
@@ -274,7 +275,7 @@ fn footer_bytes(tail: &[u8]) -> Option<u64> {
     Some(u64::from(u32::from_le_bytes(*tail.strip_suffix(MAGIC)?.last_chunk()?)) + 8)
 }
 
-fn summary_of(metadata: &ParquetMetaData) -> Option<Summary> {
+fn summary_of(metadata: &ParquetMetaData) -> Option<FooterSummary> {
     let own = metadata.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == SUMMARY_KEY)?;
     serde_json::from_str(own.value.as_ref()?).ok()
 }

@@ -11,28 +11,33 @@ use std::io;
 
 use proto::finding::Query;
 
-use self::parts::{PARTS, Parts};
-use self::rule::Rule;
+use self::parts::{PARTITIONS, Partitions};
+use self::rule::StageRule;
 use crate::archive::Archive;
 use crate::error::{Damage, Error};
-use crate::index::{KEYS_MAX, Key};
-use crate::row::Row;
-use crate::search::Search;
-use crate::stages::Stage;
+use crate::index::{KEYS_MAX, LookupKey};
+use crate::row::IndexRow;
+use crate::search::IndexSearch;
+use crate::stages::PictureStage;
 
 /// Selects each picture's stage that counts for a query, by partitioning the rows. It takes eight bytes for each row that it has found.
-pub struct Latest {
+pub struct LatestStages {
     checksums: Option<HashSet<u64>>, // of all that were found, if they are few
     parts: Vec<Box<[u64]>>,          // of `Stage::name`, ascending
     unseen: Vec<String>,
     damage: Damage,
 }
 
-impl Latest {
+impl LatestStages {
     /// `rule.rs` says which stage counts, with and without `labels`. Stages that were accepted at
     /// `until_ms` or later do not.
-    pub fn find(archive: &Archive, query: &Query, labels: &[String], until_ms: Option<i64>) -> Result<Latest, Error> {
-        let rule = Rule::new(query, labels);
+    pub fn find(
+        archive: &Archive,
+        query: &Query,
+        labels: &[String],
+        until_ms: Option<i64>,
+    ) -> Result<LatestStages, Error> {
+        let rule = StageRule::new(query, labels);
         let mut checksums = None;
         for queries in rule.prefilters() {
             checksums = few_checksums(archive, &queries)?;
@@ -40,7 +45,7 @@ impl Latest {
                 break;
             }
         }
-        let mut parts = Parts::new();
+        let mut parts = Partitions::new();
         let mut damage = Damage::new();
         // Yesterday's review outranks today's verdict.
         let mut needs_earlier = rule.needs_earlier();
@@ -56,7 +61,7 @@ impl Latest {
                     needs_earlier |= row.original.is_none() && row.input().is_some();
                     let unseen: &mut Vec<_> = unseen.get_or_insert_with(|| labels.to_vec());
                     unseen.retain(|key| row.description.details().label(key).is_none());
-                    rule.candidates(&row).try_for_each(|candidate| parts.add(candidate)).map_err(no_room)?;
+                    rule.candidates(&row).try_for_each(|candidate| parts.add(candidate)).map_err(no_temporary_space)?;
                 }
             }
             damage.extend(search.damage().clone());
@@ -64,9 +69,9 @@ impl Latest {
             times.until_ms = Some(since_ms - since_ms.rem_euclid(1000));
         }
         let unseen = unseen.unwrap_or_default();
-        let mut latest = Latest { checksums, parts: Vec::new(), unseen, damage };
-        for part in 0..PARTS {
-            let mut names = rule.choose(parts.take(part).map_err(no_room)?);
+        let mut latest = LatestStages { checksums, parts: Vec::new(), unseen, damage };
+        for part in 0..PARTITIONS {
+            let mut names = rule.choose(parts.take(part).map_err(no_temporary_space)?);
             names.sort_unstable();
             latest.parts.push(names.into());
         }
@@ -74,7 +79,7 @@ impl Latest {
     }
 
     /// Gives these rows. `query` is the one that found them, perhaps with a shorter time.
-    pub fn search<'a>(&'a self, archive: &'a Archive, query: &Query) -> Result<Search<'a>, Error> {
+    pub fn search<'a>(&'a self, archive: &'a Archive, query: &Query) -> Result<IndexSearch<'a>, Error> {
         let search = near(archive.search(query)?.without_labels(), self.checksums.as_ref());
         Ok(search.only(|row| self.contains(row), self.damage.clone()))
     }
@@ -84,9 +89,9 @@ impl Latest {
         &self.unseen
     }
 
-    fn contains(&self, row: &Row) -> bool {
-        let stage = Stage::of(row);
-        self.parts[stage.content as usize % PARTS].binary_search(&stage.name).is_ok()
+    fn contains(&self, row: &IndexRow) -> bool {
+        let stage = PictureStage::from_row(row);
+        self.parts[stage.content as usize % PARTITIONS].binary_search(&stage.name).is_ok()
     }
 }
 
@@ -105,11 +110,11 @@ fn few_checksums(archive: &Archive, queries: &[Query]) -> Result<Option<HashSet<
     Ok(Some(checksums))
 }
 
-fn near<'a>(search: Search<'a>, checksums: Option<&HashSet<u64>>) -> Search<'a> {
-    search.near(checksums.into_iter().flatten().copied().map(Key::checksum).collect())
+fn near<'a>(search: IndexSearch<'a>, checksums: Option<&HashSet<u64>>) -> IndexSearch<'a> {
+    search.near(checksums.into_iter().flatten().copied().map(LookupKey::checksum).collect())
 }
 
-fn no_room(error: io::Error) -> Error {
+fn no_temporary_space(error: io::Error) -> Error {
     let bytes = parts::CANDIDATE_BYTES;
     Error::Folder(format!(
         "--latest needs a temporary file of {bytes} bytes for each row and label: {error}; set TMPDIR to a folder"

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use proto::finding::Query;
 
-use crate::cursor::Cursor;
-use crate::erasure_list::{self, Erased, delete_objects, mark_of};
+use crate::cursor::MergeCursor;
+use crate::erasure_list::{self, ErasedSet, delete_objects, unfinished_marker};
 use crate::error::{Damage, Error};
-use crate::index::{self, FileName, IndexFile, IndexWriter, LISTINGS_MAX};
+use crate::index::{self, IndexFile, IndexFileName, IndexWriter, LISTINGS_MAX};
 use crate::names::Day;
 use crate::parallel::in_parallel;
-use crate::store::{Entry, Store};
+use crate::store::{ArchiveStore, ListedObject};
 
 /// Of the inputs together. A file is small below half of each.
 const ROWS_MAX: u64 = 125_000;
@@ -21,16 +21,16 @@ pub const BYTES_MAX: u64 = 32 << 20;
 const INPUTS_MAX: usize = 256;
 
 pub struct Merger<'a> {
-    store: &'a dyn Store,
+    store: &'a dyn ArchiveStore,
     day: Day,
-    erased: Erased,
+    erased: ErasedSet,
     finished: BTreeSet<String>, // these lists are not read
     damage: Damage,             // these files are left alone
 }
 
 impl<'a> Merger<'a> {
-    pub fn new(store: &'a dyn Store, day: Day) -> Merger<'a> {
-        Merger { store, day, erased: Erased::default(), finished: BTreeSet::new(), damage: Damage::new() }
+    pub fn new(store: &'a dyn ArchiveStore, day: Day) -> Merger<'a> {
+        Merger { store, day, erased: ErasedSet::default(), finished: BTreeSet::new(), damage: Damage::new() }
     }
 
     /// Merges while the day has at least `files_min` small files. `bytes_max` falls to what the store takes.
@@ -71,12 +71,13 @@ impl<'a> Merger<'a> {
         let store = self.store;
         // In this order, since a mark is written before its list.
         let lists = erasure_list::list(store, self.day)?.into_iter().map(|entry| entry.name);
-        let marks = erasure_list::marks(store)?;
-        let (unfinished, finished): (BTreeSet<_>, _) = lists.partition(|list| marks.contains(&mark_of(list)));
+        let markers = erasure_list::unfinished_markers(store)?;
+        let (unfinished, finished): (BTreeSet<_>, _) =
+            lists.partition(|list| markers.contains(&unfinished_marker(list)));
         self.finished = finished;
         let damage = if unfinished.is_empty() { Damage::new() } else { self.apply_lists()? };
         if damage.is_empty() {
-            store.delete(&Vec::from_iter(unfinished.iter().map(|list| mark_of(list))))?;
+            store.delete(&Vec::from_iter(unfinished.iter().map(|list| unfinished_marker(list))))?;
         }
         Ok(damage)
     }
@@ -89,8 +90,8 @@ impl<'a> Merger<'a> {
     }
 
     /// The oldest small files, so that the outputs overlap little.
-    fn choose(&self, mut files: Vec<Entry>, files_min: usize, bytes_max: u64) -> Vec<Entry> {
-        let rows_of = |entry: &Entry| FileName::parse(&entry.name).map_or(0, |name| name.rows);
+    fn choose(&self, mut files: Vec<ListedObject>, files_min: usize, bytes_max: u64) -> Vec<ListedObject> {
+        let rows_of = |entry: &ListedObject| IndexFileName::parse(&entry.name).map_or(0, |name| name.rows);
         files.retain(|entry| {
             rows_of(entry) < ROWS_MAX / 2 && entry.bytes < bytes_max / 2 && !self.damage.contains_key(&entry.name)
         });
@@ -100,7 +101,7 @@ impl<'a> Merger<'a> {
         files.sort_by_key(|entry| entry.modified);
         let mut rows = 0;
         let mut bytes = 0;
-        let fits = |entry: &Entry| {
+        let fits = |entry: &ListedObject| {
             rows += rows_of(entry);
             bytes += entry.bytes;
             rows <= ROWS_MAX && bytes <= bytes_max
@@ -130,7 +131,7 @@ impl<'a> Merger<'a> {
         Err(index::unsettled(self.day))
     }
 
-    fn clean(&self, entry: &Entry) -> Result<(), Error> {
+    fn clean(&self, entry: &ListedObject) -> Result<(), Error> {
         let file = IndexFile::open(self.store, entry)?;
         if file.erased() == self.erased.digest() {
             return Ok(());
@@ -145,8 +146,8 @@ impl<'a> Merger<'a> {
         Ok(())
     }
 
-    fn replace(&self, inputs: &[Entry]) -> Result<(), Error> {
-        let mut cursor = Cursor::new(self.store, Query::everywhere());
+    fn replace(&self, inputs: &[ListedObject]) -> Result<(), Error> {
+        let mut cursor = MergeCursor::new(self.store, Query::everywhere());
         let mut generation = 0;
         for file in in_parallel(inputs, |entry| IndexFile::open(self.store, entry))? {
             generation = generation.max(file.generation() + 1);

@@ -82,7 +82,7 @@ impl ObjectName {
     }
 
     /// The name that an archiver gives to this image.
-    pub fn of(cluster: ClusterId, found: &FoundImage) -> ObjectName {
+    pub fn from_found(cluster: ClusterId, found: &FoundImage) -> ObjectName {
         ObjectName::new(cluster, found.image, found.accepted_ms, found.fingerprint.checksum, found.description.name())
     }
 

@@ -14,27 +14,27 @@ use proto::finding::Query;
 use crate::error::Error;
 use crate::names::{INDEX, ObjectName};
 use crate::parallel::in_parallel;
-use crate::row::Row;
-use crate::search::Search;
-use crate::store::Store;
+use crate::row::IndexRow;
+use crate::search::IndexSearch;
+use crate::store::ArchiveStore;
 
 /// An image is read in pieces of this size.
 const PIECE_BYTES: u64 = 8 << 20;
 /// Until an image has been read, so many of the newest serve as controls.
-const CONTROLS_MAX: usize = 16;
+const CANARIES_MAX: usize = 16;
 
 /// What the reads of a process share.
 #[derive(Default)]
-pub struct Reader {
+pub struct ObjectReader {
     last_read: Mutex<Option<ObjectName>>,
 }
 
-impl Reader {
+impl ObjectReader {
     /// See `Archive::read`.
     pub fn read<E: From<Error>>(
         &self,
-        store: &dyn Store,
-        row: &Row,
+        store: &dyn ArchiveStore,
+        row: &IndexRow,
         mut take: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut checksum = 0;
@@ -53,11 +53,11 @@ impl Reader {
         Ok(())
     }
 
-    fn read_piece(&self, store: &dyn Store, name: ObjectName, range: Range<u64>) -> Result<Bytes, Error> {
+    fn read_piece(&self, store: &dyn ArchiveStore, name: ObjectName, range: Range<u64>) -> Result<Bytes, Error> {
         let mut has_failed = false;
         loop {
             match store.read(&name.to_string(), range.clone()) {
-                Err(error) if !error.concerns_one_object() && self.control_passes(store, name) => {
+                Err(error) if !error.concerns_one_object() && self.canary_passes(store, name) => {
                     if has_failed {
                         return Err(Error::Unreadable(error.to_string()));
                     }
@@ -69,16 +69,16 @@ impl Reader {
     }
 
     /// Whether the store answers for another image now. If there is none, the index has served as the control.
-    fn control_passes(&self, store: &dyn Store, suspect: ObjectName) -> bool {
+    fn canary_passes(&self, store: &dyn ArchiveStore, suspect: ObjectName) -> bool {
         let last_read = *self.last_read();
-        let controls = match last_read {
+        let canaries = match last_read {
             Some(name) if name != suspect => Ok(vec![name]),
-            _ => newest_but(store, suspect),
+            _ => newest_except(store, suspect),
         };
         let passes = |name: &ObjectName| {
             Ok(store.read(&name.to_string(), 0..1).err().is_none_or(|error| error.concerns_one_object()))
         };
-        let passed = controls.and_then(|controls| in_parallel(&controls, passes));
+        let passed = canaries.and_then(|canaries| in_parallel(&canaries, passes));
         passed.is_ok_and(|passed| passed.is_empty() || passed.contains(&true))
     }
 
@@ -87,9 +87,9 @@ impl Reader {
     }
 }
 
-fn newest_but(store: &dyn Store, suspect: ObjectName) -> Result<Vec<ObjectName>, Error> {
+fn newest_except(store: &dyn ArchiveStore, suspect: ObjectName) -> Result<Vec<ObjectName>, Error> {
     let mut query = Query::everywhere();
     query.is_backwards = true;
-    let rows = Search::new(store, &query, store.days(INDEX)?).next_rows(CONTROLS_MAX)?;
+    let rows = IndexSearch::new(store, &query, store.days(INDEX)?).next_rows(CANARIES_MAX)?;
     Ok(rows.into_iter().map(|row| row.object).filter(|name| *name != suspect).collect())
 }

@@ -10,15 +10,15 @@ use proto::description::Description;
 use proto::finding::{Fate, FoundImage, Query, Whereabouts};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq};
 use proto::routes::has_type;
-use proto::spelling::{fits_path, folded};
+use proto::spelling::{case_folded, path_matches};
 use proto::timelines::Timelines;
 
-use self::records::Records;
+use self::records::LineageRecords;
 use crate::names::ObjectName;
 
 /// An archived image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
+pub struct IndexRow {
     /// It includes id, time of acceptance and checksum.
     pub object: ObjectName,
     /// Its length.
@@ -34,17 +34,17 @@ pub struct Row {
     /// The image whose bytes it has: itself, unless it was passed on or replayed. `None` if that is unknown.
     pub original: Option<ImageId>,
     /// What the cluster knew of its descent. `None` if an archiver before 0.6.0 has written or merged the row.
-    pub records: Option<Records>,
+    pub records: Option<LineageRecords>,
 }
 
-impl Row {
+impl IndexRow {
     /// For an image that was leased, and not opened. `found` is what a search of the pool says of it.
-    pub fn of(cluster: ClusterId, pool: &str, job: &Job, found: Option<&FoundImage>) -> Row {
+    pub fn from_job(cluster: ClusterId, pool: &str, job: &Job, found: Option<&FoundImage>) -> IndexRow {
         let head = &job.head;
         let object = ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name);
         // A restore since the lease may have given the id to another image.
-        let found = found.filter(|found| ObjectName::of(cluster, found) == object);
-        Row {
+        let found = found.filter(|found| ObjectName::from_found(cluster, found) == object);
+        IndexRow {
             object,
             bytes: head.fingerprint.length,
             pool: pool.to_owned(),
@@ -52,29 +52,29 @@ impl Row {
             sender: head.sender.clone(),
             description: Description::new(&head.name, head.details.clone()).expect("the codec has checked the name"),
             original: found.map(|found| found.original),
-            records: found.map(Records::of),
+            records: found.map(LineageRecords::from_found),
         }
     }
 
     /// For an image that a cluster has, in whichever inbox.
-    pub fn of_found(cluster: ClusterId, found: &FoundImage) -> Row {
-        Row {
-            object: ObjectName::of(cluster, found),
+    pub fn from_found(cluster: ClusterId, found: &FoundImage) -> IndexRow {
+        IndexRow {
+            object: ObjectName::from_found(cluster, found),
             bytes: found.fingerprint.length,
             pool: String::new(),
             place: 0,
             sender: found.sender.clone(),
             description: found.description.clone(),
             original: Some(found.original),
-            records: Some(Records::of(found)),
+            records: Some(LineageRecords::from_found(found)),
         }
     }
 
     /// Ties its records to one past of the cluster, so that no restore repeats them. The cluster was asked for its
     /// timelines before the search that found the image.
     #[must_use]
-    pub fn within(self, timelines: &Timelines) -> Row {
-        Row { records: self.records.map(|records| records.within(timelines)), ..self }
+    pub fn with_timelines(self, timelines: &Timelines) -> IndexRow {
+        IndexRow { records: self.records.map(|records| records.with_timelines(timelines)), ..self }
     }
 
     /// The image as a search of its pool would have found it.
@@ -122,7 +122,8 @@ impl Row {
             && (query.content_type.is_empty() || has_type(&query.content_type, details.content_type()))
             && (!has_modified
                 || details.modified_ns().is_some_and(|ns| modified.contains(&ns.div_euclid(1_000_000_000))))
-            && (query.path.is_empty() || fits_path(&folded(&query.path), &folded(self.description.shown())))
+            && (query.path.is_empty()
+                || path_matches(&case_folded(&query.path), &case_folded(self.description.shown())))
     }
 
     /// About how much memory it takes.

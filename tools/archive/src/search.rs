@@ -4,46 +4,46 @@ use std::collections::VecDeque;
 
 use proto::finding::Query;
 
-use crate::cursor::Cursor;
-use crate::erasure_list::{self, Erased};
+use crate::cursor::MergeCursor;
+use crate::erasure_list::{self, ErasedSet};
 use crate::error::{Damage, Error};
-use crate::index::{self, IndexFile, KEYS_MAX, Key, LISTINGS_MAX};
+use crate::index::{self, IndexFile, KEYS_MAX, LISTINGS_MAX, LookupKey};
 use crate::names::Day;
 use crate::parallel::in_parallel;
-use crate::row::{Row, overlaps};
-use crate::store::{Entry, Store};
+use crate::row::{IndexRow, overlaps};
+use crate::store::{ArchiveStore, ListedObject};
 
 /// It gives each image that was archived before it began once, in order, whatever is merged meanwhile. It goes on past
 /// unreadable index files, so look at `damage` in the end. Do not use it after an error: it would leave rows out.
-pub struct Search<'a> {
-    store: &'a dyn Store,
+pub struct IndexSearch<'a> {
+    store: &'a dyn ArchiveStore,
     query: Query,
-    keys: Vec<Key>,
-    is_wanted: Box<dyn Fn(&Row) -> bool + Sync + 'a>,
+    keys: Vec<LookupKey>,
+    is_wanted: Box<dyn Fn(&IndexRow) -> bool + Sync + 'a>,
     days: VecDeque<Day>, // the first one is being read
     is_listed: bool,     // the cursor has the files of that day
-    cursor: Cursor<'a>,
-    erased: Option<Erased>, // read at the day's first hit
+    cursor: MergeCursor<'a>,
+    erased: Option<ErasedSet>, // read at the day's first hit
     shows_erased: bool,
     needs_details: bool,
     has_sealed: bool,
     damage: Damage,
 }
 
-impl<'a> Search<'a> {
-    pub(crate) fn new(store: &'a dyn Store, query: &Query, mut days: Vec<Day>) -> Search<'a> {
+impl<'a> IndexSearch<'a> {
+    pub(crate) fn new(store: &'a dyn ArchiveStore, query: &Query, mut days: Vec<Day>) -> IndexSearch<'a> {
         days.retain(|day| overlaps(query, day.seconds()));
         if query.is_backwards {
             days.reverse();
         }
-        Search {
+        IndexSearch {
             store,
             query: query.clone(),
             keys: Vec::new(),
             is_wanted: Box::new(|_| true),
             days: days.into(),
             is_listed: false,
-            cursor: Cursor::new(store, query.clone()),
+            cursor: MergeCursor::new(store, query.clone()),
             erased: None,
             shows_erased: false,
             needs_details: query.needs_details(),
@@ -54,30 +54,30 @@ impl<'a> Search<'a> {
 
     /// Also gives the rows that an unfinished erasure has left.
     #[must_use]
-    pub fn with_erased(self) -> Search<'a> {
-        Search { shows_erased: true, ..self }
+    pub fn with_erased(self) -> IndexSearch<'a> {
+        IndexSearch { shows_erased: true, ..self }
     }
 
     /// May leave out the rows that have none of these keys.
-    pub(crate) fn near(self, mut keys: Vec<Key>) -> Search<'a> {
+    pub(crate) fn near(self, mut keys: Vec<LookupKey>) -> IndexSearch<'a> {
         if keys.len() > KEYS_MAX {
             return self;
         }
         keys.sort_unstable();
         keys.dedup();
-        Search { keys, ..self }
+        IndexSearch { keys, ..self }
     }
 
     /// Leaves the query's filters on labels to the caller.
-    pub(crate) fn without_labels(mut self) -> Search<'a> {
+    pub(crate) fn without_labels(mut self) -> IndexSearch<'a> {
         let wanted = &self.query.details;
         self.query.details = wanted.labels().fold(wanted.clone(), |details, (key, _)| details.without_label(key));
-        Search { cursor: Cursor::new(self.store, self.query.clone()), ..self }
+        IndexSearch { cursor: MergeCursor::new(self.store, self.query.clone()), ..self }
     }
 
     /// `damage` is what could not be read to decide which rows are wanted.
-    pub(crate) fn only(self, is_wanted: impl Fn(&Row) -> bool + Sync + 'a, damage: Damage) -> Search<'a> {
-        Search { is_wanted: Box::new(is_wanted), damage, ..self }
+    pub(crate) fn only(self, is_wanted: impl Fn(&IndexRow) -> bool + Sync + 'a, damage: Damage) -> IndexSearch<'a> {
+        IndexSearch { is_wanted: Box::new(is_wanted), damage, ..self }
     }
 
     /// The index files that it could not read.
@@ -91,7 +91,7 @@ impl<'a> Search<'a> {
     }
 
     /// The next row that fits. Its object may be missing.
-    pub fn next_row(&mut self) -> Result<Option<Row>, Error> {
+    pub fn next_row(&mut self) -> Result<Option<IndexRow>, Error> {
         let mut listings = 0;
         while let Some(&day) = self.days.front() {
             match self.list(day).and_then(|()| self.cursor.next()) {
@@ -114,16 +114,16 @@ impl<'a> Search<'a> {
     }
 
     /// Up to `count` rows; none at the end. It reads the erasure lists anew, for a caller that takes hours.
-    pub fn next_rows(&mut self, count: usize) -> Result<Vec<Row>, Error> {
+    pub fn next_rows(&mut self, count: usize) -> Result<Vec<IndexRow>, Error> {
         if let Some((erased, day)) = self.erased.as_mut().zip(self.days.front()) {
             erased.add(self.store, &erasure_list::list(self.store, *day)?)?;
         }
         std::iter::from_fn(|| self.next_row().transpose()).take(count).collect()
     }
 
-    fn is_erased(&mut self, row: &Row) -> Result<bool, Error> {
+    fn is_erased(&mut self, row: &IndexRow) -> Result<bool, Error> {
         if self.erased.is_none() && !self.shows_erased {
-            self.erased = Some(Erased::read(self.store, row.object.day())?);
+            self.erased = Some(ErasedSet::read(self.store, row.object.day())?);
         }
         Ok(self.erased.as_ref().is_some_and(|erased| erased.contains(&row.object)))
     }
@@ -133,7 +133,7 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         self.cursor.forget_files();
-        let open = |entry: &Entry| {
+        let open = |entry: &ListedObject| {
             let file = IndexFile::open(self.store, entry)?;
             Ok((file.groups_for(self.store, &self.query, &self.keys)?, file))
         };

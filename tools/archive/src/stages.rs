@@ -8,11 +8,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use proto::ids::ImageId;
 
-use crate::row::Row;
+use crate::row::IndexRow;
 
 /// What relates a row to others. Names and ids are digests, which hold only within a process, and 0 stands for none.
 #[derive(Clone, Copy, Debug)]
-pub struct Stage {
+pub struct PictureStage {
     /// Cluster, length and checksum.
     pub content: u64,
     pub name: u64,
@@ -24,11 +24,11 @@ pub struct Stage {
     pub place: u64,
 }
 
-impl Stage {
-    pub fn of(row: &Row) -> Stage {
+impl PictureStage {
+    pub fn from_row(row: &IndexRow) -> PictureStage {
         let cluster = row.object.cluster().0;
         let of_id = |id: Option<ImageId>| id.map_or(0, |id| digest((cluster, id)));
-        Stage {
+        PictureStage {
             content: digest((cluster, row.bytes, row.object.checksum())),
             name: digest(row.object),
             id: of_id(Some(row.object.image())),
@@ -58,18 +58,18 @@ pub fn digest(value: impl Hash) -> u64 {
     hasher.finish().max(1)
 }
 
-/// For each stage, the position of one that stands for its picture. The stages ascend by `Stage::order`.
-pub fn pictures(stages: &[Stage]) -> Vec<usize> {
-    let mut leaders = Vec::from_iter(0..stages.len());
+/// For each stage, the position of one that stands for its picture. The stages ascend by `PictureStage::order`.
+pub fn pictures(stages: &[PictureStage]) -> Vec<usize> {
+    let mut roots = Vec::from_iter(0..stages.len());
     let mut forwards = HashMap::new();
     for (at, stage) in stages.iter().enumerate() {
         if stage.is_forward() {
             // Each use of the original's id begins another picture. Its forwards inherit the file's time.
             let originals = earlier(stages, stage, stage.original);
             let first = forwards.entry((stage.content, stage.original, stage.modified, originals.len())).or_insert(at);
-            join(&mut leaders, at, *first);
+            union(&mut roots, at, *first);
             if let Some(original) = originals.last().filter(|other| stages[*other].modified == stage.modified) {
-                join(&mut leaders, at, original);
+                union(&mut roots, at, original);
             }
         }
         let inputs = earlier(stages, stage, stage.input);
@@ -77,14 +77,14 @@ pub fn pictures(stages: &[Stage]) -> Vec<usize> {
             && stages[inputs.start].modified == stage.modified
             && (stage.original == 0 || stage.is_forward() && stages[inputs.start].original == 0)
         {
-            join(&mut leaders, at, inputs.start);
+            union(&mut roots, at, inputs.start);
         }
     }
-    (0..stages.len()).map(|at| leader(&mut leaders, at)).collect()
+    (0..stages.len()).map(|at| find_root(&mut roots, at)).collect()
 }
 
 /// For each of the `pictures`, the position of its newest stage among those that may count.
-pub fn newest(stages: &[Stage], pictures: &[usize], may_count: impl Fn(usize) -> bool) -> Vec<usize> {
+pub fn newest(stages: &[PictureStage], pictures: &[usize], may_count: impl Fn(usize) -> bool) -> Vec<usize> {
     let candidates = Vec::from_iter((0..stages.len()).filter(|at| may_count(*at)));
     // Times are whole seconds, and places compare only within a pool. So what a stage was made of comes before it.
     let mut is_source = vec![false; stages.len()];
@@ -109,25 +109,25 @@ pub fn newest(stages: &[Stage], pictures: &[usize], may_count: impl Fn(usize) ->
 }
 
 /// The other stages of its picture that the label `input` of the stage `at` names.
-pub fn inputs(stages: &[Stage], pictures: &[usize], at: usize) -> impl Iterator<Item = usize> {
+pub fn inputs(stages: &[PictureStage], pictures: &[usize], at: usize) -> impl Iterator<Item = usize> {
     earlier(stages, &stages[at], stages[at].input).filter(move |input| *input != at && pictures[*input] == pictures[at])
 }
 
 /// The stages with this id that have the bytes of `stage`, and were not accepted after it.
-fn earlier(stages: &[Stage], stage: &Stage, id: u64) -> std::ops::Range<usize> {
+fn earlier(stages: &[PictureStage], stage: &PictureStage, id: u64) -> std::ops::Range<usize> {
     let start = stages.partition_point(|other| other.order() < [stage.content, id, 0]);
     start..stages.partition_point(|other| other.order() <= [stage.content, id, stage.accepted_s])
 }
 
-fn join(leaders: &mut [usize], one: usize, other: usize) {
-    let one = leader(leaders, one);
-    leaders[one] = leader(leaders, other);
+fn union(roots: &mut [usize], one: usize, other: usize) {
+    let one = find_root(roots, one);
+    roots[one] = find_root(roots, other);
 }
 
-fn leader(leaders: &mut [usize], mut at: usize) -> usize {
-    while leaders[at] != at {
-        leaders[at] = leaders[leaders[at]];
-        at = leaders[at];
+fn find_root(roots: &mut [usize], mut at: usize) -> usize {
+    while roots[at] != at {
+        roots[at] = roots[roots[at]];
+        at = roots[at];
     }
     at
 }

@@ -10,5 +10,5 @@ mod location;
 mod requests;
 mod settings;
 
-pub use self::location::Location;
-pub use self::requests::{Entry, Intent, Object, Store};
+pub use self::location::ArchiveLocation;
+pub use self::requests::{ArchiveStore, ListedObject, NewObject, OpenMode};

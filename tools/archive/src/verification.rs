@@ -7,13 +7,13 @@ use std::time::Duration;
 use proto::finding::Query;
 
 use crate::archive::Archive;
-use crate::erasure_list::{self, Erased};
+use crate::erasure_list::{self, ErasedSet};
 use crate::error::{Damage, Error};
 use crate::index::{self, IndexFile};
 use crate::names::{Day, ERASED, IMAGES, INDEX, ObjectName};
 use crate::parallel::in_parallel;
-use crate::row::{Row, overlaps};
-use crate::search::Search;
+use crate::row::{IndexRow, overlaps};
+use crate::search::IndexSearch;
 
 const ROWS_AT_ONCE: usize = 256;
 /// Rows come before their objects. So the newest missing objects are asked for again in the end, after a pause.
@@ -22,7 +22,7 @@ const DOUBT_PAUSE: Duration = Duration::from_secs(2);
 
 /// What a verification has seen.
 #[derive(Debug)]
-pub enum Finding {
+pub enum VerifyFinding {
     /// An image of so many bytes.
     Intact(u64),
     /// An image that is missing, damaged or in cold storage.
@@ -34,13 +34,13 @@ pub enum Finding {
 }
 
 /// Of the query, only the times of acceptance count. Returns the index files and erasure lists that cannot be read.
-pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(Finding)) -> Result<Damage, Error> {
+pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(VerifyFinding)) -> Result<Damage, Error> {
     let mut run = Verification {
         archive,
         query,
         report,
-        erased_before: Erased::default(),
-        erased_now: Erased::default(),
+        erased_before: ErasedSet::default(),
+        erased_now: ErasedSet::default(),
         doubtful: VecDeque::new(),
         damage: Damage::new(),
     };
@@ -61,17 +61,17 @@ pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(Finding))
 struct Verification<'a> {
     archive: &'a Archive,
     query: &'a Query,
-    report: &'a mut dyn FnMut(Finding),
-    erased_before: Erased, // when the check of the day began
-    erased_now: Erased,    // what a later erasure removes is no fault
-    doubtful: VecDeque<Row>,
+    report: &'a mut dyn FnMut(VerifyFinding),
+    erased_before: ErasedSet, // when the check of the day began
+    erased_now: ErasedSet,    // what a later erasure removes is no fault
+    doubtful: VecDeque<IndexRow>,
     damage: Damage,
 }
 
 impl Verification<'_> {
     fn check_day(&mut self, day: Day) -> Result<(), Error> {
         let store = self.archive.store();
-        self.erased_now = Erased::default();
+        self.erased_now = ErasedSet::default();
         self.read_lists(day)?;
         self.erased_before = self.erased_now.clone();
         for entry in index::list(store, day)? {
@@ -96,7 +96,7 @@ impl Verification<'_> {
         let listed = store.list(&format!("{IMAGES}/{day}/{hour:02}"))?;
         let mut objects = BTreeSet::from_iter(listed.into_iter().filter_map(|entry| ObjectName::parse(&entry.name)));
         objects.retain(|name| overlaps(&query, name.accepted_s()..=name.accepted_s()));
-        let mut search = Search::new(store, &query, vec![day]).with_erased();
+        let mut search = IndexSearch::new(store, &query, vec![day]).with_erased();
         while let rows = search.next_rows(ROWS_AT_ONCE)?
             && !rows.is_empty()
         {
@@ -117,7 +117,7 @@ impl Verification<'_> {
         }
         for name in objects {
             if !self.note_if_erased(name) {
-                (self.report)(Finding::Unindexed(name));
+                (self.report)(VerifyFinding::Unindexed(name));
             }
         }
         Ok(())
@@ -133,12 +133,12 @@ impl Verification<'_> {
     /// Returns whether it is erased.
     fn note_if_erased(&mut self, name: ObjectName) -> bool {
         if self.erased_before.contains(&name) {
-            (self.report)(Finding::Undeleted(name));
+            (self.report)(VerifyFinding::Undeleted(name));
         }
         self.erased_now.contains(&name)
     }
 
-    fn note(&mut self, finding: Finding, row: Row) {
+    fn note(&mut self, finding: VerifyFinding, row: IndexRow) {
         if !is_missing(&finding) {
             return (self.report)(finding);
         }
@@ -146,18 +146,18 @@ impl Verification<'_> {
         if self.doubtful.len() > DOUBTFUL_MAX
             && let Some(oldest) = self.doubtful.pop_front()
         {
-            (self.report)(Finding::Unreadable(Error::Missing(oldest.object.to_string())));
+            (self.report)(VerifyFinding::Unreadable(Error::Missing(oldest.object.to_string())));
         }
     }
 }
 
-fn is_missing(finding: &Finding) -> bool {
-    matches!(finding, Finding::Unreadable(Error::Missing(_)))
+fn is_missing(finding: &VerifyFinding) -> bool {
+    matches!(finding, VerifyFinding::Unreadable(Error::Missing(_)))
 }
 
-fn read_all(archive: &Archive, rows: &[Row]) -> Result<Vec<Finding>, Error> {
+fn read_all(archive: &Archive, rows: &[IndexRow]) -> Result<Vec<VerifyFinding>, Error> {
     in_parallel(rows, |row| match archive.read(row, |_| Ok::<(), Error>(())) {
-        Err(error) if error.concerns_one_object() => Ok(Finding::Unreadable(error)),
-        read => read.map(|()| Finding::Intact(row.bytes)),
+        Err(error) if error.concerns_one_object() => Ok(VerifyFinding::Unreadable(error)),
+        read => read.map(|()| VerifyFinding::Intact(row.bytes)),
     })
 }

@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 
 use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
-use disk::{ChunkFiles, DataDirView, Repair};
+use disk::{ChunkFiles, DataDirView, FileRepair};
 use logic::image::store::slot::Slot;
-use logic::image::store::space::Space;
-use logic::seam::io::Room;
+use logic::image::store::space::DriveSpace;
+use logic::seam::io::FilesystemSpace;
 use proto::ids::CoreId;
 
-use crate::error::Fault;
+use crate::error::FileFault;
 
 /// The files that the node has had, and that are gone.
-pub fn absent(view: &DataDirView, core: CoreId) -> Vec<Fault> {
-    ChunkFiles::absent(view, core).into_iter().map(|path| Fault::new(path, "this chunk file is absent")).collect()
+pub fn absent(view: &DataDirView, core: CoreId) -> Vec<FileFault> {
+    ChunkFiles::absent(view, core).into_iter().map(|path| FileFault::new(path, "this chunk file is absent")).collect()
 }
 
 /// The path of a file of `ChunkFiles::inspect`, and the slots that count, in the order of the disk.
@@ -21,17 +21,17 @@ pub fn slots(
     view: &DataDirView,
     core: CoreId,
     file: Result<FoundChunkFile, ChunkOpenError>,
-    faults: &mut Vec<Fault>,
+    faults: &mut Vec<FileFault>,
 ) -> Option<(PathBuf, Vec<Slot>)> {
-    let found = file.map_err(|error| faults.push(Fault::new(error.path(), &error))).ok()?;
+    let found = file.map_err(|error| faults.push(FileFault::new(error.path(), &error))).ok()?;
     let path = view.chunk_path(core, found.start.file);
     faults.extend(found.repairs.iter().map(|repair| match repair {
-        Repair::ChunkFileLength { found, .. } => Fault::new(&path, format!("is cut off at {found} bytes")),
-        _ => Fault::new(&path, "its header is damaged"),
+        FileRepair::ChunkFileLength { found, .. } => FileFault::new(&path, format!("is cut off at {found} bytes")),
+        _ => FileFault::new(&path, "its header is damaged"),
     }));
     if found.damaged_slots > 0 {
-        faults.push(Fault::new(&path, "its chunk index is damaged, so all of the file was read"));
+        faults.push(FileFault::new(&path, "its chunk index is damaged, so all of the file was read"));
     }
-    let (_, slots) = Space::recover([found.start], Room { free_bytes: 0 }, 0);
+    let (_, slots) = DriveSpace::recover([found.start], FilesystemSpace { free_bytes: 0 }, 0);
     Some((path, slots))
 }

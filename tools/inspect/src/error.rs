@@ -23,27 +23,27 @@ pub enum Error {
 
 /// A file that was expected, and is missing or cannot be used as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Fault {
+pub struct FileFault {
     pub path: PathBuf,
     pub text: String,
 }
 
-impl Fault {
-    pub(crate) fn new(path: impl Into<PathBuf>, text: impl fmt::Display) -> Fault {
+impl FileFault {
+    pub(crate) fn new(path: impl Into<PathBuf>, text: impl fmt::Display) -> FileFault {
         let path = path.into();
         let text = text.to_string();
         // Errors of `disk` begin with their path.
         let text = text.strip_prefix(&format!("{}: ", path.display())).unwrap_or(&text).to_owned();
-        Fault { path, text }
+        FileFault { path, text }
     }
 
-    pub(crate) fn unread(path: impl Into<PathBuf>, error: &io::Error) -> Fault {
+    pub(crate) fn unreadable(path: impl Into<PathBuf>, error: &io::Error) -> FileFault {
         match error.kind() {
-            ErrorKind::NotFound => Fault::new(path, "is missing"),
+            ErrorKind::NotFound => FileFault::new(path, "is missing"),
             ErrorKind::PermissionDenied => {
-                Fault::new(path, "may not be read by this user: run this as the user of the node")
+                FileFault::new(path, "may not be read by this user: run this as the user of the node")
             }
-            _ => Fault::new(path, format!("cannot be read: {error}")),
+            _ => FileFault::new(path, format!("cannot be read: {error}")),
         }
     }
 
@@ -52,7 +52,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for FileFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.path.display(), self.text)
     }

@@ -31,4 +31,4 @@ pub mod trace;
 pub mod verify;
 
 pub use directory::data_dir_at;
-pub use error::{Error, Fault, on_warning};
+pub use error::{Error, FileFault, on_warning};

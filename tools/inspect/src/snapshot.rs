@@ -13,7 +13,7 @@ use logic::seam::io::{PageFile, SnapshotFile};
 use proto::ids::ClusterId;
 
 use crate::directory::{is_live, part_of};
-use crate::error::{Error, Fault};
+use crate::error::{Error, FileFault};
 
 /// Reads the snapshots of one folder. They share page files, and each of those is checked once.
 #[derive(Default)]
@@ -23,12 +23,12 @@ pub struct SnapshotReader {
     checked: BTreeSet<PageFile>,
 }
 
-pub struct Snapshot {
+pub struct InspectedSnapshot {
     pub path: PathBuf,
     pub bytes: usize,
     pub found: Result<(SnapshotHeader, State), String>,
     /// The system has refused to read it, so it may be whole.
-    pub is_unread: bool,
+    pub is_unreadable: bool,
     /// Copies of its page files, unless an earlier snapshot has named them.
     pub damaged_pages: Vec<PathBuf>,
     pub pages: PageFolder,
@@ -53,24 +53,24 @@ pub(crate) fn number_of(path: &Path) -> Option<u64> {
 }
 
 impl SnapshotReader {
-    pub fn of_cluster(cluster: Option<ClusterId>) -> SnapshotReader {
+    pub fn new(cluster: Option<ClusterId>) -> SnapshotReader {
         SnapshotReader { cluster, ..SnapshotReader::default() }
     }
 
     /// `None` if a running node has removed it.
-    pub fn read(&mut self, path: &Path) -> Option<Snapshot> {
-        let snapshot = self.try_read(path).unwrap_or_else(|error| Snapshot {
+    pub fn read(&mut self, path: &Path) -> Option<InspectedSnapshot> {
+        let snapshot = self.try_read(path).unwrap_or_else(|error| InspectedSnapshot {
             path: path.to_owned(),
             bytes: 0,
-            found: Err(Fault::unread(path, &error).text),
-            is_unread: true,
+            found: Err(FileFault::unreadable(path, &error).text),
+            is_unreadable: true,
             damaged_pages: Vec::new(),
             pages: PageFolder::default(),
         });
         (snapshot.faults().is_empty() || !snapshot.is_replaced()).then_some(snapshot)
     }
 
-    fn try_read(&mut self, path: &Path) -> io::Result<Snapshot> {
+    fn try_read(&mut self, path: &Path) -> io::Result<InspectedSnapshot> {
         let map = SegmentMap::open(path)?;
         map.touch(0, map.len())?;
         let pages = PageFolder::list(&folder_with(path))?;
@@ -83,25 +83,30 @@ impl SnapshotReader {
             if self.cluster.is_some_and(|cluster| cluster != header.cluster) {
                 return Err(format!("it is of cluster {}", header.cluster));
             }
-            if number_of(path).is_some_and(|index| index != header.mark.index.0) {
-                return Err(format!("it is the snapshot of index {}", header.mark.index));
+            if number_of(path).is_some_and(|index| index != header.id.index.0) {
+                return Err(format!("it is the snapshot of index {}", header.id.index));
             }
             let (_, state) = load(&map, header.cluster, &pages).map_err(|error| error.to_string())?;
             Ok((header, state))
         });
-        Ok(Snapshot { path: path.to_owned(), bytes: map.len(), found, is_unread: false, damaged_pages, pages })
+        Ok(InspectedSnapshot {
+            path: path.to_owned(),
+            bytes: map.len(),
+            found,
+            is_unreadable: false,
+            damaged_pages,
+            pages,
+        })
     }
 }
 
-impl Snapshot {
-    pub fn faults(&self) -> Vec<Fault> {
-        let own = self.found.as_ref().err().map(|error| Fault::new(&self.path, error));
+impl InspectedSnapshot {
+    pub fn faults(&self) -> Vec<FileFault> {
+        let own = self.found.as_ref().err().map(|error| FileFault::new(&self.path, error));
         own.into_iter()
-            .chain(
-                self.damaged_pages.iter().map(|path| {
-                    Fault::new(path, "damaged or missing: a node uses the other copy, or asks other nodes")
-                }),
-            )
+            .chain(self.damaged_pages.iter().map(|path| {
+                FileFault::new(path, "damaged or missing: a node uses the other copy, or asks other nodes")
+            }))
             .collect()
     }
 

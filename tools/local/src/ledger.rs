@@ -14,7 +14,7 @@ const EXTRA_WATCH: Duration = Duration::from_millis(250);
 
 /// An image handed to the client.
 #[derive(Clone, Debug)]
-pub struct Sent {
+pub struct LedgerEntry {
     /// File name: unique in the ledger.
     pub name: String,
     /// To whom.
@@ -22,14 +22,14 @@ pub struct Sent {
     /// The bytes.
     pub bytes: Arc<Vec<u8>>,
     /// The moment just before it was handed over.
-    pub begun: Instant,
+    pub started: Instant,
     /// When it was known to be accepted. `None`: unknown, it may arrive or not.
     pub accepted: Option<Instant>,
     /// The id that it was accepted under, if that is known.
     pub image: Option<ImageId>,
 }
 
-impl Sent {
+impl LedgerEntry {
     fn is_for(&self, receiver: &str) -> bool {
         self.receivers.iter().any(|name| name == receiver)
     }
@@ -37,7 +37,7 @@ impl Sent {
 
 /// An image that came out of an inbox.
 #[derive(Clone, Debug)]
-pub struct Received {
+pub struct ArrivedImage {
     /// Place in the inbox.
     pub seq: InboxSeq,
     /// Which image.
@@ -53,7 +53,7 @@ pub struct Received {
 /// All that was sent.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    sent: Vec<Sent>,
+    sent: Vec<LedgerEntry>,
     by_name: HashMap<String, usize>,
 }
 
@@ -68,11 +68,11 @@ impl Ledger {
         let number = self.sent.len();
         let known = self.by_name.insert(name.to_owned(), number);
         assert!(known.is_none(), "{name} is in the ledger already");
-        self.sent.push(Sent {
+        self.sent.push(LedgerEntry {
             name: name.to_owned(),
             receivers: receivers.to_vec(),
             bytes,
-            begun: Instant::now(),
+            started: Instant::now(),
             accepted: None,
             image: None,
         });
@@ -91,7 +91,7 @@ impl Ledger {
     }
 
     /// All that was sent.
-    pub fn sent(&self) -> &[Sent] {
+    pub fn sent(&self) -> &[LedgerEntry] {
         &self.sent
     }
 
@@ -100,76 +100,78 @@ impl Ledger {
         self.for_receiver(receiver).filter(|sent| sent.accepted.is_some()).count()
     }
 
-    fn for_receiver<'a>(&'a self, receiver: &'a str) -> impl Iterator<Item = &'a Sent> {
+    fn for_receiver<'a>(&'a self, receiver: &'a str) -> impl Iterator<Item = &'a LedgerEntry> {
         self.sent.iter().filter(move |sent| sent.is_for(receiver))
     }
 
     /// Checks `received`, in order of arrival: the inbox has no gap, every accepted image is there, none twice, every byte is
     /// equal, and an image accepted before another was begun comes before it.
-    pub fn check(&self, receiver: &str, received: &[Received]) -> Result<(), Problem> {
-        self.judge(receiver, received).first.map_or(Ok(()), |first| Err(Problem(first)))
+    pub fn check(&self, receiver: &str, received: &[ArrivedImage]) -> Result<(), Problem> {
+        self.findings(receiver, received).first.map_or(Ok(()), |first| Err(Problem(first)))
     }
 
     /// Like `check`, but counts everything that is wrong.
-    pub fn judge(&self, receiver: &str, received: &[Received]) -> Findings {
-        let mut found = Findings { received: received.len(), ..Findings::default() };
+    pub fn findings(&self, receiver: &str, received: &[ArrivedImage]) -> LedgerFindings {
+        let mut found = LedgerFindings { received: received.len(), ..LedgerFindings::default() };
         for pair in received.windows(2) {
             if pair[1].seq.0 != pair[0].seq.0 + 1 {
                 found.gaps += 1;
-                found.say(|| format!("{receiver}: place {} follows {}", pair[1].seq, pair[0].seq));
+                found.describe_first(|| format!("{receiver}: place {} follows {}", pair[1].seq, pair[0].seq));
             }
         }
         let mut places: HashMap<usize, usize> = HashMap::new();
         for (place, image) in received.iter().enumerate() {
             let known = self.by_name.get(&image.name).copied();
             let Some(number) = known.filter(|&number| self.sent[number].is_for(receiver)) else {
-                found.strange += 1;
-                found.say(|| match known {
+                found.unexpected += 1;
+                found.describe_first(|| match known {
                     None => format!("{receiver}: {} was never sent", image.name),
                     Some(_) => format!("{receiver}: {} is for others", image.name),
                 });
                 continue;
             };
             if let Some(before) = places.insert(number, place) {
-                found.twice += 1;
-                found.say(|| format!("{receiver}: {} came twice, {before} and {place}", image.name));
+                found.duplicates += 1;
+                found.describe_first(|| format!("{receiver}: {} came twice, {before} and {place}", image.name));
             }
             if self.sent[number].image.is_some_and(|expected| expected != image.image) {
                 found.wrong_ids += 1;
-                found.say(|| format!("{receiver}: {} came as {}, not as it was accepted", image.name, image.image));
+                found.describe_first(|| {
+                    format!("{receiver}: {} came as {}, not as it was accepted", image.name, image.image)
+                });
             }
             if *self.sent[number].bytes != image.bytes {
                 found.wrong_bytes += 1;
-                found.say(|| format!("{receiver}: {} has other bytes than were sent", image.name));
+                found.describe_first(|| format!("{receiver}: {} has other bytes than were sent", image.name));
             }
         }
         for sent in self.for_receiver(receiver).filter(|sent| sent.accepted.is_some()) {
             if !places.contains_key(&self.by_name[&sent.name]) {
                 found.lost += 1;
-                found.say(|| format!("{receiver}: {} was accepted and did not come", sent.name));
+                found.describe_first(|| format!("{receiver}: {} was accepted and did not come", sent.name));
             }
         }
-        self.judge_order(receiver, &places, &mut found);
+        self.check_order(receiver, &places, &mut found);
         found
     }
 
     /// An image that was accepted before another was begun must come before it.
-    fn judge_order(&self, receiver: &str, places: &HashMap<usize, usize>, found: &mut Findings) {
+    fn check_order(&self, receiver: &str, places: &HashMap<usize, usize>, found: &mut LedgerFindings) {
         let mut in_order: Vec<(usize, usize)> = places.iter().map(|(&number, &place)| (place, number)).collect();
         in_order.sort_unstable();
         let mut last_begun: Option<usize> = None; // of those so far, the one that was begun last
         for (_, number) in in_order {
             let sent = &self.sent[number];
             if let (Some(accepted), Some(other)) = (sent.accepted, last_begun.map(|number| &self.sent[number]))
-                && accepted < other.begun
+                && accepted < other.started
             {
                 found.out_of_order += 1;
-                found.say(|| {
+                found.describe_first(|| {
                     let (first, second) = (&sent.name, &other.name);
                     format!("{receiver}: {first} was accepted before {second} was begun, but comes after it")
                 });
             }
-            if last_begun.is_none_or(|last| self.sent[last].begun < sent.begun) {
+            if last_begun.is_none_or(|last| self.sent[last].started < sent.started) {
                 last_begun = Some(number);
             }
         }
@@ -178,13 +180,13 @@ impl Ledger {
 
 /// What is wrong with the images that one or several receivers got.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
+pub struct LedgerFindings {
     /// Images that came, right or wrong.
     pub received: usize,
     /// Accepted, but did not come.
     pub lost: usize,
     /// Came at more than one place.
-    pub twice: usize,
+    pub duplicates: usize,
     /// Accepted before another was begun, and came after it.
     pub out_of_order: usize,
     /// Came with other bytes than were sent.
@@ -194,38 +196,44 @@ pub struct Findings {
     /// Places of an inbox that are missing.
     pub gaps: usize,
     /// Never sent to this receiver.
-    pub strange: usize,
+    pub unexpected: usize,
     /// The first finding, for people.
     pub first: Option<String>,
 }
 
-impl Findings {
+impl LedgerFindings {
     /// How many things are wrong.
     pub fn wrong(&self) -> usize {
-        self.lost + self.twice + self.out_of_order + self.wrong_bytes + self.wrong_ids + self.gaps + self.strange
+        self.lost
+            + self.duplicates
+            + self.out_of_order
+            + self.wrong_bytes
+            + self.wrong_ids
+            + self.gaps
+            + self.unexpected
     }
 
     /// Adds the findings of another receiver.
-    pub fn add(&mut self, other: Findings) {
+    pub fn add(&mut self, other: LedgerFindings) {
         self.received += other.received;
         self.lost += other.lost;
-        self.twice += other.twice;
+        self.duplicates += other.duplicates;
         self.out_of_order += other.out_of_order;
         self.wrong_bytes += other.wrong_bytes;
         self.wrong_ids += other.wrong_ids;
         self.gaps += other.gaps;
-        self.strange += other.strange;
+        self.unexpected += other.unexpected;
         self.first = self.first.take().or(other.first);
     }
 
-    fn say(&mut self, text: impl FnOnce() -> String) {
+    fn describe_first(&mut self, text: impl FnOnce() -> String) {
         self.first.get_or_insert_with(text);
     }
 }
 
 /// Receives and acknowledges `count` images, and makes sure that no others follow.
-pub fn receive(options: Options, name: &str, count: usize, patience: Duration) -> Result<Vec<Received>, Problem> {
-    let mut received = receive_some(options, name, count, patience)?;
+pub fn receive(options: Options, name: &str, count: usize, timeout: Duration) -> Result<Vec<ArrivedImage>, Problem> {
+    let mut received = receive_some(options, name, count, timeout)?;
     let extra = received.split_off(count);
     match extra.first() {
         Some(extra) => Err(Problem(format!("{name}: one too many: {} {} at {}", extra.name, extra.image, extra.seq))),
@@ -234,18 +242,23 @@ pub fn receive(options: Options, name: &str, count: usize, patience: Duration) -
 }
 
 /// Receives and acknowledges at least `count` images, and what comes within a moment after them.
-pub fn receive_some(options: Options, name: &str, count: usize, patience: Duration) -> Result<Vec<Received>, Problem> {
+pub fn receive_some(
+    options: Options,
+    name: &str,
+    count: usize,
+    timeout: Duration,
+) -> Result<Vec<ArrivedImage>, Problem> {
     let start = Instant::now();
     let mut inbox = Inbox::open(options, name).map_err(problem(format!("inbox {name}")))?;
-    let mut received: Vec<Received> = Vec::with_capacity(count);
+    let mut received: Vec<ArrivedImage> = Vec::with_capacity(count);
     loop {
         let is_enough = received.len() >= count;
-        let left = if is_enough { EXTRA_WATCH } else { patience.saturating_sub(start.elapsed()) };
+        let left = if is_enough { EXTRA_WATCH } else { timeout.saturating_sub(start.elapsed()) };
         match inbox.receive(left).map_err(problem(format!("inbox {name} after {} images", received.len())))? {
             Some(delivery) => {
                 let head = delivery.head;
                 inbox.acknowledge(head.seq).map_err(problem(format!("acknowledging {}", head.seq)))?;
-                received.push(Received {
+                received.push(ArrivedImage {
                     seq: head.seq,
                     image: head.image,
                     name: head.name,
@@ -255,11 +268,11 @@ pub fn receive_some(options: Options, name: &str, count: usize, patience: Durati
             }
             None if is_enough => break,
             None => {
-                return Err(Problem(format!("inbox {name}: {} of {count} images within {patience:?}", received.len())));
+                return Err(Problem(format!("inbox {name}: {} of {count} images within {timeout:?}", received.len())));
             }
         }
     }
-    let left = patience.saturating_sub(start.elapsed()).max(Duration::from_secs(2));
+    let left = timeout.saturating_sub(start.elapsed()).max(Duration::from_secs(2));
     match inbox.flush(left).map_err(problem(format!("inbox {name}: acknowledgements")))? {
         true => Ok(received),
         false => Err(Problem(format!("inbox {name}: acknowledgements not committed within {left:?}"))),
@@ -289,11 +302,11 @@ mod tests {
 
     use proto::ids::{ImageId, InboxSeq};
 
-    use super::{Ledger, Received, bytes_of};
+    use super::{ArrivedImage, Ledger, bytes_of};
 
-    fn received(seq: u64, name: &str, number: u64) -> Received {
+    fn received(seq: u64, name: &str, number: u64) -> ArrivedImage {
         let bytes = bytes_of(number, 100).to_vec();
-        Received { seq: InboxSeq(seq), image: ImageId::default(), name: name.to_owned(), bytes, at: Instant::now() }
+        ArrivedImage { seq: InboxSeq(seq), image: ImageId::default(), name: name.to_owned(), bytes, at: Instant::now() }
     }
 
     /// "a" accepted, then "b" accepted, "c" unknown.
@@ -309,7 +322,7 @@ mod tests {
         ledger
     }
 
-    fn check(images: &[Received], expected: &str) {
+    fn check(images: &[ArrivedImage], expected: &str) {
         let said = ledger().check("gallery", images).map_or_else(|problem| problem.0, |()| "ok".to_owned());
         assert!(said.contains(expected), "said {said:?}, expected {expected:?}");
     }
@@ -326,16 +339,17 @@ mod tests {
         check(&[a.clone(), received(2, "b", 5)], "other bytes");
         check(&[a.clone(), b.clone(), received(3, "d", 2)], "was never sent");
 
-        let found = ledger().judge("gallery", &[received(1, "b", 7), received(3, "a", 0), received(4, "a", 0)]);
-        let counts = (found.lost, found.twice, found.out_of_order, found.wrong_bytes, found.gaps, found.strange);
+        let found = ledger().findings("gallery", &[received(1, "b", 7), received(3, "a", 0), received(4, "a", 0)]);
+        let counts =
+            (found.lost, found.duplicates, found.out_of_order, found.wrong_bytes, found.gaps, found.unexpected);
         assert_eq!(counts, (0, 1, 1, 1, 1, 0), "{found:?}");
-        assert_eq!(ledger().judge("gallery", &[]).lost, 2);
+        assert_eq!(ledger().findings("gallery", &[]).lost, 2);
 
         let mut ledger_of_ids = ledger();
         ledger_of_ids.accepted_as(0, a.image);
-        assert_eq!(ledger_of_ids.judge("gallery", &[a.clone(), b.clone()]).wrong(), 0);
+        assert_eq!(ledger_of_ids.findings("gallery", &[a.clone(), b.clone()]).wrong(), 0);
         ledger_of_ids.accepted_as(1, ImageId { sequence: proto::ids::Sequence(9), ..a.image });
-        assert_eq!(ledger_of_ids.judge("gallery", &[a.clone(), b.clone()]).wrong_ids, 1);
-        assert_eq!(ledger().judge("archive", &[a, b]).strange, 2);
+        assert_eq!(ledger_of_ids.findings("gallery", &[a.clone(), b.clone()]).wrong_ids, 1);
+        assert_eq!(ledger().findings("archive", &[a, b]).unexpected, 2);
     }
 }

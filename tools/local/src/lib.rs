@@ -10,7 +10,7 @@ pub mod process;
 pub mod readiness;
 pub mod wait;
 
-pub use ledger::{Ledger, Received, receive};
-pub use nodes::{Cluster, Setup};
+pub use ledger::{ArrivedImage, Ledger, receive};
+pub use nodes::{LocalCluster, LocalSetup};
 pub use problem::{Problem, ensure, problem};
-pub use process::Process;
+pub use process::NodeProcess;

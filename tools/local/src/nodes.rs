@@ -17,8 +17,8 @@ use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
 use crate::problem::{Problem, ensure, problem};
-use crate::process::Process;
-use crate::readiness::{POLL, STATUS_PATIENCE, leader_of_all, leader_of_most, wait_for_ports};
+use crate::process::NodeProcess;
+use crate::readiness::{POLL_INTERVAL, STATUS_TIMEOUT, leader_of_all, leader_of_most, wait_for_ports};
 use crate::wait::wait_for;
 
 const NODES: u64 = 3;
@@ -27,7 +27,7 @@ const LOG_TAIL_LINES: usize = 3;
 
 /// Which cluster to make.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub struct LocalSetup {
     /// The executable whose subcommand `node` runs a node.
     pub program: PathBuf,
     /// Further lines of every node's configuration file.
@@ -42,23 +42,23 @@ pub struct Setup {
 
 /// The processes and their folder. Dropping it kills all that still run and removes the folder.
 #[derive(Debug)]
-pub struct Cluster {
-    setup: Setup,
+pub struct LocalCluster {
+    setup: LocalSetup,
     addresses: Vec<String>, // of each node, for clients and for peers
-    processes: BTreeMap<u64, Process>,
+    processes: BTreeMap<u64, NodeProcess>,
     folder: TempDir, // last, so that the processes are gone before their files
 }
 
-impl Cluster {
+impl LocalCluster {
     /// Chooses addresses on loopback, and makes the folder and the configuration files. It starts nothing.
-    pub fn prepare(setup: Setup) -> Result<Cluster, Problem> {
+    pub fn prepare(setup: LocalSetup) -> Result<LocalCluster, Problem> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("heliograph-").permissions(fs::Permissions::from_mode(0o700));
         let folder = builder.tempdir_in(&setup.parent).map_err(problem("cannot make a folder for the nodes"))?;
         let ip = own_address();
         let ports = free_ports(ip, 2 * NODES as usize).map_err(problem(format!("cannot bind to {ip}")))?;
         let addresses = ports.iter().map(|port| format!("{ip}:{port}")).collect();
-        let cluster = Cluster { setup, addresses, processes: BTreeMap::new(), folder };
+        let cluster = LocalCluster { setup, addresses, processes: BTreeMap::new(), folder };
         cluster.numbers().try_for_each(|number| cluster.write_config(number))?;
         Ok(cluster)
     }
@@ -119,7 +119,7 @@ impl Cluster {
         command
             .args(["node", "--exit-with-parent", "--log", &self.setup.log, "--config"])
             .arg(self.path(number, ".toml"));
-        let process = Process::start(&mut command, &self.path(number, ".log"));
+        let process = NodeProcess::start(&mut command, &self.path(number, ".log"));
         self.processes.insert(number, process.map_err(problem(format!("cannot start node {number}")))?);
         Ok(())
     }
@@ -133,27 +133,27 @@ impl Cluster {
     }
 
     /// Waits for `leader_of_all`.
-    pub fn wait_ready(&mut self, patience: Duration) -> Result<NodeId, Problem> {
-        self.wait_for("the nodes are ready", patience, |cluster| {
+    pub fn wait_ready(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
+        self.wait_for("the nodes are ready", timeout, |cluster| {
             leader_of_all(&cluster.running(), |number| cluster.status(number))
         })
     }
 
     /// Waits for `leader_of_most`.
-    pub fn wait_leader(&mut self, patience: Duration) -> Result<NodeId, Problem> {
-        self.wait_for("a leader is known", patience, |cluster| {
-            let told: Vec<_> = cluster.processes.keys().filter_map(|&number| cluster.status(number).ok()).collect();
-            leader_of_most(&told, NODES)
+    pub fn wait_leader(&mut self, timeout: Duration) -> Result<NodeId, Problem> {
+        self.wait_for("a leader is known", timeout, |cluster| {
+            let statuses: Vec<_> = cluster.processes.keys().filter_map(|&number| cluster.status(number).ok()).collect();
+            leader_of_most(&statuses, NODES)
         })
     }
 
     fn wait_for(
         &mut self,
         what: &str,
-        patience: Duration,
-        leader_of: impl Fn(&Cluster) -> Result<NodeId, Problem>,
+        timeout: Duration,
+        leader_of: impl Fn(&LocalCluster) -> Result<NodeId, Problem>,
     ) -> Result<NodeId, Problem> {
-        wait_for(what, patience, POLL, || {
+        wait_for(what, timeout, POLL_INTERVAL, || {
             let found = leader_of(self);
             if found.is_err() {
                 ensure(!self.setup.interrupt.load(Ordering::Acquire), || format!("{what}: interrupted"))?;
@@ -176,7 +176,7 @@ impl Cluster {
     }
 
     fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
-        Client::new(self.options_of(number, STATUS_PATIENCE))
+        Client::new(self.options_of(number, STATUS_TIMEOUT))
             .and_then(|mut client| client.status())
             .map_err(problem(format!("status of node {number}")))
     }

@@ -19,21 +19,21 @@ const WAIT_POLL: Duration = Duration::from_millis(2);
 
 /// A running child. Dropping it kills it and waits for it.
 #[derive(Debug)]
-pub struct Process {
+pub struct NodeProcess {
     child: Child,
 }
 
-impl Process {
+impl NodeProcess {
     /// Starts `command` with both outputs appended to the file `log`.
-    pub fn start(command: &mut Command, log: &Path) -> io::Result<Process> {
+    pub fn start(command: &mut Command, log: &Path) -> io::Result<NodeProcess> {
         let output: File = OpenOptions::new().create(true).append(true).open(log)?;
         let errors = output.try_clone()?;
-        Process::spawn(command.stdout(output).stderr(errors))
+        NodeProcess::spawn(command.stdout(output).stderr(errors))
     }
 
     /// Starts `command` with the outputs that it was given.
-    pub fn spawn(command: &mut Command) -> io::Result<Process> {
-        Ok(Process { child: command.stdin(Stdio::piped()).spawn()? })
+    pub fn spawn(command: &mut Command) -> io::Result<NodeProcess> {
+        Ok(NodeProcess { child: command.stdin(Stdio::piped()).spawn()? })
     }
 
     /// The process id.
@@ -48,7 +48,7 @@ impl Process {
     }
 
     /// SIGKILL, without waiting for its end.
-    pub fn strike(&self) -> io::Result<()> {
+    pub fn send_kill(&self) -> io::Result<()> {
         self.signal(Signal::KILL)
     }
 
@@ -84,9 +84,9 @@ impl Process {
         self.child.try_wait()
     }
 
-    /// Waits for its end, at most for `patience`. `None`: still running.
-    pub fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
-        poll(patience, WAIT_POLL, || self.ended(), |ended| !matches!(ended, Ok(None)))
+    /// Waits for its end, at most for `timeout`. `None`: still running.
+    pub fn wait(&mut self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+        poll(timeout, WAIT_POLL, || self.ended(), |ended| !matches!(ended, Ok(None)))
     }
 
     fn signal(&self, signal: Signal) -> io::Result<()> {
@@ -108,7 +108,7 @@ pub fn allow_files(count: u64) -> Result<(), u64> {
     }
 }
 
-impl Drop for Process {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         // Both fail only for a child that is gone already.
         let _ = self.child.kill();

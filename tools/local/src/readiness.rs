@@ -3,20 +3,20 @@
 use std::io;
 use std::time::Duration;
 
-use proto::client::{NodeStatus, RoleKind};
+use proto::client::{NodeStatus, RaftRole};
 use proto::ids::NodeId;
 
 use crate::problem::{Problem, problem};
 use crate::wait::poll;
 
 /// How long a whole cluster may take until it is ready. Bootstrap zeroes segments first; a loaded machine is slow.
-pub const READY_PATIENCE: Duration = Duration::from_secs(40);
+pub const READY_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a node may take to answer a question about itself.
-pub const STATUS_PATIENCE: Duration = Duration::from_millis(1_500);
+pub const STATUS_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How often a condition is checked.
-pub const POLL: Duration = Duration::from_millis(15);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// How long the ports of a process may stay taken after its end.
-const PORTS_PATIENCE: Duration = Duration::from_secs(5);
+const PORTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The leader, if all running nodes know the same one, which runs, and count exactly the running nodes as up.
 pub fn leader_of_all(running: &[u64], status: impl Fn(u64) -> Result<NodeStatus, Problem>) -> Result<NodeId, Problem> {
@@ -37,16 +37,16 @@ pub fn leader_of_all(running: &[u64], status: impl Fn(u64) -> Result<NodeStatus,
 }
 
 /// The node that says that it leads, if a majority of so many `nodes` knows it.
-pub fn leader_of_most(told: &[NodeStatus], nodes: u64) -> Result<NodeId, Problem> {
-    let found = told.iter().find(|status| status.role == RoleKind::Leader).map(|status| status.node);
+pub fn leader_of_most(statuses: &[NodeStatus], nodes: u64) -> Result<NodeId, Problem> {
+    let found = statuses.iter().find(|status| status.role == RaftRole::Leader).map(|status| status.node);
     let Some(leader) = found else { return Err(Problem("no node says it is the leader".into())) };
-    let followers = told.iter().filter(|status| status.leader == leader).count() as u64;
+    let followers = statuses.iter().filter(|status| status.leader == leader).count() as u64;
     if followers * 2 > nodes { Ok(leader) } else { Err(Problem(format!("{followers} know {leader} as leader"))) }
 }
 
 /// Waits until a killed node's ports pass the `check`. The kernel ends its io_uring, and with it the listening sockets
 /// that had an accept under way, some milliseconds after the process itself.
 pub fn wait_for_ports(number: u64, check: impl Fn() -> io::Result<()>) -> Result<(), Problem> {
-    poll(PORTS_PATIENCE, Duration::from_millis(1), check, Result::is_ok)
+    poll(PORTS_TIMEOUT, Duration::from_millis(1), check, Result::is_ok)
         .map_err(problem(format!("ports of node {number} stay taken after its end")))
 }

@@ -5,25 +5,30 @@ use std::time::{Duration, Instant};
 
 use crate::problem::Problem;
 
-/// Looks once in each `gap`, until the result is final or the time is over. Returns the last result in both cases.
-pub fn poll<T>(patience: Duration, gap: Duration, mut look: impl FnMut() -> T, is_final: impl Fn(&T) -> bool) -> T {
+/// Looks once in each `interval`, until the result is final or the time is over. Returns the last result in both cases.
+pub fn poll<T>(
+    timeout: Duration,
+    interval: Duration,
+    mut check: impl FnMut() -> T,
+    is_final: impl Fn(&T) -> bool,
+) -> T {
     let start = Instant::now();
     loop {
-        let found = look();
-        if is_final(&found) || start.elapsed() > patience {
+        let found = check();
+        if is_final(&found) || start.elapsed() > timeout {
             return found;
         }
-        thread::sleep(gap);
+        thread::sleep(interval);
     }
 }
 
-/// Waits for a value. The inner error of `look` means "not yet", and the outer one ends the wait at once.
+/// Waits for a value. The inner error of `check` means "not yet", and the outer one ends the wait at once.
 pub fn wait_for<T>(
     what: &str,
-    patience: Duration,
-    gap: Duration,
-    look: impl FnMut() -> Result<Result<T, Problem>, Problem>,
+    timeout: Duration,
+    interval: Duration,
+    check: impl FnMut() -> Result<Result<T, Problem>, Problem>,
 ) -> Result<T, Problem> {
-    let last = poll(patience, gap, look, |found| !matches!(found, Ok(Err(_))))?;
-    last.map_err(|error| Problem(format!("{what}: not within {patience:?}; last: {error}")))
+    let last = poll(timeout, interval, check, |found| !matches!(found, Ok(Err(_))))?;
+    last.map_err(|error| Problem(format!("{what}: not within {timeout:?}; last: {error}")))
 }

@@ -2,7 +2,7 @@
 
 use image::{DynamicImage, GrayImage, RgbImage};
 
-use super::tones::{Range, Survey};
+use super::tones::{ToneRange, ToneSurvey};
 
 /// The grey behind transparent pixels. Both black and white drawings show on it.
 pub const BACKGROUND: u8 = 200;
@@ -11,7 +11,7 @@ pub const BACKGROUND: u8 = 200;
 const NARROW_OPAQUES: [f64; 4] = [255.0, 1023.0, 4095.0, 16383.0];
 
 /// What the first channels of a pixel mean.
-pub enum Model {
+pub enum ColourModel {
     Grey,
     /// Zero is white.
     InvertedGrey,
@@ -22,26 +22,26 @@ pub enum Model {
     Cmyk,
 }
 
-impl Model {
+impl ColourModel {
     /// How many those are.
     pub fn channels(&self) -> usize {
         match self {
-            Model::Grey | Model::InvertedGrey | Model::Palette(_) => 1,
-            Model::Rgb | Model::YCbCr => 3,
-            Model::Cmyk => 4,
+            ColourModel::Grey | ColourModel::InvertedGrey | ColourModel::Palette(_) => 1,
+            ColourModel::Rgb | ColourModel::YCbCr => 3,
+            ColourModel::Cmyk => 4,
         }
     }
 
-    fn colour(&self, pixel: &[f64], range: Range) -> [u8; 3] {
+    fn colour(&self, pixel: &[f64], range: ToneRange) -> [u8; 3] {
         let tone = |channel: usize| range.tone(pixel[channel]);
         match self {
-            Model::Grey => [tone(0); 3],
-            Model::InvertedGrey if pixel[0].is_nan() => [0; 3],
-            Model::InvertedGrey => [255 - tone(0); 3],
-            Model::Palette(colours) => colours.get(pixel[0] as usize).copied().unwrap_or_default(),
-            Model::Rgb => [tone(0), tone(1), tone(2)],
-            Model::YCbCr => from_ycbcr([tone(0), tone(1), tone(2)]),
-            Model::Cmyk => [0, 1, 2].map(|ink| blend(0, 255 - tone(ink), tone(3))),
+            ColourModel::Grey => [tone(0); 3],
+            ColourModel::InvertedGrey if pixel[0].is_nan() => [0; 3],
+            ColourModel::InvertedGrey => [255 - tone(0); 3],
+            ColourModel::Palette(colours) => colours.get(pixel[0] as usize).copied().unwrap_or_default(),
+            ColourModel::Rgb => [tone(0), tone(1), tone(2)],
+            ColourModel::YCbCr => from_ycbcr([tone(0), tone(1), tone(2)]),
+            ColourModel::Cmyk => [0, 1, 2].map(|ink| blend(0, 255 - tone(ink), tone(3))),
         }
     }
 }
@@ -55,19 +55,19 @@ pub enum Alpha {
 }
 
 /// How the samples of a picture are to be read.
-pub struct Layout {
+pub struct SampleLayout {
     pub width: u32,
     pub height: u32,
-    pub model: Model,
+    pub model: ColourModel,
     /// Opacity follows the channels of the model.
     pub alpha: Option<Alpha>,
     /// The range of their type.
-    pub nominal: Range,
+    pub nominal: ToneRange,
     /// The range that they use must be found.
     pub is_measured: bool,
 }
 
-impl Layout {
+impl SampleLayout {
     /// Samples of one pixel.
     pub fn channels(&self) -> usize {
         self.model.channels() + usize::from(self.alpha.is_some())
@@ -83,9 +83,9 @@ impl Layout {
         let (range, opacity) = if self.is_measured {
             self.measure(&mut row, read_row)
         } else {
-            (self.nominal, Range::up_to(self.nominal.white))
+            (self.nominal, ToneRange::up_to(self.nominal.white))
         };
-        let parts = if matches!(self.model, Model::Grey | Model::InvertedGrey) { 1 } else { 3 };
+        let parts = if matches!(self.model, ColourModel::Grey | ColourModel::InvertedGrey) { 1 } else { 3 };
         let mut tones = Vec::with_capacity(self.width as usize * self.height as usize * parts);
         for y in 0..self.height as usize {
             read_row(y, &mut row);
@@ -106,11 +106,11 @@ impl Layout {
     }
 
     fn undo_premultiplying(&self, row: &mut [f64]) {
-        if self.alpha != Some(Alpha::Premultiplied) || matches!(self.model, Model::Palette(_)) {
+        if self.alpha != Some(Alpha::Premultiplied) || matches!(self.model, ColourModel::Palette(_)) {
             return;
         }
         // The chroma of black is in the middle of its range.
-        let chroma = if matches!(self.model, Model::YCbCr) { (self.nominal.white + 1.0) / 2.0 } else { 0.0 };
+        let chroma = if matches!(self.model, ColourModel::YCbCr) { (self.nominal.white + 1.0) / 2.0 } else { 0.0 };
         for pixel in row.chunks_exact_mut(self.channels()) {
             let (colours, alpha) = pixel.split_at_mut(self.model.channels());
             let factor = self.nominal.white / alpha[0];
@@ -121,8 +121,8 @@ impl Layout {
     }
 
     /// The ranges of the colours and of the opacity, which may have as few bits as they have.
-    fn measure(&self, row: &mut [f64], read_row: &dyn Fn(usize, &mut [f64])) -> (Range, Range) {
-        let mut survey = Survey::new(self.width as usize * self.height as usize * self.model.channels());
+    fn measure(&self, row: &mut [f64], read_row: &dyn Fn(usize, &mut [f64])) -> (ToneRange, ToneRange) {
+        let mut survey = ToneSurvey::new(self.width as usize * self.height as usize * self.model.channels());
         let mut opaque = 0.0;
         for y in 0..self.height as usize {
             read_row(y, row);
@@ -140,7 +140,7 @@ impl Layout {
             }
         }
         let white = if NARROW_OPAQUES.contains(&opaque) { opaque } else { opaque.max(self.nominal.white) };
-        (survey.range(self.nominal), Range::up_to(white))
+        (survey.range(self.nominal), ToneRange::up_to(white))
     }
 }
 
@@ -155,12 +155,12 @@ pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
         }
         return picture;
     };
-    let layout = Layout {
+    let layout = SampleLayout {
         width: picture.width(),
         height: picture.height(),
-        model: if picture.color().has_color() { Model::Rgb } else { Model::Grey },
+        model: if picture.color().has_color() { ColourModel::Rgb } else { ColourModel::Grey },
         alpha: picture.color().has_alpha().then_some(Alpha::Plain),
-        nominal: Range::up_to(u16::MAX.into()),
+        nominal: ToneRange::up_to(u16::MAX.into()),
         is_measured: true,
     };
     layout.render(&|y, row| {

@@ -12,12 +12,12 @@ use tiff::decoder::{ChunkType, Decoder, DecodingResult, Limits};
 use tiff::tags::{CompressionMethod, PhotometricInterpretation as Photometric, SampleFormat, Tag};
 use tiff::{TiffError, TiffResult, TiffUnsupportedError};
 
-use super::samples::{Alpha, Layout, Model};
+use super::samples::{Alpha, ColourModel, SampleLayout};
 use super::tiff_tags;
-use super::tones::Range;
+use super::tones::ToneRange;
 
 /// It owns the copy.
-type Head = Decoder<Cursor<Vec<u8>>>;
+type TiffHead = Decoder<Cursor<Vec<u8>>>;
 
 const PLAIN_GREYS: (Tag, usize) = (Tag::PhotometricInterpretation, 1);
 /// The value of `Tag::ExtraSamples` for premultiplied alpha. Zero is a band, and any other value plain alpha.
@@ -25,8 +25,8 @@ const ASSOCIATED_ALPHA: u16 = 1;
 
 /// A file of which only the head is read.
 pub struct Tiff {
-    head: Head,
-    layout: Layout,
+    head: TiffHead,
+    layout: SampleLayout,
     shown: Vec<usize>, // for each channel of `layout`, its position among the samples of a pixel
     bits: usize,       // of a sample
     is_signed: bool,
@@ -53,12 +53,13 @@ impl Tiff {
         let shown = (0..model.channels()).chain(alpha.map(|(position, _)| position)).collect();
         let values = f64::from(bits).exp2();
         let black = if is_signed { -values / 2.0 } else { 0.0 };
-        let layout = Layout {
+        let layout = SampleLayout {
             width,
             height,
             alpha: alpha.map(|(_, alpha)| alpha),
-            nominal: Range { black, white: if is_float { 1.0 } else { black + values - 1.0 } },
-            is_measured: (bits > 8 || is_signed) && matches!(model, Model::Grey | Model::InvertedGrey | Model::Rgb),
+            nominal: ToneRange { black, white: if is_float { 1.0 } else { black + values - 1.0 } },
+            is_measured: (bits > 8 || is_signed)
+                && matches!(model, ColourModel::Grey | ColourModel::InvertedGrey | ColourModel::Rgb),
             model,
         };
         Ok(Tiff {
@@ -206,7 +207,7 @@ impl Tiff {
 }
 
 /// Colour models that the crate does not know, such as a Bayer pattern, become greys.
-fn head_of(file: &[u8]) -> TiffResult<Head> {
+fn head_of(file: &[u8]) -> TiffResult<TiffHead> {
     let mut copy = file.to_vec();
     let refusal = Decoder::new(Cursor::new(file)).err();
     if matches!(refusal, Some(TiffError::UnsupportedError(TiffUnsupportedError::UnknownInterpretation))) {
@@ -216,7 +217,7 @@ fn head_of(file: &[u8]) -> TiffResult<Head> {
 }
 
 /// Which of a pixel's `channels` samples is its opacity. Extra samples come last, and some may be bands.
-fn alpha_of(head: &mut Head, channels: usize) -> TiffResult<Option<(usize, Alpha)>> {
+fn alpha_of(head: &mut TiffHead, channels: usize) -> TiffResult<Option<(usize, Alpha)>> {
     let extras: Vec<u16> = head.find_tag_unsigned_vec(Tag::ExtraSamples)?.unwrap_or_default();
     let found = (channels.saturating_sub(extras.len())..channels).zip(extras).find(|(_, kind)| *kind != 0);
     let meaning = |kind| if kind == ASSOCIATED_ALPHA { Alpha::Premultiplied } else { Alpha::Plain };
@@ -224,29 +225,33 @@ fn alpha_of(head: &mut Head, channels: usize) -> TiffResult<Option<(usize, Alpha
 }
 
 /// The first value of a tag.
-fn first(head: &mut Head, tag: Tag, default: u16) -> TiffResult<u16> {
+fn first(head: &mut TiffHead, tag: Tag, default: u16) -> TiffResult<u16> {
     Ok(head.find_tag_unsigned_vec(tag)?.and_then(|all| all.first().copied()).unwrap_or(default))
 }
 
-fn is_jpeg(head: &mut Head) -> TiffResult<bool> {
+fn is_jpeg(head: &mut TiffHead) -> TiffResult<bool> {
     Ok(first(head, Tag::Compression, 1)? == CompressionMethod::ModernJPEG.to_u16())
 }
 
-fn model_of(head: &mut Head) -> TiffResult<Model> {
+fn model_of(head: &mut TiffHead) -> TiffResult<ColourModel> {
     Ok(match Photometric::from_u16(head.get_tag_unsigned(Tag::PhotometricInterpretation)?) {
-        Some(Photometric::WhiteIsZero) => Model::InvertedGrey,
-        Some(Photometric::RGB) => Model::Rgb,
-        Some(Photometric::CMYK) => Model::Cmyk,
-        Some(Photometric::YCbCr) if is_jpeg(head)? || first(head, Tag::ChromaSubsampling, 2)? == 1 => Model::YCbCr,
+        Some(Photometric::WhiteIsZero) => ColourModel::InvertedGrey,
+        Some(Photometric::RGB) => ColourModel::Rgb,
+        Some(Photometric::CMYK) => ColourModel::Cmyk,
+        Some(Photometric::YCbCr) if is_jpeg(head)? || first(head, Tag::ChromaSubsampling, 2)? == 1 => {
+            ColourModel::YCbCr
+        }
         Some(Photometric::YCbCr) => return Err(TiffUnsupportedError::ChromaSubsampling.into()),
         Some(Photometric::RGBPalette) => {
             // All reds, then all greens, then all blues. Some programs use only their lower 8 bits.
             let map = head.get_tag_u16_vec(Tag::ColorMap)?;
             let shift = if map.iter().all(|part| *part < 256) { 0 } else { 8 };
             let count = map.len() / 3;
-            Model::Palette((0..count).map(|at| [0, 1, 2].map(|part| (map[part * count + at] >> shift) as u8)).collect())
+            ColourModel::Palette(
+                (0..count).map(|at| [0, 1, 2].map(|part| (map[part * count + at] >> shift) as u8)).collect(),
+            )
         }
         // Of several bands that is the first, and of Lab the lightness.
-        _ => Model::Grey,
+        _ => ColourModel::Grey,
     })
 }

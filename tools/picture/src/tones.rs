@@ -14,15 +14,15 @@ const NOISE_STEP_MIN: f64 = 0.2;
 
 /// The values that become black and white. All colours share them, which keeps their balance.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Range {
+pub struct ToneRange {
     pub black: f64,
     pub white: f64,
 }
 
-impl Range {
+impl ToneRange {
     /// From zero to `white`.
-    pub fn up_to(white: f64) -> Range {
-        Range { black: 0.0, white }
+    pub fn up_to(white: f64) -> ToneRange {
+        ToneRange { black: 0.0, white }
     }
 
     /// Values outside the range are clipped. NaN is black.
@@ -31,8 +31,8 @@ impl Range {
     }
 }
 
-/// Collects what is needed to choose a `Range`.
-pub struct Survey {
+/// Collects what is needed to choose a `ToneRange`.
+pub struct ToneSurvey {
     least: f64,
     greatest: f64,
     picked: Vec<f64>,
@@ -41,12 +41,12 @@ pub struct Survey {
     skip: usize,     // samples before the next one
 }
 
-impl Survey {
+impl ToneSurvey {
     /// For so many samples.
-    pub fn new(samples: usize) -> Survey {
+    pub fn new(samples: usize) -> ToneSurvey {
         // A step that neither 2 nor 3 divides meets every colour, also in a Bayer pattern.
         let gap = samples / SORTED / 7 * 6;
-        Survey { least: f64::MAX, greatest: f64::MIN, picked: Vec::new(), steps: Vec::new(), gap, skip: 0 }
+        ToneSurvey { least: f64::MAX, greatest: f64::MIN, picked: Vec::new(), steps: Vec::new(), gap, skip: 0 }
     }
 
     /// `neighbour` is a sample of the same colour nearby.
@@ -65,23 +65,23 @@ impl Survey {
     }
 
     /// `nominal` is the range of the samples' type. A picture that uses most of it keeps it, as a developed photograph should.
-    pub fn range(self, nominal: Range) -> Range {
-        let Range { black, white } = self.without_outliers();
+    pub fn range(self, nominal: ToneRange) -> ToneRange {
+        let ToneRange { black, white } = self.without_outliers();
         let is_inside = nominal.black <= black && white <= nominal.white;
         if black >= white && white > 1.0 {
             // Only one value: assume the smallest sensor that gives it.
             let bits = ((white + 1.0).log2() / 2.0).ceil() * 2.0;
-            Range::up_to(bits.max(10.0).exp2() - 1.0)
+            ToneRange::up_to(bits.max(10.0).exp2() - 1.0)
         } else if black >= white || (is_inside && white - black > (nominal.white - nominal.black) / 2.0) {
             nominal
         } else {
-            Range { black, white }
+            ToneRange { black, white }
         }
     }
 
     /// An outlier, such as a hot pixel, is further from the bulk than that is wide.
-    fn without_outliers(self) -> Range {
-        let Survey { least, greatest, mut picked, steps, .. } = self;
+    fn without_outliers(self) -> ToneRange {
+        let ToneSurvey { least, greatest, mut picked, steps, .. } = self;
         // The extremes may stand for "saturated" or "no data", and cover any part of the picture.
         picked.retain(|value| least < *value && *value < greatest);
         picked.sort_unstable_by(f64::total_cmp);
@@ -93,11 +93,11 @@ impl Survey {
             steps.iter().map(|step| (step / (high - low)).min(1.0)).sum::<f64>() < NOISE_STEP_MIN * steps.len() as f64
         };
         let Some((low, high)) = bulk(TAIL).filter(is_scene).or_else(|| bulk(SPARSE_TAIL)) else {
-            return Range { black: least, white: greatest };
+            return ToneRange { black: least, white: greatest };
         };
         let near = low - (high - low)..=high + (high - low);
         let kept = picked.iter().copied().chain([least, greatest]).filter(|value| near.contains(value));
-        Range { black: kept.clone().fold(low, f64::min), white: kept.fold(high, f64::max) }
+        ToneRange { black: kept.clone().fold(low, f64::min), white: kept.fold(high, f64::max) }
     }
 }
 
@@ -106,13 +106,13 @@ mod tests {
     use super::*;
 
     fn check(scene: std::ops::RangeInclusive<i32>, others: &[f64], black: f64, white: f64) {
-        let mut survey = Survey::new(0);
+        let mut survey = ToneSurvey::new(0);
         let mut previous = 0.0;
         for value in scene.map(f64::from).chain(others.iter().copied()) {
             survey.add(value, previous);
             previous = value;
         }
-        assert_eq!(survey.range(Range::up_to(65535.0)), Range { black, white });
+        assert_eq!(survey.range(ToneRange::up_to(65535.0)), ToneRange { black, white });
     }
 
     #[test]

@@ -24,7 +24,7 @@ const PAUSE_FIRST: Duration = Duration::from_millis(500);
 pub fn mount(paths: &[PathBuf]) -> Result<(), Failure> {
     let began = Instant::now();
     let mut pause = PAUSE_FIRST;
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let mut missing = BTreeSet::new();
         for path in paths {
@@ -42,10 +42,10 @@ pub fn mount(paths: &[PathBuf]) -> Result<(), Failure> {
             );
             return Err(Failure::new(Cause::Machine, text));
         }
-        for point in missing.difference(&told) {
+        for point in missing.difference(&reported) {
             tracing::warn!("waiting for the disk of {point}");
         }
-        told = missing;
+        reported = missing;
         thread::sleep(pause);
         pause = PAUSE;
     }
@@ -80,9 +80,9 @@ fn has_unit(folder: &Path) -> Result<bool, Failure> {
     if folder.starts_with("/dev") || folder.starts_with("/sys") {
         return Ok(false);
     }
-    let said = run("/bin/systemctl", &["show", "--property=LoadState,FragmentPath"], folder)?;
-    Ok(said.lines().any(|line| line == "LoadState=loaded")
-        && said.lines().any(|line| line.starts_with("FragmentPath=/")))
+    let output = run("/bin/systemctl", &["show", "--property=LoadState,FragmentPath"], folder)?;
+    Ok(output.lines().any(|line| line == "LoadState=loaded")
+        && output.lines().any(|line| line.starts_with("FragmentPath=/")))
 }
 
 /// What the program prints. It reports its own errors, and the next attempt sees what it has achieved.

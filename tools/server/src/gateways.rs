@@ -6,30 +6,34 @@ use std::sync::Arc;
 
 use admin::status::health;
 use client::{KeySource, Options};
-use gateway::{Gateway, Plain, Running, Settings, serve_s3, serve_with};
+use gateway::{GatewayConfig, GatewaySettings, PlainHttp, RunningGateway, serve_s3, serve_with};
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 
-use crate::port::{OFF, PORTS, Port};
-use crate::sizes::Chosen;
+use crate::port::{ListenOptions, OFF, PORTS};
+use crate::sizes::GatewaySizing;
 use crate::{metrics, refusals};
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway";
 
 /// A gateway in a process of its own. Of `config`, only the sizes and `http_names` count.
-pub fn standalone(port: &Port<'_>, config: &NodeConfig, options: Options) -> Result<Running, Failure> {
-    refusals::pass_on(options.clone());
-    alone(port, config, gateway(options, std::env::temp_dir(), config.http_names.clone()))
+pub fn standalone(port: &ListenOptions<'_>, config: &NodeConfig, options: Options) -> Result<RunningGateway, Failure> {
+    refusals::start_forwarding(options.clone());
+    start_standalone(port, config, gateway(options, std::env::temp_dir(), config.http_names.clone()))
 }
 
 /// A gateway at `address`, or at one of the usual ports.
-pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<Running, Failure> {
-    alone(&Port { address, ..Port::default() }, &NodeConfig::default(), gateway(options, spool, Vec::new()))
+pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<RunningGateway, Failure> {
+    start_standalone(
+        &ListenOptions { address, ..ListenOptions::default() },
+        &NodeConfig::default(),
+        gateway(options, spool, Vec::new()),
+    )
 }
 
 /// The gateway of a node, unless it is to have none.
-pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
+pub fn for_node(config: &NodeConfig) -> Result<Option<RunningGateway>, Failure> {
     if !config.has_gateway() {
         return Ok(None);
     }
@@ -38,8 +42,8 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
         return Ok(None);
     }
     let options = options_of(config);
-    let chosen = Chosen::beside(config);
-    let (listener, settings) = Port::of(config).open(&options, &chosen)?;
+    let sizing = GatewaySizing::for_node(config);
+    let (listener, settings) = ListenOptions::from_config(config).open(&options, &sizing)?;
     if listener.is_none() && config.http != OFF {
         tracing::warn!(target: LOG_TARGET, "HTTP is off: {}", no_port().text);
     }
@@ -51,27 +55,32 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
     gateway.node = Some(config.node_id());
     // Any key may read the metrics, but not every name.
     let inboxes = if config.metrics_inboxes == 0 && own.key.is_none() { 100 } else { config.metrics_inboxes };
-    gateway.metrics = Some(Arc::new(move || metrics::of_node(&own, inboxes.into())));
-    chosen.log();
+    gateway.metrics = Some(Arc::new(move || metrics::render(&own, inboxes.into())));
+    sizing.log();
     start(listener, gateway, settings.beside_node(config.drives.clone(), config.reserve_bytes)).map(Some)
 }
 
-/// Fails as `beside` would, and starts nothing. Returns what it would warn of.
-pub fn rehearse(config: &NodeConfig) -> Result<Option<String>, Failure> {
+/// Fails as `for_node` would, and starts nothing. Returns what it would warn of.
+pub fn check(config: &NodeConfig) -> Result<Option<String>, Failure> {
     if !config.has_gateway() {
         return Ok(None);
     }
-    let (_, settings) = Port::of(config).open(&options_of(config), &Chosen::beside(config))?;
+    let (_, settings) =
+        ListenOptions::from_config(config).open(&options_of(config), &GatewaySizing::for_node(config))?;
     Ok(settings.certificates.warning().map(|warning| warning.to_string()))
 }
 
-fn alone(port: &Port<'_>, config: &NodeConfig, gateway: Gateway) -> Result<Running, Failure> {
-    let chosen = Chosen::alone(config);
-    let (listener, settings) = port.open(&gateway.options, &chosen)?;
+fn start_standalone(
+    port: &ListenOptions<'_>,
+    config: &NodeConfig,
+    gateway: GatewayConfig,
+) -> Result<RunningGateway, Failure> {
+    let sizing = GatewaySizing::standalone(config);
+    let (listener, settings) = port.open(&gateway.options, &sizing)?;
     if listener.is_none() && settings.s3.is_none() {
         return Err(if port.address == OFF { Failure::new(Cause::Usage, "--http off needs --s3") } else { no_port() });
     }
-    chosen.log();
+    sizing.log();
     start(listener, gateway, settings)
 }
 
@@ -86,14 +95,19 @@ fn options_of(config: &NodeConfig) -> Options {
     options
 }
 
-fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
+fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> GatewayConfig {
     let asked = options.clone();
-    Gateway { options, spool, names, report: Arc::new(move || health::report(&asked)), node: None, metrics: None }
+    GatewayConfig { options, spool, names, report: Arc::new(move || health::report(&asked)), node: None, metrics: None }
 }
 
-fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, Failure> {
+fn start(
+    listener: Option<TcpListener>,
+    gateway: GatewayConfig,
+    settings: GatewaySettings,
+) -> Result<RunningGateway, Failure> {
     let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
-    let ports = [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|door| &door.listener))];
+    let ports =
+        [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|endpoint| &endpoint.listener))];
     let ports: Vec<_> =
         ports.into_iter().filter_map(|(names, listener)| Some((names, listener?.local_addr().ok()?))).collect();
     let running = match listener {
@@ -102,7 +116,7 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     };
     let running = running.map_err(|error| Failure::new(Cause::Port, error))?;
     for ([name, encrypted], address) in ports {
-        if plain == Plain::Anybody || plain == Plain::Loopback && address.ip().is_loopback() {
+        if plain == PlainHttp::Anybody || plain == PlainHttp::Loopback && address.ip().is_loopback() {
             tracing::info!(target: LOG_TARGET, "serving {name} at http://{address}");
         }
         if has_tls {

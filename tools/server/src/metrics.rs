@@ -12,8 +12,8 @@ use std::fmt;
 use std::time::Duration;
 
 use admin::inboxes::history;
-use admin::status::health::word_of;
-use admin::status::repair::Progress;
+use admin::status::health::snake_case;
+use admin::status::repair::RepairEstimate;
 use admin::status::survey;
 use client::health::Health;
 use client::{Client, ClientError, Histories, Options, Routing, report_of};
@@ -21,37 +21,39 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
-use proto::client::{CoreStatus, DriveStatus, NodeStatus, RoleKind};
-use proto::condition::Condition;
-use proto::counts::{Counts, Histogram};
+use proto::client::{CoreStatus, DriveStatus, NodeStatus, RaftRole};
+use proto::condition::NodeCondition;
+use proto::counts::{Histogram, NodeCounters};
 use proto::error::Refusal;
 use proto::links::link_of;
 use terminal::moment::now_ms;
 
 use self::gauges::{gauge, signed};
-use self::inboxes::Inboxes;
-use self::pools::Pools;
-use self::routes::Routes;
+use self::inboxes::InboxMetrics;
+use self::pools::PoolMetrics;
+use self::routes::RouteMetrics;
 
 /// How long the node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The metrics of the first node that `options` name, with those of at most `inboxes_max` inboxes.
-pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientError> {
+pub fn render(options: &Options, inboxes_max: usize) -> Result<String, ClientError> {
     let address = options.nodes.first().ok_or(ClientError::NoNodes)?;
-    let report = report_of(address, options.key.as_ref(), options.cluster, PATIENCE)?;
+    let report = report_of(address, options.key.as_ref(), options.cluster, TIMEOUT)?;
     let status = report.status.clone();
     let condition = report.condition.clone();
-    let survey = survey::around(options, address, report);
+    let survey = survey::collect_from(options, address, report);
     let key_until_ms = survey.keys.get(&status.node).copied();
     let fixed =
-        Options { nodes: vec![address.clone()], routing: Routing::Fixed, deadline: Some(PATIENCE), ..options.clone() };
+        Options { nodes: vec![address.clone()], routing: Routing::Fixed, deadline: Some(TIMEOUT), ..options.clone() };
     let mut client = (inboxes_max > 0).then(|| Client::new(fixed).ok()).flatten();
-    let inboxes = client.as_mut().and_then(|client| Inboxes::ask(client, inboxes_max, PATIENCE));
-    let pools = client.as_mut().zip(inboxes.as_ref()).and_then(|(client, all)| Pools::ask(client, &status, &all.shown));
-    let routes = client.and_then(|mut client| client.routes().ok()).map(|all| Routes::new(&all, inboxes_max, now_ms()));
-    let histories = survey::at_node(options, address, PATIENCE).and_then(|mut client| client.histories().ok());
-    Ok(Reading {
+    let inboxes = client.as_mut().and_then(|client| InboxMetrics::query(client, inboxes_max, TIMEOUT));
+    let pools =
+        client.as_mut().zip(inboxes.as_ref()).and_then(|(client, all)| PoolMetrics::query(client, &status, &all.shown));
+    let routes =
+        client.and_then(|mut client| client.routes().ok()).map(|all| RouteMetrics::new(&all, inboxes_max, now_ms()));
+    let histories = survey::client_for_node(options, address, TIMEOUT).and_then(|mut client| client.histories().ok());
+    Ok(Scrape {
         status,
         condition,
         health: survey.health(),
@@ -68,20 +70,20 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
 
 /// What the node said at one moment.
 #[derive(Debug)]
-struct Reading {
+struct Scrape {
     status: NodeStatus,
-    condition: Condition,
+    condition: NodeCondition,
     health: Health,
-    repair: Option<Progress>,
+    repair: Option<RepairEstimate>,
     is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
-    inboxes: Option<Inboxes>,
-    pools: Option<Pools>,
-    routes: Option<Routes>,
+    inboxes: Option<InboxMetrics>,
+    pools: Option<PoolMetrics>,
+    routes: Option<RouteMetrics>,
     histories: Option<Histories>,
 }
 
-impl Reading {
+impl Scrape {
     fn repair(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let Some((all, own)) = self.repair.zip(self.condition.repair) else {
             return Ok(());
@@ -100,7 +102,7 @@ impl Reading {
     }
 }
 
-impl Collector for Reading {
+impl Collector for Scrape {
     fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
         counts(&mut page, &self.status.counts)?;
         state(&mut page, &self.status)?;
@@ -118,7 +120,7 @@ impl Collector for Reading {
     }
 }
 
-fn counts(page: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result {
+fn counts(page: &mut DescriptorEncoder<'_>, counts: &NodeCounters) -> fmt::Result {
     counter(page, "images_accepted", "Images that were sent to this node and accepted.", counts.accepted_images)?;
     counter(page, "image_bytes_accepted", "Bytes of accepted images.", counts.accepted_bytes)?;
     counter(page, "images_delivered", "Images that this node sent to their receivers.", counts.delivered_images)?;
@@ -127,20 +129,26 @@ fn counts(page: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result {
     let mut refused = page.encode_descriptor("images_refused", help, None, MetricType::Counter)?;
     // Prometheus sees no increase in a series that begins above 0.
     for refusal in Refusal::ALL {
-        let times = &counts.refused.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
-        let labels = [("reason", word_of(refusal))];
-        refused.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(times, None)?;
+        let histogram =
+            &counts.refused.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, histogram)| *histogram);
+        let labels = [("reason", snake_case(refusal))];
+        refused.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(histogram, None)?;
     }
-    times(page, "acceptance_seconds", "From the first message about an image to its acceptance.", &counts.acceptance)?;
-    times(page, "commit_seconds", "From a small request to its committed record.", &counts.commit)
+    histogram(
+        page,
+        "acceptance_seconds",
+        "From the first message about an image to its acceptance.",
+        &counts.acceptance,
+    )?;
+    histogram(page, "commit_seconds", "From a small request to its committed record.", &counts.commit)
 }
 
 fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
     let down = status.ring.members().iter().filter(|member| !member.up).count();
-    let room = status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0);
+    let free_bytes = status.cores.iter().map(|core| core.free_bytes).max().unwrap_or(0);
     let all = [
         ("has_leader", "Whether the node hears a leader.", u64::from(status.leader.0 > 0)),
-        ("leads", "Whether the node is the leader.", u64::from(status.role == RoleKind::Leader)),
+        ("leads", "Whether the node is the leader.", u64::from(status.role == RaftRole::Leader)),
         ("nodes_down", "Nodes of the cluster that are down.", down as u64),
         ("nodes_slow", "Nodes of the cluster that are avoided because they are slow.", status.slow.len() as u64),
         ("slow", "Whether the node is one of them.", u64::from(status.slow.contains(&status.node))),
@@ -148,11 +156,11 @@ fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
         (
             "images_with_few_copies",
             "Waiting and retained images that fewer nodes store than they should.",
-            status.few_copies,
+            status.under_replicated,
         ),
         ("images_with_copy_down", "Those with a copy on a node that is down.", status.copies_down),
         ("images_damaged", "Waiting images whose bytes no node has any more.", status.damaged),
-        ("room_bytes", "Bytes of images that the node can still take.", room),
+        ("room_bytes", "Bytes of images that the node can still take.", free_bytes),
         ("late_scrub_seconds", "How long a scrub takes, if longer than its setting; else 0.", status.scrub_seconds),
         ("log_bytes", "Bytes of entries in the log.", status.log_bytes),
     ];
@@ -160,7 +168,7 @@ fn state(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
     counter(page, "records_applied", "Log entries that the node has applied.", status.applied.0)
 }
 
-fn retained(page: &mut DescriptorEncoder<'_>, all: &Histories, inboxes: Option<&Inboxes>) -> fmt::Result {
+fn retained(page: &mut DescriptorEncoder<'_>, all: &Histories, inboxes: Option<&InboxMetrics>) -> fmt::Result {
     let (images, bytes) = history::total(&all.inboxes);
     gauge(page, "retained_images", "Received images that are retained; each inbox counts its own.", images)?;
     gauge(page, "retained_bytes", "Their bytes.", bytes)?;
@@ -170,17 +178,17 @@ fn retained(page: &mut DescriptorEncoder<'_>, all: &Histories, inboxes: Option<&
 
 /// The gauges of each core and each link.
 fn parts(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
-    type Of = fn(&CoreStatus) -> u64;
-    let of_cores: [(&str, &str, Of); 4] = [
+    type Getter = fn(&CoreStatus) -> u64;
+    let core_gauges: [(&str, &str, Getter); 4] = [
         ("connections", "Client connections.", |core| core.connections),
         ("stored_images", "Images in the store.", |core| core.images),
         ("stored_bytes", "Their bytes.", |core| core.image_bytes),
         ("repairs", "Images whose bytes are being fetched from other nodes.", |core| core.repairs),
     ];
-    for (name, help, of) in of_cores {
+    for (name, help, source) in core_gauges {
         let mut gauges = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for core in &status.cores {
-            gauges.encode_family(&[("core", core.core.0)])?.encode_gauge(&signed(of(core)))?;
+            gauges.encode_family(&[("core", core.core.0)])?.encode_gauge(&signed(source(core)))?;
         }
     }
     let mut links = BTreeMap::new();
@@ -196,15 +204,15 @@ fn parts(page: &mut DescriptorEncoder<'_>, status: &NodeStatus) -> fmt::Result {
 }
 
 fn drives(page: &mut DescriptorEncoder<'_>, drives: &[DriveStatus]) -> fmt::Result {
-    type Of = fn(&DriveStatus) -> u64;
-    let of_drives: [(&str, &str, Of); 2] = [
+    type Getter = fn(&DriveStatus) -> u64;
+    let drive_gauges: [(&str, &str, Getter); 2] = [
         ("drive_stored_bytes", "Bytes of images in a directory.", |drive| drive.image_bytes),
-        ("drive_room_bytes", "Bytes of images that it can still take.", |drive| drive.room_bytes),
+        ("drive_room_bytes", "Bytes of images that it can still take.", |drive| drive.free_bytes),
     ];
-    for (name, help, of) in of_drives {
+    for (name, help, source) in drive_gauges {
         let mut gauges = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for drive in drives {
-            gauges.encode_family(&[("path", drive.path.as_str())])?.encode_gauge(&signed(of(drive)))?;
+            gauges.encode_family(&[("path", drive.path.as_str())])?.encode_gauge(&signed(source(drive)))?;
         }
     }
     Ok(())
@@ -215,39 +223,39 @@ fn counter(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64)
     page.encode_descriptor(name, help, None, MetricType::Counter)?.encode_counter::<NoLabelSet, u64, u64>(&value, None)
 }
 
-fn times(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, of: &Histogram) -> fmt::Result {
+fn histogram(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, source: &Histogram) -> fmt::Result {
     let bound = |bucket| Histogram::bound_us(bucket).map_or(f64::INFINITY, |us| us as f64 / 1e6);
     let buckets: Vec<(f64, u64)> =
-        of.buckets.iter().enumerate().map(|(bucket, count)| (bound(bucket), *count)).collect();
+        source.buckets.iter().enumerate().map(|(bucket, count)| (bound(bucket), *count)).collect();
     let mut histogram = page.encode_descriptor(name, help, None, MetricType::Histogram)?;
-    histogram.encode_histogram::<NoLabelSet>(of.sum_us as f64 / 1e6, of.buckets.iter().sum(), &buckets, None)
+    histogram.encode_histogram::<NoLabelSet>(source.sum_us as f64 / 1e6, source.buckets.iter().sum(), &buckets, None)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Health, Reading};
+    use super::{Health, Scrape};
     use proto::client::{DriveStatus, NodeStatus};
-    use proto::condition::Condition;
-    use proto::discards::Discard;
+    use proto::condition::NodeCondition;
+    use proto::discards::DiscardReason;
     use proto::error::Refusal;
 
     #[test]
     fn histogram_adds_up_and_reasons_are_labels() {
         let mut status = NodeStatus::default();
         status.slow.push(status.node);
-        status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, room_bytes: 2 });
-        status.counts.refuse(Refusal::NoSpace, 3);
+        status.drives.push(DriveStatus { path: "/a\"b".to_owned(), image_bytes: 1, free_bytes: 2 });
+        status.counts.count_refusals(Refusal::NoSpace, 3);
         [200, 400, 9_000_000].into_iter().for_each(|us| status.counts.acceptance.add(us));
         let mut histories = client::Histories::default();
         histories.inboxes.resize_with(2, Default::default);
         histories.inboxes.iter_mut().for_each(|inbox| inbox.images = 4);
-        let mut condition = Condition::default();
+        let mut condition = NodeCondition::default();
         condition.stalled_relays = 2;
-        condition.discarded.add(Discard::QueueFull, 5);
-        let page = Reading {
+        condition.discarded.add(DiscardReason::QueueFull, 5);
+        let page = Scrape {
             status,
             condition,
-            health: Health::of(&[]),
+            health: Health::from_reports(&[]),
             repair: None,
             is_partial: true,
             key_until_ms: Some(7000),

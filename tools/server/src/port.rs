@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use client::Options;
-use gateway::{Certificates, Decoder, Plain, S3Door, S3Secret, Settings};
+use gateway::{Certificates, GatewaySettings, PlainHttp, S3Endpoint, S3Secret, ThumbnailDecoder};
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 
-use crate::sizes::Chosen;
+use crate::sizes::GatewaySizing;
 
 /// Ports that are tried if the user names none.
 pub(crate) const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
@@ -18,10 +18,10 @@ pub(crate) const OFF: &str = "off";
 
 /// What the user says about a gateway's port.
 #[derive(Default)]
-pub struct Port<'a> {
+pub struct ListenOptions<'a> {
     pub address: &'a str, // empty for one of `PORTS`
     pub certificate: Option<&'a Path>,
-    pub private: Option<&'a Path>,
+    pub private_key: Option<&'a Path>,
     pub s3: &'a str, // empty for none
     pub s3_secret: Option<&'a Path>,
     pub s3_domains: &'a [String],
@@ -31,13 +31,13 @@ pub struct Port<'a> {
     pub has_node: bool,
 }
 
-impl<'a> Port<'a> {
-    pub(crate) fn of(config: &'a NodeConfig) -> Port<'a> {
+impl<'a> ListenOptions<'a> {
+    pub(crate) fn from_config(config: &'a NodeConfig) -> ListenOptions<'a> {
         let named = |path: &'a Path| Some(path).filter(|path| !path.as_os_str().is_empty());
-        Port {
+        ListenOptions {
             address: &config.http,
             certificate: named(&config.https_cert),
-            private: named(&config.https_key),
+            private_key: named(&config.https_key),
             s3: &config.s3,
             s3_secret: named(&config.s3_secret),
             s3_domains: &config.s3_domains,
@@ -49,14 +49,18 @@ impl<'a> Port<'a> {
     }
 
     /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are taken.
-    pub(crate) fn open(&self, options: &Options, chosen: &Chosen) -> Result<(Option<TcpListener>, Settings), Failure> {
-        let mut settings = chosen.settings(options);
+    pub(crate) fn open(
+        &self,
+        options: &Options,
+        sizing: &GatewaySizing,
+    ) -> Result<(Option<TcpListener>, GatewaySettings), Failure> {
+        let mut settings = sizing.settings(options);
         settings.decoder = Some(decoder());
         settings.certificates = self.certificates(settings.certificates)?;
         settings.plain = match (self.is_https_only, self.is_insecure) {
-            (true, _) => Plain::Nobody,
-            (false, true) => Plain::Anybody,
-            (false, false) => Plain::Loopback,
+            (true, _) => PlainHttp::Nobody,
+            (false, true) => PlainHttp::Anybody,
+            (false, false) => PlainHttp::Loopback,
         };
         let has_keys = options.key.is_some();
         // If a node's key file has no usable certificate, the node says why in a moment.
@@ -74,7 +78,7 @@ impl<'a> Port<'a> {
         settings.s3_domains = self.s3_domains.to_vec();
         if !self.s3.is_empty() {
             let secret = has_keys.then(|| self.secret()).transpose()?;
-            settings.s3 = Some(S3Door {
+            settings.s3 = Some(S3Endpoint {
                 listener: self.listen(self.s3, "S3", has_keys, has_tls)?,
                 secret,
                 upload_idle: self.upload_idle,
@@ -113,13 +117,13 @@ impl<'a> Port<'a> {
         TcpListener::bind(address).map_err(failed)
     }
 
-    fn certificates(&self, of_key: Certificates) -> Result<Certificates, Failure> {
-        match (self.certificate, self.private) {
-            (None, None) => Ok(of_key),
+    fn certificates(&self, from_key: Certificates) -> Result<Certificates, Failure> {
+        match (self.certificate, self.private_key) {
+            (None, None) => Ok(from_key),
             (None, Some(_)) => {
                 Err(usage("--https-key needs the certificate that it belongs to: name it with --https-cert"))
             }
-            (Some(chain), private) => of_key.with_files(chain, private.unwrap_or(chain)).map_err(usage),
+            (Some(chain), private_key) => from_key.with_files(chain, private_key.unwrap_or(chain)).map_err(usage),
         }
     }
 }
@@ -129,8 +133,8 @@ fn usage(text: impl std::fmt::Display) -> Failure {
 }
 
 /// How a gateway runs `helio thumbnail`.
-fn decoder() -> Decoder {
-    Decoder {
+fn decoder() -> ThumbnailDecoder {
+    ThumbnailDecoder {
         // It is this program, even after an upgrade has replaced its file.
         program: "/proc/self/exe".into(),
         arguments: vec!["thumbnail".to_owned()],

@@ -12,18 +12,18 @@ use sd_notify::NotifyState;
 const LOG_TARGET: &str = "helio::command::service";
 
 /// Time between two questions whether the node answers.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one answer may take.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a node may look for its leader before it counts as ready all the same: the others may start after it.
-const LEADER: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two reports of why a node does not answer. Recovery may take long, so it is waited for.
-const REPORT: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Says that the node is ready once it answers clients and knows the leader, so that nodes can be restarted one after the other. A new
 /// cluster forms only when all of its nodes run, so its nodes do not wait. Does nothing if nobody asked for that.
-pub fn tell_when_ready(config: &NodeConfig) {
+pub fn notify_when_ready(config: &NodeConfig) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
@@ -47,15 +47,15 @@ pub fn tell_when_ready(config: &NodeConfig) {
 fn wait_until_ready(address: &str, key: Option<&KeySource>, forms: bool) {
     let (mut answered, mut reported) = (None, Instant::now());
     loop {
-        let why = match status_of(address, key, ClusterId::UNKNOWN, ANSWER) {
+        let why = match status_of(address, key, ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
             Ok(status) if status.leader != NodeId(0) => return,
             Ok(_) => "it knows no leader".to_owned(),
             Err(error @ ClientError::Connection { .. }) => {
-                if reported.elapsed() >= REPORT {
+                if reported.elapsed() >= REPORT_INTERVAL {
                     reported = Instant::now();
                     tracing::warn!(target: LOG_TARGET, %error, "the node is not ready: it still recovers, or cannot be reached at its own address");
                 }
-                thread::sleep(LOOK);
+                thread::sleep(POLL_INTERVAL);
                 continue;
             }
             Err(error) => error.to_string(),
@@ -63,9 +63,9 @@ fn wait_until_ready(address: &str, key: Option<&KeySource>, forms: bool) {
         if forms {
             return;
         }
-        if answered.get_or_insert_with(Instant::now).elapsed() > LEADER {
+        if answered.get_or_insert_with(Instant::now).elapsed() > LEADER_TIMEOUT {
             return tracing::warn!(target: LOG_TARGET, why, "the node counts as ready, though it cannot accept images");
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
 }

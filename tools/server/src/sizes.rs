@@ -2,7 +2,7 @@
 
 use client::Options;
 use disk::descriptors;
-use gateway::{Settings, Sizes};
+use gateway::{GatewaySettings, GatewaySizes};
 use node::NodeConfig;
 
 /// Users name it in `--log`.
@@ -10,14 +10,14 @@ const LOG_TARGET: &str = "helio::command::gateway::sizes";
 
 /// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
 /// nodes.
-const DESCRIPTORS_ALONE: u64 = 3;
+const DESCRIPTORS_STANDALONE: u64 = 3;
 /// The same beside a node, which needs most of them itself and ends if it gets none for its log.
-const DESCRIPTORS_BESIDE: u64 = 16;
+const DESCRIPTORS_WITH_NODE: u64 = 16;
 
 /// What one gateway gets.
 #[derive(Clone, Copy, Debug)]
-pub struct Chosen {
-    pub sizes: Sizes,
+pub struct GatewaySizing {
+    pub sizes: GatewaySizes,
     /// As far as the limit of open files allows.
     pub connections_max: usize,
     connections_wanted: usize,
@@ -28,22 +28,26 @@ pub struct Chosen {
     machine_memory_bytes: u64,
 }
 
-impl Chosen {
+impl GatewaySizing {
     /// For the gateway of this node. Raises the limit of open files.
-    pub fn beside(config: &NodeConfig) -> Chosen {
-        let capacity = config.capacity();
-        let sizes = Sizes::of(capacity.cpus() / 2, config.gateway_bytes(&capacity));
-        let chosen = Chosen::fitted(config, sizes, DESCRIPTORS_BESIDE);
-        Chosen { waiting_descriptors: count(chosen.descriptors / DESCRIPTORS_BESIDE), ..chosen }
+    pub fn for_node(config: &NodeConfig) -> GatewaySizing {
+        let capacity = config.resources();
+        let sizes = GatewaySizes::new(capacity.cpus() / 2, config.gateway_bytes(&capacity));
+        let sizing = GatewaySizing::fitted(config, sizes, DESCRIPTORS_WITH_NODE);
+        GatewaySizing { waiting_descriptors: count(sizing.descriptors / DESCRIPTORS_WITH_NODE), ..sizing }
     }
 
     /// For a gateway without a node. It leaves half of the memory to the kernel, for sockets and files. Raises the limit of open files.
-    pub fn alone(config: &NodeConfig) -> Chosen {
-        let capacity = config.capacity();
-        Chosen::fitted(config, Sizes::of(capacity.cpus(), capacity.memory_bytes() / 2), DESCRIPTORS_ALONE)
+    pub fn standalone(config: &NodeConfig) -> GatewaySizing {
+        let capacity = config.resources();
+        GatewaySizing::fitted(
+            config,
+            GatewaySizes::new(capacity.cpus(), capacity.memory_bytes() / 2),
+            DESCRIPTORS_STANDALONE,
+        )
     }
 
-    fn fitted(config: &NodeConfig, mut sizes: Sizes, descriptors_each: u64) -> Chosen {
+    fn fitted(config: &NodeConfig, mut sizes: GatewaySizes, descriptors_each: u64) -> GatewaySizing {
         if config.http_threads > 0 {
             sizes = sizes.with_threads(config.http_threads.into());
         }
@@ -58,7 +62,7 @@ impl Chosen {
         let connections_max = connections_wanted.min(count(descriptors / descriptors_each)).max(1);
         // Waiting clients may have all but the socket and the file of each other connection.
         let waiting_descriptors = count(descriptors).saturating_sub(2 * connections_max);
-        Chosen {
+        GatewaySizing {
             sizes,
             connections_max,
             connections_wanted,
@@ -66,13 +70,13 @@ impl Chosen {
             descriptors,
             descriptors_each,
             are_connections_set: config.http_connections_max > 0,
-            machine_memory_bytes: config.capacity().memory_bytes(),
+            machine_memory_bytes: config.resources().memory_bytes(),
         }
     }
 
     /// Settings that the machine cannot honour, each with its remedy.
     pub fn warnings(&self) -> Vec<String> {
-        let Chosen { connections_max, connections_wanted, descriptors, .. } = *self;
+        let GatewaySizing { connections_max, connections_wanted, descriptors, .. } = *self;
         let mut warnings = Vec::new();
         if self.are_connections_set && connections_max < connections_wanted {
             let needed = connections_wanted as u64 * self.descriptors_each;
@@ -92,15 +96,15 @@ impl Chosen {
     }
 
     /// The default settings, with these sizes.
-    pub fn settings(&self, options: &Options) -> Settings {
-        let mut settings = Settings::sized(options, self.sizes);
+    pub fn settings(&self, options: &Options) -> GatewaySettings {
+        let mut settings = GatewaySettings::with_sizes(options, self.sizes);
         settings.connections_max = self.connections_max;
         settings.waiting_max = settings.waiting_max.min(self.waiting_descriptors);
         settings
     }
 
     pub fn log(&self) {
-        let Chosen { sizes, connections_max, descriptors, .. } = *self;
+        let GatewaySizing { sizes, connections_max, descriptors, .. } = *self;
         self.warnings().iter().for_each(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
         if !self.are_connections_set && connections_max < self.connections_wanted {
             tracing::info!(

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use disk::DataDir;
 use node::config::Flags;
-use node::{ErrorKind, NodeConfig, NodeError, StopHandle};
+use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle};
 use terminal::exit::{Cause, Failure, with_salvage_remedy};
 
 use crate::{gateways, owners, service};
@@ -25,14 +25,14 @@ pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
     let data = config.data.clone();
     let directories = [std::slice::from_ref(&data), &config.drives].concat();
     let was_used = directories.iter().any(|path| ["core-0", "identity"].iter().any(|part| path.join(part).exists()));
-    let http = gateways::beside(&config)?;
-    let guests = http.as_ref().map(|http| node::Guests {
-        mark: gateway::RELAY_MARK,
-        take: http.entrance(),
+    let http = gateways::for_node(&config)?;
+    let handover = http.as_ref().map(|http| node::Handover {
+        magic: gateway::RELAY_MARK,
+        take: http.handover_sink(),
         traffic: gateway::take_traffic,
     });
-    service::tell_when_ready(&config);
-    let Err(error) = node::run_beside(config, stop, guests) else { return Ok(()) };
+    service::notify_when_ready(&config);
+    let Err(error) = node::run_with_handover(config, stop, handover) else { return Ok(()) };
     let is_of_files = matches!(error, NodeError::Data { .. } | NodeError::Recovery { .. } | NodeError::Fatal { .. });
     if (is_of_files || matches!(error, NodeError::Machine { .. }))
         && let Some(failure) = with_owner(&failure(&error), &directories)
@@ -66,11 +66,11 @@ fn read(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, NodeError> {
 
 fn failure(error: &NodeError) -> Failure {
     let cause = match error.kind() {
-        ErrorKind::Config => Cause::Usage,
-        ErrorKind::Machine => Cause::Machine,
-        ErrorKind::Listen => Cause::Port,
-        ErrorKind::Data | ErrorKind::Recovery => Cause::Data,
-        ErrorKind::Fatal => Cause::Fatal,
+        NodeErrorKind::Config => Cause::Usage,
+        NodeErrorKind::Machine => Cause::Machine,
+        NodeErrorKind::Listen => Cause::Port,
+        NodeErrorKind::Data | NodeErrorKind::Recovery => Cause::Data,
+        NodeErrorKind::Fatal => Cause::Fatal,
     };
     Failure::new(cause, error)
 }

@@ -9,12 +9,12 @@ use client::{Description, Details, FileSource, ImageSource, MemorySource, SendEr
 use serde_json::Value;
 use terminal::exit::{Cause, Failure, send_failure};
 
-use crate::request::Request;
-use crate::writing::{Stamp, Writers, Written};
+use crate::request::InputOptions;
+use crate::writing::{ObservedFile, WriteState, WriterCheck};
 
 /// What a line of output is about. It is shown with its whole path.
 #[derive(Clone)]
-pub struct Subject {
+pub struct ImageName {
     /// The image's name; for what was never chosen, its path.
     pub name: String,
     /// The local file, unless it is standard input.
@@ -23,72 +23,72 @@ pub struct Subject {
     pub is_name_clear: bool,
 }
 
-impl Subject {
+impl ImageName {
     /// For good news, where the name is enough if it is clear.
     pub fn brief(&self) -> String {
         if self.is_name_clear { printable(&self.name).into_owned() } else { self.to_string() }
     }
 
     /// Adds the fields that name it to a JSON object.
-    pub fn added_to(&self, mut object: Value) -> Value {
+    pub fn add_to_json(&self, mut object: Value) -> Value {
         object["file"] = self.name.as_str().into();
         object["path"] = self.path.as_deref().map(Path::to_string_lossy).into();
         object
     }
 }
 
-impl Display for Subject {
+impl Display for ImageName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.path.as_deref().map_or_else(|| printable(&self.name).into_owned(), printable_path))
     }
 }
 
-pub struct Image {
+pub struct InputImage {
     /// Has the name that receivers see.
-    pub subject: Subject,
+    pub subject: ImageName,
     /// The path that receivers see.
     pub relative_path: Option<String>,
     /// Its path below the directory that the user named, or its name. Unlike `relative_path`, it does not depend on other arguments.
     pub inner_path: String,
-    pub origin: Origin,
+    pub data: InputData,
 }
 
 /// Where the bytes of an image are.
-pub enum Origin {
+pub enum InputData {
     /// In a file, which had this stamp when it was last looked at.
-    File(PathBuf, Stamp),
+    File(PathBuf, ObservedFile),
     /// They came from standard input.
     Memory(Arc<Vec<u8>>),
 }
 
-impl Image {
+impl InputImage {
     /// Its length, when it was last looked at.
     pub fn bytes(&self) -> u64 {
-        match &self.origin {
-            Origin::File(_, stamp) => stamp.bytes,
-            Origin::Memory(bytes) => bytes.len() as u64,
+        match &self.data {
+            InputData::File(_, stamp) => stamp.bytes,
+            InputData::Memory(bytes) => bytes.len() as u64,
         }
     }
 
     /// The source of its bytes, once nobody seems to write them any more. `warn` gets what the user should know.
     pub fn open(
         &mut self,
-        writers: &mut Writers,
-        warn: impl Fn(&Subject, &str),
+        writers: &mut WriterCheck,
+        warn: impl Fn(&ImageName, &str),
     ) -> Result<Arc<dyn ImageSource>, Failure> {
-        let (path, stamp) = match &mut self.origin {
-            Origin::File(path, stamp) => (path, stamp),
-            Origin::Memory(bytes) => return Ok(Arc::new(MemorySource(bytes.clone()))),
+        let (path, stamp) = match &mut self.data {
+            InputData::File(path, stamp) => (path, stamp),
+            InputData::Memory(bytes) => return Ok(Arc::new(MemorySource(bytes.clone()))),
         };
         let failed = |error| Failure::new(Cause::File, error);
         *stamp = match writers.wait_for(path, *stamp).map_err(failed)? {
-            Written::Closed(stamp) => stamp,
-            Written::Open => {
+            WriteState::Closed(stamp) => stamp,
+            WriteState::Open => {
                 let text =
                     "a program has it open for writing, so it may be incomplete; send it when that has closed it";
                 return Err(Failure::new(Cause::File, text));
             }
-            Written::Changing => {
+            WriteState::Changing => {
                 return Err(send_failure(&SendError::SourceChanged { name: self.subject.name.clone() }));
             }
         };
@@ -99,35 +99,35 @@ impl Image {
     }
 
     /// Waits briefly for a sidecar that is being written. `description` reports one that is missing or unreadable.
-    pub fn wait_for_sidecar(&self, writers: &mut Writers) -> Result<(), Failure> {
+    pub fn wait_for_sidecar(&self, writers: &mut WriterCheck) -> Result<(), Failure> {
         let Some(path) = self.subject.path.as_deref().and_then(sidecar::find) else { return Ok(()) };
-        match path.metadata().and_then(|found| writers.wait_for(&path, Stamp::of(&found)?)) {
-            Ok(Written::Changing) => {
+        match path.metadata().and_then(|found| writers.wait_for(&path, ObservedFile::from_metadata(&found)?)) {
+            Ok(WriteState::Changing) => {
                 Err(Failure::new(Cause::File, "its sidecar keeps changing; send it when that is complete"))
             }
-            Ok(Written::Open) => Err(Failure::new(
+            Ok(WriteState::Open) => Err(Failure::new(
                 Cause::File,
                 "a program has its sidecar open for writing; send it when that is closed",
             )),
-            Ok(Written::Closed(_)) | Err(_) => Ok(()),
+            Ok(WriteState::Closed(_)) | Err(_) => Ok(()),
         }
     }
 
     /// Whether its file was written to since `open`.
     pub fn has_changed(&self) -> bool {
-        matches!(&self.origin, Origin::File(path, stamp) if matches!(stamp.newer(path), Ok(Some(_))))
+        matches!(&self.data, InputData::File(path, stamp) if matches!(stamp.newer(path), Ok(Some(_))))
     }
 
     /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and sidecar say.
     pub fn description(
         &self,
         of_flags: &Details,
-        request: &Request<'_>,
-        warn: impl Fn(&Subject, &str),
+        request: &InputOptions<'_>,
+        warn: impl Fn(&ImageName, &str),
     ) -> Result<Description, Failure> {
-        let modified = match &self.origin {
-            Origin::File(_, stamp) => Some(stamp.modified),
-            Origin::Memory(_) => None,
+        let modified = match &self.data {
+            InputData::File(_, stamp) => Some(stamp.modified),
+            InputData::Memory(_) => None,
         };
         let warn = |text: &str| warn(&self.subject, text);
         let unfit = |error| Failure::new(Cause::File, error);

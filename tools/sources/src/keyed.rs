@@ -14,7 +14,7 @@ use client::{OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
 use proto::error::Refusal;
 use terminal::exit::{Failure, send_failure};
 
-use crate::image::Image;
+use crate::image::InputImage;
 
 /// Keys are opened so many images before they are needed, since each takes a commit.
 pub const IMAGES_AHEAD: usize = 32;
@@ -26,24 +26,24 @@ const KEY_FRESH: Duration = Duration::from_secs(10);
 /// Asks whether a key stands for the image.
 pub type Recall<'r> = &'r dyn Fn(OpenKey) -> Result<Recalled, Failure>;
 
-pub enum Found {
+pub enum KeyLookup {
     /// The image was accepted before.
     Accepted(Receipt),
     /// It is to be sent under this key. If it is not accepted, its number must be given back.
-    New(OpenKey, Reserved),
+    New(OpenKey, ReservedNumber),
 }
 
 /// The number that an image has taken.
-pub struct Reserved(u64);
+pub struct ReservedNumber(u64);
 
 /// The keys of one command.
-pub struct Keys<'a> {
-    opener: Opener<'a>,
-    stems: BTreeMap<String, Numbers>,
+pub struct IdempotencyKeys<'a> {
+    opener: KeyOpener<'a>,
+    stems: BTreeMap<String, StemNumbers>,
 }
 
 /// Opens keys, also ahead of their use.
-struct Opener<'a> {
+struct KeyOpener<'a> {
     sender: &'a Sender,
     key: &'a str,
     ahead: BTreeMap<String, (PendingKey, Instant)>,
@@ -51,39 +51,39 @@ struct Opener<'a> {
 
 /// What is known about the numbers of one stem. Those that this command's images have are in neither list.
 #[derive(Default)]
-struct Numbers {
-    images: u64,            // of this command
-    asked_upto: u64,        // every number up to here was looked at
-    ahead_upto: u64,        // or is being opened
-    is_complete: bool,      // no later one is in use
-    taken: Vec<Number>,     // by an image that was not recognised yet
-    free: VecDeque<Number>, // ascending, <= images
+struct StemNumbers {
+    images: u64,               // of this command
+    asked_upto: u64,           // every number up to here was looked at
+    ahead_upto: u64,           // or is being opened
+    is_complete: bool,         // no later one is in use
+    taken: Vec<KeyNumber>,     // by an image that was not recognised yet
+    free: VecDeque<KeyNumber>, // ascending, <= images
 }
 
 /// A number of a stem, with its key if that may still be as it was at that moment.
 #[derive(Clone, Copy)]
-struct Number(u64, Option<(OpenKey, Instant)>);
+struct KeyNumber(u64, Option<(OpenKey, Instant)>);
 
-impl<'a> Keys<'a> {
+impl<'a> IdempotencyKeys<'a> {
     /// The keys for these images, under the user's key.
-    pub fn new(sender: &'a Sender, key: &'a str, images: &[Image]) -> Keys<'a> {
-        let mut stems: BTreeMap<String, Numbers> = BTreeMap::new();
+    pub fn new(sender: &'a Sender, key: &'a str, images: &[InputImage]) -> IdempotencyKeys<'a> {
+        let mut stems: BTreeMap<String, StemNumbers> = BTreeMap::new();
         for image in images {
             stems.entry(image.inner_path.clone()).or_default().images += 1;
         }
-        Keys { opener: Opener { sender, key, ahead: BTreeMap::new() }, stems }
+        IdempotencyKeys { opener: KeyOpener { sender, key, ahead: BTreeMap::new() }, stems }
     }
 
     /// Begins to open the keys that the search for this image will need next, unless enough are being opened.
-    pub fn prepare(&mut self, image: &Image) {
+    pub fn prepare(&mut self, image: &InputImage) {
         let numbers = self.stems.get_mut(&image.inner_path).expect("`new` saw every image");
         numbers.open_ahead(&mut self.opener, &image.inner_path, numbers.asked_upto);
     }
 
     /// Looks for the image under every key that it may have. Sends nothing.
-    pub fn find(&mut self, image: &Image, recall: Recall<'_>) -> Result<Found, Failure> {
+    pub fn find(&mut self, image: &InputImage, recall: Recall<'_>) -> Result<KeyLookup, Failure> {
         if let Some(receipt) = self.search(&image.inner_path, recall)? {
-            return Ok(Found::Accepted(receipt));
+            return Ok(KeyLookup::Accepted(receipt));
         }
         let Some(&(mut number)) = self.stems[&image.inner_path].free.front() else {
             let text =
@@ -92,13 +92,13 @@ impl<'a> Keys<'a> {
         };
         let key = self.opener.fresh(&mut number, &image.inner_path)?;
         self.numbers(&image.inner_path).free.pop_front();
-        Ok(Found::New(key, Reserved(number.0)))
+        Ok(KeyLookup::New(key, ReservedNumber(number.0)))
     }
 
     /// An image was not accepted. Its number goes to the next, which leaves no gap.
-    pub fn give_back(&mut self, image: &Image, Reserved(number): Reserved) {
+    pub fn give_back(&mut self, image: &InputImage, ReservedNumber(number): ReservedNumber) {
         let free = &mut self.numbers(&image.inner_path).free;
-        free.insert(free.partition_point(|other| other.0 < number), Number(number, None));
+        free.insert(free.partition_point(|other| other.0 < number), KeyNumber(number, None));
     }
 
     /// Asks under the numbers of one stem.
@@ -111,7 +111,7 @@ impl<'a> Keys<'a> {
             }
         }
         while !numbers.is_complete {
-            let mut number = Number(numbers.asked_upto + 1, None);
+            let mut number = KeyNumber(numbers.asked_upto + 1, None);
             let key = self.opener.fresh(&mut number, stem)?;
             numbers.open_ahead(&mut self.opener, stem, number.0);
             let recalled = recall(key)?;
@@ -125,14 +125,14 @@ impl<'a> Keys<'a> {
         Ok(None)
     }
 
-    fn numbers(&mut self, stem: &str) -> &mut Numbers {
+    fn numbers(&mut self, stem: &str) -> &mut StemNumbers {
         self.stems.get_mut(stem).expect("`new` saw every image")
     }
 }
 
-impl Numbers {
+impl StemNumbers {
     /// A search asks for all numbers of a stem, so those past `asked` are opened as far as there is room.
-    fn open_ahead(&mut self, opener: &mut Opener<'_>, stem: &str, asked: u64) {
+    fn open_ahead(&mut self, opener: &mut KeyOpener<'_>, stem: &str, asked: u64) {
         self.ahead_upto = self.ahead_upto.max(asked);
         while self.ahead_upto < self.images && opener.open_ahead(self.ahead_upto + 1, stem) {
             self.ahead_upto += 1;
@@ -140,7 +140,7 @@ impl Numbers {
     }
 }
 
-impl Opener<'_> {
+impl KeyOpener<'_> {
     /// Whether there was room. A failure shows when the key is needed.
     fn open_ahead(&mut self, number: u64, stem: &str) -> bool {
         if self.ahead.len() >= KEYS_AHEAD_MAX {
@@ -152,7 +152,7 @@ impl Opener<'_> {
     }
 
     /// The key of a number, opened a short while ago.
-    fn fresh(&mut self, number: &mut Number, stem: &str) -> Result<OpenKey, Failure> {
+    fn fresh(&mut self, number: &mut KeyNumber, stem: &str) -> Result<OpenKey, Failure> {
         if let Some((key, _)) = number.1.filter(|(_, opened)| opened.elapsed() < KEY_FRESH) {
             return Ok(key);
         }

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use client::sidecar::Fields;
+use client::sidecar::SidecarFields;
 use watch::PathLabels;
 
 /// The fields mean what the arguments of `helio send` mean.
-pub struct Request<'a> {
+pub struct InputOptions<'a> {
     pub files: &'a [PathBuf],
     pub name: Option<&'a str>,
     pub recursive: bool,
@@ -15,5 +15,5 @@ pub struct Request<'a> {
     pub exclude: &'a [String],
     pub labels_from_path: Option<&'a PathLabels>,
     pub sidecar: bool,
-    pub sidecar_fields: Option<&'a Fields>,
+    pub sidecar_fields: Option<&'a SidecarFields>,
 }

@@ -13,20 +13,20 @@ use std::sync::Arc;
 use client::file_name::{name_as_text, printable, printable_path, safe_name};
 use client::sidecar;
 use proto::limits::IMAGE_BYTES_MAX;
-use splitter::{Piece, Run, Skip, Splitter};
+use splitter::{SkipReason, SkippedRun, Splitter, StreamPiece};
 use terminal::exit::{Cause, Failure, watch_failure};
 use terminal::table::counted;
 use watch::Patterns;
 
-use crate::image::{Image, Origin, Subject};
-use crate::request::Request;
-use crate::writing::Stamp;
+use crate::image::{ImageName, InputData, InputImage};
+use crate::request::InputOptions;
+use crate::writing::ObservedFile;
 
 /// The argument that means standard input, as everywhere.
 const STDIN: &str = "-";
 const EMPTY: &str = "is empty; an image has at least one byte";
 /// So much of standard input is searched for a second frame.
-const HINT_BYTES_MAX: u64 = 64 << 20;
+const DETECTOR_BYTES_MAX: u64 = 64 << 20;
 /// So much of standard input is read before the cluster is asked for its limit.
 const UNASKED_BYTES_MAX: u64 = 1 << 20;
 const READ_BYTES: usize = 64 << 10;
@@ -35,31 +35,31 @@ const READ_BYTES: usize = 64 << 10;
 pub type AskLimit<'a> = &'a dyn Fn() -> Result<u64, Failure>;
 
 /// An image, or what cannot be sent and why.
-pub type Choice = Result<Image, (Subject, Failure)>;
+pub type Selected = Result<InputImage, (ImageName, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
-pub fn choose(request: &Request<'_>, ask_limit: AskLimit<'_>) -> Result<Vec<Choice>, Failure> {
+pub fn choose(options: &InputOptions<'_>, ask_limit: AskLimit<'_>) -> Result<Vec<Selected>, Failure> {
     let patterns_for =
-        |directory| Patterns::of(request.include, request.exclude, directory).map_err(|error| watch_failure(&error));
+        |directory| Patterns::new(options.include, options.exclude, directory).map_err(|error| watch_failure(&error));
     let mut unmatched = patterns_for(Path::new(""))?.unmatched();
     let mut chosen = Vec::new();
-    for path in request.files {
+    for path in options.files {
         if path.as_os_str() == STDIN {
-            if request.sidecar {
+            if options.sidecar {
                 return Err(Failure::new(Cause::Usage, "standard input has no sidecar; give its labels with --label"));
             }
-            let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
+            let subject = ImageName { name: "standard input".to_owned(), path: None, is_name_clear: true };
             chosen.push(read_stdin(ask_limit).map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
             let patterns = patterns_for(path)?;
-            chosen.extend(choose_directory(path, request, &patterns));
+            chosen.extend(choose_directory(path, options, &patterns));
             let here = patterns.unmatched();
             unmatched.retain(|pattern| here.contains(pattern));
         } else {
             chosen.push(choose_file(path, "", ""));
         }
     }
-    if request.sidecar {
+    if options.sidecar {
         leave_out_sidecars(&mut chosen)?;
     } else if let Some(path) =
         chosen.iter().filter_map(path_of).find(|path| sidecar::is_json(path) && path.with_extension("").is_file())
@@ -72,7 +72,7 @@ pub fn choose(request: &Request<'_>, ask_limit: AskLimit<'_>) -> Result<Vec<Choi
     for pattern in unmatched {
         note!("helio: {pattern} matches nothing in any directory that you named");
     }
-    match (request.name, &mut chosen[..]) {
+    match (options.name, &mut chosen[..]) {
         (None, _) | (_, [Err(_)]) => {}
         (Some(name), [Ok(only)]) => {
             only.subject.name = name.to_owned();
@@ -87,13 +87,13 @@ pub fn choose(request: &Request<'_>, ask_limit: AskLimit<'_>) -> Result<Vec<Choi
     chosen.iter().flatten().for_each(|image| *counts.entry(image.subject.name.clone()).or_default() += 1);
     for image in chosen.iter_mut().flatten() {
         image.subject.is_name_clear &= counts[&image.subject.name] == 1;
-        tell_renaming(image, request.name.is_some());
+        report_renaming(image, options.name.is_some());
     }
     Ok(chosen)
 }
 
 /// Also those that the user named, as `*` does. Reports each that belongs to none of the pictures.
-fn leave_out_sidecars(chosen: &mut Vec<Choice>) -> Result<(), Failure> {
+fn leave_out_sidecars(chosen: &mut Vec<Selected>) -> Result<(), Failure> {
     let is_sidecar = |path: &Path| sidecar::is_sidecar(path) && path.is_file();
     let sidecars: Vec<_> = chosen.extract_if(.., |choice| path_of(choice).is_some_and(is_sidecar)).collect();
     // A filesystem that ignores case finds A.JSON as A.json.
@@ -111,8 +111,8 @@ fn leave_out_sidecars(chosen: &mut Vec<Choice>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn path_of(choice: &Choice) -> Option<&Path> {
-    let (Ok(Image { subject, .. }) | Err((subject, _))) = choice;
+fn path_of(choice: &Selected) -> Option<&Path> {
+    let (Ok(InputImage { subject, .. }) | Err((subject, _))) = choice;
     subject.path.as_deref()
 }
 
@@ -126,28 +126,28 @@ enum LeftOut {
 }
 
 /// The way through one directory of the command line.
-struct Walk<'a> {
-    request: &'a Request<'a>,
+struct DirectoryWalk<'a> {
+    options: &'a InputOptions<'a>,
     patterns: &'a Patterns,
     prefix: String, // of every path: empty, or the directory's name and '/'
-    chosen: Vec<Choice>,
+    chosen: Vec<Selected>,
     left_out: BTreeMap<LeftOut, u64>,
 }
 
-fn choose_directory(directory: &Path, request: &Request<'_>, patterns: &Patterns) -> Vec<Choice> {
+fn choose_directory(directory: &Path, options: &InputOptions<'_>, patterns: &Patterns) -> Vec<Selected> {
     let text = directory.as_os_str().as_encoded_bytes();
-    let is_contents = request.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
+    let is_contents = options.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
     let prefix = if is_contents { String::new() } else { folder_name(directory) };
-    let mut walk = Walk { request, patterns, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
+    let mut walk = DirectoryWalk { options, patterns, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
     walk.enter(directory, "");
     if walk.chosen.is_empty() {
         walk.chosen.push(refuse(directory, "has no files to send"));
     }
-    tell_left_out(directory, &walk.left_out);
+    report_left_out(directory, &walk.left_out);
     walk.chosen
 }
 
-impl Walk<'_> {
+impl DirectoryWalk<'_> {
     /// Selects the files of a folder by name, and then those of its folders. `inner` leads to it from the directory.
     fn enter(&mut self, folder: &Path, inner: &str) {
         let mut entries = match fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
@@ -162,15 +162,15 @@ impl Walk<'_> {
         for entry in entries {
             let path = entry.path();
             // An archive's own files are no images, even with --hidden.
-            if self.request.sidecar && entry.file_name().as_encoded_bytes().starts_with(b".heliograph-") {
+            if self.options.sidecar && entry.file_name().as_encoded_bytes().starts_with(b".heliograph-") {
                 continue;
             }
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
             if !self.patterns.allow(&Path::new(inner).join(entry.file_name()), is_folder) {
                 *self.left_out.entry(LeftOut::Unwanted).or_default() += 1;
-            } else if !self.request.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
+            } else if !self.options.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
                 self.leave_out(&path, LeftOut::Hidden, "it is hidden; add --hidden to send it");
-            } else if is_folder && self.request.recursive {
+            } else if is_folder && self.options.recursive {
                 folders.push(path);
             } else if is_folder && fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none()) {
                 self.leave_out(&path, LeftOut::Empty, "the folder is empty");
@@ -211,8 +211,8 @@ fn folder_name(folder: &Path) -> String {
     text + "/"
 }
 
-fn tell_renaming(image: &Image, is_name_given: bool) {
-    let Subject { name, path, .. } = &image.subject;
+fn report_renaming(image: &InputImage, is_name_given: bool) {
+    let ImageName { name, path, .. } = &image.subject;
     if !is_name_given && path.as_deref().and_then(Path::file_name).is_some_and(|own| *own != **name) {
         note!("helio: {}: {}", image.subject, sent_as(name));
     } else if name.contains('\\') {
@@ -225,23 +225,23 @@ fn sent_as(name: &str) -> String {
     format!("the name is not UTF-8 of up to 255 bytes, so it is sent as {}", printable(name))
 }
 
-fn tell_left_out(directory: &Path, left_out: &BTreeMap<LeftOut, u64>) {
-    let told = left_out.iter().map(|(what, &count)| match what {
+fn report_left_out(directory: &Path, left_out: &BTreeMap<LeftOut, u64>) {
+    let parts = left_out.iter().map(|(what, &count)| match what {
         LeftOut::Hidden => counted(count, "hidden file"),
         LeftOut::Empty => counted(count, "empty folder"),
         LeftOut::Special => counted(count, "special file"),
         LeftOut::Unwanted => format!("{count} by --include or --exclude"),
     });
-    let told = told.collect::<Vec<_>>().join(", ");
-    if !told.is_empty() {
-        note!("helio: {}: not sent: {told}", printable_path(directory));
+    let parts = parts.collect::<Vec<_>>().join(", ");
+    if !parts.is_empty() {
+        note!("helio: {}: not sent: {parts}", printable_path(directory));
     }
 }
 
-/// `prefix` and `inner` are the folders of its path, as `Walk` has them.
-fn choose_file(path: &Path, prefix: &str, inner: &str) -> Choice {
+/// `prefix` and `inner` are the folders of its path, as `DirectoryWalk` has them.
+fn choose_file(path: &Path, prefix: &str, inner: &str) -> Selected {
     let stamp = match fs::metadata(path) {
-        Ok(metadata) if metadata.is_file() => Stamp::of(&metadata),
+        Ok(metadata) if metadata.is_file() => ObservedFile::from_metadata(&metadata),
         Ok(_) => return refuse(path, "not a regular file; `program | helio send -` sends what a program writes"),
         Err(error) => Err(error),
     };
@@ -254,15 +254,15 @@ fn choose_file(path: &Path, prefix: &str, inner: &str) -> Choice {
         (Err(error), Err(_)) => return refuse(path, format!("{error}; check the path")),
     };
     let name = name_as_text(path.file_name().unwrap_or_default());
-    Ok(Image {
+    Ok(InputImage {
         relative_path: Some(format!("{prefix}{inner}{name}")),
         inner_path: format!("{inner}{name}"),
-        subject: Subject { name, path: Some(path.to_owned()), is_name_clear: true },
-        origin: Origin::File(path.to_owned(), stamp),
+        subject: ImageName { name, path: Some(path.to_owned()), is_name_clear: true },
+        data: InputData::File(path.to_owned(), stamp),
     })
 }
 
-fn read_stdin(ask_limit: AskLimit<'_>) -> Result<Image, Failure> {
+fn read_stdin(ask_limit: AskLimit<'_>) -> Result<InputImage, Failure> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
         note!("helio: reading the image from standard input; `program | helio send -` sends what a program writes");
@@ -280,11 +280,11 @@ fn read_stdin(ask_limit: AskLimit<'_>) -> Result<Image, Failure> {
         return Err(file_failure(EMPTY));
     }
     let name = "image".to_owned();
-    Ok(Image {
+    Ok(InputImage {
         relative_path: None,
         inner_path: name.clone(),
-        subject: Subject { name, path: None, is_name_clear: true },
-        origin: Origin::Memory(Arc::new(bytes)),
+        subject: ImageName { name, path: None, is_name_clear: true },
+        data: InputData::Memory(Arc::new(bytes)),
     })
 }
 
@@ -292,7 +292,7 @@ fn read_stdin(ask_limit: AskLimit<'_>) -> Result<Image, Failure> {
 fn read_bounded(mut input: impl BufRead, ask_limit: AskLimit<'_>) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let mut limit = None;
-    let mut hint = Some(Hint::default());
+    let mut detector = Some(FrameDetector::default());
     loop {
         let next = match input.fill_buf() {
             Ok([]) => return Ok(bytes),
@@ -311,11 +311,11 @@ fn read_bounded(mut input: impl BufRead, ask_limit: AskLimit<'_>) -> Result<Vec<
                 return Err(Failure::new(Cause::Refused, text));
             }
             // The search keeps a second copy of the bytes.
-            if length > HINT_BYTES_MAX.min(limit / 2) {
-                hint = None;
+            if length > DETECTOR_BYTES_MAX.min(limit / 2) {
+                detector = None;
             }
         }
-        hint = hint.and_then(|hint| hint.search(next));
+        detector = detector.and_then(|detector| detector.search(next));
         bytes.extend_from_slice(next);
         input.consume(count);
     }
@@ -323,19 +323,19 @@ fn read_bounded(mut input: impl BufRead, ask_limit: AskLimit<'_>) -> Result<Vec<
 
 /// Looks for a second frame. A stream of frames may have no end, so it gets its hint as soon as two have come.
 #[derive(Default)]
-struct Hint {
+struct FrameDetector {
     splitter: Splitter,
     frames: usize,
 }
 
-impl Hint {
+impl FrameDetector {
     /// `None` once the search is over.
-    fn search(mut self, next: &[u8]) -> Option<Hint> {
+    fn search(mut self, next: &[u8]) -> Option<FrameDetector> {
         self.splitter.push(next);
         while let Some(piece) = self.splitter.take_piece() {
             match piece {
-                Piece::Frame(..) => self.frames += 1,
-                Piece::Skipped(Run { kind: Skip::Harmless, .. }) => {}
+                StreamPiece::FrameScanner(..) => self.frames += 1,
+                StreamPiece::Skipped(SkippedRun { kind: SkipReason::Harmless, .. }) => {}
                 _ => return None,
             }
             if self.frames == 2 {
@@ -347,8 +347,8 @@ impl Hint {
     }
 }
 
-fn refuse(path: &Path, why: impl Display) -> Choice {
-    let subject = Subject { name: path.display().to_string(), path: Some(path.to_owned()), is_name_clear: false };
+fn refuse(path: &Path, why: impl Display) -> Selected {
+    let subject = ImageName { name: path.display().to_string(), path: Some(path.to_owned()), is_name_clear: false };
     Err((subject, file_failure(why)))
 }
 

@@ -17,25 +17,25 @@ use rustix::fs::{Mode, OFlags};
 const QUIET: Duration = Duration::from_millis(250);
 /// A file that still changes after this time is not sent.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a file looked like at one moment.
 #[derive(Clone, Copy)]
-pub struct Stamp {
+pub struct ObservedFile {
     pub bytes: u64,
     pub modified: SystemTime,
     seen_at: Instant,
 }
 
-impl Stamp {
+impl ObservedFile {
     /// The file as it is now.
-    pub fn of(metadata: &Metadata) -> io::Result<Stamp> {
-        Ok(Stamp { bytes: metadata.len(), modified: metadata.modified()?, seen_at: Instant::now() })
+    pub fn from_metadata(metadata: &Metadata) -> io::Result<ObservedFile> {
+        Ok(ObservedFile { bytes: metadata.len(), modified: metadata.modified()?, seen_at: Instant::now() })
     }
 
     /// The present stamp of the file, if it has changed.
-    pub fn newer(&self, path: &Path) -> io::Result<Option<Stamp>> {
-        let now = Stamp::of(&fs::metadata(path)?)?;
+    pub fn newer(&self, path: &Path) -> io::Result<Option<ObservedFile>> {
+        let now = ObservedFile::from_metadata(&fs::metadata(path)?)?;
         Ok(((now.bytes, now.modified) != (self.bytes, self.modified)).then_some(now))
     }
 
@@ -46,9 +46,9 @@ impl Stamp {
 }
 
 /// How a wait for a file ended.
-pub enum Written {
+pub enum WriteState {
     /// Nobody seems to write to it.
-    Closed(Stamp),
+    Closed(ObservedFile),
     /// It does not change, but is open for writing.
     Open,
     Changing,
@@ -59,19 +59,19 @@ type Descriptors = HashMap<OsString, Vec<PathBuf>>;
 
 /// The files that processes have open for writing, as far as this user may see them.
 #[derive(Default)]
-pub struct Writers {
+pub struct WriterCheck {
     /// With the time at which they were listed. None until they are needed.
     files: Option<(Descriptors, Instant)>,
 }
 
-impl Writers {
+impl WriterCheck {
     /// Waits until the file, which had `stamp` earlier, is quiet.
-    pub fn wait_for(&mut self, path: &Path, mut stamp: Stamp) -> io::Result<Written> {
+    pub fn wait_for(&mut self, path: &Path, mut stamp: ObservedFile) -> io::Result<WriteState> {
         let start = Instant::now();
         loop {
             if let Some(newer) = stamp.newer(path)? {
                 if start.elapsed() >= WAIT_MAX {
-                    return Ok(Written::Changing);
+                    return Ok(WriteState::Changing);
                 }
                 stamp = newer;
             }
@@ -80,13 +80,13 @@ impl Writers {
                 if !self.have(path, quiet)? {
                     // Looking for the writer takes time, in which it may have written its last bytes.
                     if stamp.newer(path)?.is_none() {
-                        return Ok(Written::Closed(stamp));
+                        return Ok(WriteState::Closed(stamp));
                     }
                 } else if stamp.seen_at.elapsed() >= OPEN_MAX {
-                    return Ok(Written::Open);
+                    return Ok(WriteState::Open);
                 }
             }
-            thread::sleep(LOOK_AGAIN);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -3,7 +3,7 @@
 
 use memchr::memmem;
 
-const PICTURES_MAX: usize = 1024;
+const IMAGES_MAX: usize = 1024;
 const THUMBNAIL_OFFSET: usize = 0x0201;
 const MP_ENTRIES: usize = 0xb002;
 const MP_ENTRY_BYTES: usize = 16;
@@ -14,24 +14,24 @@ const PHOTOSHOP_HEAD_BYTES: usize = 40;
 
 /// Offsets count from the JPEG's start.
 #[derive(Default)]
-pub struct Announced {
+pub struct EmbeddedImages {
     pub thumbnails: Vec<usize>,
     /// The pictures after its end.
-    pub further: Vec<Further>,
+    pub further: Vec<SecondaryImage>,
     has_index: bool,
-    has_secondary_mark: bool,
+    has_secondary_marker: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Further {
+pub struct SecondaryImage {
     pub offset: usize, // 0 if unknown
     pub length: usize,
 }
 
-impl Announced {
+impl EmbeddedImages {
     /// Whether it says that it belongs to another picture.
     pub fn is_secondary(&self) -> bool {
-        self.has_secondary_mark && !self.has_index && self.further.is_empty()
+        self.has_secondary_marker && !self.has_index && self.further.is_empty()
     }
 
     /// A segment with its marker, which may be cut. Adding it again changes nothing.
@@ -43,7 +43,7 @@ impl Announced {
             0xed => memmem::find(data, b"8BIM\x04\x0c").map(|at| at + PHOTOSHOP_HEAD_BYTES),
             _ => None,
         };
-        let is_new = |at: &usize| self.thumbnails.len() < PICTURES_MAX && !self.thumbnails.contains(at);
+        let is_new = |at: &usize| self.thumbnails.len() < IMAGES_MAX && !self.thumbnails.contains(at);
         let length = usize::from(u16::from_be_bytes([segment[2], segment[3]]));
         // If the segment was cut just there, the next frame is in its place.
         let has_exif = |at: usize| data.windows(6).skip(at).take(32).any(|word| word == b"Exif\0\0");
@@ -51,26 +51,26 @@ impl Announced {
         self.thumbnails.extend(thumbnail);
         match segment[1] {
             0xe1 if data.starts_with(b"http://ns.adobe.com/xap/") => self.add_xmp(&String::from_utf8_lossy(data)),
-            0xe2 if data.starts_with(ISO_GAIN_MAP) => self.has_secondary_mark |= data.len() > ISO_GAIN_MAP.len() + 4,
+            0xe2 if data.starts_with(ISO_GAIN_MAP) => self.has_secondary_marker |= data.len() > ISO_GAIN_MAP.len() + 4,
             0xe2 if let Some(tiff) = data.strip_prefix(b"MPF\0") => match Tiff(tiff).further(offset + 8) {
                 Some(further) => {
                     self.further = further;
                     self.has_index = true;
                 }
-                None => self.has_secondary_mark = true,
+                None => self.has_secondary_marker = true,
             },
             _ => {}
         }
     }
 
     fn add_xmp(&mut self, text: &str) {
-        self.has_secondary_mark |= text.contains("hdrgm:GainMapMax") || text.contains("apdi:AuxiliaryImageType");
+        self.has_secondary_marker |= text.contains("hdrgm:GainMapMax") || text.contains("apdi:AuxiliaryImageType");
         if self.further.is_empty() {
             let number =
                 |rest: &str| rest.split(['=', '"', '\'', '>', '<']).find(|word| !word.is_empty())?.parse().ok();
             let lengths = text.split("Item:Length").skip(1).filter_map(number).filter(|length: &u32| *length > 0);
             self.further
-                .extend(lengths.take(PICTURES_MAX).map(|length| Further { offset: 0, length: length as usize }));
+                .extend(lengths.take(IMAGES_MAX).map(|length| SecondaryImage { offset: 0, length: length as usize }));
         }
     }
 }
@@ -86,15 +86,15 @@ impl Tiff<'_> {
     }
 
     /// `base` is its own offset.
-    fn further(&self, base: usize) -> Option<Vec<Further>> {
+    fn further(&self, base: usize) -> Option<Vec<SecondaryImage>> {
         let field = self.field(self.number(4, 4)?, MP_ENTRIES)?;
         let entries = self.number(field + 8, 4)?;
         let entry = |number| {
             let at = entries + number * MP_ENTRY_BYTES;
-            Some(Further { offset: base + self.number(at + 8, 4)?, length: self.number(at + 4, 4)? })
+            Some(SecondaryImage { offset: base + self.number(at + 8, 4)?, length: self.number(at + 4, 4)? })
         };
-        let count = (self.number(field + 4, 4)? / MP_ENTRY_BYTES).min(PICTURES_MAX);
-        let mut further = Vec::from_iter((1..count).filter_map(entry).filter(|picture| picture.length > 0));
+        let count = (self.number(field + 4, 4)? / MP_ENTRY_BYTES).min(IMAGES_MAX);
+        let mut further = Vec::from_iter((1..count).filter_map(entry).filter(|image| image.length > 0));
         further.sort_unstable();
         Some(further)
     }

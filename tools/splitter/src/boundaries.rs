@@ -8,7 +8,7 @@
 
 use memchr::memmem;
 
-use crate::reading::Input;
+use crate::reading::StreamView;
 
 /// Parts may be nested, and a camera may choose another boundary when it is asked again.
 const KNOWN_MAX: usize = 4;
@@ -53,12 +53,12 @@ impl Boundaries {
     }
 
     /// Whether the input begins with one, whatever follows.
-    pub fn is_at(&self, input: Input<'_>) -> Option<bool> {
+    pub fn is_at(&self, input: StreamView<'_>) -> Option<bool> {
         self.known.iter().try_fold(false, |is_at, known| Some(is_at || input.has(0, known)?))
     }
 
     /// The input, which begins at `offset`, as far as it is known to be in the present part. It ends with that part.
-    pub fn part<'a>(&mut self, input: Input<'a>, offset: u64) -> Input<'a> {
+    pub fn part<'a>(&mut self, input: StreamView<'a>, offset: u64) -> StreamView<'a> {
         if self.known.is_empty() {
             return input;
         }
@@ -70,7 +70,7 @@ impl Boundaries {
             self.part_upto = from + self.search(rest) as u64;
         }
         let bytes = &input.bytes[..(self.part_upto - offset) as usize];
-        Input { bytes, is_ended: input.is_ended || self.next.is_some() }
+        StreamView { bytes, is_ended: input.is_ended || self.next.is_some() }
     }
 
     /// Whether a delimiter follows the present part, and not the stream's end.
@@ -93,7 +93,7 @@ impl Boundaries {
     }
 
     /// How many bytes precede the first delimiter, or what may still become one.
-    fn search(&mut self, input: Input<'_>) -> usize {
+    fn search(&mut self, input: StreamView<'_>) -> usize {
         let mut first = input.bytes.len();
         let mut found = None;
         for (number, boundary) in self.known.iter().enumerate() {
@@ -125,7 +125,7 @@ impl Boundaries {
 }
 
 /// If a delimiter has its boundary at `at`: where it ends, and whether it is the last.
-fn ending(input: Input<'_>, at: usize, boundary: &[u8]) -> Option<Option<(usize, bool)>> {
+fn ending(input: StreamView<'_>, at: usize, boundary: &[u8]) -> Option<Option<(usize, bool)>> {
     if !input.has(at, boundary)? {
         return Some(None);
     }

@@ -11,16 +11,16 @@ use std::ops::Range;
 
 use memchr::{memchr2, memmem};
 
-use crate::announced::Announced;
-use crate::reading::{Input, Outcome, PNG_START};
+use crate::announced::EmbeddedImages;
+use crate::reading::{PNG_START, ScanResult, StreamView};
 
 const PROGRESSIVE: u8 = 0xc2;
 const HUFFMAN_TABLES: u8 = 0xc4;
 const SCAN: u8 = 0xda;
 const RESTART_INTERVAL: u8 = 0xdd;
 
-pub struct Walk {
-    pub announced: Announced,
+pub struct JpegScanner {
+    pub embedded: EmbeddedImages,
     at: usize,             // may be past the bytes that have come
     segment: Range<usize>, // the last one, from its marker on
     is_checked: bool,      // that one is not cut
@@ -31,10 +31,10 @@ pub struct Walk {
     is_nested: bool,
 }
 
-impl Default for Walk {
-    fn default() -> Walk {
-        Walk {
-            announced: Announced::default(),
+impl Default for JpegScanner {
+    fn default() -> JpegScanner {
+        JpegScanner {
+            embedded: EmbeddedImages::default(),
             at: 2,
             segment: 0..2,
             is_checked: true,
@@ -47,15 +47,15 @@ impl Default for Walk {
     }
 }
 
-impl Walk {
+impl JpegScanner {
     /// The input begins with FF D8.
-    pub fn pass(&mut self, input: Input<'_>) -> Option<Outcome> {
+    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
         // The length of a cut segment leads past the start of the next frame.
         Some(if input.decided(self.is_whole(input))? { Ok(self.at + 2) } else { Err(self.segment.start + 2) })
     }
 
     /// Moves to the end marker, or to the first fault.
-    fn is_whole(&mut self, input: Input<'_>) -> Option<bool> {
+    fn is_whole(&mut self, input: StreamView<'_>) -> Option<bool> {
         loop {
             if !self.is_checked && self.is_cut(input)? {
                 return Some(false);
@@ -86,25 +86,25 @@ impl Walk {
     }
 
     /// Whether another frame begins in the last segment, and goes on after it.
-    fn is_cut(&mut self, input: Input<'_>) -> Option<bool> {
+    fn is_cut(&mut self, input: StreamView<'_>) -> Option<bool> {
         let Range { start, end } = self.segment;
         let next = input.array(end);
         input.decided(next.map(|_| true))?;
-        self.announced.add(start, &input.bytes[start..end.min(input.bytes.len())]);
+        self.embedded.add(start, &input.bytes[start..end.min(input.bytes.len())]);
         let is_followed = begins_segment(next?) && !self.is_in_scan;
         let mut passed = start;
         for at in memmem::find_iter(&input.bytes[start..=end], b"\xff\xd8").map(|at| start + at) {
-            let inside = Input { bytes: &input.bytes[at..end], is_ended: false };
+            let inside = StreamView { bytes: &input.bytes[at..end], is_ended: false };
             // A cut thumbnail may seem whole, since it ends with that of the next frame.
-            if at < passed && begins_picture(inside) != Some(true) {
+            if at < passed && begins_image(inside) != Some(true) {
                 continue;
             }
-            let mut nested = Walk { is_nested: true, ..Walk::default() };
+            let mut nested = JpegScanner { is_nested: true, ..JpegScanner::default() };
             match nested.is_whole(inside) {
                 Some(true) => passed = passed.max(at + nested.at),
                 Some(false) => {}
                 None if is_followed && !input.decided(self.leads_into(input, at, &nested))? => {}
-                None if input.decided(begins_picture(input.after(at)))? => return Some(true),
+                None if input.decided(begins_image(input.after(at)))? => return Some(true),
                 None => {}
             }
         }
@@ -115,14 +115,14 @@ impl Walk {
     /// Whether the segment after the last one belongs to the unfinished picture that begins inside that, at `at`.
     ///
     /// Metadata may end in anything: some cameras pad it with FF D8, and spread a preview over several segments.
-    fn leads_into(&self, input: Input<'_>, at: usize, nested: &Walk) -> Option<bool> {
+    fn leads_into(&self, input: StreamView<'_>, at: usize, nested: &JpegScanner) -> Option<bool> {
         let Range { start, end } = self.segment;
         let code = input.bytes[end + 1];
         let is_metadata = input.bytes[start + 1] >= 0xe0;
         Some(match (at + nested.segment.end).cmp(&end) {
             // Only a progressive picture has segments between its scans.
             _ if nested.is_in_scan => {
-                let is_thumbnail = self.announced.thumbnails.contains(&at);
+                let is_thumbnail = self.embedded.thumbnails.contains(&at);
                 nested.is_progressive && !is_thumbnail && matches!(code, HUFFMAN_TABLES | SCAN)
             }
             Ordering::Less => false,
@@ -140,17 +140,17 @@ pub fn begins_segment(marker: [u8; 2]) -> bool {
 }
 
 /// The marker of the segment at `at`, and the start of its data, which names what it holds.
-fn kind_of(input: Input<'_>, at: usize) -> Option<([u8; 2], [u8; 4])> {
+fn kind_of(input: StreamView<'_>, at: usize) -> Option<([u8; 2], [u8; 4])> {
     Some((input.array(at)?, input.array(at + 4)?))
 }
 
 /// With its marker.
-fn segment_bytes(input: Input<'_>) -> Option<usize> {
+fn segment_bytes(input: StreamView<'_>) -> Option<usize> {
     Some(2 + usize::from(u16::from_be_bytes(input.array(2)?).max(2)))
 }
 
 /// Whether FF D8 is followed by more than chance would explain.
-fn begins_picture(input: Input<'_>) -> Option<bool> {
+fn begins_image(input: StreamView<'_>) -> Option<bool> {
     let first = input.after(2);
     Some(
         begins_segment(first.array(0)?)

@@ -3,7 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `jpeg`, `png` | where one picture ends |
-//! | `announced`, `photo` | the further pictures that belong to a JPEG |
+//! | `embedded`, `photo` | the further pictures that belong to a JPEG |
 //! | `boundaries`, `multipart` | where a part of a network camera's stream ends; the text between its frames |
 //! | `trailers` | what a camera appends to every frame |
 //! | `reading` | looking at bytes that may not have come yet |
@@ -21,11 +21,11 @@ mod trailers;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-pub use self::reading::{FRAME_BYTES_MAX, Run, Skip};
+pub use self::reading::{FRAME_BYTES_MAX, SkipReason, SkippedRun};
 pub use self::trailers::TRAILER_GROWTH_BYTES_MAX;
 use crate::multipart::{Multipart, preamble_bytes};
-use crate::photo::Photo;
-use crate::reading::{Input, JPEG_END, JPEG_START, PADDING, PNG_START};
+use crate::photo::MultiPictureJpeg;
+use crate::reading::{JPEG_END, JPEG_START, PADDING, PNG_START, StreamView};
 use crate::trailers::Trailers;
 
 /// A longer run of skipped bytes is reported in parts.
@@ -42,14 +42,14 @@ pub enum Format {
 
 /// A part of the stream.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Piece {
+pub enum StreamPiece {
     /// A whole frame.
-    Frame(Format, Vec<u8>),
+    FrameScanner(Format, Vec<u8>),
     /// A frame that is cut or damaged. Its bytes follow as skipped ones.
     Broken(Format),
     /// The stream begins with something else.
     Foreign,
-    Skipped(Run),
+    Skipped(SkippedRun),
 }
 
 /// Holds one unfinished frame, and the next one if that might belong to it. The pieces do not depend on how the bytes
@@ -61,30 +61,30 @@ pub struct Splitter {
     offset: u64,  // of `start` in the stream
     is_ended: bool,
     has_begun: bool,
-    frame: Option<Frame>,
+    frame: Option<FrameScanner>,
     multipart: Multipart,
-    run: Option<Run>,
-    wreck: Wreck,
+    run: Option<SkippedRun>,
+    broken_jpeg: BrokenJpeg,
     trailers: Trailers,
 }
 
-enum Frame {
-    Jpeg(Box<Photo>),
-    Png(png::Walk),
+enum FrameScanner {
+    Jpeg(Box<MultiPictureJpeg>),
+    Png(png::PngScanner),
 }
 
 /// What the last broken JPEG has announced.
 #[derive(Default)]
-struct Wreck {
+struct BrokenJpeg {
     thumbnails: Vec<u64>, // offsets in the stream
     lengths: Vec<usize>,  // of its further pictures
 }
 
-impl Wreck {
+impl BrokenJpeg {
     /// Whether it has announced a picture of this length, with the zeros that follow it.
-    fn has_announced(&self, input: Input<'_>, length: usize) -> Option<bool> {
-        let Some(announced) = self.lengths.iter().filter(|other| **other >= length).min() else { return Some(false) };
-        let other = (length..*announced).map(|at| input.array(at)).find(|byte| *byte != Some([0]));
+    fn has_announced(&self, input: StreamView<'_>, length: usize) -> Option<bool> {
+        let Some(embedded) = self.lengths.iter().filter(|other| **other >= length).min() else { return Some(false) };
+        let other = (length..*embedded).map(|at| input.array(at)).find(|byte| *byte != Some([0]));
         input.decided(other.map_or(Some(true), |byte| byte.map(|_| false)))
     }
 }
@@ -108,7 +108,7 @@ impl Splitter {
     }
 
     /// The next piece; `None` if that needs more bytes.
-    pub fn take_piece(&mut self) -> Option<Piece> {
+    pub fn take_piece(&mut self) -> Option<StreamPiece> {
         loop {
             if let Some(piece) = if self.frame.is_some() { self.pass_frame()? } else { self.pass_gap()? } {
                 self.has_begun = true;
@@ -118,32 +118,32 @@ impl Splitter {
     }
 
     /// One step between frames.
-    fn pass_gap(&mut self) -> Option<Option<Piece>> {
-        let arrived = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+    fn pass_gap(&mut self) -> Option<Option<StreamPiece>> {
+        let arrived = StreamView { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
         let input = self.multipart.boundaries.part(arrived, self.offset);
         let Some(byte) = input.bytes.first() else {
             return if input.is_ended { self.end_part() } else { None };
         };
         // Amid other bytes, two are too few to tell a JPEG.
         let start = if self.run.is_some() || self.trailers.is_steady() { JPEG_START } else { &JPEG_START[..2] };
-        if input.has(0, start)? && !self.wreck.thumbnails.contains(&self.offset) {
-            self.frame = Some(Frame::Jpeg(Box::default()));
+        if input.has(0, start)? && !self.broken_jpeg.thumbnails.contains(&self.offset) {
+            self.frame = Some(FrameScanner::Jpeg(Box::default()));
         } else if input.has(0, PNG_START)? {
-            self.frame = Some(Frame::Png(png::Walk::default()));
+            self.frame = Some(FrameScanner::Png(png::PngScanner::default()));
         } else if let Some(run) = self.run {
             if self.multipart.begins_part(input)? {
                 return Some(self.take_run());
             }
             if run.bytes >= RUN_BYTES_MAX {
                 self.begin_run(run.kind, 1);
-                return Some(Some(Piece::Skipped(run)));
+                return Some(Some(StreamPiece::Skipped(run)));
             }
             self.advance(1);
         } else if self.has_begun && input.has(0, JPEG_END)? {
-            let run = Run { offset: self.offset, bytes: JPEG_END.len() as u64, kind: Skip::Harmless };
+            let run = SkippedRun { offset: self.offset, bytes: JPEG_END.len() as u64, kind: SkipReason::Harmless };
             self.advance(JPEG_END.len());
             self.trailers.on_end_marker(self.offset);
-            return Some(Some(Piece::Skipped(run)));
+            return Some(Some(StreamPiece::Skipped(run)));
         } else if let length @ 1.. = self.multipart.pass_header(input)? {
             self.advance(length);
         } else if PADDING.contains(byte) {
@@ -157,44 +157,44 @@ impl Splitter {
             && self.multipart.boundaries.is_empty()
             && let length @ 1.. = preamble_bytes(input)?
         {
-            self.begin_run(Skip::Harmless, length);
+            self.begin_run(SkipReason::Harmless, length);
             return Some(self.take_run());
         } else if let length @ 1.. = self.multipart.pass_line(input)? {
             self.trailers.on_other();
             self.advance(length);
         } else if self.multipart.content().is_text && !self.multipart.boundaries.is_empty() {
-            self.begin_run(Skip::Harmless, 1);
+            self.begin_run(SkipReason::Harmless, 1);
         } else {
             self.trailers.on_unknown(input)?;
-            self.begin_run(Skip::Unknown, 1);
-            return Some((!self.has_begun && self.multipart.boundaries.is_empty()).then_some(Piece::Foreign));
+            self.begin_run(SkipReason::Unknown, 1);
+            return Some((!self.has_begun && self.multipart.boundaries.is_empty()).then_some(StreamPiece::Foreign));
         }
         Some(None)
     }
 
     /// One step at the end of a part, or of the stream.
-    fn end_part(&mut self) -> Option<Option<Piece>> {
+    fn end_part(&mut self) -> Option<Option<StreamPiece>> {
         if self.run.is_some() {
             return Some(self.take_run());
         }
         let length = self.multipart.pass_delimiter()?;
         self.advance(length);
-        self.wreck = Wreck::default();
+        self.broken_jpeg = BrokenJpeg::default();
         self.trailers.on_other();
         Some(None)
     }
 
-    fn pass_frame(&mut self) -> Option<Option<Piece>> {
-        let arrived = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+    fn pass_frame(&mut self) -> Option<Option<StreamPiece>> {
+        let arrived = StreamView { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
         let input = self.multipart.boundaries.part(arrived, self.offset);
         let (format, outcome) = match self.frame.as_mut()? {
-            Frame::Jpeg(photo) => (Format::Jpeg, photo.pass(input)?),
-            Frame::Png(walk) => (Format::Png, walk.pass(input)?),
+            FrameScanner::Jpeg(photo) => (Format::Jpeg, photo.pass(input)?),
+            FrameScanner::Png(walk) => (Format::Png, walk.pass(input)?),
         };
-        if let (Some(Frame::Jpeg(photo)), Ok(length), Some(run)) = (&self.frame, outcome, self.run)
+        if let (Some(FrameScanner::Jpeg(photo)), Ok(length), Some(run)) = (&self.frame, outcome, self.run)
             && !self.trailers.is_usual(run)
-            && (photo.announced().is_secondary()
-                || self.wreck.has_announced(input, length)?
+            && (photo.embedded().is_secondary()
+                || self.broken_jpeg.has_announced(input, length)?
                 || is_embedded(input, length)?)
         {
             self.frame = None;
@@ -209,28 +209,28 @@ impl Splitter {
         self.multipart.on_body();
         match (outcome, frame) {
             (Ok(length), _) => {
-                self.wreck = Wreck::default();
+                self.broken_jpeg = BrokenJpeg::default();
                 self.trailers.on_frame(self.offset + length as u64);
-                return Some(Some(Piece::Frame(format, self.take_bytes(length))));
+                return Some(Some(StreamPiece::FrameScanner(format, self.take_bytes(length))));
             }
-            (Err(sound), Some(Frame::Jpeg(photo))) => {
-                let announced = photo.announced();
-                self.wreck.thumbnails = announced.thumbnails.iter().map(|at| self.offset + *at as u64).collect();
-                self.wreck.lengths = announced.further.iter().map(|picture| picture.length).collect();
-                self.begin_run(Skip::Broken, sound);
+            (Err(sound), Some(FrameScanner::Jpeg(photo))) => {
+                let embedded = photo.embedded();
+                self.broken_jpeg.thumbnails = embedded.thumbnails.iter().map(|at| self.offset + *at as u64).collect();
+                self.broken_jpeg.lengths = embedded.further.iter().map(|image| image.length).collect();
+                self.begin_run(SkipReason::Broken, sound);
             }
-            (Err(sound), _) => self.begin_run(Skip::Broken, sound),
+            (Err(sound), _) => self.begin_run(SkipReason::Broken, sound),
         }
-        Some(Some(Piece::Broken(format)))
+        Some(Some(StreamPiece::Broken(format)))
     }
 
-    fn take_run(&mut self) -> Option<Piece> {
-        self.run.take().map(|run| Piece::Skipped(self.trailers.judge(run)))
+    fn take_run(&mut self) -> Option<StreamPiece> {
+        self.run.take().map(|run| StreamPiece::Skipped(self.trailers.judge(run)))
     }
 
-    fn begin_run(&mut self, kind: Skip, bytes: usize) {
+    fn begin_run(&mut self, kind: SkipReason, bytes: usize) {
         self.multipart.on_body();
-        self.run = Some(Run { offset: self.offset, bytes: 0, kind });
+        self.run = Some(SkippedRun { offset: self.offset, bytes: 0, kind });
         self.advance(bytes);
     }
 
@@ -256,7 +256,7 @@ impl Splitter {
 }
 
 /// The frame of a part in base64, if that has exactly one.
-fn decoded_frame(part: Input<'_>) -> Option<Option<Piece>> {
+fn decoded_frame(part: StreamView<'_>) -> Option<Option<StreamPiece>> {
     if !part.is_ended {
         return None;
     }
@@ -264,13 +264,13 @@ fn decoded_frame(part: Input<'_>) -> Option<Option<Piece>> {
     let Ok(buffer) = BASE64_STANDARD.decode(letters) else { return Some(None) };
     let mut splitter = Splitter { buffer, is_ended: true, ..Splitter::default() };
     Some(match (splitter.take_piece(), splitter.take_piece()) {
-        (frame @ Some(Piece::Frame(..)), None) => frame,
+        (frame @ Some(StreamPiece::FrameScanner(..)), None) => frame,
         _ => None,
     })
 }
 
 /// Whether the header of another JPEG, or Photoshop's part of it, goes on after a picture of this length.
-fn is_embedded(input: Input<'_>, length: usize) -> Option<bool> {
+fn is_embedded(input: StreamView<'_>, length: usize) -> Option<bool> {
     let filler = input.bytes[length..].iter().take(SEGMENT_BYTES_MAX).take_while(|byte| matches!(byte, 0 | 0xff));
     let next = length + filler.count();
     Some(input.decided(input.array(next - 1).map(jpeg::begins_segment))? || input.has(next, b"8BIM")?)

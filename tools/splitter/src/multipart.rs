@@ -1,11 +1,11 @@
 //! The text around the frames of a multipart stream (RFC 2046), and what network cameras make of it.
 //!
-//! Cameras leave out `Content-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
+//! Cameras leave out `PartContent-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
 
 use memchr::{memchr2, memchr2_iter, memmem};
 
 use crate::boundaries::Boundaries;
-use crate::reading::{Input, JPEG_START, PNG_START};
+use crate::reading::{JPEG_START, PNG_START, StreamView};
 
 /// Of a header, and of all text before the first boundary.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -14,12 +14,12 @@ const LINE_BYTES_MAX: usize = 4096;
 #[derive(Default)]
 pub struct Multipart {
     pub boundaries: Boundaries,
-    place: Place,
-    content: Content,
+    place: PartPosition,
+    content: PartContent,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Place {
+enum PartPosition {
     /// At the end of a boundary or header, before its line break.
     Headers,
     /// Past the empty line, where some cameras put further headers.
@@ -30,7 +30,7 @@ enum Place {
 
 /// What the headers say about a part's body.
 #[derive(Default)]
-pub struct Content {
+pub struct PartContent {
     /// Such as a camera's events, or what precedes the first and follows the last boundary.
     pub is_text: bool,
     pub is_base64: bool,
@@ -40,20 +40,20 @@ impl Multipart {
     /// The length of the delimiter at the end of a part; `None` at the end of the stream.
     pub fn pass_delimiter(&mut self) -> Option<usize> {
         let delimiter = self.boundaries.take_delimiter()?;
-        self.place = Place::Headers;
-        self.content = Content { is_text: delimiter.is_last, is_base64: false };
+        self.place = PartPosition::Headers;
+        self.content = PartContent { is_text: delimiter.is_last, is_base64: false };
         Some(delimiter.bytes)
     }
 
     /// The length of a line break with the next header, or 0. Its bytes may be in any encoding.
-    pub fn pass_header(&mut self, input: Input<'_>) -> Option<usize> {
-        if self.place != Place::Headers {
+    pub fn pass_header(&mut self, input: StreamView<'_>) -> Option<usize> {
+        if self.place != PartPosition::Headers {
             return Some(0);
         }
         let line_break = input.line_break()?;
         let line = if line_break > 0 { header_line(input.after(line_break))? } else { &[] };
         if !is_header(line) {
-            self.place = Place::AfterHeaders;
+            self.place = PartPosition::AfterHeaders;
             return Some(0);
         }
         self.on_header(line);
@@ -61,11 +61,11 @@ impl Multipart {
     }
 
     /// The length of a new boundary or a stray header at the start, or 0.
-    pub fn pass_line(&mut self, input: Input<'_>) -> Option<usize> {
+    pub fn pass_line(&mut self, input: StreamView<'_>) -> Option<usize> {
         if input.has_word(0, b"content-")? || input.has_word(0, b"http/")? {
             let line = header_line(input)?;
             self.on_header(line);
-            self.place = Place::Headers;
+            self.place = PartPosition::Headers;
             return Some(line.len());
         }
         let line = text_line(input)?;
@@ -73,20 +73,20 @@ impl Multipart {
         let has_name = line.iter().find(|byte| !is_name(byte)) == Some(&b':');
         // The stream may end in the middle of a line.
         let is_cut = line.len() == input.bytes.len() && !self.boundaries.has_next() && !self.boundaries.is_empty();
-        if self.place != Place::Body && (has_name || is_cut) {
+        if self.place != PartPosition::Body && (has_name || is_cut) {
             return Some(line.len());
         }
         if !(line.starts_with(b"--") || self.boundaries.is_at(input)? || input.has(line.len(), b"\r\nContent-")?) {
             return Some(0);
         }
         self.boundaries.learn(line.trim_ascii_end());
-        self.place = Place::Headers;
-        self.content = Content::default();
+        self.place = PartPosition::Headers;
+        self.content = PartContent::default();
         Some(line.len())
     }
 
     /// Whether a part begins here, amid skipped bytes, where `boundaries` has found no delimiter.
-    pub fn begins_part(&self, input: Input<'_>) -> Option<bool> {
+    pub fn begins_part(&self, input: StreamView<'_>) -> Option<bool> {
         if self.boundaries.is_at(input)? {
             return Some(true);
         }
@@ -97,14 +97,14 @@ impl Multipart {
         rest.has_word(rest.line_break()?, b"content-")
     }
 
-    pub fn content(&self) -> &Content {
+    pub fn content(&self) -> &PartContent {
         &self.content
     }
 
     /// The body begins, with a frame or with other bytes.
     pub fn on_body(&mut self) {
-        self.place = Place::Body;
-        self.content = Content::default();
+        self.place = PartPosition::Body;
+        self.content = PartContent::default();
     }
 
     fn on_header(&mut self, line: &[u8]) {
@@ -127,8 +127,8 @@ impl Multipart {
 
 /// The length of the text at the start, if a first boundary follows it; otherwise 0.
 ///
-/// That text may have lines of dashes, too. The boundary is the last one before a `Content-` header or a frame.
-pub fn preamble_bytes(input: Input<'_>) -> Option<usize> {
+/// That text may have lines of dashes, too. The boundary is the last one before a `PartContent-` header or a frame.
+pub fn preamble_bytes(input: StreamView<'_>) -> Option<usize> {
     let mut candidates = Vec::new();
     let mut at = 0;
     while at < TEXT_BYTES_MAX && !input.has_word(at, b"content-")? {
@@ -157,7 +157,7 @@ fn is_header(line: &[u8]) -> bool {
 }
 
 /// Up to a line break or a frame.
-fn header_line(input: Input<'_>) -> Option<&[u8]> {
+fn header_line(input: StreamView<'_>) -> Option<&[u8]> {
     let text = &input.bytes[..input.bytes.len().min(TEXT_BYTES_MAX)];
     let line = &text[..memchr2(b'\r', b'\n', text).unwrap_or(text.len())];
     for at in memchr2_iter(JPEG_START[0], PNG_START[0], line) {
@@ -169,7 +169,7 @@ fn header_line(input: Input<'_>) -> Option<&[u8]> {
 }
 
 /// Up to a frame, or the first byte that no text in UTF-8 has.
-fn text_line(input: Input<'_>) -> Option<&[u8]> {
+fn text_line(input: StreamView<'_>) -> Option<&[u8]> {
     for (at, byte) in input.bytes.iter().enumerate() {
         if at == LINE_BYTES_MAX || !matches!(byte, b'\t' | b' '..0xf8) || input.has(at, PNG_START)? {
             return Some(&input.bytes[..at]);

@@ -2,25 +2,25 @@
 
 use proto::checksum::crc32;
 
-use crate::reading::{FRAME_BYTES_MAX, Input, Outcome, PNG_START};
+use crate::reading::{FRAME_BYTES_MAX, PNG_START, ScanResult, StreamView};
 
-pub struct Walk {
+pub struct PngScanner {
     at: usize,
     has_pixels: bool,
 }
 
-impl Default for Walk {
-    fn default() -> Walk {
-        Walk { at: PNG_START.len(), has_pixels: false }
+impl Default for PngScanner {
+    fn default() -> PngScanner {
+        PngScanner { at: PNG_START.len(), has_pixels: false }
     }
 }
 
-impl Walk {
-    pub fn pass(&mut self, input: Input<'_>) -> Option<Outcome> {
+impl PngScanner {
+    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
         Some(if input.decided(self.is_whole(input))? { Ok(self.at) } else { Err(self.at) })
     }
 
-    fn is_whole(&mut self, input: Input<'_>) -> Option<bool> {
+    fn is_whole(&mut self, input: StreamView<'_>) -> Option<bool> {
         loop {
             let length = u32::from_be_bytes(input.array(self.at)?) as usize;
             let kind: [u8; 4] = input.array(self.at + 4)?;

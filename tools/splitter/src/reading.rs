@@ -9,19 +9,19 @@ pub const PNG_START: &[u8] = b"\x89PNG\r\n\x1a\n";
 pub const PADDING: &[u8] = b"\0\xff\r\n\t ";
 
 /// The length of a whole picture. Of a broken one, how many bytes are certainly its own.
-pub type Outcome = Result<usize, usize>;
+pub type ScanResult = Result<usize, usize>;
 
 /// Bytes that are in no frame. Padding and the headers of parts do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Run {
+pub struct SkippedRun {
     pub offset: u64,
     pub bytes: u64,
-    pub kind: Skip,
+    pub kind: SkipReason,
 }
 
 /// What skipped bytes begin with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Skip {
+pub enum SkipReason {
     /// A repeated end marker, or a part with text.
     Harmless,
     Broken,
@@ -35,14 +35,14 @@ pub enum Skip {
 
 /// The stream from some point on, as far as it has come.
 #[derive(Clone, Copy)]
-pub struct Input<'a> {
+pub struct StreamView<'a> {
     pub bytes: &'a [u8],
     pub is_ended: bool,
 }
 
-impl<'a> Input<'a> {
-    pub fn after(self, at: usize) -> Input<'a> {
-        Input { bytes: self.bytes.get(at..).unwrap_or_default(), ..self }
+impl<'a> StreamView<'a> {
+    pub fn after(self, at: usize) -> StreamView<'a> {
+        StreamView { bytes: self.bytes.get(at..).unwrap_or_default(), ..self }
     }
 
     pub fn array<const COUNT: usize>(self, at: usize) -> Option<[u8; COUNT]> {

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use proto::checksum::crc32;
 
-use super::{Format, PNG_START, Piece, Run, Skip, Splitter};
+use super::{Format, PNG_START, SkipReason, SkippedRun, Splitter, StreamPiece};
 
 struct Maker {
     state: u64,
@@ -94,7 +94,7 @@ impl Maker {
         }
     }
 
-    fn split(&mut self, mut stream: &[u8]) -> Vec<Piece> {
+    fn split(&mut self, mut stream: &[u8]) -> Vec<StreamPiece> {
         let mut splitter = Splitter::default();
         let mut pieces = Vec::new();
         let read_max = 1 << self.below(14);
@@ -112,7 +112,7 @@ fn segment(code: u8, data: &[u8]) -> Vec<u8> {
     [&[0xff, code], &(data.len() as u16 + 2).to_be_bytes(), data].concat()
 }
 
-fn gain_map_mark() -> Vec<u8> {
+fn gain_map_marker() -> Vec<u8> {
     segment(0xe1, b"http://ns.adobe.com/xap/1.0/\0<rdf:Description hdrgm:GainMapMax=\"2\"/>")
 }
 
@@ -126,12 +126,18 @@ fn png() -> Vec<u8> {
     png
 }
 
-fn frames(pieces: &[Piece]) -> Vec<&[u8]> {
-    pieces.iter().filter_map(|piece| if let Piece::Frame(_, bytes) = piece { Some(&bytes[..]) } else { None }).collect()
+fn frames(pieces: &[StreamPiece]) -> Vec<&[u8]> {
+    pieces
+        .iter()
+        .filter_map(|piece| if let StreamPiece::FrameScanner(_, bytes) = piece { Some(&bytes[..]) } else { None })
+        .collect()
 }
 
-fn is_loss(piece: &Piece) -> bool {
-    !matches!(piece, Piece::Frame(..) | Piece::Skipped(Run { kind: Skip::Harmless, .. }))
+fn is_loss(piece: &StreamPiece) -> bool {
+    !matches!(
+        piece,
+        StreamPiece::FrameScanner(..) | StreamPiece::Skipped(SkippedRun { kind: SkipReason::Harmless, .. })
+    )
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -139,12 +145,15 @@ fn seeds() -> std::ops::Range<u64> {
     first..first + 1000
 }
 
-fn kinds(pieces: &[Piece]) -> Vec<Skip> {
-    pieces.iter().filter_map(|piece| if let Piece::Skipped(run) = piece { Some(run.kind) } else { None }).collect()
+fn kinds(pieces: &[StreamPiece]) -> Vec<SkipReason> {
+    pieces
+        .iter()
+        .filter_map(|piece| if let StreamPiece::Skipped(run) = piece { Some(run.kind) } else { None })
+        .collect()
 }
 
 #[test]
-fn each_picture_arrives_once_and_unchanged() {
+fn each_image_arrives_once_and_unchanged() {
     const JOINTS: [[&[u8]; 2]; 7] = [
         [b"", b""],
         [b"\0\xff", b"\r\n"],
@@ -170,8 +179,8 @@ fn frame_that_is_cut_anywhere_is_reported_and_costs_no_other() {
     for (format, cut) in [(Format::Jpeg, maker.with_thumbnail()), (Format::Png, png())] {
         // A frame that begins just where the thumbnail should cannot be told from that.
         for end in (PNG_START.len()..cut.len()).filter(|end| !cut[*end..].starts_with(b"\xff\xd8")) {
-            let run = Piece::Skipped(Run { offset: 0, bytes: end as u64, kind: Skip::Broken });
-            let expected = [Piece::Broken(format), run];
+            let run = StreamPiece::Skipped(SkippedRun { offset: 0, bytes: end as u64, kind: SkipReason::Broken });
+            let expected = [StreamPiece::Broken(format), run];
             assert_eq!(maker.split(&cut[..end]), expected);
             let stream = [&cut[..end], &whole.concat()].concat();
             let pieces = maker.split(&stream);
@@ -185,7 +194,8 @@ fn thumbnail_or_gain_map_of_a_damaged_frame_is_no_frame() {
     let mut maker = Maker { state: 2, has_oddities: false };
     let whole = maker.jpeg(&[]);
     let [first, second] = maker.photo(&[]);
-    let marked = [gain_map_mark(), segment(0xe2, b"MPF\0II*\0\x08\0\0\0\0\0")].map(|mark| maker.photo(&mark).concat());
+    let marked =
+        [gain_map_marker(), segment(0xe2, b"MPF\0II*\0\x08\0\0\0\0\0")].map(|mark| maker.photo(&mark).concat());
     let headless = marked.into_iter().chain([maker.with_thumbnail()]).map(|bytes| bytes[26..].to_vec());
     for (number, damaged) in headless.chain([[&first[..first.len() - 2], &second].concat()]).enumerate() {
         let pieces = maker.split(&[&whole[..], &damaged, &whole].concat());
@@ -195,7 +205,7 @@ fn thumbnail_or_gain_map_of_a_damaged_frame_is_no_frame() {
     let before = memchr::memmem::rfind(&framed, b"\xff\xd8").unwrap();
     assert_eq!(frames(&maker.split(&[&framed[..before], &framed].concat())), [&framed]);
     assert_eq!(frames(&maker.split(&[&whole, &b"rest"[..], &whole, b"\x008BIM"].concat())), [&whole]);
-    let alone = maker.jpeg(&gain_map_mark());
+    let alone = maker.jpeg(&gain_map_marker());
     assert_eq!(frames(&maker.split(&alone)), [alone]);
 }
 
@@ -205,11 +215,11 @@ fn frame_goes_with_its_last_byte_and_an_oversized_chunk_is_not_awaited() {
     let mut splitter = Splitter::default();
     for frame in [maker.with_thumbnail(), maker.photo(&[]).concat()] {
         splitter.push(&frame);
-        assert_eq!(splitter.take_piece(), Some(Piece::Frame(Format::Jpeg, frame)));
+        assert_eq!(splitter.take_piece(), Some(StreamPiece::FrameScanner(Format::Jpeg, frame)));
     }
     splitter.push(&[PNG_START, b"\x7f\0\0\0IDAT"].concat());
-    assert_eq!(splitter.take_piece(), Some(Piece::Broken(Format::Png)));
-    assert_eq!(maker.split(b"GIF89a\0")[0], Piece::Foreign);
+    assert_eq!(splitter.take_piece(), Some(StreamPiece::Broken(Format::Png)));
+    assert_eq!(maker.split(b"GIF89a\0")[0], StreamPiece::Foreign);
 }
 
 #[test]
@@ -234,7 +244,7 @@ fn cut_frame_takes_no_bytes_of_the_next_one_wherever_its_last_segment_leads() {
 }
 
 #[test]
-fn frame_is_not_taken_for_a_picture_that_an_editor_has_removed() {
+fn frame_is_not_taken_for_an_image_that_an_editor_has_removed() {
     let mut maker = Maker { state: 4, has_oddities: false };
     let second = maker.jpeg(&[]);
     let xmp = format!("http://ns.adobe.com/xap/1.0/\0Item:Length='{}' Item:Length='9999'", second.len());
@@ -258,22 +268,21 @@ fn whatever_rfc_2046_allows_is_taken() {
             stream.extend([boundary, maker.one_of(b"| \t"), b"\r\n"].concat());
             // Within a line, a boundary is ordinary text.
             let quoting = maker.jpeg(&segment(0xfe, &[b"see ", boundary, b"\r\n\r\n"].concat()));
-            let picture = if maker.below(4) == 0 { quoting } else { maker.any() };
+            let image = if maker.below(4) == 0 { quoting } else { maker.any() };
             let part = match maker.below(8) {
                 0 => {
-                    let lines =
-                        BASE64_STANDARD.encode(&picture).into_bytes().chunks(76).collect::<Vec<_>>().join(&b'\n');
+                    let lines = BASE64_STANDARD.encode(&image).into_bytes().chunks(76).collect::<Vec<_>>().join(&b'\n');
                     [b"Content-Transfer-Encoding: BASE64\r\n\r\n", &lines[..]].concat()
                 }
                 1 => {
                     let head = b"Content-Type: multipart/mixed;\r\n boundary=\"inner\"\r\n\r\nhello\r\n--inner\r\n\r\n";
-                    [head, &picture[..], b"\r\n--inner--\r\nbye"].concat()
+                    [head, &image[..], b"\r\n--inner--\r\nbye"].concat()
                 }
-                2 => [b"\r\n\r\n", boundary, b"\r\nX-Long: ", &[b'x'; 5000], b"\r\n\r\n", &picture].concat(),
-                _ => [maker.one_of(HEADERS), b"\r\n", &picture].concat(),
+                2 => [b"\r\n\r\n", boundary, b"\r\nX-Long: ", &[b'x'; 5000], b"\r\n\r\n", &image].concat(),
+                _ => [maker.one_of(HEADERS), b"\r\n", &image].concat(),
             };
             stream.extend([&part[..], b"\r\n"].concat());
-            pictures.push(picture);
+            pictures.push(image);
         }
         stream.extend([boundary, maker.one_of(b"|--|--\r\n|-- \r\nThe end.\r\n\x01")].concat());
         let pieces = maker.split(&stream);
@@ -293,24 +302,25 @@ fn damaged_or_foreign_part_costs_no_other_and_joins_none() {
         let mut pictures = Vec::new();
         let mut losses = 0;
         for _ in 0..8 {
-            let picture = maker.jpeg(&[]);
-            let cut = 3 + maker.below(picture.len() - 3);
+            let image = maker.jpeg(&[]);
+            let cut = 3 + maker.below(image.len() - 3);
             let part = match maker.below(6) {
-                0 => &picture[..cut],
-                1 => &picture[cut.min(100)..],
+                0 => &image[..cut],
+                1 => &image[cut.min(100)..],
                 2 => maker.one_of(b"<event>door</event>|\x01\x02 sound"),
-                _ => &picture[..],
+                _ => &image[..],
             };
             stream.extend([joint, part].concat());
-            if part == picture {
-                pictures.push(picture);
+            if part == image {
+                pictures.push(image);
             } else {
                 losses += 1;
             }
         }
         let pieces = maker.split(&[&stream, joint].concat());
-        assert!(frames(&pieces) == pictures && !pieces.contains(&Piece::Foreign), "seed {seed}");
-        let reported = kinds(&pieces).iter().filter(|kind| matches!(kind, Skip::Broken | Skip::Unknown)).count();
+        assert!(frames(&pieces) == pictures && !pieces.contains(&StreamPiece::Foreign), "seed {seed}");
+        let reported =
+            kinds(&pieces).iter().filter(|kind| matches!(kind, SkipReason::Broken | SkipReason::Unknown)).count();
         assert!(reported >= losses, "seed {seed}");
     }
 }
@@ -324,7 +334,7 @@ fn frame_of_a_part_does_not_wait_for_the_next_boundary_which_may_be_new() {
         splitter.push(
             &[format!("\r\n--shot{}\r\nContent-Type: image/jpeg\r\n\r\n", number / 2).as_bytes(), &frame].concat(),
         );
-        assert_eq!(splitter.take_piece(), Some(Piece::Frame(Format::Jpeg, frame)));
+        assert_eq!(splitter.take_piece(), Some(StreamPiece::FrameScanner(Format::Jpeg, frame)));
     }
 }
 
@@ -340,27 +350,31 @@ fn boundaries_inside_a_part_do_not_displace_that_of_the_stream() {
 }
 
 #[test]
-fn steady_trailer_is_told_from_a_loss() {
+fn steady_trailer_is_distinguished_from_a_loss() {
     for seed in seeds() {
         let mut maker = Maker { state: seed, has_oddities: false };
         let joint = maker.one_of(b"|\r\n--shot\r\nContent-Type: image/jpeg\r\n\r\n");
         let pictures = Vec::from_iter((0..8).map(|_| maker.jpeg(&[])));
         let mut stream = Vec::new();
-        for (number, picture) in pictures.iter().enumerate() {
+        for (number, image) in pictures.iter().enumerate() {
             // Once it is steady, it may even look like a marker.
             let start = maker.one_of(if number < 3 { b"c|\0\0c|\xffc" } else { b"c|\xff\xd8\0|\xff\xe1" });
             let trailer = [start, format!("am{}", number * 37).as_bytes()].concat();
-            stream.extend([joint, picture, &trailer].concat());
+            stream.extend([joint, image, &trailer].concat());
         }
         let pieces = maker.split(&stream);
         assert!(frames(&pieces) == pictures, "seed {seed}");
-        assert_eq!(kinds(&pieces), [&[Skip::MaybeTrailer][..], &[Skip::Trailer; 7]].concat(), "seed {seed}");
+        assert_eq!(
+            kinds(&pieces),
+            [&[SkipReason::MaybeTrailer][..], &[SkipReason::Trailer; 7]].concat(),
+            "seed {seed}"
+        );
     }
     let mut maker = Maker { state: 6, has_oddities: false };
     let frame = maker.jpeg(&[]);
     for other in [&b"GIF89a"[..], b"BM\x46\0\0\0\0\0\0\0\x36", &[1; 5000]] {
-        assert_eq!(kinds(&maker.split(&[&frame, other].concat().repeat(3))), [Skip::Unknown; 3]);
+        assert_eq!(kinds(&maker.split(&[&frame, other].concat().repeat(3))), [SkipReason::Unknown; 3]);
     }
     let seldom = [&frame[..], b"x", &frame].concat().repeat(3);
-    assert_eq!(kinds(&maker.split(&seldom)), [Skip::MaybeTrailer; 3]);
+    assert_eq!(kinds(&maker.split(&seldom)), [SkipReason::MaybeTrailer; 3]);
 }

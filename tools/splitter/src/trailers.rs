@@ -1,6 +1,6 @@
 //! Tells the few bytes that some cameras append to every frame, such as a counter, from bytes that were lost.
 
-use crate::reading::{Input, Run, Skip};
+use crate::reading::{SkipReason, SkippedRun, StreamView};
 
 const TRAILER_BYTES_MAX: u64 = 4096;
 /// Two trailers may differ by so much, since numbers in a text grow longer.
@@ -35,8 +35,8 @@ impl Trailers {
     }
 
     /// Unknown bytes begin here.
-    pub fn on_unknown(&mut self, input: Input<'_>) -> Option<()> {
-        if self.frame_end.is_some() && begins_picture(input)? {
+    pub fn on_unknown(&mut self, input: StreamView<'_>) -> Option<()> {
+        if self.frame_end.is_some() && begins_image(input)? {
             self.on_other();
         }
         Some(())
@@ -47,34 +47,34 @@ impl Trailers {
     }
 
     /// Whether the run is about as long as the camera's trailers.
-    pub fn is_usual(&self, run: Run) -> bool {
+    pub fn is_usual(&self, run: SkippedRun) -> bool {
         let Some(bytes) = self.length_of(run) else { return false };
         self.steady_bytes.is_some_and(|steady| bytes <= steady + TRAILER_GROWTH_BYTES_MAX)
             || self.before.is_some_and(|before| before.abs_diff(bytes) <= TRAILER_GROWTH_BYTES_MAX)
     }
 
     /// A run that has ended. If it is a trailer, it includes the padding with which that begins.
-    pub fn judge(&mut self, run: Run) -> Run {
+    pub fn judge(&mut self, run: SkippedRun) -> SkippedRun {
         let Some(bytes) = self.length_of(run) else {
             self.on_other();
             return run;
         };
-        let kind = if self.is_usual(run) { Skip::Trailer } else { Skip::MaybeTrailer };
-        if kind == Skip::Trailer {
+        let kind = if self.is_usual(run) { SkipReason::Trailer } else { SkipReason::MaybeTrailer };
+        if kind == SkipReason::Trailer {
             self.steady_bytes = self.steady_bytes.max(Some(bytes));
         }
         self.last = Some(bytes);
         self.on_other();
-        Run { offset: run.offset + run.bytes - bytes, bytes, kind }
+        SkippedRun { offset: run.offset + run.bytes - bytes, bytes, kind }
     }
 
-    fn length_of(&self, run: Run) -> Option<u64> {
+    fn length_of(&self, run: SkippedRun) -> Option<u64> {
         let bytes = run.offset + run.bytes - self.frame_end?;
-        (run.kind == Skip::Unknown && bytes <= TRAILER_BYTES_MAX).then_some(bytes)
+        (run.kind == SkipReason::Unknown && bytes <= TRAILER_BYTES_MAX).then_some(bytes)
     }
 }
 
-fn begins_picture(input: Input<'_>) -> Option<bool> {
+fn begins_image(input: StreamView<'_>) -> Option<bool> {
     if input.has(0, b"BM")? {
         return input.decided(input.array::<BMP_HEAD_BYTES>(0).map(|head| head.ends_with(&[0; 4])));
     }

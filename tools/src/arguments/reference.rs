@@ -18,7 +18,7 @@ pub struct ReferenceArguments {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Reference<'a> {
+pub enum ImageReference<'a> {
     Id(ImageId),
     Record(LogIndex),
     Place(&'a str, u64),
@@ -35,7 +35,7 @@ impl ReferenceArguments {
     /// Whether it is only a number, which may also be meant as a place or a file name.
     pub fn is_number(&self) -> bool {
         self.word().is_some_and(|word| !word.starts_with('s'))
-            && matches!(self.read(), Reference::Id(_) | Reference::Record(_))
+            && matches!(self.read(), ImageReference::Id(_) | ImageReference::Record(_))
     }
 
     /// The place in an address counts only in the inbox that its query names.
@@ -53,35 +53,39 @@ impl ReferenceArguments {
         Err(Failure::new(Cause::Refused, text))
     }
 
-    pub fn read(&self) -> Reference<'_> {
+    pub fn read(&self) -> ImageReference<'_> {
         let text = self.image.as_deref().unwrap_or_default();
-        let of_address = || {
+        let from_address = || {
             let (name, place) = text.split_once("/v1/inboxes/")?.1.split('?').next()?.split_once('/')?;
-            Some(Reference::Place(name, place.parse().ok()?))
+            Some(ImageReference::Place(name, place.parse().ok()?))
         };
-        let of_id = || text.parse().ok().map(Reference::Id);
-        let of_index = || text.parse().ok().map(LogIndex).map(Reference::Record);
-        let found =
-            self.place.map(|place| Reference::Place(text, place)).or_else(of_id).or_else(of_index).or_else(of_address);
-        found.unwrap_or(Reference::Path(text.strip_prefix("./").unwrap_or(text)))
+        let from_id = || text.parse().ok().map(ImageReference::Id);
+        let from_index = || text.parse().ok().map(LogIndex).map(ImageReference::Record);
+        let found = self
+            .place
+            .map(|place| ImageReference::Place(text, place))
+            .or_else(from_id)
+            .or_else(from_index)
+            .or_else(from_address);
+        found.unwrap_or(ImageReference::Path(text.strip_prefix("./").unwrap_or(text)))
     }
 }
 
-impl Reference<'_> {
+impl ImageReference<'_> {
     /// The newest `count` images that it means, each with all receivers that the key may know of.
     pub fn look_up(self, client: &mut Client, count: usize) -> Result<Vec<FoundImage>, Failure> {
         let mut query = Query::everywhere();
         query.is_backwards = true;
         match self {
-            Reference::Id(image) => query.image = Some(image),
-            Reference::Record(record) => query = query.at(record.0),
-            Reference::Place(name, place) => match client.find_first(&Query::of(name).at(place), 1)?.pop() {
+            ImageReference::Id(image) => query.image = Some(image),
+            ImageReference::Record(record) => query = query.at(record.0),
+            ImageReference::Place(name, place) => match client.find_first(&Query::of(name).at(place), 1)?.pop() {
                 Some(image) => query = query.at(image.record.0),
                 None => return Ok(Vec::new()),
             },
             // An empty one would fit every image.
-            Reference::Path(path) if path.is_empty() || path.len() > PATH_BYTES_MAX => return Ok(Vec::new()),
-            Reference::Path(path) => {
+            ImageReference::Path(path) if path.is_empty() || path.len() > PATH_BYTES_MAX => return Ok(Vec::new()),
+            ImageReference::Path(path) => {
                 query.path = path.to_owned();
                 query.is_exact = true;
             }
@@ -92,16 +96,16 @@ impl Reference<'_> {
     /// For a reference that leads to no image.
     pub fn unknown(self) -> Failure {
         let what = match self {
-            Reference::Id(image) => format!("image {image}"),
-            Reference::Record(record) => format!("image with log index {record}"),
-            Reference::Place(name, place) => format!("image at place {place} of '{name}'"),
-            Reference::Path(path) => format!("unsealed image with the path '{path}'"),
+            ImageReference::Id(image) => format!("image {image}"),
+            ImageReference::Record(record) => format!("image with log index {record}"),
+            ImageReference::Place(name, place) => format!("image at place {place} of '{name}'"),
+            ImageReference::Path(path) => format!("unsealed image with the path '{path}'"),
         };
         let text = format!(
             "the cluster has no {what} that you may see. It cannot tell whether there never was one, or it was received and is no \
              longer retained, or was deleted; `helio trace` searches the nodes' logs"
         );
-        Failure::new(Cause::Untraced, text)
+        Failure::new(Cause::NotFound, text)
     }
 }
 

@@ -12,19 +12,19 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::archives;
-use admin::access::connect::{self, Watch};
-use archive::{Archive, Error, Intent, Location};
+use admin::access::connect::{self, StallMonitor};
+use archive::{Archive, ArchiveLocation, Error, OpenMode};
 use client::{Client, ClientError, Options, Worker};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-use workers::archiver::jobs::{Archiver, Settings};
-use workers::archiver::progress::{Progress, Reporter, Reporting};
-use workers::archiver::upkeep::Upkeep;
+use workers::archiver::jobs::{Archiver, ArchiverSettings};
+use workers::archiver::progress::{ArchiverProgress, ProgressReporter, ReportOptions};
+use workers::archiver::upkeep::IndexMaintenance;
 
 pub use self::arguments::ArchiveArguments;
-use crate::process::signals::{self, Second};
+use crate::process::signals::{self, SecondSignal};
 
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const OPEN_PAUSE: Duration = Duration::from_secs(2);
 
 /// Archives until the pool is drained, or until interrupted; or does one of the other jobs.
@@ -41,7 +41,7 @@ pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
     match (&arguments.verify, &arguments.name, &arguments.to) {
         (Some(address), ..) => verifying::run(address, arguments),
         (None, Some(pool), Some(address)) if arguments.refill => {
-            check_mounted(&Location::parse(address.as_os_str())?)?;
+            check_mounted(&ArchiveLocation::parse(address.as_os_str())?)?;
             refilling::run(arguments, pool, address)
         }
         (None, Some(pool), Some(address)) => archive_pool(arguments, pool, address),
@@ -50,8 +50,8 @@ pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
 }
 
 fn create(arguments: &ArchiveArguments, address: &Path) -> Result<(), Failure> {
-    check_mounted(&Location::parse(address.as_os_str())?)?;
-    let archive = archives::open(address, Intent::Create, &arguments.nodes)?;
+    check_mounted(&ArchiveLocation::parse(address.as_os_str())?)?;
+    let archive = archives::open(address, OpenMode::Create, &arguments.nodes)?;
     match (arguments.json, archive.is_new()) {
         (true, is_new) => say!("{}", serde_json::json!({ "archive": archive.name(), "created": is_new })),
         (false, true) => say!("{} is a new archive", archive.name()),
@@ -61,42 +61,45 @@ fn create(arguments: &ArchiveArguments, address: &Path) -> Result<(), Failure> {
 }
 
 /// What is written below a bare mount point is hidden once its volume is back.
-fn check_mounted(location: &Location) -> Result<(), Error> {
-    let Location::Folder(path) = location else { return Ok(()) };
+fn check_mounted(location: &ArchiveLocation) -> Result<(), Error> {
+    let ArchiveLocation::Folder(path) = location else { return Ok(()) };
     node::unmounted_volume(path).map_or(Ok(()), |volume| {
         Err(Error::Folder(format!("the archive {location} is on {volume}, which /etc/fstab names: mount that first")))
     })
 }
 
 fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(), Failure> {
-    let location = Location::parse(address.as_os_str())?;
-    let progress = Arc::new(Progress::default());
-    let reporting =
-        Reporting { metrics_file: arguments.metrics_file.as_deref(), json: arguments.json, follow: arguments.follow };
-    let mut reporter = Reporter::new(&reporting, pool, &location, progress.clone())?;
+    let location = ArchiveLocation::parse(address.as_os_str())?;
+    let progress = Arc::new(ArchiverProgress::default());
+    let reporting = ReportOptions {
+        metrics_file: arguments.metrics_file.as_deref(),
+        json: arguments.json,
+        follow: arguments.follow,
+    };
+    let mut reporter = ProgressReporter::new(&reporting, pool, &location, progress.clone())?;
     check_mounted(&location)?;
     let stop = Arc::<AtomicBool>::default();
     let mut options = connect::options(&arguments.nodes)?;
     let workers = open_workers(arguments, &mut options, pool, &stop)?;
     let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
-    known::note(&options, pool, &archive, arguments.follow)?;
-    signals::on_stop(stop.clone(), Second::Exits)?;
-    let upkeep = Upkeep::start(archive.clone(), progress.clone());
-    let settings = Settings {
+    known::announce(&options, pool, &archive, arguments.follow)?;
+    signals::on_stop(stop.clone(), SecondSignal::Exits)?;
+    let maintenance = IndexMaintenance::start(archive.clone(), progress.clone());
+    let settings = ArchiverSettings {
         options: options.clone(),
         follow: arguments.follow,
         outage_max: Duration::from_secs(arguments.nodes.timeout),
     };
-    let archiver = Archiver::new(settings, &archive, &upkeep, &progress, &stop);
+    let archiver = Archiver::new(settings, &archive, &maintenance, &progress, &stop);
     let outcome = thread::scope(|scope| {
         let jobs = Vec::from_iter(workers.into_iter().map(|worker| scope.spawn(|| archiver.run(pool, worker))));
         while !jobs.iter().all(|job| job.is_finished()) {
             reporter.update();
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         jobs.into_iter().try_for_each(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
-    let outcome = outcome.inspect_err(|_| progress.on_given_up()).and_then(|()| upkeep.finish(&stop));
+    let outcome = outcome.inspect_err(|_| progress.on_given_up()).and_then(|()| maintenance.finish(&stop));
     reporter.finish();
     if outcome.is_err() || arguments.follow {
         return outcome;
@@ -123,7 +126,7 @@ fn open_workers(
     pool: &str,
     stop: &Arc<AtomicBool>,
 ) -> Result<Vec<Worker>, Failure> {
-    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let _monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
     let mut workers: Vec<Worker> = Vec::new();
     while workers.len() < usize::from(arguments.jobs) {
         let worker = match Worker::open(options.clone(), pool) {
@@ -151,11 +154,11 @@ fn open_workers(
 fn open_archive(
     arguments: &ArchiveArguments,
     address: &Path,
-    progress: &Progress,
-    reporter: &mut Reporter,
+    progress: &ArchiverProgress,
+    reporter: &mut ProgressReporter,
 ) -> Result<Archive, Error> {
     loop {
-        match archives::open(address, Intent::Open, &arguments.nodes) {
+        match archives::open(address, OpenMode::Open, &arguments.nodes) {
             Err(error @ Error::Unavailable(_)) if arguments.follow => _ = progress.on_store_failed(&error),
             opened => return opened.inspect(|_| progress.on_opened()),
         }

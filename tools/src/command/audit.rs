@@ -5,7 +5,7 @@ use admin::inboxes::filters;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use client::AuditEvent;
-use proto::audit::Action;
+use proto::audit::AuditAction;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::table::{Table, counted, grouped};
@@ -44,19 +44,19 @@ pub struct AuditArguments {
 }
 
 fn actions() -> PossibleValuesParser {
-    PossibleValuesParser::new(Action::ALL.iter().map(|action| action.word()))
+    PossibleValuesParser::new(AuditAction::ALL.iter().map(|action| action.as_str()))
 }
 
 /// Reads the whole trail, and prints what fits.
 pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
-    let (since_ms, until_ms) = filters::range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (since_ms, until_ms) = filters::time_range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let trail = client.audit()?;
     if trail.forgotten > 0 && since_ms.is_none_or(|since_ms| since_ms <= trail.forgotten_ms as i64) {
         note!(
             "The cluster has forgotten {} up to {}. The nodes' logs have them.",
             counted(trail.forgotten, "event"),
-            when::show(trail.forgotten_ms)
+            when::format(trail.forgotten_ms)
         );
     }
     let events = trail.events.iter().filter(|event| {
@@ -78,7 +78,7 @@ pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
 fn row_of(event: &AuditEvent) -> Vec<String> {
     let images = if event.images > 0 { grouped(event.images) } else { String::new() };
     let cells = [
-        &when::show(event.time_ms),
+        &when::format(event.time_ms),
         &event.by.name,
         &event.by.key,
         &event.action,

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use admin::access::connect::{self, Nodes, Watch};
+use admin::access::connect::{self, Nodes, StallMonitor};
 use admin::inboxes::pages::warn_if_outdated;
 use admin::inboxes::rules;
 use admin::inboxes::tightening::{
-    GRACE, Start, explain_cluster_limits, explain_default_retention, note_grace, postponed_of,
+    GRACE, LimitStart, explain_cluster_limits, explain_default_retention, note_grace, postponed_of,
 };
 use admin::settings;
 use admin::status::survey;
-use client::health::Obstacle;
+use client::health::StopBlocker;
 use client::{Client, Rules};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
-use proto::members::{ClusterChange, Leaving, Seat, Settings};
+use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::ring::Member;
 use proto::versions::Version;
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
 
 /// Between two looks at how far a drain is.
-const DRAIN_LOOK: Duration = Duration::from_millis(500);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What may still name a removed node. The cluster can see none of it.
 const AFTER_REMOVAL: &str = "\
@@ -68,7 +68,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
 /// Changes settings, if any are given, and shows them all.
 fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let ClusterSetArguments { node, weight, zone, nodes, json, .. } = arguments;
-    let (_watch, mut client) = connect::watched(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes)?;
     let mut wanted = arguments.settings.change();
     let limits = Rules { max_images: wanted.inbox_images_max, max_bytes: wanted.inbox_bytes_max, ..Rules::default() };
     let mut loss = explain_cluster_limits(&mut client, limits)?;
@@ -76,21 +76,23 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
         explain_default_retention(&mut client, for_ms, &mut loss)?;
     }
     let start = loss.confirm(arguments.yes)?;
-    if start == Start::AfterGrace {
-        wanted = Settings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
+    if start == LimitStart::AfterGrace {
+        wanted = ClusterSettings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
     }
     let repair_rate_min = match arguments.repair_rate_min {
         Some(rate) => client.set_repair_rate_min(rate).map(|()| rate)?,
-        None => survey::glance(&connect::options(nodes)?).repair().map_or(0, |repair| repair.bytes_per_second_min),
+        None => {
+            survey::collect_quickly(&connect::options(nodes)?).repair().map_or(0, |repair| repair.bytes_per_second_min)
+        }
     };
-    if wanted != Settings::default() {
+    if wanted != ClusterSettings::default() {
         client.change_cluster(ClusterChange::Set(wanted))?;
     }
     if let Some(node) = *node {
-        let seat = Seat { node: NodeId(node), weight: *weight, zone: zone.clone() };
+        let seat = SeatChange { node: NodeId(node), weight: *weight, zone: zone.clone() };
         client.change_cluster(ClusterChange::Seat(seat))?;
     }
-    if start == Start::AfterGrace {
+    if start == LimitStart::AfterGrace {
         client.postpone_limits(None, limits, GRACE)?;
     }
     let retain_ms = match arguments.retain_for {
@@ -106,7 +108,11 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
         say!("{}", Value::from_iter(shown.chain([("retain_for_ms", retain_ms), ("repair_rate_min", repair_rate_min)])));
     } else {
         shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
-        say!("{:<17}{}", "retain-for", if retain_ms == 0 { "off".to_owned() } else { rules::time_of(retain_ms) });
+        say!(
+            "{:<17}{}",
+            "retain-for",
+            if retain_ms == 0 { "off".to_owned() } else { rules::format_duration(retain_ms) }
+        );
         say!(
             "{:<17}{}",
             "repair-rate-min",
@@ -126,7 +132,7 @@ fn list(status: &NodeStatus, is_json: bool) {
     if is_json {
         let node = |(member, (node, share)): (&Arc<Member>, (NodeId, f64))| {
             json!({
-                "node": node.0, "up": member.up, "leaving": member.leaving != Leaving::No, "voter": member.voter,
+                "node": node.0, "up": member.up, "leaving": member.leaving != LeaveMode::No, "voter": member.voter,
                 "weight": member.weight, "zone": member.zone, "share": share, "images": stored(status, node),
                 "client": member.client_address, "peer": member.peer_address,
             })
@@ -136,8 +142,8 @@ fn list(status: &NodeStatus, is_json: bool) {
     let mut table = Table::new(&["node", "state", "votes", "weight", "zone", "share", "images", "address"]);
     for (member, (node, share)) in rows {
         let state = match (member.leaving, member.up) {
-            (Leaving::No, true) => "up",
-            (Leaving::No, false) => "down",
+            (LeaveMode::No, true) => "up",
+            (LeaveMode::No, false) => "down",
             (_, true) => "leaving",
             (_, false) => "leaving, down",
         };
@@ -189,7 +195,7 @@ fn are_counted(count: u64, what: &str) -> String {
 }
 
 fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
-    let (_watch, mut client) = connect::watched(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes)?;
     let status = client.status()?;
     warn_if_outdated(&mut client);
     Ok(status)
@@ -197,15 +203,15 @@ fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
 
 /// Removes a node, and waits until it is no member any more.
 fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(nodes)?;
-    let leaving = if lose { Leaving::Anyway } else { Leaving::Safely };
+    let (_monitor, mut client) = connect::monitored(nodes)?;
+    let leaving = if lose { LeaveMode::Anyway } else { LeaveMode::Safely };
     let at_risk = if lose { last_copies_on(nodes, node) } else { None };
     client.change_cluster(ClusterChange::Leave(node, leaving))?;
     if let Some(obstacle) = at_risk {
         note!("warning: node {node} is given up, although {obstacle}");
         note!("Keep its volumes: `helio cluster take-back` brings such images back.");
     }
-    let mut told = String::new();
+    let mut printed = String::new();
     loop {
         let status = client.status()?;
         let Some(member) = status.ring.member(node) else {
@@ -215,46 +221,46 @@ fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
         };
         // The node that answers may not have applied the change yet.
         let text = match stored(&status, node) {
-            _ if member.leaving == Leaving::No => String::new(),
+            _ if member.leaving == LeaveMode::No => String::new(),
             0 if member.voter => "another node gets its vote".to_owned(),
             0 => String::new(),
             images => format!("{} left on node {node}", counted(images, "image")),
         };
-        if !text.is_empty() && text != told {
+        if !text.is_empty() && text != printed {
             note!("{text}");
-            told = text;
+            printed = text;
         }
-        thread::sleep(DRAIN_LOOK);
+        thread::sleep(DRAIN_POLL_INTERVAL);
     }
 }
 
 /// What is lost with a node that is down. One that runs hands its images over.
-fn last_copies_on(nodes: &Nodes, node: NodeId) -> Option<Obstacle> {
+fn last_copies_on(nodes: &Nodes, node: NodeId) -> Option<StopBlocker> {
     let survey = maintenance::survey(nodes).ok()?;
-    if survey.ring.member(node)?.up { None } else { Obstacle::to_losing(&survey.findings(), node) }
+    if survey.ring.member(node)?.up { None } else { StopBlocker::for_losing(&survey.findings(), node) }
 }
 
 fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes)?;
     check_successor(&client.status()?, node)?;
-    let seat = Seat { node, weight: Some(0), zone: None };
+    let seat = SeatChange { node, weight: Some(0), zone: None };
     client.change_cluster(ClusterChange::Seat(seat))?;
-    let mut told = 0;
+    let mut printed = 0;
     loop {
         let status = client.status()?;
         check_successor(&status, node)?;
-        let NodeStatus { ring, few_copies, .. } = status;
+        let NodeStatus { ring, under_replicated, .. } = status;
         // The node that answers may not have applied the change yet.
         let is_known = ring.member(node).is_some_and(|member| member.weight == 0);
-        if is_known && few_copies == 0 {
+        if is_known && under_replicated == 0 {
             say!("node {node} is drained: other nodes serve its receivers and store its images; it can be stopped");
             return Ok(());
         }
-        if few_copies > 0 && few_copies != told {
-            note!("{} to be copied", counted(few_copies, "image"));
-            told = few_copies;
+        if under_replicated > 0 && under_replicated != printed {
+            note!("{} to be copied", counted(under_replicated, "image"));
+            printed = under_replicated;
         }
-        thread::sleep(DRAIN_LOOK);
+        thread::sleep(DRAIN_POLL_INTERVAL);
     }
 }
 
@@ -273,16 +279,16 @@ fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
 }
 
 fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
-    let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    Client::new(connect::settled(nodes)?)?.change_cluster(ClusterChange::Require(Version::OWN))?;
-    say!("version {} is enabled", Version::OWN);
+    let _monitor = StallMonitor::start(nodes, |text| note!("{text}"))?;
+    Client::new(connect::verified_options(nodes)?)?.change_cluster(ClusterChange::Require(Version::CURRENT))?;
+    say!("version {} is enabled", Version::CURRENT);
     Ok(())
 }
 
 fn gone(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes)?;
     client.change_cluster(ClusterChange::Gone(node))?;
-    let left = client.status()?.few_copies;
+    let left = client.status()?.under_replicated;
     say!("node {node} is not expected back; {} to be copied, see `helio status`", counted(left, "image"));
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use admin::access::connect::{self, Nodes, Watch};
+use admin::access::connect::{self, Nodes, StallMonitor};
 use clap::Args;
 use client::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::error::Refusal;
@@ -14,7 +14,7 @@ use terminal::exit::{Failure, refusal_of};
 use crate::process::signals;
 
 /// How often it looks whether it is to end.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -34,7 +34,7 @@ pub struct ConsoleArguments {
 
 /// Prints the link, and runs until stopped unless the console is elsewhere.
 pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
-    let options = connect::settled(&arguments.nodes)?;
+    let options = connect::verified_options(&arguments.nodes)?;
     let signer = with_present_key(options.clone())?;
     let code = SignInKey::random();
     if let Some(url) = &arguments.url {
@@ -46,7 +46,7 @@ pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
     let has_code = print_link(&format!("http://{}", running.address()), &signer, &code)?;
     note!("Open that in a browser on this machine. Ctrl-C ends the console.");
     while !is_over.load(Ordering::Relaxed) {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     if has_code { sign_out(&arguments.nodes, signer, &code) } else { Ok(()) }
 }
@@ -76,7 +76,7 @@ fn print_link(url: &str, options: &Options, code: &SignInKey) -> Result<bool, Fa
 }
 
 fn sign_out(nodes: &Nodes, options: Options, code: &SignInKey) -> Result<(), Failure> {
-    let _watch = Watch::start(nodes, |text| note!("{text}"));
+    let _monitor = StallMonitor::start(nodes, |text| note!("{text}"));
     match Client::new(options).and_then(|mut client| client.sign_out(code)) {
         // A key that has ended took its sign-ins with it.
         Err(error) if refusal_of(&error) != Some(Refusal::NotPermitted) => {

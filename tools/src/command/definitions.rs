@@ -4,17 +4,17 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
-use admin::definitions::links::FarSides;
-use admin::definitions::plan::Plan;
-use admin::definitions::present::Present;
-use admin::definitions::step::Outcome;
-use admin::definitions::wanted::Wanted;
+use admin::definitions::links::RemoteClusters;
+use admin::definitions::plan::ApplyPlan;
+use admin::definitions::present::CurrentDefinitions;
+use admin::definitions::step::StepOutcome;
+use admin::definitions::wanted::DesiredDefinitions;
 use admin::definitions::{consent, limits, text};
-use admin::secret_file::{Draft, file_failure};
+use admin::secret_file::{StagedFile, file_failure};
 use clap::{Args, Subcommand};
 use client::text_file;
 use serde_json::json;
-use terminal::consent::need_consent;
+use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
@@ -85,39 +85,39 @@ pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
 }
 
 fn export(arguments: &ExportArguments) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
-    let present = Present::read(&mut client, arguments.nodes.timeout)?;
-    let text = text::of(&present);
+    let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
+    let text = text::to_toml(&current);
     match &arguments.out {
         Some(path) => {
             // A nightly export must not replace the only record of a lost cluster with that of its empty successor.
             let had_names = !former.inboxes.is_empty() || !former.keys.is_empty();
-            if had_names && present.inboxes.is_empty() && present.keys.is_empty() {
+            if had_names && current.inboxes.is_empty() && current.keys.is_empty() {
                 return Err(irreplaceable(path, "has inboxes or keys, and this cluster has none"));
             }
-            Draft::new(path, &text).and_then(Draft::renew).map_err(file_failure(path))?;
+            StagedFile::new(path, &text).and_then(StagedFile::renew).map_err(file_failure(path))?;
         }
         None => say!("{}", text.trim_end()),
     }
-    if present.has_postponed_limits {
+    if current.has_postponed_limits {
         note!("Some limits are postponed. The file has the values that they will have.");
     }
     // Programs can set values that the commands refuse. The day of a rebuild is too late to hear of that.
     let path = arguments.out.as_deref().unwrap_or(Path::new("the export"));
-    Wanted::parse(path, text).map(drop).map_err(|failure| {
+    DesiredDefinitions::parse(path, text).map(drop).map_err(|failure| {
         Failure::new(Cause::Failed, format!("the export is complete, but needs an edit before it applies: {failure}"))
     })
 }
 
 /// What `--out` would replace. Any other kind of file is refused.
-fn former_export(path: &Path) -> Result<Wanted, Failure> {
+fn former_export(path: &Path) -> Result<DesiredDefinitions, Failure> {
     let text = match text_file::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text.map_err(file_failure(path))?,
     };
-    let is_replaceable = text.trim().is_empty() || text.starts_with(text::HEAD);
-    match Wanted::parse(path, text) {
+    let is_replaceable = text.trim().is_empty() || text.starts_with(text::HEADER);
+    match DesiredDefinitions::parse(path, text) {
         Err(_) if !is_replaceable => Err(irreplaceable(path, "is not a file of definitions")),
         parsed => Ok(parsed.unwrap_or_default()),
     }
@@ -129,34 +129,34 @@ fn irreplaceable(path: &Path, reason: &str) -> Failure {
 
 fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     let path = &arguments.file;
-    let mut wanted = Wanted::parse(path, text_file::read(path).map_err(file_failure(path))?)?;
+    let mut desired = DesiredDefinitions::parse(path, text_file::read(path).map_err(file_failure(path))?)?;
     for (name, access) in &arguments.access {
         let unknown = || Failure::new(Cause::Usage, format!("--access: {} has no link '{name}'", path.display()));
-        wanted.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
+        desired.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
     }
-    let options = connect::settled(&arguments.nodes)?;
-    let watch = connect::Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let options = connect::verified_options(&arguments.nodes)?;
+    let monitor = connect::StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
     let mut client = client::Client::new(options.clone())?;
-    let present = Present::read(&mut client, arguments.nodes.timeout)?;
-    let far_sides = FarSides::ask(&wanted, &present)?;
-    let plan = Plan::new(&wanted, &present, &far_sides, arguments.prune)?;
-    limits::check(&plan, &present, &options)?;
+    let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
+    let remotes = RemoteClusters::query(&desired, &current)?;
+    let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune)?;
+    limits::check(&plan, &current, &options)?;
     consent::check_own_key(&plan, &options)?;
     show(&plan, arguments.json);
-    let risks = consent::risks(&mut client, &plan, &present)?.join("; ");
+    let risks = consent::risks(&mut client, &plan, &current)?.join("; ");
     if !risks.is_empty() && arguments.dry_run {
         note!("This needs your consent: {risks}.");
     } else if !risks.is_empty() {
-        need_consent(arguments.yes, &format!("{risks}. Go on?"), &format!("{risks}. Nothing was changed"))?;
+        require_consent(arguments.yes, &format!("{risks}. Go on?"), &format!("{risks}. Nothing was changed"))?;
     }
     let mut revoked = Vec::new();
     for change in plan.changes.iter().filter(|_| !arguments.dry_run) {
-        let outcome = change.step.make(&mut client).map_err(|failure| {
+        let outcome = change.step.apply(&mut client).map_err(|failure| {
             let text = format!("{}: {failure}. The changes before it are made; apply the file again", change.subject);
             Failure::new(failure.cause, text)
         })?;
-        revoked.extend((outcome == Outcome::StaysRevoked).then_some(change.subject.as_str()));
-        watch.on_news();
+        revoked.extend((outcome == StepOutcome::StaysRevoked).then_some(change.subject.as_str()));
+        monitor.on_progress();
     }
     if !arguments.json {
         match plan.changes.len() - revoked.len() {
@@ -172,7 +172,7 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     Err(Failure::new(Cause::Refused, format!("{}: stays revoked. {remedy}", revoked.join(", "))))
 }
 
-fn show(plan: &Plan<'_>, is_json: bool) {
+fn show(plan: &ApplyPlan<'_>, is_json: bool) {
     if is_json {
         let changes = plan.changes.iter().map(
             |change| json!({ "action": change.action.word(), "subject": change.subject, "details": change.details }),

@@ -19,17 +19,17 @@ use std::time::{Duration, Instant};
 use client::{Client, Image, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
 use images::Photograph;
 use live::LiveInbox;
-use local::{Cluster, Ledger, Problem, Received, Setup};
-use pool::{POOL, WORKERS, Workers};
+use local::{ArrivedImage, Ledger, LocalCluster, LocalSetup, Problem};
+use pool::{DemoWorkers, POOL, WORKERS};
 use serde_json::json;
 use server::gateways;
 use terminal::exit::{Cause, Failure};
 use terminal::table::{Table, counted, grouped};
 
 pub use self::arguments::DemoArguments;
-use self::arguments::{PATIENCE, SENDER};
+use self::arguments::{SENDER, TIMEOUT};
 use crate::output::holders::node_names;
-use crate::process::signals::{Second, on_stop};
+use crate::process::signals::{SecondSignal, on_stop};
 
 /// Receivers: the first is connected all the time, the second at the end.
 const RECEIVERS: [&str; 2] = ["gallery", "archive"];
@@ -47,18 +47,18 @@ const NODE_SETTINGS: [&str; 4] =
 pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> {
     let start = Instant::now();
     let photographs = images::load(arguments)?;
-    let interrupt = on_stop(Arc::default(), Second::IsIgnored)?;
+    let interrupt = on_stop(Arc::default(), SecondSignal::IsIgnored)?;
     let mut cluster =
         prepare(arguments, log, interrupt.clone()).map_err(|problem| Failure::new(Cause::Failed, problem))?;
     let outcome = if arguments.clusters == 1 {
         let outcome = Demo::new(&mut cluster, &photographs, interrupt.clone()).run();
         let outcome = outcome.map(|result| result.print(arguments, &photographs, start.elapsed()));
-        let outcome = outcome.inspect(|()| tell_if_unoptimised());
+        let outcome = outcome.inspect(|()| warn_if_unoptimised());
         if arguments.stay { outcome.and_then(|()| stay(&mut cluster, &photographs, &interrupt)) } else { outcome }
     } else {
         prepare(arguments, log, interrupt.clone())
             .and_then(|mut east| pair::run(arguments, &photographs, &mut cluster, &mut east))
-            .inspect(|()| tell_if_unoptimised())
+            .inspect(|()| warn_if_unoptimised())
     };
     match outcome {
         Ok(()) => {
@@ -77,28 +77,28 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
     }
 }
 
-fn tell_if_unoptimised() {
+fn warn_if_unoptimised() {
     if !logic::seam::profile::IS_RELEASE_BUILD {
         note!("this build is unoptimised, so these times are not those of a release: for those, build with --release");
     }
 }
 
 /// Keeps the cluster for visitors with a browser.
-fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<AtomicBool>) -> Result<(), Problem> {
-    let options = cluster.options(Routing::Any, PATIENCE);
-    let door = gateways::open("", options.clone(), cluster.folder().to_owned())
+fn stay(cluster: &mut LocalCluster, photographs: &[Photograph], interrupt: &Arc<AtomicBool>) -> Result<(), Problem> {
+    let options = cluster.options(Routing::Any, TIMEOUT);
+    let gateway = gateways::open("", options.clone(), cluster.folder().to_owned())
         .map_err(|failure| Problem(format!("cannot serve HTTP: {}", failure.text)))?;
     let sender = Sender::connect(options.clone(), SENDER).map_err(local::problem("sender"))?;
     let mut ledger = Ledger::new();
     for photograph in 0..photographs.len() {
-        let flying = submit(&sender, &mut ledger, photographs, photograph, &[])?;
-        flying.pending.wait().map_err(local::problem("sending for visitors"))?;
+        let in_flight = submit(&sender, &mut ledger, photographs, photograph, &[])?;
+        in_flight.pending.wait().map_err(local::problem("sending for visitors"))?;
     }
     pipeline::register(&options)?;
     pipeline::start(&options, photographs, interrupt);
     note!("cameras send through the route line to the pool detect, whose workers pass some on for review");
     note!("to see trouble, end a node: kill -9 {}", cluster.process_id(3));
-    let (address, name) = (door.address(), pipeline::REVIEW);
+    let (address, name) = (gateway.address(), pipeline::REVIEW);
     note!("the nodes keep running. Open http://{address}/#/inboxes/{name} in a browser; Ctrl-C ends them");
     while !interrupt.load(Ordering::Acquire) {
         std::thread::sleep(POLL * 50);
@@ -106,9 +106,9 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
     Ok(())
 }
 
-fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBool>) -> Result<Cluster, Problem> {
+fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBool>) -> Result<LocalCluster, Problem> {
     let program: PathBuf = std::env::current_exe().map_err(local::problem("cannot find the own executable"))?;
-    Cluster::prepare(Setup {
+    LocalCluster::prepare(LocalSetup {
         program,
         settings: format!("cores = {CORES}\n{}", NODE_SETTINGS.join("\n")),
         log: log.unwrap_or("info").to_owned(),
@@ -118,40 +118,40 @@ fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBo
 }
 
 /// A photograph on its way.
-struct Flying {
+struct InFlightPhotograph {
     photograph: usize,
     number: usize,
     pending: PendingImage,
 }
 
 /// The result for one photograph.
-struct Accepted {
+struct AcceptedPhotograph {
     receipt: Receipt,
     via: u64,
 }
 
 struct Demo<'a> {
-    cluster: &'a mut Cluster,
+    cluster: &'a mut LocalCluster,
     photographs: &'a [Photograph],
     interrupt: Arc<AtomicBool>,
     ledger: Ledger,
-    accepted: Vec<Option<Accepted>>,
+    accepted: Vec<Option<AcceptedPhotograph>>,
     // The index is the node's number less one. Opened when first needed. Those in `anywhere` may use any node.
     senders: Vec<Option<Sender>>,
     anywhere: Vec<Sender>,
 }
 
-struct Outcome {
-    accepted: Vec<Accepted>,
+struct DemoResult {
+    accepted: Vec<AcceptedPhotograph>,
     delivered: Vec<Duration>,
     leader_killed: u64,
     leader_next: u64,
     pause: Duration,
-    flying: usize,
+    in_flight: usize,
 }
 
 impl<'a> Demo<'a> {
-    fn new(cluster: &'a mut Cluster, photographs: &'a [Photograph], interrupt: Arc<AtomicBool>) -> Demo<'a> {
+    fn new(cluster: &'a mut LocalCluster, photographs: &'a [Photograph], interrupt: Arc<AtomicBool>) -> Demo<'a> {
         let nodes = cluster.numbers().count();
         Demo {
             cluster,
@@ -164,18 +164,18 @@ impl<'a> Demo<'a> {
         }
     }
 
-    fn run(mut self) -> Result<Outcome, Problem> {
+    fn run(mut self) -> Result<DemoResult, Problem> {
         let folder = self.cluster.folder().display().to_string();
         note!("starting three nodes with {CORES} cores each in {folder}");
         self.cluster.start_all()?;
-        let leader = self.cluster.wait_ready(local::readiness::READY_PATIENCE)?.0;
+        let leader = self.cluster.wait_ready(local::readiness::READY_TIMEOUT)?.0;
         for number in self.cluster.numbers() {
             let role = if number == leader { "leader" } else { "follower" };
             let (process, address) = (self.cluster.process_id(number), self.cluster.address(number).to_owned());
             note!("  n{number}  process {process}  {address}  {role}");
         }
         self.register()?;
-        let workers = Workers::start(self.options_any())?;
+        let workers = DemoWorkers::start(self.options_any())?;
         let gallery = LiveInbox::open(self.options_any(), RECEIVERS[0])?;
 
         let half = self.photographs.len() / 2;
@@ -191,18 +191,18 @@ impl<'a> Demo<'a> {
         }
         note!("starting n{leader} again");
         self.cluster.start_node(leader)?;
-        self.cluster.wait_ready(PATIENCE * 2)?;
+        self.cluster.wait_ready(TIMEOUT * 2)?;
 
-        let live = gallery.finish(self.photographs.len(), PATIENCE)?;
+        let live = gallery.finish(self.photographs.len(), TIMEOUT)?;
         note!("{} has all {}; now {} connects", RECEIVERS[0], live.len(), RECEIVERS[1]);
-        let archived = local::receive(self.options_any(), RECEIVERS[1], self.photographs.len(), PATIENCE)?;
+        let archived = local::receive(self.options_any(), RECEIVERS[1], self.photographs.len(), TIMEOUT)?;
         self.ledger.check(RECEIVERS[0], &live)?;
         self.ledger.check(RECEIVERS[1], &archived)?;
         workers.finish(self.photographs)?;
         note!("the workers of {POOL} have sent one result for each");
         let delivered = self.delivery_times(&live);
         let accepted = self.accepted.into_iter().map(|accepted| accepted.expect("the ledger checked all")).collect();
-        Ok(Outcome { accepted, delivered, leader_killed: leader, leader_next: next, pause, flying: last - half })
+        Ok(DemoResult { accepted, delivered, leader_killed: leader, leader_next: next, pause, in_flight: last - half })
     }
 
     fn register(&mut self) -> Result<(), Problem> {
@@ -215,7 +215,7 @@ impl<'a> Demo<'a> {
     }
 
     fn options_any(&self) -> Options {
-        self.cluster.options(Routing::Any, PATIENCE)
+        self.cluster.options(Routing::Any, TIMEOUT)
     }
 
     /// The running nodes take turns.
@@ -226,74 +226,74 @@ impl<'a> Demo<'a> {
 
     /// Sends one photograph only through the node `via`, and waits until it is accepted.
     fn send(&mut self, photograph: usize, via: u64) -> Result<(), Problem> {
-        let flying = self.hand_over(photograph, via)?;
-        self.wait(flying, via)
+        let in_flight = self.hand_over(photograph, via)?;
+        self.wait(in_flight, via)
     }
 
-    fn hand_over(&mut self, photograph: usize, via: u64) -> Result<Flying, Problem> {
+    fn hand_over(&mut self, photograph: usize, via: u64) -> Result<InFlightPhotograph, Problem> {
         let slot = via as usize - 1;
         if self.senders[slot].is_none() {
-            let sender = Sender::connect(self.cluster.options_of(via, PATIENCE), SENDER);
+            let sender = Sender::connect(self.cluster.options_of(via, TIMEOUT), SENDER);
             self.senders[slot] = Some(sender.map_err(local::problem(format!("sender at n{via}")))?);
         }
         let sender = self.senders[slot].as_ref().expect("opened above");
         submit(sender, &mut self.ledger, self.photographs, photograph, &[POOL])
     }
 
-    fn wait(&mut self, flying: Flying, via: u64) -> Result<(), Problem> {
-        let name = &self.photographs[flying.photograph].name;
+    fn wait(&mut self, in_flight: InFlightPhotograph, via: u64) -> Result<(), Problem> {
+        let name = &self.photographs[in_flight.photograph].name;
         let start = Instant::now();
         let receipt = loop {
-            if let Some(outcome) = flying.pending.outcome() {
+            if let Some(outcome) = in_flight.pending.outcome() {
                 break outcome.map_err(local::problem(format!("sending {name}")))?;
             }
-            if self.interrupt.load(Ordering::Acquire) || start.elapsed() > PATIENCE * 2 {
-                return Err(Problem(format!("{name} was not accepted within {:?}", PATIENCE * 2)));
+            if self.interrupt.load(Ordering::Acquire) || start.elapsed() > TIMEOUT * 2 {
+                return Err(Problem(format!("{name} was not accepted within {:?}", TIMEOUT * 2)));
             }
             std::thread::sleep(POLL);
         };
-        self.ledger.accepted(flying.number);
+        self.ledger.accepted(in_flight.number);
         let (ms, bytes) = (receipt.elapsed.as_secs_f64() * 1e3, receipt.fingerprint.length);
         note!("accepted {name} via n{via}: {} in {ms:.1} ms", counted(bytes, "byte"));
-        self.accepted[flying.photograph] = Some(Accepted { receipt, via });
+        self.accepted[in_flight.photograph] = Some(AcceptedPhotograph { receipt, via });
         Ok(())
     }
 
     /// Kills the leader while photographs are on their way: one through the leader itself, one through a follower.
-    fn kill_leader(&mut self, leader: u64, flying: std::ops::Range<usize>) -> Result<(u64, Duration), Problem> {
+    fn kill_leader(&mut self, leader: u64, in_flight: std::ops::Range<usize>) -> Result<(u64, Duration), Problem> {
         let follower = self.cluster.running().into_iter().find(|&number| number != leader).expect("three nodes");
-        let mut under: Vec<(Flying, u64)> = Vec::new();
-        for (at, photograph) in flying.enumerate() {
+        let mut pending: Vec<(InFlightPhotograph, u64)> = Vec::new();
+        for (at, photograph) in in_flight.enumerate() {
             let via = if at == 0 { leader } else { follower };
             if at == 0 {
                 // This sender begins at the leader, and switches to another node by itself when the leader dies.
                 let mut options = self.options_any();
                 options.nodes.sort_by_key(|address| *address != self.cluster.address(leader));
                 let sender = Sender::connect(options, SENDER).map_err(local::problem("sender at the leader"))?;
-                under.push((submit(&sender, &mut self.ledger, self.photographs, photograph, &[POOL])?, via));
+                pending.push((submit(&sender, &mut self.ledger, self.photographs, photograph, &[POOL])?, via));
                 self.anywhere.push(sender);
             } else {
-                under.push((self.hand_over(photograph, via)?, via));
+                pending.push((self.hand_over(photograph, via)?, via));
             }
         }
         let killed = Instant::now();
         self.cluster.kill(leader)?;
-        let flying = counted(under.len() as u64, "image");
-        note!("killed n{leader}, the leader, with {flying} on the way (SIGKILL)");
+        let in_flight = counted(pending.len() as u64, "image");
+        note!("killed n{leader}, the leader, with {in_flight} on the way (SIGKILL)");
         self.senders[leader as usize - 1] = None;
-        let next = self.cluster.wait_leader(PATIENCE)?.0;
+        let next = self.cluster.wait_leader(TIMEOUT)?.0;
         let pause = killed.elapsed();
         note!("n{next} leads now, {:.0} ms later", pause.as_secs_f64() * 1e3);
-        under.into_iter().try_for_each(|(flying, via)| self.wait(flying, via))?;
+        pending.into_iter().try_for_each(|(in_flight, via)| self.wait(in_flight, via))?;
         Ok((next, pause))
     }
 
     /// For each photograph, the time from its submission until the live receiver has all of it.
-    fn delivery_times(&self, live: &[Received]) -> Vec<Duration> {
+    fn delivery_times(&self, live: &[ArrivedImage]) -> Vec<Duration> {
         let time_of = |photograph: &Photograph| {
             let sent = self.ledger.sent().iter().find(|sent| sent.name == photograph.name).expect("all were sent");
             let received = live.iter().find(|image| image.name == photograph.name).expect("the ledger checked it");
-            received.at.saturating_duration_since(sent.begun)
+            received.at.saturating_duration_since(sent.started)
         };
         self.photographs.iter().map(time_of).collect()
     }
@@ -306,7 +306,7 @@ fn submit(
     photographs: &[Photograph],
     photograph: usize,
     pools: &[&str],
-) -> Result<Flying, Problem> {
+) -> Result<InFlightPhotograph, Problem> {
     let Photograph { name, bytes } = &photographs[photograph];
     let receivers = Vec::from_iter(RECEIVERS.iter().chain(pools).map(|name| (*name).to_owned()));
     let number = ledger.begin(name, &receivers, bytes.clone());
@@ -314,10 +314,10 @@ fn submit(
     let pending = sender
         .start(Image::new(source).named(name).to(&receivers))
         .map_err(local::problem(format!("sending {name}")))?;
-    Ok(Flying { photograph, number, pending })
+    Ok(InFlightPhotograph { photograph, number, pending })
 }
 
-impl Outcome {
+impl DemoResult {
     fn print(&self, arguments: &DemoArguments, photographs: &[Photograph], elapsed: Duration) {
         let bytes: u64 = photographs.iter().map(|photograph| photograph.bytes.len() as u64).sum();
         if arguments.json {
@@ -345,7 +345,7 @@ impl Outcome {
             counted(bytes, "byte"),
             counted(RECEIVERS.len() as u64, "receiver"),
             self.leader_killed,
-            self.flying,
+            self.in_flight,
             self.leader_next,
             self.pause.as_secs_f64() * 1e3,
             elapsed.as_secs_f64()
@@ -368,7 +368,7 @@ impl Outcome {
             "{}",
             json!({ "images": images, "receivers": RECEIVERS, "exactly_once": true, "leader_killed": self.leader_killed,
                 "leader_next": self.leader_next, "leaderless_ms": self.pause.as_secs_f64() * 1e3,
-                "in_flight_at_kill": self.flying, "seconds": elapsed.as_secs_f64(), "cores": CORES,
+                "in_flight_at_kill": self.in_flight, "seconds": elapsed.as_secs_f64(), "cores": CORES,
                 "pool": { "name": POOL, "workers": WORKERS, "results": photographs.len() } })
         );
     }

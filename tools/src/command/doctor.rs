@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use disk::drives::{self, Wanted};
-use disk::machine::{self, Finding, Severity};
+use disk::drives::{self, DriveOptions};
+use disk::machine::{self, MachineIssue, Severity};
 use disk::{DataDir, DataDirView, DirError, descriptors};
-use node::config::Sizes;
+use node::config::NodeSizes;
 use node::{NodeConfig, units};
 use serde_json::{Value, json};
 use server::gateways;
-use server::sizes::Chosen;
+use server::sizes::GatewaySizing;
 use terminal::exit::{Cause, Failure};
 use terminal::table::{counted, grouped};
 
@@ -60,7 +60,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     let _ = descriptors::raise();
     machine::raise_memlock();
     let sizes = config.sizes(cores);
-    let gateway = config.has_gateway().then(|| Chosen::beside(&config));
+    let gateway = config.has_gateway().then(|| GatewaySizing::for_node(&config));
     let bytes = match file {
         None => config.reserve_bytes,
         Some(_) if node::is_new(data) => 2 * u64::from(config.segment_bytes),
@@ -68,15 +68,15 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         Some(_) => 0,
     };
     findings.extend(node::machine_obstacles(&config, cores, bytes));
-    let warnings = gateway.iter().flat_map(Chosen::warnings);
-    findings.extend(warnings.map(|text| Finding { severity: Severity::Warning, text }));
+    let warnings = gateway.iter().flat_map(GatewaySizing::warnings);
+    findings.extend(warnings.map(|text| MachineIssue { severity: Severity::Warning, text }));
     if file.is_some() || arguments.data.is_some() {
         findings.extend(check_directory(data, cores));
     }
     if file.is_none() {
         findings.extend(check_drives(&config));
     } else {
-        findings.extend(node::obstacles(&config));
+        findings.extend(node::preflight(&config));
         let keys = [&config.key, &config.https_cert, &config.https_key, &config.s3_secret];
         findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
         findings.extend(check_http(&config));
@@ -129,7 +129,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     }
 }
 
-fn print_sizes(sizes: &Sizes, gateway: Option<&Chosen>) {
+fn print_sizes(sizes: &NodeSizes, gateway: Option<&GatewaySizing>) {
     let mebibytes = |bytes: u64| format!("{} MiB", grouped(bytes >> 20));
     say!(
         "memory {}: up to {} for each core, {} for waiting and retained images; up to {}",
@@ -138,7 +138,7 @@ fn print_sizes(sizes: &Sizes, gateway: Option<&Chosen>) {
         mebibytes(sizes.memory_bytes),
         counted(sizes.connections_max.into(), "client connection")
     );
-    if let Some(Chosen { sizes, connections_max, .. }) = gateway {
+    if let Some(GatewaySizing { sizes, connections_max, .. }) = gateway {
         say!(
             "HTTP and S3: {}, {} for bodies, {}, {} and {} at a time, {} for the S3 index",
             counted(sizes.threads() as u64, "thread"),
@@ -151,7 +151,7 @@ fn print_sizes(sizes: &Sizes, gateway: Option<&Chosen>) {
     }
 }
 
-fn gateway_json(Chosen { sizes, connections_max, .. }: &Chosen) -> Value {
+fn gateway_json(GatewaySizing { sizes, connections_max, .. }: &GatewaySizing) -> Value {
     json!({ "http_threads": sizes.threads(), "http_memory_bytes": sizes.body_memory_bytes(), "http_connections_max": connections_max,
         "uploads": sizes.uploads(), "decoders": sizes.decoders(), "s3_index_bytes": sizes.s3_index_bytes() })
 }
@@ -159,7 +159,7 @@ fn gateway_json(Chosen { sizes, connections_max, .. }: &Chosen) -> Value {
 /// The configuration to check, with the flags applied, and its file if it has one.
 fn configuration(
     arguments: &DoctorArguments,
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<MachineIssue>,
 ) -> Result<(Option<PathBuf>, NodeConfig), Failure> {
     let usage = |error| Failure::new(Cause::Usage, error);
     let mut file = arguments.config.clone();
@@ -170,7 +170,7 @@ fn configuration(
             let text = format!(
                 "{PACKAGE_CONFIG} is not checked, because its node belongs to another user: run `sudo helio doctor`"
             );
-            findings.push(Finding { severity: Severity::Warning, text });
+            findings.push(MachineIssue { severity: Severity::Warning, text });
         }
     }
     let mut config = file.as_deref().map_or(Ok(NodeConfig::new(1, ".")), NodeConfig::load).map_err(usage)?;
@@ -203,7 +203,7 @@ fn nearest(data: &Path) -> Option<Metadata> {
 }
 
 /// Root can read every key file, but the node's user must be able to.
-fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<Finding> {
+fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<MachineIssue> {
     let (key, user) = (fs::metadata(path).ok()?, nearest(&config.data)?);
     let needed = match (key.uid() == user.uid(), key.gid() == user.gid()) {
         (true, _) => 0o400,
@@ -214,37 +214,40 @@ fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<Finding> {
         let (path, uid) = (path.display(), user.uid());
         let text =
             format!("{path}: user {uid}, who owns the data directory, may not read it: run `chown {uid} {path}`");
-        Finding { severity: Severity::Warning, text }
+        MachineIssue { severity: Severity::Warning, text }
     })
 }
 
 /// Checks that the drives that a data directory lists are there.
-fn check_drives(config: &NodeConfig) -> Option<Finding> {
+fn check_drives(config: &NodeConfig) -> Option<MachineIssue> {
     let node = DataDirView::open(&config.data).ok()?.node();
-    let error =
-        drives::check(&config.data, node, Wanted { paths: &config.drives, forget: &[], rejoins: false, accept: &[] })
-            .err()?;
-    Some(Finding { severity: Severity::Refusal, text: error.to_string() })
+    let error = drives::check(
+        &config.data,
+        node,
+        DriveOptions { paths: &config.drives, forget: &[], rejoins: false, accept: &[] },
+    )
+    .err()?;
+    Some(MachineIssue { severity: Severity::Refusal, text: error.to_string() })
 }
 
-fn check_http(config: &NodeConfig) -> Option<Finding> {
-    match gateways::rehearse(config) {
-        Ok(warning) => warning.map(|text| Finding { severity: Severity::Warning, text }),
+fn check_http(config: &NodeConfig) -> Option<MachineIssue> {
+    match gateways::check(config) {
+        Ok(warning) => warning.map(|text| MachineIssue { severity: Severity::Warning, text }),
         Err(failure) if failure.cause == Cause::Port && DataDir::in_use(&config.data).is_some() => None,
-        Err(failure) => Some(Finding { severity: Severity::Refusal, text: failure.text }),
+        Err(failure) => Some(MachineIssue { severity: Severity::Refusal, text: failure.text }),
     }
 }
 
 /// What keeps a node from starting in this directory, or needs a word from the operator.
-fn check_directory(data: &Path, cores: u16) -> Option<Finding> {
-    let refusal = |error: DirError| Some(Finding { severity: Severity::Refusal, text: error.to_string() });
+fn check_directory(data: &Path, cores: u16) -> Option<MachineIssue> {
+    let refusal = |error: DirError| Some(MachineIssue { severity: Severity::Refusal, text: error.to_string() });
     if DataDir::is_empty(data) {
         let remedy = "if its volume is not mounted, mount it; for a new node, add --new to the first start";
         let text = format!("{}: is empty: {remedy}", data.display());
-        return Some(Finding { severity: Severity::Warning, text });
+        return Some(MachineIssue { severity: Severity::Warning, text });
     }
     match (DataDirView::open(data), data.parent()) {
-        (Ok(view), _) if view.cores() != cores => Some(node::of_other_cores(&view, cores)),
+        (Ok(view), _) if view.cores() != cores => Some(node::check_core_change(&view, cores)),
         (Ok(_), _) => None,
         (Err(DirError::Missing { .. }), Some(parent)) if parent.is_dir() || parent == Path::new(PACKAGE_STATE) => None,
         (Err(DirError::Missing { .. }), Some(parent)) => refusal(DirError::ParentMissing { parent: parent.to_owned() }),

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::history::{self, Search};
+use admin::inboxes::history::{self, PagedSearch};
 use admin::routing::routes;
 use clap::{Args, ValueEnum};
 use client::{Client, ClientError, Fate, InboxHistory, Query, RouteStatus};
@@ -13,7 +13,7 @@ use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::links::is_outbox;
 use serde_json::json;
-use terminal::consent::need_consent;
+use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
@@ -93,10 +93,10 @@ pub enum Only {
 /// Deletes the images of one inbox up to a place.
 pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    let inbox = routes::need_inbox(&mut client, name)?;
-    need_receiving(&mut client, name)?;
-    let history = history::of_inbox(&mut client, name)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let inbox = routes::require_inbox(&mut client, name)?;
+    require_receive_right(&mut client, name)?;
+    let history = history::for_inbox(&mut client, name)?;
     let mut ending = history.as_ref().filter(|_| arguments.only != Some(Only::Waiting));
     if inbox.pool.is_some() {
         return drop_of_pool(&mut client, arguments, &inbox, ending);
@@ -137,7 +137,7 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
 }
 
 /// Fails unless the key may take images out of the inbox. The cluster would say so only when there is one to delete.
-fn need_receiving(client: &mut Client, name: &str) -> Result<(), ClientError> {
+fn require_receive_right(client: &mut Client, name: &str) -> Result<(), ClientError> {
     let Some(grant) = client.status()?.grant.filter(|grant| !grant.may_receive(name)) else { return Ok(()) };
     let right = if grant.may_read(name) { "may only read" } else { "may not receive for" };
     let text = format!("the key {:?} {right} {name:?}", grant.name);
@@ -167,7 +167,7 @@ fn retained_upto(
     }
     let mut query = history::retained_by(history);
     query.last = Some(upto.0);
-    Ok(Search::new(query).total(client)?.0)
+    Ok(PagedSearch::new(query).total(client)?.0)
 }
 
 /// Says what --yes would delete. History alone is no failure unless it was named: scripts ask this way whether images wait.
@@ -213,7 +213,7 @@ fn delete_waiting(
         let mut query = Query::of(&inbox.name);
         query.last = Some(upto.0);
         query.fates = Fate::Waiting.bit();
-        Search::new(query).total(client)?
+        PagedSearch::new(query).total(client)?
     };
     let mut images = 0;
     for passed in (inbox.acked.0..upto.0).step_by(STEP_IMAGES) {
@@ -282,15 +282,19 @@ fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) 
 
 /// Removes names, one after the other.
 pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched_for(&arguments.nodes, arguments.names.first())?;
+    let (_monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first())?;
     check_routes(&mut client, &arguments.names)?;
     for name in &arguments.names {
         let inbox = client.inbox(name)?;
-        let history = history::of_inbox(&mut client, name)?.unwrap_or_default();
+        let history = history::for_inbox(&mut client, name)?.unwrap_or_default();
         let retained = history.images;
         if retained > 0 && history.retention.is_some() {
             let fact = format!("'{name}' retains {}", amount(retained, history.bytes));
-            need_consent(arguments.yes, &format!("{fact}. Delete them?"), &format!("{fact}, and is still registered"))?;
+            require_consent(
+                arguments.yes,
+                &format!("{fact}. Delete them?"),
+                &format!("{fact}, and is still registered"),
+            )?;
         }
         let bar = bar(inbox.images);
         let dropped = client.unregister(&inbox, arguments.yes, |done| bar.set_position(done.images));

@@ -8,7 +8,7 @@ mod question;
 mod report;
 
 use admin::access::connect;
-use admin::erasure::InCluster;
+use admin::erasure::ClusterErasure;
 use terminal::exit::Failure;
 
 pub use self::arguments::EraseArguments;
@@ -23,20 +23,20 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     }
     let mut cluster = match arguments.query()? {
         Some(query) => {
-            let cluster = InCluster::search(&arguments.request(), query)?;
-            arguments.need_consent(&cluster.erasure, &cluster.overturned)?;
+            let cluster = ClusterErasure::search(&arguments.request(), query)?;
+            arguments.require_consent(&cluster.erasure, &cluster.overturned)?;
             cluster
         }
         None => {
-            let (watch, mut client) = connect::watched(&arguments.nodes)?;
+            let (monitor, mut client) = connect::monitored(&arguments.nodes)?;
             let erasure = named::plan_image(&mut client, arguments)?;
-            InCluster::of(watch, client, erasure)?
+            ClusterErasure::new(monitor, client, erasure)?
         }
     };
     if arguments.dry_run {
-        cluster.erasure.rehearse();
+        cluster.erasure.dry_run();
     } else {
-        cluster.carry_out()?;
+        cluster.execute()?;
     }
     let overturned = std::mem::take(&mut cluster.overturned);
     report::print(&cluster.finish()?, &[], &overturned, arguments)

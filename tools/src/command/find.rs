@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::{self, Filters, parse_label_key};
-use admin::inboxes::history::{self, Search};
+use admin::inboxes::history::{self, PagedSearch};
 use clap::Args;
 use client::file_name::printable_path;
 use client::{Fate, FoundImage, Layout, Whereabouts};
@@ -19,8 +19,8 @@ use terminal::exit::{Cause, Failure, is_output_closed};
 use terminal::table::{Table, counted, grouped};
 use terminal::when;
 
-use self::saving::Saver;
-use self::source::{InCluster, Source};
+use self::saving::ImageSaver;
+use self::source::{ClusterSearch, SearchSource};
 
 /// A longer list is printed as several tables.
 const ROWS_MAX: u64 = 1000;
@@ -99,7 +99,7 @@ pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
         None => filters.query_of_archive()?,
     };
     query.is_backwards = arguments.newest;
-    let show = |source: &mut dyn Source| match &arguments.out {
+    let show = |source: &mut dyn SearchSource| match &arguments.out {
         Some(folder) => save(source, arguments, folder),
         None => list(source, arguments),
     };
@@ -109,16 +109,16 @@ pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
         #[cfg(not(feature = "engine"))]
         return Err(terminal::exit::needs_full_program());
     }
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     if let Some(name) = &arguments.name {
         query.inbox = client.inbox(name)?.inbox;
     }
     filters::explain(&mut client, &query)?;
-    let search = if arguments.everywhere { Search::in_all(query) } else { Search::new(query) };
-    show(&mut InCluster { client, search })
+    let search = if arguments.everywhere { PagedSearch::in_all(query) } else { PagedSearch::new(query) };
+    show(&mut ClusterSearch { client, search })
 }
 
-fn list(source: &mut dyn Source, arguments: &FindArguments) -> Result<(), Failure> {
+fn list(source: &mut dyn SearchSource, arguments: &FindArguments) -> Result<(), Failure> {
     let skipped = usize::from(arguments.name.is_some());
     let head = &HEAD[skipped..];
     let mut table = Table::new(head);
@@ -148,8 +148,8 @@ fn list(source: &mut dyn Source, arguments: &FindArguments) -> Result<(), Failur
     Ok(())
 }
 
-fn save(source: &mut dyn Source, arguments: &FindArguments, folder: &Path) -> Result<(), Failure> {
-    let mut saver = Saver::new(folder, arguments.keep_sealed)?;
+fn save(source: &mut dyn SearchSource, arguments: &FindArguments, folder: &Path) -> Result<(), Failure> {
+    let mut saver = ImageSaver::new(folder, arguments.keep_sealed)?;
     if arguments.layout.is_some() || arguments.sidecar.is_some() {
         saver = saver.with_export(arguments.layout.clone(), arguments.sidecar.is_some())?;
     }
@@ -182,7 +182,7 @@ fn save(source: &mut dyn Source, arguments: &FindArguments, folder: &Path) -> Re
             line["file"] = json!(file.as_deref().map(Path::to_string_lossy));
             say!("{line}");
         } else if let Some(file) = file {
-            let more = details::after_comma(image.description.details());
+            let more = details::text_suffix(image.description.details());
             say!("{}: from {}, image {}{more}", printable_path(&file), image.sender, image.image);
         }
     }
@@ -196,7 +196,7 @@ fn save(source: &mut dyn Source, arguments: &FindArguments, folder: &Path) -> Re
     Ok(())
 }
 
-fn row_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> Vec<String> {
+fn row_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> Vec<String> {
     let fate = at.fate;
     let state = match (image.is_erased, image.is_damaged) {
         _ if source.object().is_some() => archived_state(image).to_owned(),
@@ -210,7 +210,7 @@ fn row_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> Vec<Stri
         if at.place.0 > 0 { at.place.to_string() } else { "-".to_owned() },
         image.image.to_string(),
         state,
-        when::show(image.accepted_ms),
+        when::format(image.accepted_ms),
         details::sender(&image.sender, image.description.details()),
         image.description.shown().to_owned(),
         grouped(image.fingerprint.length),
@@ -218,8 +218,8 @@ fn row_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> Vec<Stri
     ]
 }
 
-fn json_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
-    let mut line = history::image_added_to(history::json_of_fate(at), image);
+fn json_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
+    let mut line = history::add_image_to_json(history::json_of_fate(at), image);
     if let Some(object) = source.object() {
         line["object"] = json!(object);
         line["state"] = json!(archived_state(image));

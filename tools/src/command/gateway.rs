@@ -10,13 +10,13 @@ use admin::access::connect::{self, Nodes};
 use clap::Args;
 use node::NodeConfig;
 use server::gateways;
-use server::port::Port;
+use server::port::ListenOptions;
 use terminal::exit::{Cause, Failure};
 
-use crate::process::signals::{Second, on_stop};
+use crate::process::signals::{SecondSignal, on_stop};
 
 /// How often a gateway looks whether it is to end.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -102,11 +102,11 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
     let config = NodeConfig { http_names: arguments.http_names.clone(), ..arguments.sizes.config() };
     config.check_gateway_sizes().map_err(|error| Failure::new(Cause::Usage, error))?;
     let options = connect::options(&arguments.nodes)?;
-    let is_over = on_stop(Arc::default(), Second::IsIgnored)?;
-    let port = Port {
+    let is_over = on_stop(Arc::default(), SecondSignal::IsIgnored)?;
+    let port = ListenOptions {
         address: arguments.http.as_deref().unwrap_or_default(),
         certificate: arguments.https_cert.as_deref(),
-        private: arguments.https_key.as_deref(),
+        private_key: arguments.https_key.as_deref(),
         s3: arguments.s3.as_deref().unwrap_or_default(),
         s3_secret: arguments.s3_secret.as_deref(),
         s3_domains: &arguments.s3_domains,
@@ -117,7 +117,7 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
     };
     let _running = gateways::standalone(&port, &config, options)?;
     while !is_over.load(Ordering::Relaxed) {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use admin::access::connect::{self, Nodes, Watch};
+use admin::access::connect::{self, Nodes, StallMonitor};
 use admin::routing::routes;
 use clap::Args;
 use client::file_name::{printable, printable_path};
@@ -21,15 +21,15 @@ use terminal::details::{self, SidecarFormat};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
-use self::outage::Outage;
-use crate::process::signals::{self, Second};
+use self::outage::OutageRetries;
+use crate::process::signals::{self, SecondSignal};
 
 /// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more images.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Shortest wait. Images that have already arrived are always taken.
-const LOOK_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// How long the last acknowledgements may take to be committed.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(15);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
@@ -99,14 +99,14 @@ pub struct InboxArguments {
     pub json: bool,
 }
 
-enum Opened {
+enum OpenedInbox {
     Ordered(Box<DirectoryInbox>),
     Pool(Box<PoolDirectory>),
 }
 
 /// The images of this run.
 #[derive(Default)]
-struct Tally {
+struct ReceiveCounts {
     stored: u64,
     damaged: u64,
 }
@@ -114,7 +114,7 @@ struct Tally {
 /// Receives until the inbox is empty, or until interrupted.
 pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let route = || routes::of_name(&mut Client::new(connect::options(&arguments.nodes).ok()?).ok()?, name).ok()?;
+    let route = || routes::lookup(&mut Client::new(connect::options(&arguments.nodes).ok()?).ok()?, name).ok()?;
     // Asked only after a refusal, since --follow may start during an outage.
     receive_all(arguments).map_err(|failure| {
         let is_route =
@@ -126,28 +126,28 @@ pub fn run(arguments: &InboxArguments) -> Result<(), Failure> {
 fn receive_all(arguments: &InboxArguments) -> Result<(), Failure> {
     let mut options = connect::options(&arguments.nodes)?;
     options.seals.keeps_unopened = arguments.keep_sealed;
-    options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
+    options.seals.own = connect::seal_key_file(arguments.seal_key.as_deref(), &arguments.name)?;
     if arguments.follow {
         return follow(arguments, &options);
     }
-    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
     let opened = open(arguments, &options)?;
-    drop(watch);
+    drop(monitor);
     // From here on an interrupted command acknowledges what it stored.
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let stop = signals::on_stop(Arc::default(), SecondSignal::Exits)?;
     let mut inbox = match opened {
-        Opened::Pool(pool) => return work(arguments, &stop, *pool),
-        Opened::Ordered(inbox) => inbox,
+        OpenedInbox::Pool(pool) => return work(arguments, &stop, *pool),
+        OpenedInbox::Ordered(inbox) => inbox,
     };
-    let mut tally = Tally::default();
-    let outcome = receive(arguments, &stop, &mut inbox, &mut tally, None);
+    let mut counts = ReceiveCounts::default();
+    let outcome = receive(arguments, &stop, &mut inbox, &mut counts, None);
     finish(&mut inbox, outcome)?;
-    report_damaged(tally.damaged)?;
+    report_damaged(counts.damaged)?;
     if stop.load(Ordering::Acquire) {
         let text = format!("interrupted; images may still wait for {}", arguments.name);
         return Err(Failure::new(Cause::Interrupted, text));
     }
-    if tally.stored == 0 && !arguments.json {
+    if counts.stored == 0 && !arguments.json {
         note!("helio: the inbox of {} is empty", arguments.name);
     }
     Ok(())
@@ -155,29 +155,29 @@ fn receive_all(arguments: &InboxArguments) -> Result<(), Failure> {
 
 /// Opens the inbox anew after an error that may pass. The directory's record ensures that no image is stored twice.
 fn follow(arguments: &InboxArguments, options: &Options) -> Result<(), Failure> {
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
-    let mut outage = Outage::default();
-    let mut tally = Tally::default();
+    let stop = signals::on_stop(Arc::default(), SecondSignal::Exits)?;
+    let mut outage = OutageRetries::default();
+    let mut counts = ReceiveCounts::default();
     let opener = {
         let arguments = arguments.clone();
         let options = options.clone();
         move || open(&arguments, &options)
     };
-    while let Some(opened) = outage.outlast(&stop, opener.clone())? {
+    while let Some(opened) = outage.retry(&stop, opener.clone())? {
         let mut inbox = match opened {
-            Opened::Pool(pool) => return work(arguments, &stop, pool.with_retries_until(stop.clone())),
-            Opened::Ordered(inbox) => inbox,
+            OpenedInbox::Pool(pool) => return work(arguments, &stop, pool.with_retries_until(stop.clone())),
+            OpenedInbox::Ordered(inbox) => inbox,
         };
-        let outcome = receive(arguments, &stop, &mut inbox, &mut tally, Some(&mut outage));
-        if !outcome.as_ref().is_err_and(|error| outage.may_pass(error)) {
+        let outcome = receive(arguments, &stop, &mut inbox, &mut counts, Some(&mut outage));
+        if !outcome.as_ref().is_err_and(|error| outage.is_transient(error)) {
             finish(&mut inbox, outcome)?;
             break;
         }
     }
-    report_damaged(tally.damaged)
+    report_damaged(counts.damaged)
 }
 
-fn open(arguments: &InboxArguments, options: &Options) -> Result<Opened, ClientError> {
+fn open(arguments: &InboxArguments, options: &Options) -> Result<OpenedInbox, ClientError> {
     let InboxArguments { name, out, layout, sidecar, .. } = arguments;
     let naming = if arguments.keep_paths { Naming::Paths } else { Naming::Places };
     match DirectoryInbox::open(options.clone(), name, out) {
@@ -186,21 +186,21 @@ fn open(arguments: &InboxArguments, options: &Options) -> Result<Opened, ClientE
             if let Some(layout) = layout {
                 pool = pool.with_layout(layout.clone());
             }
-            Ok(Opened::Pool(Box::new(if sidecar.is_some() { pool.with_sidecars() } else { pool })))
+            Ok(OpenedInbox::Pool(Box::new(if sidecar.is_some() { pool.with_sidecars() } else { pool })))
         }
         opened => {
             let mut inbox = opened?.with_naming(naming);
             if let Some(layout) = layout {
                 inbox = inbox.with_layout(layout.clone());
             }
-            Ok(Opened::Ordered(Box::new(if sidecar.is_some() { inbox.with_sidecars() } else { inbox })))
+            Ok(OpenedInbox::Ordered(Box::new(if sidecar.is_some() { inbox.with_sidecars() } else { inbox })))
         }
     }
 }
 
 /// Stored images are acknowledged, whatever ended the receiving.
 fn finish(inbox: &mut DirectoryInbox, outcome: Result<(), ClientError>) -> Result<(), Failure> {
-    let is_flushed = inbox.flush(FLUSH_PATIENCE);
+    let is_flushed = inbox.flush(FLUSH_TIMEOUT);
     if matches!(outcome, Err(ClientError::TimedOut { .. })) && inbox.is_connected() {
         note!("helio: the next image does not come; `helio status` shows whether a node or drive is at fault");
     }
@@ -229,15 +229,15 @@ fn report_damaged(damaged: u64) -> Result<(), Failure> {
 
 /// Takes images of a pool until interrupted. Without --follow it also ends when only failed ones are left.
 fn work(arguments: &InboxArguments, stop: &AtomicBool, mut pool: PoolDirectory) -> Result<(), Failure> {
-    let mut moved_at = Instant::now();
-    let mut look = LOOK;
+    let mut progressed_at = Instant::now();
+    let mut wait = POLL_INTERVAL;
     while !stop.load(Ordering::Acquire) {
-        let files = pool.receive_many(if arguments.follow { Duration::from_secs(1) } else { look })?;
+        let files = pool.receive_many(if arguments.follow { Duration::from_secs(1) } else { wait })?;
         files.iter().for_each(|file| show(file, arguments));
-        look = if files.is_empty() { LOOK } else { Duration::ZERO };
+        wait = if files.is_empty() { POLL_INTERVAL } else { Duration::ZERO };
         if !files.is_empty() {
-            moved_at = Instant::now();
-        } else if !arguments.follow && moved_at.elapsed().as_secs_f64() >= arguments.wait && pool.is_drained()? {
+            progressed_at = Instant::now();
+        } else if !arguments.follow && progressed_at.elapsed().as_secs_f64() >= arguments.wait && pool.is_drained()? {
             return report_unstored(arguments, &pool);
         }
     }
@@ -265,38 +265,38 @@ fn receive(
     arguments: &InboxArguments,
     stop: &AtomicBool,
     inbox: &mut DirectoryInbox,
-    tally: &mut Tally,
-    mut outage: Option<&mut Outage>,
+    counts: &mut ReceiveCounts,
+    mut outage: Option<&mut OutageRetries>,
 ) -> Result<(), ClientError> {
     let bar = bar(arguments.json);
     let wait = Duration::try_from_secs_f64(arguments.wait.max(0.0)).unwrap_or(Duration::MAX);
     let seconds = arguments.nodes.timeout.max(1);
-    let (mut moved_at, mut bytes) = (Instant::now(), 0);
+    let (mut progressed_at, mut bytes) = (Instant::now(), 0);
     while !stop.load(Ordering::Acquire) {
-        let left = if arguments.follow { LOOK } else { wait.saturating_sub(moved_at.elapsed()) };
-        let files = inbox.receive_many(left.clamp(LOOK_MIN, LOOK))?;
+        let left = if arguments.follow { POLL_INTERVAL } else { wait.saturating_sub(progressed_at.elapsed()) };
+        let files = inbox.receive_many(left.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL))?;
         draw(&bar, inbox);
         if !files.is_empty() || inbox.received_bytes() > bytes {
-            (moved_at, bytes) = (Instant::now(), inbox.received_bytes());
+            (progressed_at, bytes) = (Instant::now(), inbox.received_bytes());
         }
         for file in &files {
-            tally.stored += 1;
-            tally.damaged += u64::from(file.head.is_damaged && !is_erased(file));
+            counts.stored += 1;
+            counts.damaged += u64::from(file.head.is_damaged && !is_erased(file));
             bar.suspend(|| show(file, arguments));
         }
         match &mut outage {
             Some(outage) if inbox.is_connected() => outage.on_connected(),
-            Some(outage) => outage.on_silence(format_args!("no connection to the inbox{}", inbox.troubles())),
+            Some(outage) => outage.on_silence(format_args!("no connection to the inbox{}", inbox.last_errors())),
             None => {}
         }
-        if arguments.follow || !files.is_empty() || moved_at.elapsed() < wait {
+        if arguments.follow || !files.is_empty() || progressed_at.elapsed() < wait {
             continue;
         }
-        if inbox.is_caught_up(LOOK)? {
+        if inbox.is_caught_up(POLL_INTERVAL)? {
             break;
         }
-        if moved_at.elapsed() >= Duration::from_secs(seconds).max(wait) {
-            return Err(ClientError::TimedOut { what: "receiving", seconds, troubles: inbox.troubles() });
+        if progressed_at.elapsed() >= Duration::from_secs(seconds).max(wait) {
+            return Err(ClientError::TimedOut { what: "receiving", seconds, last_errors: inbox.last_errors() });
         }
     }
     Ok(())
@@ -335,7 +335,7 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
             "checksum": format!("{:016x}", file.content.checksum), "sender": head.sender, "name": head.name,
             "index": head.index.0, "path": file.path.to_string_lossy(), "damaged": head.is_damaged,
             "renamed": file.is_renamed, "erased": is_erased(file) });
-        return say!("{}", details::added_to(line, "relative_path", &head.details));
+        return say!("{}", details::add_to_json(line, "relative_path", &head.details));
     }
     if is_erased(file) {
         return say!("{path}: only a notice; image {} at place {} was erased", head.image, head.seq);

@@ -9,10 +9,10 @@ mod s3;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
-use admin::keys::authority::Folder;
+use admin::keys::authority::KeyFolder;
 use admin::keys::key_file::trusts_any;
 use admin::keys::twin::twin_of;
-use admin::keys::wording::{TEXT_OF_RESTRICTION, rights, short};
+use admin::keys::wording::{RESTRICTION_SUFFIX, rights, short_id};
 use client::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
@@ -27,28 +27,28 @@ use terminal::moment::now_ms;
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
-use self::former_keys::Rights;
+use self::former_keys::KeyRights;
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {
     match command {
         KeysCommand::Init { nodes, hosts, dir, days } => init(dir, *nodes, hosts, *days),
-        KeysCommand::Node { nodes, hosts, dir, days } => node(&Folder::open(dir)?, nodes, hosts.as_deref(), *days),
-        KeysCommand::Gateway { hosts, dir, days } => gateway(&Folder::open(dir)?, hosts, *days),
+        KeysCommand::Node { nodes, hosts, dir, days } => node(&KeyFolder::open(dir)?, nodes, hosts.as_deref(), *days),
+        KeysCommand::Gateway { hosts, dir, days } => gateway(&KeyFolder::open(dir)?, hosts, *days),
         KeysCommand::Client(arguments) => client(arguments),
         KeysCommand::List { nodes, json } => listing::list(&mut Client::new(administrator(nodes)?.0)?, *json),
         KeysCommand::Revoke { keys, file, nodes } => revoke(nodes, keys, file),
-        KeysCommand::Renew { authority, dir, days } => renew(Folder::open(dir)?, *authority, *days),
+        KeysCommand::Renew { authority, dir, days } => renew(KeyFolder::open(dir)?, *authority, *days),
     }
 }
 
 fn init(dir: &Path, nodes: u64, hosts: &[String], days: u32) -> Result<(), Failure> {
-    let folder = Folder::create(dir)?;
+    let folder = KeyFolder::create(dir)?;
     for node in 1..=nodes {
-        tell(&folder.make_node(NodeId(node), Some(hosts), days)?);
+        print_path(&folder.make_node(NodeId(node), Some(hosts), days)?);
     }
     let administrator = folder.make_administrator(days)?;
-    tell(&administrator);
+    print_path(&administrator);
     s3::make_secret(&dir.join("s3.secret"))?;
     let dir = dir.display();
     say!(
@@ -60,20 +60,20 @@ fn init(dir: &Path, nodes: u64, hosts: &[String], days: u32) -> Result<(), Failu
     Ok(())
 }
 
-fn node(folder: &Folder, nodes: &[u64], hosts: Option<&[String]>, days: u32) -> Result<(), Failure> {
+fn node(folder: &KeyFolder, nodes: &[u64], hosts: Option<&[String]>, days: u32) -> Result<(), Failure> {
     for &node in nodes {
-        tell(&folder.make_node(NodeId(node), hosts, days)?);
+        print_path(&folder.make_node(NodeId(node), hosts, days)?);
     }
     Ok(())
 }
 
-fn gateway(folder: &Folder, hosts: &[String], days: u32) -> Result<(), Failure> {
-    tell(&folder.make_gateway(hosts, days)?);
+fn gateway(folder: &KeyFolder, hosts: &[String], days: u32) -> Result<(), Failure> {
+    print_path(&folder.make_gateway(hosts, days)?);
     say!("\nCopy it to the gateway's machine, and name it there with --https-cert.");
     Ok(())
 }
 
-fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Result<(), Failure> {
+fn renew(mut folder: KeyFolder, authority: Option<AuthorityStep>, days: u32) -> Result<(), Failure> {
     let next = match authority {
         None => "",
         Some(AuthorityStep::Add) => {
@@ -102,7 +102,7 @@ fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Res
     for path in &renewal.skipped {
         note!("{}: left as it is; it is a copy of a key, or no key of this cluster", path.display());
     }
-    renewal.renewed.iter().for_each(|path| tell(path));
+    renewal.renewed.iter().for_each(|path| print_path(path));
     say!("\nCopy these files over the former ones. Nodes and clients use them within a second, without a restart.");
     if !next.is_empty() {
         say!("{next}");
@@ -114,13 +114,13 @@ fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Res
     Ok(())
 }
 
-fn tell(path: &Path) {
+fn print_path(path: &Path) {
     say!("{}", path.display());
 }
 
 /// The options of an administrator, and its own key.
 fn administrator(nodes: &Nodes) -> Result<(Options, Credentials), Failure> {
-    let options = connect::settled(nodes)?;
+    let options = connect::verified_options(nodes)?;
     let Some(key) = &options.key else {
         let text =
             "these commands need an administrator's key: name it in HELIO_KEY. `helio keys init` makes the first one";
@@ -184,8 +184,8 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         files.add_credentials(&s3::credentials(s3_secret, &grant, &token)?)?;
     }
     let mut client = Client::new(options)?;
-    let former = former_keys::of(&mut client, name)?;
-    let new = Rights { grant: &grant, is_restricted: *no_manage };
+    let former = former_keys::list(&mut client, name)?;
+    let new = KeyRights { grant: &grant, is_restricted: *no_manage };
     if !more_rights {
         former_keys::refuse_gains(&former, new)?;
     }
@@ -195,8 +195,8 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         client.change_cluster(change)?;
     }
     let replaced = files.publish()?;
-    let id = short(&grant.key);
-    let restriction = if *no_manage { TEXT_OF_RESTRICTION } else { "" };
+    let id = short_id(&grant.key);
+    let restriction = if *no_manage { RESTRICTION_SUFFIX } else { "" };
     say!("{}: the key {id} of {name}, who {}{restriction}", path.display(), rights(&grant));
     if arguments.link {
         say!("Copy it to the other cluster, and name it there in `helio link add --access`.");
@@ -245,7 +245,7 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
         for grant in found {
             let changes = if grant.is_revoked() { Vec::new() } else { vec![ClusterChange::Revoke(grant.key)] };
             revocations.push(Revocation {
-                name: format!("{} {}", grant.name, short(&grant.key)),
+                name: format!("{} {}", grant.name, short_id(&grant.key)),
                 changes,
                 is_foreign: false,
             });
@@ -293,5 +293,5 @@ fn revocation_of(path: &Path, own: &Credentials, known: &[KnownKey]) -> Result<R
     };
     let is_granted = known.iter().any(|KnownKey { grant, .. }| grant.key == key && !grant.is_revoked());
     let is_foreign = !is_granted && !trusts_any(&credentials, own.authorities());
-    Ok(Revocation { name: if is_foreign { path.display().to_string() } else { short(&key) }, changes, is_foreign })
+    Ok(Revocation { name: if is_foreign { path.display().to_string() } else { short_id(&key) }, changes, is_foreign })
 }

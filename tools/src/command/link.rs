@@ -114,7 +114,7 @@ fn add(arguments: &LinkAddArguments, action: LinkAction) -> Result<(), Failure> 
     let unreadable = |error| Failure::new(Cause::File, format!("--access: {error}"));
     access.iter().for_each(|path| warn_if_public(path));
     let access = access.as_deref().map(text_file::read).transpose().map_err(unreadable)?.unwrap_or_default();
-    let (_watch, mut client) = connect::watched(nodes)?;
+    let (_monitor, mut client) = connect::monitored(nodes)?;
     let link = find_link(name, address, &access, Duration::from_secs(nodes.timeout.max(1))).map_err(|error| match error {
         ClientError::Refused { refusal: Refusal::NotPermitted, .. } if access.is_empty() => {
             let text = format!("{name} admits only clusters with a key: make one there with `helio keys client NAME --link`, and name its file with --access");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::pages::{first_page, need_contact};
+use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::inboxes::{history, retention, rules};
 use clap::Args;
 use client::{InboxHistory, PostponedLimits};
@@ -50,7 +50,7 @@ pub struct ListArguments {
 /// Asks page by page, and prints.
 pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     let prefix = prefix_of(&arguments.pattern)?;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let mut page = first_page(&mut client, prefix)?;
     let postponed = client.postponed_limits()?;
     let postponed: BTreeMap<_, _> = postponed.iter().map(|change| (change.inbox, change)).collect();
@@ -64,7 +64,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             let newer = (inbox.pool.is_some() && page.contact).then(|| client.inbox(&inbox.name).ok()).flatten();
             let inbox = &InboxStatus { receivers: newer.as_ref().unwrap_or(inbox).receivers, ..inbox.clone() };
             let later = postponed.get(&Some(inbox.inbox)).copied();
-            let history = history::among(&histories, inbox.inbox).cloned().unwrap_or_default();
+            let history = history::lookup(&histories, inbox.inbox).cloned().unwrap_or_default();
             if arguments.json {
                 say!("{}", json_of(inbox, later, &history));
             } else {
@@ -87,7 +87,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             say!("{0} is {also}a route: see `helio route list {0}`", status.route.name);
         }
     }
-    need_contact(&page)
+    require_leader_contact(&page)
 }
 
 /// The common beginning of all names that the pattern can match.
@@ -109,7 +109,7 @@ fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &I
         "retention": retention::json_of(history.retention),
         "retained": { "images": history.images, "bytes": history.bytes, "oldest_ms": (history.images > 0).then_some(history.oldest_ms) },
         "pool": inbox.pool.map(|pool| json!({
-            "fresh": inbox.images - pool.out(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
+            "fresh": inbox.images - pool.attempted(), "leased": pool.leased, "waiting": pool.waiting, "failed": pool.failed,
             "workers": inbox.receivers,
         })),
     })
@@ -118,7 +118,7 @@ fn json_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &I
 fn notes_of(inbox: &InboxStatus, postponed: Option<&PostponedLimits>, history: &InboxHistory) -> String {
     let pool = inbox.pool.map(|pool| {
         let [fresh, leased, waiting, failed] =
-            [inbox.images - pool.out(), pool.leased, pool.waiting, pool.failed].map(grouped);
+            [inbox.images - pool.attempted(), pool.leased, pool.waiting, pool.failed].map(grouped);
         format!(
             "pool: {fresh} fresh, {leased} leased, {waiting} waiting, {failed} failed, {}",
             counted(inbox.receivers, "worker")

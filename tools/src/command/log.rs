@@ -14,14 +14,14 @@ mod verify;
 use std::io::{self, BufWriter};
 use std::path::Path;
 
-use inspect::Fault;
-use inspect::log::segments::Log;
+use inspect::FileFault;
+use inspect::log::segments::LogFolder;
 use terminal::exit::{Failure, printed};
 
 use self::arguments::DumpArguments;
 pub use self::arguments::LogCommand;
-use self::filter::Filter;
-use self::print::Printer;
+use self::filter::EntryFilter;
+use self::print::EntryPrinter;
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {
@@ -35,19 +35,19 @@ pub fn run(command: &LogCommand) -> Result<(), Failure> {
 }
 
 /// The warnings come last, so that they do not scroll away.
-fn show(path: &Path, print: impl FnOnce(&mut Log) -> io::Result<()>) -> Result<(), Failure> {
-    let mut log = Log::at(path)?;
+fn show(path: &Path, print: impl FnOnce(&mut LogFolder) -> io::Result<()>) -> Result<(), Failure> {
+    let mut log = LogFolder::from_path(path)?;
     printed(print(&mut log))?;
-    log.faults.iter().for_each(Fault::warn);
+    log.faults.iter().for_each(FileFault::warn);
     log.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Prints every entry, and every place where an entry is damaged.
-fn dump(log: &mut Log, arguments: &DumpArguments) -> io::Result<()> {
-    let mut filter = Filter::new(&arguments.filter);
+fn dump(log: &mut LogFolder, arguments: &DumpArguments) -> io::Result<()> {
+    let mut filter = EntryFilter::new(&arguments.filter);
     log.faults.extend(filter.names.learn_snapshots(log));
     let is_head_kept = !filter.is_empty();
-    let mut printer = Printer::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, is_head_kept);
+    let mut printer = EntryPrinter::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, is_head_kept);
     for segment in &log.segments {
         printer.segment(&segment.path, &segment.header)?;
         segment.walk().try_for_each(|entry| match entry {

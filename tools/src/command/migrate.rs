@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::access::sending;
-use admin::migration::transfer::{OldImage, OldInbox, Outcome, Source};
+use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
 use client::{Description, ImageSource};
-use inspect::format1::{self, Bytes, Image, Inbox, OldCluster};
+use inspect::format1::{self, Format1Image, Format1Inbox, OldCluster, OldImageBytes};
 use proto::ids::{ClusterId, Fingerprint};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
@@ -22,7 +22,7 @@ use terminal::table::{Table, counted, grouped};
 pub use self::arguments::MigrateArguments;
 
 /// Time between two lines about the progress.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const PRINT_INTERVAL: Duration = Duration::from_secs(5);
 
 const FOR_RECEIVERS: &str = "\
 What receivers must do:
@@ -38,11 +38,11 @@ pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
     let old = OldCluster::read(&arguments.directories).map_err(unread)?;
     old.warnings.iter().for_each(|warning| note!("warning: {warning}"));
     check_gaps(&old, arguments.incomplete)?;
-    let report = Report::new(&old, arguments.json);
+    let report = MigrationReport::new(&old, arguments.json);
     let failures = migrate(&old, arguments, &report)?;
-    let tally = report.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let counts = report.counts.into_inner().unwrap_or_else(PoisonError::into_inner);
     if !arguments.json {
-        say!("{}", tally.table(&old, if arguments.dry_run { "intact" } else { "migrated" }).render());
+        say!("{}", counts.table(&old, if arguments.dry_run { "intact" } else { "migrated" }).render());
     }
     sending::check_finished("the migration", &failures)?;
     match (arguments.dry_run, arguments.json) {
@@ -50,7 +50,7 @@ pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
         (false, true) => note!("{FOR_RECEIVERS}"),
         (false, false) => say!("\n{FOR_RECEIVERS}"),
     }
-    match tally.inboxes.iter().map(|count| count.lost).sum() {
+    match counts.inboxes.iter().map(|count| count.lost).sum() {
         0 => Ok(()),
         lost => Err(Failure::new(
             Cause::Damaged,
@@ -75,9 +75,13 @@ fn check_gaps(old: &OldCluster, is_allowed: bool) -> Result<(), Failure> {
 }
 
 /// Returns why inboxes are unfinished.
-fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &Report<'_>) -> Result<Vec<Failure>, Failure> {
+fn migrate(
+    old: &OldCluster,
+    arguments: &MigrateArguments,
+    report: &MigrationReport<'_>,
+) -> Result<Vec<Failure>, Failure> {
     let paths: Vec<&Path> = old.paths().map(PathBuf::as_path).collect();
-    let source = Source {
+    let source = StoppedCluster {
         cluster: ClusterId(old.id),
         paths: &paths,
         inboxes: old.inboxes.iter().map(old_inbox).collect(),
@@ -88,10 +92,10 @@ fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &Report<'_>) 
         }),
         on_image: Box::new(|number, position, outcome| report.on_image(number, position, outcome)),
     };
-    if arguments.dry_run { sending::rehearse(&source) } else { sending::send(&source, &arguments.destination) }
+    if arguments.dry_run { sending::dry_run(&source) } else { sending::send(&source, &arguments.destination) }
 }
 
-fn old_inbox(inbox: &Inbox) -> OldInbox {
+fn old_inbox(inbox: &Format1Inbox) -> OldInbox {
     let images = inbox.waiting.iter().enumerate().map(|(position, image)| OldImage {
         label: format!("{}.{}-{:016x}", image.id.0, image.id.1, image.checksum),
         title: title(inbox, position),
@@ -103,7 +107,7 @@ fn old_inbox(inbox: &Inbox) -> OldInbox {
     OldInbox { id: inbox.id, name: inbox.name.clone(), seal: String::new(), pool: None, images: images.collect() }
 }
 
-struct OldBytes(Bytes);
+struct OldBytes(OldImageBytes);
 
 impl ImageSource for OldBytes {
     fn length(&self) -> u64 {
@@ -116,17 +120,17 @@ impl ImageSource for OldBytes {
 }
 
 /// The bytes that the receiver is to get, if they exist.
-fn bytes_of(old: &OldCluster, image: &Image) -> Result<Option<Bytes>, Failure> {
+fn bytes_of(old: &OldCluster, image: &Format1Image) -> Result<Option<OldImageBytes>, Failure> {
     if image.is_notice { Ok(None) } else { old.bytes_of(image).map_err(unread) }
 }
 
 /// Names an image for people.
-fn title(inbox: &Inbox, position: usize) -> String {
-    let Image { name, sender, length, .. } = &inbox.waiting[position];
+fn title(inbox: &Format1Inbox, position: usize) -> String {
+    let Format1Image { name, sender, length, .. } = &inbox.waiting[position];
     format!("{name:?} from {sender} ({} bytes, old place {})", grouped(*length), place(inbox, position))
 }
 
-fn place(inbox: &Inbox, position: usize) -> u64 {
+fn place(inbox: &Format1Inbox, position: usize) -> u64 {
     inbox.acked + 1 + position as u64
 }
 
@@ -135,36 +139,37 @@ fn unread(error: format1::Error) -> Failure {
 }
 
 /// Prints and counts what becomes of the images.
-struct Report<'a> {
+struct MigrationReport<'a> {
     old: &'a OldCluster,
     is_json: bool,
-    tally: Mutex<Tally>,
+    counts: Mutex<MigrationCounts>,
 }
 
-struct Tally {
-    inboxes: Vec<Count>,
-    told_at: Instant,
+struct MigrationCounts {
+    inboxes: Vec<InboxCounts>,
+    printed_at: Instant,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct InboxCounts {
     done: u64,
     lost: u64,
 }
 
-impl<'a> Report<'a> {
-    fn new(old: &'a OldCluster, is_json: bool) -> Report<'a> {
-        let tally = Tally { inboxes: vec![Count::default(); old.inboxes.len()], told_at: Instant::now() };
-        Report { old, is_json, tally: Mutex::new(tally) }
+impl<'a> MigrationReport<'a> {
+    fn new(old: &'a OldCluster, is_json: bool) -> MigrationReport<'a> {
+        let counts =
+            MigrationCounts { inboxes: vec![InboxCounts::default(); old.inboxes.len()], printed_at: Instant::now() };
+        MigrationReport { old, is_json, counts: Mutex::new(counts) }
     }
 
-    fn on_image(&self, number: usize, position: usize, outcome: Outcome) {
+    fn on_image(&self, number: usize, position: usize, outcome: TransferOutcome) {
         let inbox = &self.old.inboxes[number];
         let image = &inbox.waiting[position];
-        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = &mut tally.inboxes[number];
-        *if outcome == Outcome::Lost { &mut count.lost } else { &mut count.done } += 1;
-        if outcome == Outcome::Lost {
+        let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = &mut counts.inboxes[number];
+        *if outcome == TransferOutcome::Lost { &mut count.lost } else { &mut count.done } += 1;
+        if outcome == TransferOutcome::Lost {
             let why = if image.is_notice {
                 "the old cluster had lost this image of its own"
             } else {
@@ -174,23 +179,23 @@ impl<'a> Report<'a> {
         }
         if self.is_json {
             let outcome = match outcome {
-                Outcome::Intact => "intact",
-                Outcome::Moved => "migrated",
-                Outcome::Lost => "lost",
+                TransferOutcome::Intact => "intact",
+                TransferOutcome::Moved => "migrated",
+                TransferOutcome::Lost => "lost",
             };
             let line = json!({ "receiver": inbox.name, "old_place": place(inbox, position), "sender": *image.sender,
                 "name": *image.name, "bytes": image.length, "outcome": outcome });
             say!("{line}");
-        } else if tally.told_at.elapsed() >= TELL_EVERY {
-            tally.told_at = Instant::now();
-            let done = tally.inboxes.iter().map(|count| count.done + count.lost).sum();
+        } else if counts.printed_at.elapsed() >= PRINT_INTERVAL {
+            counts.printed_at = Instant::now();
+            let done = counts.inboxes.iter().map(|count| count.done + count.lost).sum();
             let all = self.old.inboxes.iter().map(|inbox| inbox.waiting.len() as u64).sum();
             note!("{} of {}", grouped(done), counted(all, "image"));
         }
     }
 }
 
-impl Tally {
+impl MigrationCounts {
     fn table(&self, old: &OldCluster, done: &str) -> Table {
         let mut table = Table::new(&["name", "first old place", "waiting", "bytes", done, "lost"]);
         for (inbox, count) in old.inboxes.iter().zip(&self.inboxes) {

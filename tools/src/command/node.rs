@@ -10,7 +10,7 @@ use node::config::Flags;
 use server::startup;
 use terminal::exit::{Cause, Failure};
 
-use crate::process::signals::{Second, on_stop};
+use crate::process::signals::{SecondSignal, on_stop};
 
 const NODE_HELP: &str = "\
 Examples:
@@ -56,7 +56,7 @@ pub struct NodeArguments {
 pub fn run(arguments: &NodeArguments) -> Result<(), Failure> {
     let config = startup::configuration(arguments.config.as_deref(), &arguments.settings)?;
     let stop = StopHandle::new();
-    on_stop(stop.flag(), Second::Exits)?;
+    on_stop(stop.flag(), SecondSignal::Exits)?;
     if arguments.exit_with_parent {
         end_with_parent();
     }
@@ -88,15 +88,15 @@ mod tests {
     #[test]
     fn defaults_and_the_file_in_the_help_are_right() {
         let command = NodeArguments::augment_args(clap::Command::new("node"));
-        let mut told = vec!["node --id 1 --data d".to_owned()];
+        let mut printed = vec!["node --id 1 --data d".to_owned()];
         for flag in command.get_arguments() {
             let help = flag.get_help().unwrap().to_string();
             let default = help.split_once("[default: ").map(|(_, rest)| rest.trim_end_matches(']'));
             let default = default.filter(|default| !default.contains(' '));
-            told.extend(default.map(|default| format!("--{} {default}", flag.get_long().unwrap())));
+            printed.extend(default.map(|default| format!("--{} {default}", flag.get_long().unwrap())));
         }
-        assert!(told.len() > 10, "{told:?}");
-        let matches = command.try_get_matches_from(told.join(" ").split(' ')).unwrap();
+        assert!(printed.len() > 10, "{printed:?}");
+        let matches = command.try_get_matches_from(printed.join(" ").split(' ')).unwrap();
         let mut config = NodeConfig::default();
         config.apply(&NodeArguments::from_arg_matches(&matches).unwrap().settings);
         assert_eq!(config, NodeConfig::new(1, "d"));
@@ -109,9 +109,9 @@ mod tests {
     fn configuration_of_the_manual_has_every_key_with_its_default() {
         let guide = include_str!("../../../docs/configuration.md");
         let block = guide.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-        let told = NodeConfig::parse(block, "guide").unwrap();
-        assert_eq!(told.members.len(), 1);
-        assert_eq!(NodeConfig { members: Vec::new(), ..told }, NodeConfig::new(1, "/srv/heliograph"));
+        let printed = NodeConfig::parse(block, "guide").unwrap();
+        assert_eq!(printed.members.len(), 1);
+        assert_eq!(NodeConfig { members: Vec::new(), ..printed }, NodeConfig::new(1, "/srv/heliograph"));
         let keys: BTreeMap<String, Value> = toml::from_str(block).unwrap();
         let all = serde_json::to_value(NodeConfig::default()).unwrap();
         assert_eq!(Vec::from_iter(keys.keys()), Vec::from_iter(all.as_object().unwrap().keys()));

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::failed::{has_failed, may_have_more_failed, need_pool};
+use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
 use clap::Args;
 use client::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
@@ -53,8 +53,8 @@ pub struct PeekArguments {
 
 /// Lists, or copies one image.
 pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
-    let wanted = details::of_labels(&arguments.labels)?;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let wanted = details::from_labels(&arguments.labels)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     match (arguments.place, &arguments.out) {
         (None, None) => list(&mut client, arguments, &wanted),
         (Some(place), Some(out)) => {
@@ -84,7 +84,7 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     let mut page = client.waiting(&arguments.name, InboxSeq(0), true)?;
     let inbox = page.inbox.clone();
     if arguments.failed {
-        need_pool(&inbox)?;
+        require_pool(&inbox)?;
     }
     let (mut matching, mut sealed, mut failed) = (0, 0, 0);
     let mut head = vec!["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"];
@@ -173,7 +173,7 @@ fn json_of(image: &WaitingImage) -> serde_json::Value {
             "stage": work.stage.to_string(), "attempts": work.attempts, "reason": work.reason,
         })),
     });
-    details::added_to(line, "path", &image.details)
+    details::add_to_json(line, "path", &image.details)
 }
 
 /// Writes a new file, which has its name only once it is whole and durable: the user may delete the image next.

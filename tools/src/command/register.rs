@@ -6,8 +6,8 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::history;
 use admin::inboxes::retention::{self, RetentionArguments};
 use admin::inboxes::rules::{self, RuleArguments};
-use admin::inboxes::tightening::{GRACE, Loss, Start, note_grace, postponed_of};
-use admin::secret_file::{Draft, file_failure, make_folder};
+use admin::inboxes::tightening::{DeletionEstimate, GRACE, LimitStart, note_grace, postponed_of};
+use admin::secret_file::{StagedFile, file_failure, make_folder};
 use clap::Args;
 use client::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::error::Refusal;
@@ -101,10 +101,10 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Usage, text));
         }
     }
-    let (watch, mut client) = connect::watched_for(&arguments.nodes, arguments.names.first())?;
+    let (monitor, mut client) = connect::monitored_for(&arguments.nodes, arguments.names.first())?;
     for name in &arguments.names {
         register(&mut client, arguments, name)?;
-        watch.on_news();
+        monitor.on_progress();
     }
     Ok(())
 }
@@ -114,7 +114,7 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     let retention =
         arguments.retention.is_given().then(|| explain_retention(client, arguments, name, &mut loss)).transpose()?;
     let start = loss.confirm(arguments.yes)?;
-    let sealing = arguments.seal.then(|| Sealing::prepare(client, arguments, name)).transpose()?;
+    let sealing = arguments.seal.then(|| RecipientKey::prepare(client, arguments, name)).transpose()?;
     let public = sealing.as_ref().map_or("", |sealing| &sealing.public);
     let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
         (true, _) => configure(client, arguments, name, public, start)?,
@@ -122,7 +122,7 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
         // A full log refuses registering, but must take the retention that makes room.
         (false, false)
             if retention.is_some()
-                && let Some(known) = history::of_inbox(client, name)? =>
+                && let Some(known) = history::for_inbox(client, name)? =>
         {
             Registered { inbox: known.inbox, ..Registered::default() }
         }
@@ -156,17 +156,17 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
         words.insert(0, format!("inbox {inbox}"));
         words.extend(postponed.as_ref().map(rules::text_of_postponed));
         say!("{name}: {}", words.join(", "));
-        sealing.iter().for_each(Sealing::advise);
+        sealing.iter().for_each(RecipientKey::advise);
     }
-    if let Some(postponed) = postponed.filter(|_| start == Start::AfterGrace) {
+    if let Some(postponed) = postponed.filter(|_| start == LimitStart::AfterGrace) {
         note_grace(postponed.begins_in);
     }
     Ok(())
 }
 
 /// Says what the limits mean, and how many images they delete.
-fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss, Failure> {
-    let mut loss = Loss::default();
+fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<DeletionEstimate, Failure> {
+    let mut loss = DeletionEstimate::default();
     if change == Rules::default() {
         return Ok(loss);
     }
@@ -175,7 +175,8 @@ fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss
         inbox => inbox?,
     };
     let postponed = postponed_of(client, Some(inbox.inbox))?.map(|postponed| postponed.change);
-    let meaning = rules::meaning_of(change, inbox.rules.changed_by(postponed.unwrap_or_default()).changed_by(change));
+    let meaning =
+        rules::describe_limits(change, inbox.rules.changed_by(postponed.unwrap_or_default()).changed_by(change));
     for sentence in &meaning {
         note!("{name}: {sentence}.");
     }
@@ -194,11 +195,13 @@ fn explain_retention(
     client: &mut Client,
     arguments: &RegisterArguments,
     name: &str,
-    loss: &mut Loss,
+    loss: &mut DeletionEstimate,
 ) -> Result<[Option<Retention>; 2], Failure> {
     // The node must be up to date.
     client.find(&Query::everywhere().at(0))?;
-    let Some(inbox) = history::of_inbox(client, name)? else { return Ok([None, arguments.retention.applied_to(None)]) };
+    let Some(inbox) = history::for_inbox(client, name)? else {
+        return Ok([None, arguments.retention.applied_to(None)]);
+    };
     let after = arguments.retention.applied_to(inbox.retention);
     if after != inbox.retention {
         note!(
@@ -213,7 +216,7 @@ fn explain_retention(
     if let Some(keep_ms) = keep_ms.filter(is_shorter) {
         note!(
             "{name}: --ttl deletes retained images sooner, {} after they were accepted.",
-            rules::time_in_words(keep_ms)
+            rules::duration_in_words(keep_ms)
         );
     }
     loss.add_trimmed(client, &inbox, after)?;
@@ -232,13 +235,13 @@ fn configure(
     arguments: &RegisterArguments,
     name: &str,
     public: &str,
-    start: Start,
+    start: LimitStart,
 ) -> Result<Registered, Failure> {
     let change = arguments.rules.change();
-    let at_once = if start == Start::Now { change } else { change.without_limits() };
+    let at_once = if start == LimitStart::Now { change } else { change.without_limits() };
     let inbox = client.configure(name, arguments.pool, at_once, public)?;
     let status = client.inbox(name)?;
-    if start == Start::AfterGrace {
+    if start == LimitStart::AfterGrace {
         client.postpone_limits(Some(&status), change.limits(), GRACE)?;
     }
     let words = status.pool.map(|_| "a pool".to_owned()).into_iter().chain(rules::text_of(&status.rules)).collect();
@@ -246,14 +249,14 @@ fn configure(
 }
 
 /// The recipient key of a name that is being registered.
-struct Sealing {
+struct RecipientKey {
     path: PathBuf,
     public: String,
     replaced: Option<String>,
 }
 
-impl Sealing {
-    fn prepare(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<Sealing, Failure> {
+impl RecipientKey {
+    fn prepare(client: &mut Client, arguments: &RegisterArguments, name: &str) -> Result<RecipientKey, Failure> {
         let path = match &arguments.seal_key {
             Some(path) => path.clone(),
             None => connect::seal_key_path(name)?,
@@ -273,7 +276,7 @@ impl Sealing {
         }
         let public = load_or_make(&path)?.public();
         let replaced = before.filter(|before| *before != public);
-        Ok(Sealing { path, public, replaced })
+        Ok(RecipientKey { path, public, replaced })
     }
 
     fn advise(&self) {
@@ -292,7 +295,7 @@ fn load_or_make(path: &Path) -> Result<Keys, Failure> {
     if !path.exists() {
         // The key must be safe before anybody uses it. Of two commands at once, both use the one that was stored first.
         path.parent().map_or(Ok(()), make_folder).map_err(file_failure(path))?;
-        Draft::new(path, Keys::generate().to_text()).and_then(Draft::create).map_err(file_failure(path))?;
+        StagedFile::new(path, Keys::generate().to_text()).and_then(StagedFile::create).map_err(file_failure(path))?;
     }
     connect::seal_keys(path)
 }

@@ -4,8 +4,8 @@ mod arguments;
 
 use std::collections::BTreeSet;
 
-use admin::replay::{self, Report};
-use client::shell::replay_plan::Places;
+use admin::replay::{self, ReplayReport};
+use client::shell::replay_plan::PlaceRanges;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
@@ -40,9 +40,9 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
 }
 
 /// `name` is that of the source.
-fn print(report: &Report, name: &str) {
+fn print(report: &ReplayReport, name: &str) {
     let to = report.to.join(", ");
-    if report.is_dry {
+    if report.is_dry_run {
         return say!(
             "{name}: {} ({}) would be replayed to {to}",
             counted(report.images, "image"),
@@ -51,16 +51,16 @@ fn print(report: &Report, name: &str) {
     }
     let part = (report.earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(report.earlier)));
     say!("{name}: {} replayed to {to}{}", counted(report.replayed, "image"), part.unwrap_or_default());
-    let mut runs = Places::default();
+    let mut runs = PlaceRanges::default();
     report.missing.iter().for_each(|place| runs.push(*place, *place));
     for (first, last) in runs.runs() {
         say!("missing: {}", if first == last { format!("place {first}") } else { format!("places {first}-{last}") });
     }
 }
 
-fn print_json(report: &Report, name: &str) {
-    let Report { is_dry, to, images, bytes, replayed, earlier, skipped, missing } = report;
-    let line = match is_dry {
+fn print_json(report: &ReplayReport, name: &str) {
+    let ReplayReport { is_dry_run, to, images, bytes, replayed, earlier, skipped, missing } = report;
+    let line = match is_dry_run {
         true => json!({ "name": name, "to": to, "dry_run": true, "images": images, "bytes": bytes }),
         false => json!({ "name": name, "to": to, "dry_run": false, "images": images, "replayed": replayed,
                 "earlier": earlier, "skipped": skipped, "missing": missing }),

@@ -1,7 +1,7 @@
 //! `helio retry`: failed images of a pool wait again.
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::failed::{has_failed, may_have_more_failed, need_pool};
+use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
 use admin::routing::routes;
 use clap::Args;
 use client::Client;
@@ -38,9 +38,9 @@ pub struct RetryArguments {
 /// Revives the images.
 pub fn run(arguments: &RetryArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    let pool = routes::need_inbox(&mut client, name)?;
-    need_pool(&pool)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
+    let pool = routes::require_inbox(&mut client, name)?;
+    require_pool(&pool)?;
     let mut places: Vec<InboxSeq> = arguments.places.iter().copied().map(InboxSeq).collect();
     places.sort_unstable();
     places.dedup();

@@ -13,7 +13,7 @@ pub enum RouteCommand {
     /// Add a rule to a route, and make the route if it is new
     Add(Box<add::AddArguments>),
     /// Show the rules, what each has matched, and when each sender last sent
-    List(list::ListArguments),
+    List(list::RouteListArguments),
     /// Remove rules, the default, or a whole route
     Remove(remove::RemoveArguments),
     /// Say which inboxes would get an image, without sending it

@@ -8,19 +8,19 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use admin::access::sending::{self, Destination, check_outside};
-use admin::migration::transfer::{OldImage, OldInbox, Outcome, Source};
+use admin::access::sending::{self, DestinationArguments, check_outside};
+use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
 use clap::Args;
 use client::{Description, Details, ImageSource};
-use inspect::salvage::directory::{self, Directory};
-use inspect::salvage::history::Standing;
-use inspect::salvage::remains::{Inbox, Remains, UNKNOWN, Wanted, label_of};
+use inspect::salvage::directory::{self, SalvageDirectory};
+use inspect::salvage::history::InboxCopy;
+use inspect::salvage::remains::{Salvage, SalvageScope, SalvagedInbox, UNKNOWN, label_of};
 use proto::limits::NAME_BYTES_MAX;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
-use self::folder::Folder;
-use self::report::{Report, title_of};
+use self::folder::SalvageFolder;
+use self::report::{SalvageReport, title_of};
 use crate::output::routes::text_of_route;
 
 #[derive(Args, Debug)]
@@ -53,7 +53,7 @@ pub struct SalvageArguments {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    destination: Destination,
+    destination: DestinationArguments,
     /// Print one JSON object for each picture and receiver.
     #[arg(long)]
     json: bool,
@@ -61,26 +61,26 @@ pub struct SalvageArguments {
 
 /// Saves what it can, and says what it could not.
 pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
-    let directories = directory::open_all(&arguments.directories, directory::InUse::Refuse)?;
+    let directories = directory::open_all(&arguments.directories, directory::InUsePolicy::Refuse)?;
     let paths: Vec<&Path> = directories.iter().map(|directory| directory.path.as_path()).collect();
     if let Some(out) = &arguments.out {
         check_outside(out, "--out", &paths)?;
     }
-    let remains = Remains::read(&directories, Wanted { retained: arguments.retained, all: arguments.all })?;
-    let report = Report::new(&remains, arguments.json);
-    let source = || Source {
+    let remains = Salvage::read(&directories, SalvageScope { retained: arguments.retained, all: arguments.all })?;
+    let report = SalvageReport::new(&remains, arguments.json);
+    let source = || StoppedCluster {
         cluster: remains.cluster,
         paths: &paths,
         inboxes: remains.inboxes.iter().map(old_inbox).collect(),
         has_sealed: true,
         bytes_of: Box::new(|number, position| {
-            let bytes = remains.chunks.verify(&remains.inboxes[number].pictures[position].image.bytes());
+            let bytes = remains.chunks.verify(&remains.inboxes[number].copies[position].image.bytes());
             Ok(bytes.map(|bytes| Arc::new(bytes) as Arc<dyn ImageSource>))
         }),
-        on_image: Box::new(|number, position, outcome| _ = report.on_picture(number, position, outcome, None)),
+        on_image: Box::new(|number, position, outcome| _ = report.on_image(number, position, outcome, None)),
     };
     let failures = match &arguments.out {
-        _ if arguments.dry_run => sending::rehearse(&source())?,
+        _ if arguments.dry_run => sending::dry_run(&source())?,
         Some(out) => write(&remains, &directories, out, &report).map(|()| Vec::new())?,
         None => sending::send(&source(), &arguments.destination).map_err(|failure| {
             Failure::new(
@@ -89,7 +89,7 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
             )
         })?,
     };
-    if !arguments.all && remains.inboxes.iter().all(|inbox| inbox.pictures.is_empty()) {
+    if !arguments.all && remains.inboxes.iter().all(|inbox| inbox.copies.is_empty()) {
         note!("No picture waits here. --all also saves those that count as received or deleted.");
     }
     if !arguments.all && !arguments.retained && remains.retained_left_out > 0 {
@@ -115,7 +115,12 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     sending::check_finished("the salvage", &failures).and(verdict)
 }
 
-fn write(remains: &Remains, directories: &[Directory], out: &Path, report: &Report<'_>) -> Result<(), Failure> {
+fn write(
+    remains: &Salvage,
+    directories: &[SalvageDirectory],
+    out: &Path,
+    report: &SalvageReport<'_>,
+) -> Result<(), Failure> {
     // Senders choose the paths in an inbox's folder.
     for inbox in
         remains.inboxes.iter().filter_map(|inbox| out.join(folder::name_of(&inbox.receiver.name)).canonicalize().ok())
@@ -128,9 +133,9 @@ fn write(remains: &Remains, directories: &[Directory], out: &Path, report: &Repo
             return Err(Failure::new(Cause::Usage, text));
         }
     }
-    let mut folder = Folder::open(out, remains.cluster)?;
-    for (number, Inbox { receiver, pictures }) in remains.inboxes.iter().enumerate() {
-        for (position, Standing { image, .. }) in pictures.iter().enumerate() {
+    let mut folder = SalvageFolder::open(out, remains.cluster)?;
+    for (number, SalvagedInbox { receiver, copies: images }) in remains.inboxes.iter().enumerate() {
+        for (position, InboxCopy { image, .. }) in images.iter().enumerate() {
             let mut file = folder.find(&receiver.name, image);
             if file.is_none()
                 && let Some(bytes) = remains.chunks.verify(&image.bytes())
@@ -138,15 +143,15 @@ fn write(remains: &Remains, directories: &[Directory], out: &Path, report: &Repo
                 file = folder.save(&receiver.name, image, &bytes)?;
             }
             match file {
-                Some(file) => folder.record(&report.on_picture(number, position, Outcome::Moved, Some(&file)))?,
-                None => _ = report.on_picture(number, position, Outcome::Lost, None),
+                Some(file) => folder.record(&report.on_image(number, position, TransferOutcome::Moved, Some(&file)))?,
+                None => _ = report.on_image(number, position, TransferOutcome::Lost, None),
             }
         }
     }
     folder.close()
 }
 
-fn old_inbox(Inbox { receiver, pictures }: &Inbox) -> OldInbox {
+fn old_inbox(SalvagedInbox { receiver, copies: images }: &SalvagedInbox) -> OldInbox {
     OldInbox {
         // Two histories may have two ids for a name, so only the new inbox tells journals apart.
         id: 0,
@@ -154,11 +159,11 @@ fn old_inbox(Inbox { receiver, pictures }: &Inbox) -> OldInbox {
         seal: receiver.seal.clone(),
         // Limits would delete or refuse what is being saved.
         pool: receiver.is_pool.then(|| receiver.rules.without_limits()),
-        images: pictures.iter().map(old_image).collect(),
+        images: images.iter().map(old_image).collect(),
     }
 }
 
-fn old_image(Standing { image, .. }: &Standing) -> OldImage {
+fn old_image(InboxCopy { image, .. }: &InboxCopy) -> OldImage {
     // Only a link may send as `camera@west`.
     let sender = image.sender.as_deref().unwrap_or(UNKNOWN).replace('@', ".").chars().take(NAME_BYTES_MAX).collect();
     // This leaves out the ETag, by which the new cluster would refuse a second upload of a file as a retry.

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use inspect::snapshot::{self, Snapshot, SnapshotReader};
-use inspect::{Error, Fault};
+use inspect::snapshot::{self, InspectedSnapshot, SnapshotReader};
+use inspect::{Error, FileFault};
 use logic::group::snapshot::check_descriptions;
 use proto::ids::NodeId;
 use proto::routes::Route;
@@ -41,26 +41,26 @@ pub fn run(command: &SnapshotCommand) -> Result<(), Failure> {
     let SnapshotCommand::Inspect(arguments) = command;
     let (files, of_directory) = files(&arguments.path)?;
     let mut reader = SnapshotReader::default();
-    let looks = Vec::from_iter(files.iter().filter_map(|path| Look::at(&reader.read(path)?)));
-    printed(if arguments.json { print_json(&looks) } else { print(&looks) })?;
-    let worst = looks
+    let reports = Vec::from_iter(files.iter().filter_map(|path| SnapshotReport::at(&reader.read(path)?)));
+    printed(if arguments.json { print_json(&reports) } else { print(&reports) })?;
+    let worst = reports
         .iter()
-        .filter_map(|look| Some((look, look.found.as_ref().err()?)))
-        .min_by_key(|(look, _)| !look.is_unread);
-    let faults = looks.iter().flat_map(|look| &look.faults);
-    faults.filter(|fault| worst.is_none_or(|(look, _)| look.path != fault.path)).for_each(Fault::warn);
+        .filter_map(|report| Some((report, report.found.as_ref().err()?)))
+        .min_by_key(|(report, _)| !report.is_unread);
+    let faults = reports.iter().flat_map(|report| &report.faults);
+    faults.filter(|fault| worst.is_none_or(|(report, _)| report.path != fault.path)).for_each(FileFault::warn);
     match (of_directory, worst) {
         (Some(error), _) => Err(error.into()),
         (None, None) => Ok(()),
-        (None, Some((look, error))) if look.is_unread => {
-            Err(Failure::new(Cause::File, format!("{}: {error}", look.path.display())))
+        (None, Some((report, error))) if report.is_unread => {
+            Err(Failure::new(Cause::File, format!("{}: {error}", report.path.display())))
         }
-        (None, Some((look, error))) => {
+        (None, Some((report, error))) => {
             let text = format!(
                 "{}: {error}; a node does without it: it has an older one, or asks the others",
-                look.path.display()
+                report.path.display()
             );
-            Err(Failure::new(Cause::Rot, text))
+            Err(Failure::new(Cause::Corrupt, text))
         }
     }
 }
@@ -84,15 +84,15 @@ fn files(path: &Path) -> Result<(Vec<PathBuf>, Option<Error>), Failure> {
 }
 
 /// The result for one file.
-struct Look {
+struct SnapshotReport {
     path: PathBuf,
     bytes: usize,
-    found: Result<Facts, String>,
+    found: Result<SnapshotSummary, String>,
     is_unread: bool,
-    faults: Vec<Fault>,
+    faults: Vec<FileFault>,
 }
 
-struct Facts {
+struct SnapshotSummary {
     index: u64,
     term: u64,
     cluster: String,
@@ -107,29 +107,35 @@ struct Facts {
     routes_revision: u64,
 }
 
-impl Look {
+impl SnapshotReport {
     /// `None` if a running node has removed it meanwhile.
-    fn at(snapshot: &Snapshot) -> Option<Look> {
+    fn at(snapshot: &InspectedSnapshot) -> Option<SnapshotReport> {
         let found = facts(snapshot);
         if found.is_err() && snapshot.is_replaced() {
             return None;
         }
-        let Snapshot { bytes, is_unread, .. } = *snapshot;
-        Some(Look { path: snapshot.path.clone(), bytes, found, is_unread, faults: snapshot.faults() })
+        let InspectedSnapshot { bytes, is_unreadable, .. } = *snapshot;
+        Some(SnapshotReport {
+            path: snapshot.path.clone(),
+            bytes,
+            found,
+            is_unread: is_unreadable,
+            faults: snapshot.faults(),
+        })
     }
 }
 
-fn facts(snapshot: &Snapshot) -> Result<Facts, String> {
+fn facts(snapshot: &InspectedSnapshot) -> Result<SnapshotSummary, String> {
     let (header, state) = snapshot.found.as_ref()?;
-    let mark = header.mark;
+    let last = header.id;
     check_descriptions(state, &snapshot.pages).map_err(|error| error.to_string())?;
     let (clients, sessions, undelivered) = state.counts();
     let members = state.ring().members().len();
     let cluster = header.cluster.to_string();
     let (enabled, versions) = (state.enabled(), state.versions());
-    Ok(Facts {
-        index: mark.index.0,
-        term: mark.term.0,
+    Ok(SnapshotSummary {
+        index: last.index.0,
+        term: last.term.0,
         cluster,
         clients,
         sessions,
@@ -143,9 +149,9 @@ fn facts(snapshot: &Snapshot) -> Result<Facts, String> {
     })
 }
 
-fn print(looks: &[Look]) -> io::Result<()> {
+fn print(reports: &[SnapshotReport]) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    for Look { path, bytes, found, .. } in looks {
+    for SnapshotReport { path, bytes, found, .. } in reports {
         writeln!(out, "{}: {} bytes", path.display(), grouped(*bytes as u64))?;
         match found {
             Ok(facts) => writeln!(
@@ -176,8 +182,8 @@ fn print(looks: &[Look]) -> io::Result<()> {
     Ok(())
 }
 
-fn print_json(looks: &[Look]) -> io::Result<()> {
-    let look = |Look { path, bytes, found, .. }: &Look| {
+fn print_json(reports: &[SnapshotReport]) -> io::Result<()> {
+    let report = |SnapshotReport { path, bytes, found, .. }: &SnapshotReport| {
         let mut value = json!({"path": path.to_string_lossy(), "bytes": bytes, "error": found.as_ref().err()});
         if let Ok(facts) = found {
             let more = json!({
@@ -191,6 +197,6 @@ fn print_json(looks: &[Look]) -> io::Result<()> {
         }
         value
     };
-    let value = Value::Array(looks.iter().map(look).collect());
+    let value = Value::Array(reports.iter().map(report).collect());
     writeln!(io::stdout().lock(), "{value:#}")
 }

@@ -6,10 +6,10 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::{history, retention};
 use admin::routing::case_misses::CaseMiss;
 use admin::status::health;
-use admin::status::repair::Progress;
-use admin::status::survey::{self, PATIENCE_MAX, Survey, look_briefly, room_bytes, sum};
+use admin::status::repair::RepairEstimate;
+use admin::status::survey::{self, STATUS_TIMEOUT, Survey, collect_bounded, free_bytes, sum};
 use clap::Args;
-use client::health::{Health, Trouble};
+use client::health::{Health, HealthIssue};
 use client::{Histories, Options, Retention, RouteStatus};
 use proto::ids::NodeId;
 use proto::versions::Version;
@@ -40,8 +40,8 @@ pub struct StatusArguments {
 
 /// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
-    let options = connect::known(&arguments.nodes)?;
-    let survey = look_briefly(&options);
+    let options = connect::pinned_options(&arguments.nodes)?;
+    let survey = collect_bounded(&options);
     let histories = health::histories(&options, &survey);
     let routes = routes(&options, &survey).unwrap_or_default();
     let misses: Vec<CaseMiss<'_>> = routes.iter().flat_map(CaseMiss::all_of).collect();
@@ -58,7 +58,7 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
 /// The routes, as the node with the newest state knows them.
 fn routes(options: &Options, survey: &Survey) -> Option<Vec<RouteStatus>> {
     let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
-    survey::at_node(options, address, PATIENCE_MAX)?.routes().ok()
+    survey::client_for_node(options, address, STATUS_TIMEOUT)?.routes().ok()
 }
 
 /// Says which version is enabled, and which each node runs.
@@ -105,11 +105,14 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
             let remedy = if days < 30 { ": make new ones with `helio keys renew`" } else { "" };
             say!("keys expire in {days} days, that of {node} first{remedy}");
         }
-        if newest.few_copies > 0 {
+        if newest.under_replicated > 0 {
             let copies = newest.settings.copies.unwrap_or_default();
-            say!("stored images: {} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
+            say!(
+                "stored images: {} of them on fewer than {copies} nodes: being copied",
+                grouped(newest.under_replicated)
+            );
         }
-        survey.repair().and_then(Progress::text).into_iter().for_each(|line| say!("{line}"));
+        survey.repair().and_then(RepairEstimate::text).into_iter().for_each(|line| say!("{line}"));
         if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
             say!("stored images: {} of them with a copy on a node that is down", grouped(images));
         }
@@ -147,9 +150,9 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
     }
     remarks(survey).iter().for_each(|remark| say!("{remark}"));
     misses.iter().for_each(|miss| say!("{}", miss.text()));
-    for (link, trouble) in survey.links() {
+    for (link, issue) in survey.links() {
         let state =
-            if trouble.is_empty() { "accepts images".to_owned() } else { format!("{trouble}; see `helio link list`") };
+            if issue.is_empty() { "accepts images".to_owned() } else { format!("{issue}; see `helio link list`") };
         say!("link {link}: {state}");
     }
     // Without any answer, the error lists them.
@@ -182,18 +185,18 @@ fn print_verdict(health: &Health) {
         None => refused.next().map(|text| format!(", but {text}")),
     };
     refused.rev().for_each(|text| say!("{text}"));
-    for trouble in health.troubles.iter().skip(1).rev().filter(|trouble| !is_remarked(trouble)) {
-        say!("{}; {}", trouble.reason(), trouble.remedy());
+    for issue in health.troubles.iter().skip(1).rev().filter(|issue| !is_remarked(issue)) {
+        say!("{}; {}", issue.reason(), issue.remedy());
     }
     say!("the cluster {}", health.survives);
     say!("{}{}", health.state.word(), worst.unwrap_or_default());
 }
 
 /// Whether a line of its own has said it already, with more detail.
-fn is_remarked(trouble: &Trouble) -> bool {
-    use Trouble::{CountsAsDown, FewCopies, KeyExpires, LateScrub, LinkFails, Silent, Slow};
+fn is_remarked(issue: &HealthIssue) -> bool {
+    use HealthIssue::{CountsAsDown, FewCopies, KeyExpires, LateScrub, LinkFails, Silent, Slow};
     matches!(
-        trouble,
+        issue,
         CountsAsDown { .. }
             | FewCopies { .. }
             | KeyExpires { .. }
@@ -207,12 +210,12 @@ fn is_remarked(trouble: &Trouble) -> bool {
 /// What the table has no column for: slow nodes, several drives, and late scrubs.
 fn remarks(survey: &Survey) -> Vec<String> {
     let mut remarks = Vec::new();
-    let troubles = survey.health().troubles;
+    let issues = survey.health().troubles;
     for node in survey.all() {
         if survey.is_slow(node) {
             let slow =
-                troubles.iter().find(|trouble| matches!(trouble, Trouble::Slow { node: slow, .. } if *slow == node));
-            let reason = slow.map_or_else(|| format!("{node} is much slower than the others"), Trouble::reason);
+                issues.iter().find(|issue| matches!(issue, HealthIssue::Slow { node: slow, .. } if *slow == node));
+            let reason = slow.map_or_else(|| format!("{node} is much slower than the others"), HealthIssue::reason);
             let remedy = slow.map(|slow| format!("; {}", slow.remedy())).unwrap_or_default();
             remarks.push(format!(
                 "{reason}, and gets no new images, receivers or leadership until it has recovered{remedy}"
@@ -220,8 +223,8 @@ fn remarks(survey: &Survey) -> Vec<String> {
         }
         let Some((_, status)) = survey.nodes.get(&node) else { continue };
         for drive in status.drives.iter().filter(|_| status.drives.len() > 1) {
-            let (stored, room) = (grouped(drive.image_bytes), grouped(drive.room_bytes));
-            remarks.push(format!("{node} stores {stored} image bytes in {}, with room for {room}", drive.path));
+            let (stored, free) = (grouped(drive.image_bytes), grouped(drive.free_bytes));
+            remarks.push(format!("{node} stores {stored} image bytes in {}, with room for {free}", drive.path));
         }
         if status.scrub_seconds > 0 {
             remarks.push(format!(
@@ -261,7 +264,7 @@ fn row(survey: &Survey, node: NodeId) -> Vec<String> {
     let mut cells = vec![node.to_string(), state.to_owned()];
     match survey.nodes.get(&node) {
         Some((_, status)) => cells.extend([
-            match (status.healing, status.log_rotten) {
+            match (status.is_repairing_log, status.is_log_corrupt) {
                 (true, _) => "heals".to_owned(),
                 (false, true) => format!("{}, rot", status.role),
                 (false, false) => status.role.to_string(),
@@ -272,7 +275,7 @@ fn row(survey: &Survey, node: NodeId) -> Vec<String> {
             share,
             grouped(sum(status, |core| core.images)),
             grouped(sum(status, |core| core.image_bytes)),
-            grouped(room_bytes(status)),
+            grouped(free_bytes(status)),
             status.log_segments.to_string(),
             grouped(status.log_bytes),
         ]),
@@ -308,7 +311,7 @@ mod tests {
 
     #[test]
     fn slow_nodes_several_drives_and_late_scrubs_are_shown() {
-        let drive = |path: &str| DriveStatus { path: path.to_owned(), image_bytes: 1000, room_bytes: 5 };
+        let drive = |path: &str| DriveStatus { path: path.to_owned(), image_bytes: 1000, free_bytes: 5 };
         let mut survey = Survey::default();
         survey.ring = Ring::new(RingEpoch(1), [1, 2].map(NodeId).map(Member::new).to_vec());
         for (node, drives, scrub_seconds) in [(1, vec![drive("/a")], 0), (2, vec![drive("/b"), drive("/c")], 900)] {

@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 
 use clap::Args;
-use gateway::Decoder;
+use gateway::ThumbnailDecoder;
 use picture::{FILE_BYTES_MAX, PictureError};
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use terminal::exit::{Cause, Failure};
@@ -35,13 +35,13 @@ pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
     if picture::format_of(&file).is_ok() {
         input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;
     }
-    let made: Result<Vec<u8>, PictureError> =
-        picture::decode(&file, arguments.side).and_then(|small| picture::to_jpeg(small, Decoder::OUTPUT_BYTES_MAX));
+    let made: Result<Vec<u8>, PictureError> = picture::decode(&file, arguments.side)
+        .and_then(|small| picture::to_jpeg(small, ThumbnailDecoder::OUTPUT_BYTES_MAX));
     match made {
         Ok(jpeg) => io::stdout().write_all(&jpeg).and_then(|()| io::stdout().flush()).map_err(failed),
         Err(error) => {
             say!("{error}");
-            std::process::exit(Decoder::REFUSAL)
+            std::process::exit(ThumbnailDecoder::REFUSAL)
         }
     }
 }

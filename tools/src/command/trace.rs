@@ -13,8 +13,8 @@ pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
     if !report.directories.is_empty() {
         printed(print::print(arguments, &report))?;
     }
-    report.directories.iter().flat_map(|directory| &directory.witness.faults).for_each(inspect::Fault::warn);
-    for drive in report.directories.iter().flat_map(|directory| &directory.witness.assumed_drives) {
+    report.directories.iter().flat_map(|directory| &directory.source.faults).for_each(inspect::FileFault::warn);
+    for drive in report.directories.iter().flat_map(|directory| &directory.source.assumed_drives) {
         note!("helio: read {}, where its node last had it: for a backup, name its copy with --drive", drive.display());
     }
     if let Some(last) = report.unread.pop() {
@@ -25,9 +25,9 @@ pub fn run(arguments: &TraceArguments) -> Result<(), Failure> {
         return Ok(());
     }
     let entries = report.indexes.map_or("no entries".to_owned(), |(first, last)| format!("entries {first} to {last}"));
-    let snapshots = if report.life.is_blind() { ", and no snapshot that goes with them" } else { "" };
+    let snapshots = if report.trace.is_state_unknown() { ", and no snapshot that goes with them" } else { "" };
     Err(Failure::new(
-        Cause::Untraced,
+        Cause::NotFound,
         format!(
             "{}: in none of the {} data directories, whose logs have {entries}{snapshots}: check the id, or add those of further nodes",
             arguments.image,

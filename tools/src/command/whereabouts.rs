@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::history::{self, Search};
+use admin::inboxes::history::{self, PagedSearch};
 use clap::Args;
 use client::file_name::printable;
 use client::{Client, Fate, FoundImage, Query, Whereabouts};
@@ -15,7 +15,7 @@ use terminal::exit::Failure;
 use terminal::table::counted;
 use terminal::{details, when};
 
-use crate::arguments::reference::{Reference, ReferenceArguments, at_records};
+use crate::arguments::reference::{ImageReference, ReferenceArguments, at_records};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -48,11 +48,11 @@ pub struct WhereArguments {
 pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
     let reference = arguments.image.read();
     let limit = usize::from(arguments.limit);
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let mut images = reference.look_up(&mut client, limit + 1)?;
     match reference {
-        Reference::Path(path) if images.is_empty() => images = of_local_file(&mut client, path, limit + 1)?,
-        Reference::Id(image) if images.is_empty() => note_results(&mut client, image)?,
+        ImageReference::Path(path) if images.is_empty() => images = match_local_file(&mut client, path, limit + 1)?,
+        ImageReference::Id(image) if images.is_empty() => note_results(&mut client, image)?,
         _ => {}
     }
     if images.is_empty() {
@@ -71,7 +71,7 @@ pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
 }
 
 /// A sender's file has a longer path than its image, and a receiver's has the place in front of its name.
-fn of_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<FoundImage>, Failure> {
+fn match_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<FoundImage>, Failure> {
     let file = path.rsplit('/').next().unwrap_or(path);
     let received = file.split_once('-').filter(|(digits, _)| digits.len() == 12);
     let received = received.and_then(|(digits, name)| Some((digits.parse::<u64>().ok()?, name)));
@@ -89,7 +89,7 @@ fn of_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<Fo
     if query.path.is_empty() || query.path == path || query.check().is_err() {
         return Ok(images);
     }
-    let mut search = Search::new(query);
+    let mut search = PagedSearch::new(query);
     while images.len() < count
         && let Some(image) = search.next(client)?
     {
@@ -104,7 +104,7 @@ fn of_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<Fo
 /// A result may outlive its input, whose id it has as a label.
 fn note_results(client: &mut Client, input: ImageId) -> Result<(), Failure> {
     let mut query = Query::everywhere();
-    query.details = details::of_labels(&[format!("input={input}")])?;
+    query.details = details::from_labels(&[format!("input={input}")])?;
     for result in client.find_first(&query, RELATED_MAX)? {
         note!("Image {} from {} names {input} as its input.", result.image, result.sender);
     }
@@ -161,7 +161,7 @@ fn print(indent: &str, kind: &str, image: &FoundImage) {
         printable(image.description.shown()),
         counted(image.fingerprint.length, "byte"),
         details::sender(&image.sender, image.description.details()),
-        when::show(image.accepted_ms),
+        when::format(image.accepted_ms),
         copy.unwrap_or_default()
     );
     if image.is_damaged {
@@ -179,8 +179,8 @@ fn text_of(at: &Whereabouts) -> String {
         Fate::Gone => "received or deleted, and not retained".to_owned(),
         Fate::Deleted => "deleted before it was received".to_owned(),
         fate if at.since_ms == 0 => fate.to_string(),
-        fate @ (Fate::Waiting | Fate::Leased) => format!("{fate} since {}", when::show(at.since_ms)),
-        fate => format!("{fate} {}", when::show(at.since_ms)),
+        fate @ (Fate::Waiting | Fate::Leased) => format!("{fate} since {}", when::format(at.since_ms)),
+        fate => format!("{fate} {}", when::format(at.since_ms)),
     };
     let parts = [
         Some(fate),
@@ -195,7 +195,7 @@ fn text_of(at: &Whereabouts) -> String {
 }
 
 fn json_of(image: &FoundImage) -> Value {
-    history::image_added_to(
+    history::add_image_to_json(
         json!({ "receivers": Value::from_iter(image.receivers.iter().map(history::json_of_fate)) }),
         image,
     )

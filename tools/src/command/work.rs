@@ -9,33 +9,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use admin::access::connect::{self, Watch};
+use admin::access::connect::{self, StallMonitor};
 use client::file_name::printable;
 use client::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use proto::links::is_remote;
 use serde_json::json;
 use terminal::exit::{Cause, Failure, is_output_closed, send_failure};
 use terminal::table::counted;
-use workers::subprocess::collecting::{self, Unusable};
-use workers::subprocess::guard::Guard;
-use workers::subprocess::scratch::{self, Download, Scratch};
+use workers::subprocess::collecting::{self, UnusableResult};
+use workers::subprocess::guard::ProcessGuard;
+use workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
 use workers::subprocess::{child, running};
 
 pub use self::arguments::WorkArguments;
-use crate::process::signals::{self, Second};
+use crate::process::signals::{self, SecondSignal};
 
 /// How long a worker waits for an image before it looks whether it should end.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same without --follow.
-const LOOK_FOR_END: Duration = Duration::from_millis(200);
+const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after this machine could not start a job.
-const REST: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Works until the pool is drained, or until interrupted.
 pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     arguments.check()?;
     let mut options = connect::options(&arguments.nodes)?;
-    options.seals.own = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
+    options.seals.own = connect::seal_key_file(arguments.seal_key.as_deref(), &arguments.name)?;
     options.seals.pinned.clone_from(&arguments.receiver_key);
     if arguments.result_to.contains(&arguments.name) {
         note!(
@@ -44,7 +44,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
         );
     }
     scratch::sweep();
-    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
     let mut workers = Vec::new();
     while workers.len() < usize::from(arguments.jobs) {
         match open(arguments, &options, workers.first()) {
@@ -56,15 +56,15 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
             }
         }
     }
-    drop(watch);
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
-    let guard = Guard::default();
+    drop(monitor);
+    let stop = signals::on_stop(Arc::default(), SecondSignal::Exits)?;
+    let guard = ProcessGuard::default();
     let has_run = AtomicBool::new(false);
     thread::scope(|scope| {
         let start = |worker: Worker| {
             let worker = worker.with_stop(stop.clone());
-            let mut hand = Hand { arguments, worker, stop: &stop, guard: &guard, has_run: &has_run };
-            scope.spawn(move || hand.run())
+            let mut runner = JobRunner { arguments, worker, stop: &stop, guard: &guard, has_run: &has_run };
+            scope.spawn(move || runner.run())
         };
         let threads: Vec<_> = workers.into_iter().map(start).collect();
         threads
@@ -111,17 +111,17 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
 type Show<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
 
 /// One of the jobs that run side by side.
-struct Hand<'a> {
+struct JobRunner<'a> {
     arguments: &'a WorkArguments,
     worker: Worker,
     stop: &'a AtomicBool,
-    guard: &'a Guard,
+    guard: &'a ProcessGuard,
     has_run: &'a AtomicBool, // the command was started once, so it is not mistyped
 }
 
-impl Hand<'_> {
+impl JobRunner<'_> {
     fn run(&mut self) -> Result<(), Failure> {
-        let Hand { arguments, stop, .. } = *self;
+        let JobRunner { arguments, stop, .. } = *self;
         let show = |job: &Job, ending: &Ending| show(arguments, stop, job, ending);
         // An error is none of a single image, so the others would meet it, too.
         let halt = |_: &Failure| stop.store(true, Ordering::Release);
@@ -132,7 +132,7 @@ impl Hand<'_> {
     fn work_on_all(&mut self, show: Show<'_>) -> Result<(), Failure> {
         let follows = self.arguments.follow;
         while !self.stop.load(Ordering::Acquire) {
-            let next = self.worker.next_ahead(if follows { LOOK } else { LOOK_FOR_END }, show);
+            let next = self.worker.next_ahead(if follows { POLL_INTERVAL } else { SHORT_POLL_INTERVAL }, show);
             let Some(mut job) = next.map_err(|error| send_failure(&error))? else {
                 if !follows && self.worker.is_drained()? {
                     break;
@@ -141,10 +141,10 @@ impl Hand<'_> {
             };
             match self.work_on(&mut job, show) {
                 Ok(ending) => ending.iter().for_each(|ending| show(&job, ending)),
-                Err(Trouble::Final(failure)) => return Err(failure),
-                Err(Trouble::Here(failure, kind)) => {
+                Err(JobError::Fatal(failure)) => return Err(failure),
+                Err(JobError::Local(failure, kind)) => {
                     self.worker.give_back(&job)?;
-                    self.bear(failure, kind)?;
+                    self.on_local_error(failure, kind)?;
                 }
             }
         }
@@ -152,21 +152,21 @@ impl Hand<'_> {
     }
 
     /// With --follow, only what looks like a mistake at the start is final. A script may be missing or busy while it is replaced.
-    fn bear(&self, failure: Failure, kind: ErrorKind) -> Result<(), Failure> {
+    fn on_local_error(&self, failure: Failure, kind: ErrorKind) -> Result<(), Failure> {
         let is_mistake =
             matches!(kind, ErrorKind::NotFound | ErrorKind::PermissionDenied) && !self.has_run.load(Ordering::Relaxed);
         if is_mistake || !self.arguments.follow {
             return Err(failure);
         }
         note!("helio: {failure}; trying again");
-        thread::sleep(REST);
+        thread::sleep(RETRY_DELAY);
         Ok(())
     }
 
     /// `None` if `show` hears the ending once it is committed.
-    fn work_on(&mut self, job: &mut Job, show: Show<'_>) -> Result<Option<Ending>, Trouble> {
-        let scratch = Scratch::new()?;
-        let mut download = Download(Ok(scratch.create("partial")?));
+    fn work_on(&mut self, job: &mut Job, show: Show<'_>) -> Result<Option<Ending>, JobError> {
+        let scratch = ScratchFolder::new()?;
+        let mut download = DownloadFile(Ok(scratch.create("partial")?));
         if let Some(ending) = self.worker.read(job, &mut download)? {
             return Ok(Some(ending));
         }
@@ -178,8 +178,9 @@ impl Hand<'_> {
         std::fs::rename(scratch.path("partial"), &input)?;
         std::fs::create_dir(scratch.path(collecting::OUTPUTS))?;
         let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create(collecting::PRINTED)).transpose()?;
-        let output = result.as_ref().map(|file| running::Output { file, bytes_max: self.worker.result_bytes_max() });
-        let task = child::Task {
+        let output =
+            result.as_ref().map(|file| running::OutputCapture { file, bytes_max: self.worker.result_bytes_max() });
+        let task = child::Invocation {
             command: &self.arguments.command,
             job,
             input: &input,
@@ -196,34 +197,34 @@ impl Hand<'_> {
                 ""
             };
             let text = format!("cannot run {}: {error}{hint}", program.display());
-            Trouble::Here(Failure::new(Cause::Usage, text), error.kind())
+            JobError::Local(Failure::new(Cause::Usage, text), error.kind())
         })?;
         self.has_run.store(true, Ordering::Relaxed);
         if let Some((fault, summary)) = failed {
             if result.is_none() && is_output_closed() {
                 self.worker.give_back(job)?;
-                return Err(Trouble::Final(Failure::new(
+                return Err(JobError::Fatal(Failure::new(
                     Cause::File,
                     "nobody reads standard output any more, so commands fail",
                 )));
             }
             return Ok(Some(self.worker.fail_with_summary(job, fault, &summary)?));
         }
-        match collecting::outcome(self.arguments.wanted(), &scratch, result.map(FileSource::of).transpose()?) {
+        match collecting::outcome(self.arguments.result_options(), &scratch, result.map(FileSource::of).transpose()?) {
             Ok(outcome) => self
                 .worker
                 .finish_behind(job, outcome, show)
                 .map(|()| None)
-                .map_err(|error| Trouble::Final(send_failure(&error))),
-            Err(Unusable { summary, detail: None }) => self.fail(job, summary),
-            Err(Unusable { summary, detail: Some(detail) }) => {
+                .map_err(|error| JobError::Fatal(send_failure(&error))),
+            Err(UnusableResult { summary, detail: None }) => self.fail(job, summary),
+            Err(UnusableResult { summary, detail: Some(detail) }) => {
                 Ok(Some(self.worker.fail_with_summary(job, Fault::Failed(format!("{summary}: {detail}")), summary)?))
             }
         }
     }
 
     /// For a reason that says nothing about the image.
-    fn fail(&mut self, job: &Job, reason: &str) -> Result<Option<Ending>, Trouble> {
+    fn fail(&mut self, job: &Job, reason: &str) -> Result<Option<Ending>, JobError> {
         Ok(Some(self.worker.fail_with_summary(job, Fault::Failed(reason.to_owned()), reason)?))
     }
 }
@@ -255,22 +256,22 @@ fn show(arguments: &WorkArguments, stop: &AtomicBool, job: &Job, ending: &Ending
 }
 
 /// Why a job has no ending.
-enum Trouble {
-    Final(Failure),
+enum JobError {
+    Fatal(Failure),
     /// The image is still leased.
-    Here(Failure, ErrorKind),
+    Local(Failure, ErrorKind),
 }
 
-impl From<ClientError> for Trouble {
-    fn from(error: ClientError) -> Trouble {
-        Trouble::Final(error.into())
+impl From<ClientError> for JobError {
+    fn from(error: ClientError) -> JobError {
+        JobError::Fatal(error.into())
     }
 }
 
 /// Of the temporary folder.
-impl From<io::Error> for Trouble {
-    fn from(error: io::Error) -> Trouble {
-        Trouble::Here(Failure::new(Cause::File, text_of_unwritten(&error)), error.kind())
+impl From<io::Error> for JobError {
+    fn from(error: io::Error) -> JobError {
+        JobError::Local(Failure::new(Cause::File, text_of_unwritten(&error)), error.kind())
     }
 }
 

@@ -41,7 +41,7 @@ pub struct WorkersArguments {
 
 /// Asks the leader, through any node, and prints.
 pub fn run(arguments: &WorkersArguments) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let pool = client.pool_activity(&arguments.name)?;
     if arguments.json {
         say!("{}", json_of(&pool));

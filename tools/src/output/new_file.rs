@@ -5,19 +5,19 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use admin::secret_file::sync_name;
-use client::drafts::Drafts;
+use admin::secret_file::sync_parent;
+use client::drafts::DraftPermissions;
 use tempfile::NamedTempFile;
 
 /// Dropping it removes it.
 pub struct NewFile {
     partial: NamedTempFile,
-    drafts: Drafts,
+    drafts: DraftPermissions,
 }
 
 impl NewFile {
     pub fn in_folder(folder: &Path) -> io::Result<NewFile> {
-        let drafts = Drafts::in_folder(folder)?;
+        let drafts = DraftPermissions::in_folder(folder)?;
         let mut builder = tempfile::Builder::new();
         builder.prefix(".heliograph-partial.").permissions(Permissions::from_mode(drafts.mode()));
         Ok(NewFile { partial: builder.tempfile_in(folder)?, drafts })
@@ -38,6 +38,6 @@ impl NewFile {
             File::create_new(path)?;
             refused.path.persist(path)?;
         }
-        sync_name(path)
+        sync_parent(path)
     }
 }

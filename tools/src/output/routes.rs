@@ -28,7 +28,7 @@ pub fn json_of_route(route: &Route) -> Value {
 }
 
 /// Empty unless the sender named a route. A record has the positions of rules; `helio trace` knows their numbers.
-pub fn after_comma(ready: &Ready) -> String {
+pub fn text_suffix(ready: &Ready) -> String {
     let Some(routed) = &ready.routed else { return String::new() };
     let names = matches_of(routed).map(|(name, positions)| match positions.is_empty() {
         true => format!("{name:?}"),

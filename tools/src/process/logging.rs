@@ -27,17 +27,17 @@ const LINES_MAX: u64 = 4096;
 /// Further ones of the audit trail. A node that catches up writes a whole trail at once.
 const AUDIT_LINES_MAX: u64 = 2 * audit::EVENTS_MAX as u64;
 /// Time until the next attempt to write after a failure, if no new line comes.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the program waits at its end for lines to be written.
-const FAREWELL: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The running log. Dropping it waits until the remaining lines are written.
 pub struct Logging {
-    counts: Arc<Counts>,
+    counts: Arc<LineCounts>,
 }
 
 #[derive(Default)]
-struct Counts {
+struct LineCounts {
     waiting: AtomicU64, // at most LINES_MAX + AUDIT_LINES_MAX; this bounds the queue
     lost: AtomicU64,    // since the last report
 }
@@ -49,13 +49,13 @@ impl Logging {
             Failure::new(Cause::Usage, format!("--log {filter}: {error}; example: info,link=debug"))
         })?;
         let (queue, lines) = channel();
-        let counts = Arc::new(Counts::default());
+        let counts = Arc::new(LineCounts::default());
         let writer = counts.clone();
         thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || write(&lines, &writer, &mut io::stderr()))
             .map_err(|error| Failure::new(Cause::Machine, format!("cannot start a thread for the log: {error}")))?;
-        let line = Line { queue, counts: counts.clone(), waiting_max: LINES_MAX };
+        let line = LogWriter { queue, counts: counts.clone(), waiting_max: LINES_MAX };
         let layer = tracing_subscriber::fmt::layer()
             .with_writer(line)
             .with_ansi(io::stderr().is_terminal())
@@ -69,7 +69,7 @@ impl Logging {
 impl Drop for Logging {
     fn drop(&mut self) {
         let start = Instant::now();
-        while self.counts.waiting.load(Ordering::Acquire) > 0 && start.elapsed() < FAREWELL {
+        while self.counts.waiting.load(Ordering::Acquire) > 0 && start.elapsed() < FLUSH_TIMEOUT {
             thread::sleep(Duration::from_millis(1));
         }
     }
@@ -77,26 +77,26 @@ impl Drop for Logging {
 
 /// Takes one event in each call of `write`.
 #[derive(Clone)]
-struct Line {
+struct LogWriter {
     queue: Sender<Vec<u8>>,
-    counts: Arc<Counts>,
+    counts: Arc<LineCounts>,
     waiting_max: u64,
 }
 
-impl MakeWriter<'_> for Line {
-    type Writer = Line;
+impl MakeWriter<'_> for LogWriter {
+    type Writer = LogWriter;
 
-    fn make_writer(&self) -> Line {
+    fn make_writer(&self) -> LogWriter {
         self.clone()
     }
 
-    fn make_writer_for(&self, event: &Metadata<'_>) -> Line {
+    fn make_writer_for(&self, event: &Metadata<'_>) -> LogWriter {
         let reserve = if event.target() == audit::LOG_TARGET { AUDIT_LINES_MAX } else { 0 };
-        Line { waiting_max: self.waiting_max + reserve, ..self.clone() }
+        LogWriter { waiting_max: self.waiting_max + reserve, ..self.clone() }
     }
 }
 
-impl Write for Line {
+impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let waiting = self.counts.waiting.fetch_add(1, Ordering::AcqRel);
         if waiting >= self.waiting_max || self.queue.send(line.to_vec()).is_err() {
@@ -112,19 +112,19 @@ impl Write for Line {
 }
 
 /// Writes lines until all senders are gone.
-fn write(lines: &Receiver<Vec<u8>>, counts: &Counts, out: &mut impl Write) {
+fn write(lines: &Receiver<Vec<u8>>, counts: &LineCounts, out: &mut impl Write) {
     let mut is_torn = false; // the last line may have been written in part
     loop {
         let lost = counts.lost.load(Ordering::Acquire);
         let received = match lost {
             0 => lines.recv().map_err(RecvTimeoutError::from),
-            _ => lines.recv_timeout(AGAIN),
+            _ => lines.recv_timeout(RETRY_DELAY),
         };
         if received == Err(RecvTimeoutError::Disconnected) {
             return;
         }
         if lost > 0 {
-            is_torn = out.write_all(&tell_lost(lost, is_torn)).is_err();
+            is_torn = out.write_all(&lost_lines_warning(lost, is_torn)).is_err();
             if !is_torn {
                 counts.lost.fetch_sub(lost, Ordering::AcqRel);
             }
@@ -138,11 +138,11 @@ fn write(lines: &Receiver<Vec<u8>>, counts: &Counts, out: &mut impl Write) {
     }
 }
 
-fn tell_lost(lost: u64, is_torn: bool) -> Vec<u8> {
+fn lost_lines_warning(lost: u64, is_torn: bool) -> Vec<u8> {
     let start = if is_torn { "\n" } else { "" };
     let now = moment::now_ms();
     let why = "nobody read it, or its disk was full";
-    format!("{start}{}  WARN helio: {lost} lines of this log are lost: {why}\n", moment::show(now)).into_bytes()
+    format!("{start}{}  WARN helio: {lost} lines of this log are lost: {why}\n", moment::format(now)).into_bytes()
 }
 
 #[cfg(test)]
@@ -154,24 +154,24 @@ mod tests {
 
     use proto::audit::{EVENTS_MAX, LOG_TARGET};
 
-    use super::{Line, write};
+    use super::{LogWriter, write};
 
-    /// A disk with room for `room` bytes. After `full` refused writes it has room again.
+    /// A disk with room for `free_bytes` bytes. After `full` refused writes it has room again.
     struct Disk {
-        room: usize,
+        free_bytes: usize,
         full: u32,
         written: Vec<u8>,
     }
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            if self.room == 0 {
+            if self.free_bytes == 0 {
                 self.full -= 1;
-                self.room = if self.full == 0 { usize::MAX } else { 0 };
+                self.free_bytes = if self.full == 0 { usize::MAX } else { 0 };
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let taken = bytes.len().min(self.room);
-            self.room -= taken;
+            let taken = bytes.len().min(self.free_bytes);
+            self.free_bytes -= taken;
             self.written.extend(&bytes[..taken]);
             Ok(taken)
         }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn whole_audit_trail_fits_into_a_queue_that_other_lines_have_filled() {
         let (queue, lines) = channel();
-        let line = Line { queue, counts: Default::default(), waiting_max: 2 };
+        let line = LogWriter { queue, counts: Default::default(), waiting_max: 2 };
         tracing::subscriber::with_default(tracing_subscriber::fmt().with_writer(line).finish(), || {
             for _ in 0..EVENTS_MAX {
                 tracing::info!("other");
@@ -195,15 +195,15 @@ mod tests {
     }
 
     #[test]
-    fn lost_lines_are_counted_and_told_on_a_line_of_their_own() {
+    fn lost_lines_are_counted_and_reported_on_a_line_of_their_own() {
         let (queue, lines) = channel();
-        let mut line = Line { queue, counts: Default::default(), waiting_max: 6 };
+        let mut line = LogWriter { queue, counts: Default::default(), waiting_max: 6 };
         for number in 1..=8 {
             line.write_all(format!("line {number}\n").as_bytes()).unwrap(); // Two find no room in the queue.
         }
         let counts = line.counts.clone();
         drop(line);
-        let mut disk = Disk { room: 0, full: 1, written: Vec::new() };
+        let mut disk = Disk { free_bytes: 0, full: 1, written: Vec::new() };
         write(&lines, &counts, &mut disk);
         let text = String::from_utf8(disk.written).unwrap();
         assert!(text.starts_with('\n') && text.contains("3 lines of this log are lost"), "{text}");

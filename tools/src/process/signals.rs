@@ -12,21 +12,23 @@ use signal_hook::iterator::Signals;
 use terminal::exit::{Cause, Failure};
 
 /// Process 1 of a container passes its signals on, so one that is sent to all processes arrives twice within this time.
-const ECHO: Duration = Duration::from_secs(1);
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// What a second signal does while the command is still ending.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Second {
+pub enum SecondSignal {
     Exits,
     IsIgnored,
 }
 
 /// From now on, SIGINT or SIGTERM sets `stop`, which is returned.
-pub fn on_stop(stop: Arc<AtomicBool>, second: Second) -> Result<Arc<AtomicBool>, Failure> {
+pub fn on_stop(stop: Arc<AtomicBool>, second: SecondSignal) -> Result<Arc<AtomicBool>, Failure> {
     let is_second = match second {
-        Second::IsIgnored => Arc::default(),
-        Second::Exits if parent_id() == 1 => after_echo().map_err(|error| unhandled(SIGTERM, &error))?,
-        Second::Exits => stop.clone(),
+        SecondSignal::IsIgnored => Arc::default(),
+        SecondSignal::Exits if parent_id() == 1 => {
+            after_duplicate_window().map_err(|error| unhandled(SIGTERM, &error))?
+        }
+        SecondSignal::Exits => stop.clone(),
     };
     for signal in [SIGINT, SIGTERM] {
         let failed = |error| unhandled(signal, &error);
@@ -36,14 +38,14 @@ pub fn on_stop(stop: Arc<AtomicBool>, second: Second) -> Result<Arc<AtomicBool>,
     Ok(stop)
 }
 
-/// A flag that is set `ECHO` after the first signal.
-fn after_echo() -> std::io::Result<Arc<AtomicBool>> {
+/// A flag that is set `DUPLICATE_WINDOW` after the first signal.
+fn after_duplicate_window() -> std::io::Result<Arc<AtomicBool>> {
     let is_over = Arc::<AtomicBool>::default();
     let flag = is_over.clone();
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         signals.forever().next();
-        thread::sleep(ECHO);
+        thread::sleep(DUPLICATE_WINDOW);
         flag.store(true, Ordering::SeqCst);
     })?;
     Ok(is_over)
@@ -56,7 +58,7 @@ pub fn on_any_end() -> Result<Arc<AtomicBool>, Failure> {
         SIGABRT, SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGPWR, SIGQUIT, SIGSTKFLT, SIGSYS, SIGTRAP, SIGUSR1, SIGUSR2,
         SIGVTALRM, SIGXCPU, SIGXFSZ,
     };
-    let stop = on_stop(Arc::default(), Second::IsIgnored)?;
+    let stop = on_stop(Arc::default(), SecondSignal::IsIgnored)?;
     let named = [
         SIGABRT, SIGALRM, SIGIO, SIGPROF, SIGPWR, SIGQUIT, SIGSTKFLT, SIGSYS, SIGTRAP, SIGUSR1, SIGUSR2, SIGVTALRM,
         SIGXCPU, SIGXFSZ,

@@ -13,17 +13,17 @@ pub fn has_terminal() -> bool {
 }
 
 /// Fails with `otherwise`, unless `--yes` was given or the user agrees on a terminal.
-pub fn need_consent(is_confirmed: bool, question: &str, otherwise: &str) -> Result<(), Failure> {
-    if is_confirmed || has_terminal() && agrees(question) {
+pub fn require_consent(is_confirmed: bool, prompt: &str, otherwise: &str) -> Result<(), Failure> {
+    if is_confirmed || has_terminal() && confirm(prompt) {
         return Ok(());
     }
     Err(Failure::new(Cause::Refused, format!("{otherwise}: add --yes to delete without being asked")))
 }
 
 /// Asks on the terminal.
-pub fn agrees(question: &str) -> bool {
+pub fn confirm(prompt: &str) -> bool {
     let mut answer = String::new();
-    let asked = write!(io::stderr(), "{question} [y/N] ");
+    let asked = write!(io::stderr(), "{prompt} [y/N] ");
     let answered = asked.and_then(|()| io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer));
     answered.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

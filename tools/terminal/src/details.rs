@@ -17,14 +17,14 @@ pub enum SidecarFormat {
 }
 
 /// The labels that `--label` names.
-pub fn of_labels(labels: &[String]) -> Result<Details, Failure> {
+pub fn from_labels(labels: &[String]) -> Result<Details, Failure> {
     labels.iter().try_fold(Details::default(), |details, label| {
         details.with_label_text(label).map_err(|error| Failure::new(Cause::Usage, format!("--label {label}: {error}")))
     })
 }
 
 /// The same for an image that workers may have labelled.
-pub fn of_worked_labels(labels: &[String]) -> Result<Details, Failure> {
+pub fn from_worker_labels(labels: &[String]) -> Result<Details, Failure> {
     labels
         .iter()
         .try_fold(Details::default(), |details, label| {
@@ -35,7 +35,7 @@ pub fn of_worked_labels(labels: &[String]) -> Result<Details, Failure> {
 }
 
 /// Adds the details to a JSON object. `path_field` names the field of the image's path.
-pub fn added_to(mut object: Value, path_field: &str, details: &Details) -> Value {
+pub fn add_to_json(mut object: Value, path_field: &str, details: &Details) -> Value {
     let labels: Map<String, Value> = details.labels().map(|(key, value)| (key.to_owned(), value.into())).collect();
     object[path_field] = json!(details.path());
     object["modified"] = json!(modified(details));
@@ -52,7 +52,7 @@ pub fn sender(sender: &str, details: &Details) -> String {
 
 /// The description of a sealed image that was opened. No node could check what is inside, so whatever breaks a rule is
 /// left out.
-pub fn opened(outer: &Description, inside: Option<Inside>) -> Description {
+pub fn unsealed(outer: &Description, inside: Option<Inside>) -> Description {
     let name = inside.as_ref().map_or(outer.name().trim_end_matches(".age"), |inside| &inside.name);
     let inner = inside.as_ref().and_then(|inside| Details::from_fields(&inside.fields).ok());
     let details = inner.unwrap_or_else(|| outer.details().clone()).renamed(name);
@@ -72,7 +72,7 @@ pub fn modified(details: &Details) -> Option<String> {
 }
 
 /// What follows the name or path in a line of text: each further detail after a comma.
-pub fn after_comma(details: &Details) -> String {
+pub fn text_suffix(details: &Details) -> String {
     let parts = [
         modified(details).map(|time| format!("modified {time}")),
         details.content_type().map(str::to_owned),

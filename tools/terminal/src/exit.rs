@@ -32,19 +32,19 @@ pub enum Cause {
     /// The node ended itself because a promise could not be kept otherwise, e.g. after a failed sync.
     Fatal = 8,
     /// The disks of the cluster have no room, or its queues are full.
-    NoRoom = 9,
+    NoSpace = 9,
     /// A file of yours is missing, empty, or cannot be read or written.
     File = 10,
     /// `log verify`: the last round was never finished.
-    Torn = 11,
+    TornWrite = 11,
     /// `log verify`: entries are missing that may have been acknowledged. `migrate`, `salvage`: accepted images may be unknown.
     Uncertain = 12,
     /// `log verify`: entries that were durable are missing or damaged; `snapshot inspect`: a snapshot is.
-    Rot = 13,
+    Corrupt = 13,
     /// `log verify`: the node would refuse to start.
-    Refuses = 14,
+    WouldNotStart = 14,
     /// `trace`: no directory knows the image. `where`, `erase`: the cluster does not.
-    Untraced = 15,
+    NotFound = 15,
     /// `inbox`: an image came without bytes, because no node has them any more. `migrate`, `salvage`, `take-back`: no
     /// directory has them. `log verify`: this one lacks them.
     /// `find`, `replay`: some images were gone when it was their turn.
@@ -150,7 +150,7 @@ impl Failure {
     }
 
     /// A failure that was printed already.
-    pub fn said(cause: Cause) -> Failure {
+    pub fn already_printed(cause: Cause) -> Failure {
         Failure { cause, text: String::new() }
     }
 
@@ -219,7 +219,9 @@ pub fn failure(error: &ClientError) -> Failure {
 pub fn send_failure(error: &SendError) -> Failure {
     let cause = match error {
         SendError::Refused { refusal, .. } => cause_of_refusal(*refusal),
-        SendError::Unconfirmed { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
+        SendError::Unconfirmed { last_errors: errors, .. } => {
+            errors.cause().map_or(Cause::Unreachable, cause_of_refusal)
+        }
         SendError::Source { .. } | SendError::SourceChanged { .. } => Cause::File,
         SendError::KeyChanged { .. } | SendError::KeyNotPinned { .. } | SendError::MixedSeals { .. } => Cause::Refused,
         SendError::Client(error) => cause_of(error),
@@ -270,7 +272,9 @@ fn cause_of(error: &ClientError) -> Cause {
             | SessionFailure::UnknownReceiver { .. }
             | SessionFailure::InboxChanged { .. } => Cause::Refused,
         },
-        ClientError::TimedOut { troubles, .. } => troubles.cause().map_or(Cause::Unreachable, cause_of_refusal),
+        ClientError::TimedOut { last_errors: errors, .. } => {
+            errors.cause().map_or(Cause::Unreachable, cause_of_refusal)
+        }
         ClientError::Refused { refusal, .. } => cause_of_refusal(*refusal),
         ClientError::DirectoryOfOtherCluster { .. } => Cause::Refused,
         ClientError::Connection { .. } => Cause::Unreachable,
@@ -281,7 +285,7 @@ fn cause_of(error: &ClientError) -> Cause {
 
 fn cause_of_refusal(refusal: Refusal) -> Cause {
     match refusal {
-        Refusal::NoSpace | Refusal::Busy => Cause::NoRoom,
+        Refusal::NoSpace | Refusal::Busy => Cause::NoSpace,
         Refusal::NoLeader | Refusal::NotReady | Refusal::NotHome => Cause::Unreachable,
         Refusal::NameInvalid => Cause::Usage,
         _ => Cause::Refused,
@@ -313,13 +317,13 @@ mod tests {
             Cause::Port,
             Cause::Machine,
             Cause::Fatal,
-            Cause::NoRoom,
+            Cause::NoSpace,
             Cause::File,
-            Cause::Torn,
+            Cause::TornWrite,
             Cause::Uncertain,
-            Cause::Rot,
-            Cause::Refuses,
-            Cause::Untraced,
+            Cause::Corrupt,
+            Cause::WouldNotStart,
+            Cause::NotFound,
             Cause::Unreceived,
             Cause::Interrupted,
         ] {

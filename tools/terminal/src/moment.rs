@@ -3,7 +3,7 @@
 use client::utc::{self, ParseError};
 use jiff::Timestamp;
 
-const MS_A_SECOND: u64 = 1000;
+const MS_PER_SECOND: u64 = 1000;
 /// A plain number from here on is milliseconds (from 1973), a smaller one is seconds (up to the year 5138).
 const MS_MIN: u64 = 100_000_000_000;
 /// A plain number below this is refused, because it could be either.
@@ -18,7 +18,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return match text.parse::<u64>().map_err(|_| shape)? {
             0..SECONDS_MIN => Err(format!("{text} may be seconds or milliseconds; {shape}")),
-            seconds @ SECONDS_MIN..MS_MIN => Ok(seconds * MS_A_SECOND),
+            seconds @ SECONDS_MIN..MS_MIN => Ok(seconds * MS_PER_SECOND),
             ms @ MS_MIN..MS_END => Ok(ms),
             _ => Err(format!("{text} is beyond the year 9999; {shape}")),
         };
@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 /// Formats as RFC 3339 with milliseconds, always of the same width. After the year 9999 it is a plain number.
-pub fn show(ms: u64) -> String {
+pub fn format(ms: u64) -> String {
     utc::from_ms(ms.into()).map_or_else(|| format!("{ms} ms"), |moment| format!("{moment:.3}Z"))
 }
 
@@ -42,14 +42,14 @@ pub fn now_ms() -> u64 {
 /// A duration in the largest unit of which it has at least two.
 pub fn age(ms: u64) -> String {
     let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "min")];
-    let unit = units.into_iter().find(|(of, _)| ms >= 2 * of);
-    unit.map_or_else(|| format!("{} s", ms / 1000), |(of, name)| format!("{} {name}", ms / of))
+    let unit = units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms);
+    unit.map_or_else(|| format!("{} s", ms / 1000), |(unit_ms, name)| format!("{} {name}", ms / unit_ms))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{age, parse, show};
+    use super::{age, format, parse};
 
     #[test]
     fn a_moment_is_read_in_every_form_and_shown_in_one() {
@@ -61,17 +61,17 @@ mod tests {
             "2026-11-22T08:30:00.250-09:30",
             "1795370400250",
         ] {
-            assert_eq!(parse(text).map(show), Ok(shown.to_owned()), "{text}");
+            assert_eq!(parse(text).map(format), Ok(shown.to_owned()), "{text}");
         }
         assert_eq!(parse("1795370400"), Ok(1_795_370_400_000));
         assert_eq!(parse("2026-11-22T18:00:00Z"), Ok(1_795_370_400_000));
         assert_eq!(parse("1970-01-01T00:00:00Z"), Ok(0));
-        assert_eq!(parse("2024-02-29T23:59:59Z").map(show).unwrap(), "2024-02-29T23:59:59.000Z");
+        assert_eq!(parse("2024-02-29T23:59:59Z").map(format).unwrap(), "2024-02-29T23:59:59.000Z");
         assert_eq!(parse("9999-12-31T23:59:59.999Z"), Ok(super::MS_END - 1));
         assert_eq!(parse("2026-11-22T18:00Z"), Ok(1_795_370_400_000));
-        assert_eq!(show(super::MS_END - 1), "9999-12-31T23:59:59.999Z");
-        assert_eq!(show(super::MS_END), "253402300800000 ms");
-        assert_eq!(show(u64::MAX), "18446744073709551615 ms");
+        assert_eq!(format(super::MS_END - 1), "9999-12-31T23:59:59.999Z");
+        assert_eq!(format(super::MS_END), "253402300800000 ms");
+        assert_eq!(format(u64::MAX), "18446744073709551615 ms");
     }
 
     #[test]

@@ -6,26 +6,26 @@ use indicatif::{ProgressBar, ProgressFinish};
 
 use crate::table::{counted, grouped};
 
-const LINE_PAUSE: Duration = Duration::from_secs(5);
+const PRINT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub struct Steps {
+pub struct ProgressMeter {
     bar: ProgressBar,
     goal: String,
-    told_at: Instant,
+    printed_at: Instant,
 }
 
-impl Steps {
+impl ProgressMeter {
     /// A line is like "3 of 9 NOUNs VERB".
-    pub fn new(all: u64, noun: &str, verb: &str) -> Steps {
-        let bar = ProgressBar::new(all).with_finish(ProgressFinish::AndClear);
-        Steps { bar, goal: format!("{} {verb}", counted(all, noun)), told_at: Instant::now() }
+    pub fn new(total: u64, noun: &str, verb: &str) -> ProgressMeter {
+        let bar = ProgressBar::new(total).with_finish(ProgressFinish::AndClear);
+        ProgressMeter { bar, goal: format!("{} {verb}", counted(total, noun)), printed_at: Instant::now() }
     }
 
     pub fn show(&mut self, done: u64) {
         self.bar.set_position(done);
-        if self.bar.is_hidden() && self.told_at.elapsed() >= LINE_PAUSE {
+        if self.bar.is_hidden() && self.printed_at.elapsed() >= PRINT_INTERVAL {
             note!("{} of {}", grouped(done), self.goal);
-            self.told_at = Instant::now();
+            self.printed_at = Instant::now();
         }
     }
 

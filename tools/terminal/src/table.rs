@@ -6,19 +6,19 @@ use console::{Alignment, measure_text_width, pad_str};
 /// Columns as wide as their widest cell. A column whose cells all begin with a digit is aligned to the right.
 #[derive(Debug)]
 pub struct Table {
-    head: Vec<String>,
+    header: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// A table with these column heads.
-    pub fn new(head: &[&str]) -> Table {
-        Table { head: head.iter().map(|cell| (*cell).to_owned()).collect(), rows: Vec::new() }
+    pub fn new(header: &[&str]) -> Table {
+        Table { header: header.iter().map(|cell| (*cell).to_owned()).collect(), rows: Vec::new() }
     }
 
     /// Adds a row, as many cells as heads.
     pub fn row(&mut self, cells: Vec<String>) {
-        assert_eq!(cells.len(), self.head.len(), "a cell for each column: {cells:?}");
+        assert_eq!(cells.len(), self.header.len(), "a cell for each column: {cells:?}");
         self.rows.push(cells.iter().map(|cell| printable(cell).into_owned()).collect());
     }
 
@@ -31,14 +31,14 @@ impl Table {
     pub fn render(&self) -> String {
         let width = |column: usize| {
             let cells = self.rows.iter().map(|row| measure_text_width(&row[column]));
-            cells.chain([measure_text_width(&self.head[column])]).max().unwrap_or(0)
+            cells.chain([measure_text_width(&self.header[column])]).max().unwrap_or(0)
         };
-        let widths: Vec<usize> = (0..self.head.len()).map(width).collect();
+        let widths: Vec<usize> = (0..self.header.len()).map(width).collect();
         let is_number = |column: usize| {
             let mut cells = self.rows.iter().map(|row| row[column].as_str()).filter(|cell| *cell != "-").peekable();
             cells.peek().is_some() && cells.all(|cell| cell.starts_with(|c: char| c.is_ascii_digit()))
         };
-        let right: Vec<bool> = (0..self.head.len()).map(is_number).collect();
+        let right: Vec<bool> = (0..self.header.len()).map(is_number).collect();
         let line = |cells: &Vec<String>| {
             let padded: Vec<_> = cells
                 .iter()
@@ -50,7 +50,7 @@ impl Table {
                 .collect();
             padded.join("  ").trim_end().to_owned()
         };
-        std::iter::once(&self.head).chain(&self.rows).map(line).collect::<Vec<_>>().join("\n")
+        std::iter::once(&self.header).chain(&self.rows).map(line).collect::<Vec<_>>().join("\n")
     }
 }
 

@@ -58,7 +58,7 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
 }
 
 /// Why `parse` may read it as a much later time than was meant.
-pub fn doubt_about(text: &str) -> Option<&'static str> {
+pub fn ambiguity(text: &str) -> Option<&'static str> {
     if units_of(text).any(|unit| unit == "M") && !units_of(text).any(|unit| unit.eq_ignore_ascii_case("h")) {
         return Some("M could mean minutes or months: write 30min, 180d or a date");
     }
@@ -81,7 +81,7 @@ pub fn is_relative(text: &str) -> bool {
 }
 
 /// In this machine's zone, to the second. `parse` reads it back.
-pub fn show(ms: impl TryInto<i64>) -> String {
+pub fn format(ms: impl TryInto<i64>) -> String {
     let moment = ms.try_into().ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX);
     moment.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %:z").to_string()
 }
@@ -137,7 +137,7 @@ mod tests {
     fn read(text: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let now = "2026-12-27T23:30:00Z".parse::<Timestamp>().unwrap().to_zoned_datetime(zone);
-        parse(text, &now).map(|ms| moment::show(ms as u64)[5..16].to_owned())
+        parse(text, &now).map(|ms| moment::format(ms as u64)[5..16].to_owned())
     }
 
     #[test]
@@ -156,7 +156,7 @@ mod tests {
         ] {
             texts.split('|').for_each(|text| assert_eq!(read(text).as_deref(), Ok(expected), "{text}"));
         }
-        assert_eq!(read(&show(1_798_414_200_000_i64)).unwrap(), "12-27T23:30");
+        assert_eq!(read(&format(1_798_414_200_000_i64)).unwrap(), "12-27T23:30");
     }
 
     #[test]

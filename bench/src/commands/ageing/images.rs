@@ -10,11 +10,11 @@ const IMAGE_BYTES_MIN: usize = 4 << 10;
 const OFFSETS: usize = 1 << 20;
 
 /// Generates each image of a run from its number, so that a receiver can check it.
-pub struct Images(Arc<Vec<u8>>);
+pub struct ImageGenerator(Arc<Vec<u8>>);
 
-impl Images {
-    pub fn new() -> Images {
-        Images(cluster::ledger::bytes_of(1, IMAGE_BYTES_MAX + OFFSETS))
+impl ImageGenerator {
+    pub fn new() -> ImageGenerator {
+        ImageGenerator(cluster::ledger::bytes_of(1, IMAGE_BYTES_MAX + OFFSETS))
     }
 
     /// Sizes are even on a logarithmic scale: nine in ten up to 1 MiB, and the others up to the largest.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::report::chart::{Axis, Chart, Line, Style};
+use crate::report::chart::{Axis, Chart, ChartLine, LineStyle};
 use crate::report::numbers::{print_table, round, shown};
 
 /// Titles and keys of `Turnover::figures`.
@@ -50,7 +50,7 @@ pub fn charts(turnovers: &[Turnover]) -> Vec<Chart> {
             x_title: "turnover",
             x: Axis(ticks.clone().map(|tick| (tick as f64, tick.to_string())).collect()),
             y: Axis::upto(points.iter().map(|(_, y)| y.max(1.0)).reduce(f64::max)?),
-            lines: vec![Line { style: Style { label: title.to_owned(), color: 0, is_dashed: false }, points }],
+            lines: vec![ChartLine { style: LineStyle { label: title.to_owned(), color: 0, is_dashed: false }, points }],
         })
     };
     FIGURES.into_iter().enumerate().filter_map(chart).collect()

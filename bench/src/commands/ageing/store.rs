@@ -3,17 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::health::{Findings, Health, State};
+use client::health::{Health, HealthState, Observations};
 use client::{Options, report_of};
 use cluster::drive::Mounted;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Shape};
 use tempfile::TempDir;
 
 use super::images::IMAGE_BYTES_MAX;
 use super::volumes;
 use crate::failure::{failed, text};
-use crate::harness::testbed::{Gateways, Layout, PATIENCE, Testbed};
+use crate::harness::testbed::{Gateways, TIMEOUT, Testbed, TestbedLayout};
 use crate::measure::load;
 
 pub const SHAPE: Shape = Shape { nodes: 3, cores: 4, drives: 3, has_keys: true, has_history: true };
@@ -26,7 +26,7 @@ const RESERVE_BYTES: u64 = 4 * IMAGE_BYTES_MAX as u64;
 const OVERHEAD_BYTES: u64 = RESERVE_BYTES + (64 << 20);
 
 /// The nodes and their drives. The fields are dropped in this order.
-pub struct Store {
+pub struct AgeingCluster {
     pub testbed: Testbed,
     ended_written: u64, // by processes that were killed
     _mounts: Vec<Mounted>,
@@ -34,19 +34,19 @@ pub struct Store {
 }
 
 /// What the nodes that answer say at one moment.
-pub struct Look {
+pub struct ClusterSample {
     /// Why the cluster is not healthy.
-    pub trouble: Option<String>,
+    pub issue: Option<String>,
     /// Of each node that is up.
-    pub rooms: Vec<u64>,
+    pub capacities: Vec<u64>,
     pub stored_bytes: u64,
 }
 
-impl Store {
-    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<Store, String> {
+impl AgeingCluster {
+    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<AgeingCluster, String> {
         let dir = std::path::absolute(dir).map_err(failed("--dir"))?;
         let folder = tempfile::Builder::new().prefix("helio-ageing-").tempdir_in(&dir).map_err(failed("--dir"))?;
-        let mut layout = Layout::new(&dir, SHAPE.cores)?.run_by(Some(program))?;
+        let mut layout = TestbedLayout::new(&dir, SHAPE.cores)?.run_by(Some(program))?;
         layout.has_keys = true;
         layout.gateways = Gateways::InNodes;
         let setup = &mut layout.setup;
@@ -62,11 +62,11 @@ impl Store {
                 let point = drive.parent().expect("it lies in its mount");
                 mounts.push(volumes::mount(point, store_bytes / 10 * tenths + OVERHEAD_BYTES, in_memory)?);
             }
-            setup.places.push(Place { data: Some(drives[0].clone()), ..Place::default() });
+            setup.places.push(NodeLocation { data: Some(drives[0].clone()), ..NodeLocation::default() });
             let further = drives[1..].iter().flat_map(|drive| ["--drive".to_owned(), drive.display().to_string()]);
             layout.flags.push(further.collect());
         }
-        let mut store = Store { testbed: layout.start()?, ended_written: 0, _mounts: mounts, folder };
+        let mut store = AgeingCluster { testbed: layout.start()?, ended_written: 0, _mounts: mounts, folder };
         store.wait_healthy()?;
         Ok(store)
     }
@@ -83,8 +83,8 @@ impl Store {
 
     pub fn wait_healthy(&mut self) -> Result<(), String> {
         let Testbed { cluster, options, .. } = &mut self.testbed;
-        let look = |_: &mut Cluster| Look::at(options).trouble.map_or(Ok(()), |text| Err(Problem(text)));
-        cluster.wait_for("the cluster is healthy", 5 * PATIENCE, look).map_err(text)
+        let look = |_: &mut Cluster| ClusterSample::take(options).issue.map_or(Ok(()), |text| Err(Problem(text)));
+        cluster.wait_for("the cluster is healthy", 5 * TIMEOUT, look).map_err(text)
     }
 
     /// What all nodes have written to devices so far.
@@ -102,22 +102,24 @@ impl Store {
     }
 }
 
-impl Look {
-    pub fn at(options: &Options) -> Look {
-        let ask = |address: &String| report_of(address, options.key.as_ref(), options.cluster, PATIENCE / 10).ok();
+impl ClusterSample {
+    pub fn take(options: &Options) -> ClusterSample {
+        let ask = |address: &String| report_of(address, options.key.as_ref(), options.cluster, TIMEOUT / 10).ok();
         let reports = Vec::from_iter(options.nodes.iter().filter_map(ask));
-        let health = Health::judge(&Findings::new(reports.iter().map(|report| (&report.status, &report.condition))));
+        let health = Health::from_observations(&Observations::new(
+            reports.iter().map(|report| (&report.status, &report.condition)),
+        ));
         let all = || reports.iter().map(|report| &report.status);
         let up = all().filter(|own| all().all(|any| any.ring.member(own.node).is_some_and(|member| member.up)));
-        Look {
-            trouble: (health.state != State::Healthy).then(|| format!("{:?}", health.troubles)),
-            rooms: up.filter_map(|status| Some(status.cores.first()?.room_bytes)).collect(),
+        ClusterSample {
+            issue: (health.state != HealthState::Healthy).then(|| format!("{:?}", health.troubles)),
+            capacities: up.filter_map(|status| Some(status.cores.first()?.free_bytes)).collect(),
             stored_bytes: all().flat_map(|status| &status.cores).map(|core| core.image_bytes).sum(),
         }
     }
 
-    pub fn shows_room_for(&self, bytes: usize) -> bool {
-        self.rooms.iter().filter(|room| **room >= bytes as u64).count() >= COPIES
+    pub fn shows_space_for(&self, bytes: usize) -> bool {
+        self.capacities.iter().filter(|capacity| **capacity >= bytes as u64).count() >= COPIES
     }
 }
 

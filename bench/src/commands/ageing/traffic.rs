@@ -11,53 +11,62 @@ use client::{Client, Image, MemorySource, Options, Query, SendError, Sender};
 use hdrhistogram::Histogram;
 use proto::error::Refusal;
 
-use super::images::Images;
-use super::store::Look;
+use super::images::ImageGenerator;
+use super::store::ClusterSample;
 use crate::failure::failed;
-use crate::harness::testbed::PATIENCE;
+use crate::harness::testbed::TIMEOUT;
 use crate::report::numbers::{histogram, record};
-use crate::traffic::line::Line;
-use crate::traffic::receiving::Receiver;
+use crate::traffic::line::GatewayConnection;
+use crate::traffic::receiving::InboxReader;
 
 /// Each retains half of the store. Once that is full, the first one gets four images of five.
 pub const INBOXES: [&str; 2] = ["ageing-short", "ageing-long"];
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// What senders and receivers share.
-pub struct Traffic {
+pub struct AgeingTraffic {
     options: Options,
-    images: Images,
+    images: ImageGenerator,
     turnover_bytes: u64,
     pub is_over: AtomicBool,
     next: AtomicU64,
     open: Mutex<(BTreeSet<u64>, u64)>, // images that were begun and are not received, and their bytes
     alone: RwLock<()>,                 // a refused image is repeated while no other one takes the room
-    counts: Mutex<Counts>,
+    counts: Mutex<AcceptedCounts>,
 }
 
 /// Of accepted images, since the start. The latencies are those since they were last taken.
 #[derive(Clone)]
-pub struct Counts {
+pub struct AcceptedCounts {
     pub images: u64,
     pub bytes: u64,
     pub latencies: Histogram<u64>,
     /// For lack of room.
     pub refused: u64,
     /// Once more, although the status showed room.
-    pub refused_with_room: u64,
+    pub refused_with_space: u64,
 }
 
 /// Sends an image of that number to an inbox. The inner error says that there is no room for it.
-type Send<'a> = dyn FnMut(u64, &str) -> Result<Result<(), String>, String> + 'a;
+type SendImage<'a> = dyn FnMut(u64, &str) -> Result<Result<(), String>, String> + 'a;
 
-impl Traffic {
-    pub fn new(options: Options, turnover_bytes: u64) -> Traffic {
-        let counts = Counts { images: 0, bytes: 0, latencies: histogram(), refused: 0, refused_with_room: 0 };
+impl AgeingTraffic {
+    pub fn new(options: Options, turnover_bytes: u64) -> AgeingTraffic {
+        let counts = AcceptedCounts { images: 0, bytes: 0, latencies: histogram(), refused: 0, refused_with_space: 0 };
         let (is_over, next, open, alone) = Default::default();
-        Traffic { options, images: Images::new(), turnover_bytes, is_over, next, open, alone, counts: counts.into() }
+        AgeingTraffic {
+            options,
+            images: ImageGenerator::new(),
+            turnover_bytes,
+            is_over,
+            next,
+            open,
+            alone,
+            counts: counts.into(),
+        }
     }
 
-    pub fn counts(&self) -> MutexGuard<'_, Counts> {
+    pub fn counts(&self) -> MutexGuard<'_, AcceptedCounts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -80,14 +89,16 @@ impl Traffic {
     pub fn send_by_http(&self, gateways: &[SocketAddr], mut at: usize, token: &str) -> Result<(), String> {
         let mut kept = None;
         self.send_all(&mut |number, to| {
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             let request = format!("POST /v1/images?from=camera-0&to={to}&name={number}");
             loop {
-                let line = kept.take().map_or_else(|| Line::open(gateways[at % gateways.len()], Some(token)), Ok);
-                match line.and_then(|mut line| line.ask_once(&request, number, self.images.get(number)).map(|()| line))
-                {
-                    Ok(line) => {
-                        kept = Some(line);
+                let connection =
+                    kept.take().map_or_else(|| GatewayConnection::open(gateways[at % gateways.len()], Some(token)), Ok);
+                match connection.and_then(|mut connection| {
+                    connection.request_once(&request, number, self.images.get(number)).map(|()| connection)
+                }) {
+                    Ok(connection) => {
+                        kept = Some(connection);
                         return Ok(Ok(()));
                     }
                     // A gateway without room has no status of its own.
@@ -100,7 +111,7 @@ impl Traffic {
         })
     }
 
-    fn send_all(&self, send: &mut Send<'_>) -> Result<(), String> {
+    fn send_all(&self, send: &mut SendImage<'_>) -> Result<(), String> {
         let mut accepted_at = Instant::now();
         while !self.is_over.load(Ordering::Relaxed) {
             // Waiting images come on top of the retained ones.
@@ -117,7 +128,7 @@ impl Traffic {
             if !self.send_one(send, number, INBOXES[usize::from((number + number / 10) % 10 < long_tenths)])? {
                 self.open().0.remove(&number);
                 self.open().1 -= bytes;
-                if accepted_at.elapsed() > PATIENCE {
+                if accepted_at.elapsed() > TIMEOUT {
                     return Err("all images are refused, although the store is not full".to_owned());
                 }
                 sleep(RETRY_PAUSE);
@@ -133,7 +144,7 @@ impl Traffic {
     }
 
     /// Returns whether it was accepted.
-    fn send_one(&self, send: &mut Send<'_>, number: u64, to: &str) -> Result<bool, String> {
+    fn send_one(&self, send: &mut SendImage<'_>, number: u64, to: &str) -> Result<bool, String> {
         let beside_others = self.alone.read();
         if send(number, to)?.is_ok() {
             return Ok(true);
@@ -141,22 +152,22 @@ impl Traffic {
         drop(beside_others);
         self.counts().refused += 1;
         let _alone = self.alone.write();
-        let shows_room = || Look::at(&self.options).shows_room_for(self.images.get(number).len());
-        if !shows_room() {
+        let shows_space = || ClusterSample::take(&self.options).shows_space_for(self.images.get(number).len());
+        if !shows_space() {
             return Ok(false);
         }
         let Err(text) = send(number, to)? else { return Ok(true) };
         // New copies may have taken the room meanwhile.
-        if shows_room() {
+        if shows_space() {
             crate::report::output::note(&format!("refused although the status shows room: {text}"));
-            self.counts().refused_with_room += 1;
+            self.counts().refused_with_space += 1;
         }
         Ok(false)
     }
 
     /// Returns once `is_sent` is set, and the inbox is empty.
     pub fn receive(&self, name: &str, is_sent: &AtomicBool) -> Result<(), String> {
-        Receiver::open(&self.options, name)?.drain(RETRY_PAUSE, is_sent, |name, bytes| {
+        InboxReader::open(&self.options, name)?.drain(RETRY_PAUSE, is_sent, |name, bytes| {
             let number = name.parse().map_err(failed("the name of an image"))?;
             if bytes != self.images.get(number) || !self.open().0.remove(&number) {
                 return Err(format!("image {number} has other bytes, or came twice"));

@@ -14,7 +14,7 @@ use rustix::fs::{Advice, fadvise};
 use crate::failure::failed;
 use crate::report::numbers::{print_table, shown};
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Kills all nodes, and starts them one after the other.
 pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
@@ -27,7 +27,7 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
         cluster.start_node(number).map_err(failed("starting"))?;
         let seconds_until = |holds: &dyn Fn(&NodeStatus) -> bool| {
             while !cluster.status(number).is_ok_and(|status| holds(&status)) {
-                if began.elapsed() > PATIENCE {
+                if began.elapsed() > TIMEOUT {
                     return Err(format!("node {number} does not start: {}", cluster.log_tail(number, 3)));
                 }
                 std::thread::sleep(Duration::from_millis(10));
@@ -46,7 +46,7 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
     }
     let head = ["after kill -9, node", "answers, s", "has all images, s", "closed files, MB", "read of them, %"];
     print_table(&head, rows);
-    cluster.wait_ready(PATIENCE).map(drop).map_err(failed("starting"))
+    cluster.wait_ready(TIMEOUT).map(drop).map_err(failed("starting"))
 }
 
 /// Afterwards, what a start reads from the device is of closed chunk files. Returns their bytes.

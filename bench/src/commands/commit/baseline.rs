@@ -14,12 +14,12 @@ use std::sync::mpsc::sync_channel;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ::disk::baseline::FloorFile;
+use ::disk::baseline::BaselineFile;
 use proto::limits::BLOCK_BYTES;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 
-use super::generator::{Answer, Service};
+use super::generator::{CommitReply, CommitService};
 use crate::measure::loopback;
 use crate::report::output::note;
 
@@ -37,23 +37,23 @@ pub struct Baseline {
 }
 
 /// The files of one node.
-struct Log {
-    segment: FloorFile,
-    rounds: FloorFile,
+struct BaselineLog {
+    segment: BaselineFile,
+    rounds: BaselineFile,
 }
 
-struct Follower {
+struct BaselineFollower {
     stream: TcpStream,
     durable_bytes: usize,
 }
 
 impl Baseline {
     pub fn start(dir: &Path, record_bytes: usize) -> io::Result<Baseline> {
-        let logs = [Log::new(dir)?, Log::new(dir)?, Log::new(dir)?];
+        let logs = [BaselineLog::new(dir)?, BaselineLog::new(dir)?, BaselineLog::new(dir)?];
         let (leader, client) = loopback::pair()?;
         let (to_second, second) = loopback::pair()?;
         let (to_third, third) = loopback::pair()?;
-        let followers = [to_second, to_third].map(|stream| Follower { stream, durable_bytes: 0 });
+        let followers = [to_second, to_third].map(|stream| BaselineFollower { stream, durable_bytes: 0 });
         let roles = [(client, Vec::from(followers)), (second, Vec::new()), (third, Vec::new())];
         let nodes = logs.into_iter().zip(roles);
         let threads = nodes.map(|(log, (source, followers))| thread::spawn(|| serve(log, source, followers))).collect();
@@ -63,21 +63,21 @@ impl Baseline {
     }
 }
 
-impl Service for Baseline {
+impl CommitService for Baseline {
     fn queue(&mut self) -> io::Result<u64> {
         self.queued.resize(self.queued.len() + self.record_bytes, 0x5a);
         self.id_last += 1;
         Ok(self.id_last)
     }
 
-    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()> {
         self.leader.write_all(&self.queued)?;
         self.queued.clear();
         // A socket's own timeout is rounded to the kernel's ticks.
         let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
         if retry_on_intr(|| poll(&mut [PollFd::new(&self.leader, PollFlags::IN)], Some(&timeout)))? > 0 {
             let committed = (loopback::read_count(&self.leader)? / self.record_bytes) as u64;
-            answers.extend((self.answered_upto + 1..=committed).map(|id| Answer { id, refusal: None }));
+            answers.extend((self.answered_upto + 1..=committed).map(|id| CommitReply { id, refusal: None }));
             self.answered_upto = committed;
         }
         Ok(())
@@ -93,15 +93,18 @@ impl Drop for Baseline {
     }
 }
 
-impl Log {
-    fn new(dir: &Path) -> io::Result<Log> {
-        Ok(Log { segment: FloorFile::new(dir, ROUND_BYTES_MAX)?, rounds: FloorFile::new(dir, BLOCK_BYTES)? })
+impl BaselineLog {
+    fn new(dir: &Path) -> io::Result<BaselineLog> {
+        Ok(BaselineLog {
+            segment: BaselineFile::new(dir, ROUND_BYTES_MAX)?,
+            rounds: BaselineFile::new(dir, BLOCK_BYTES)?,
+        })
     }
 }
 
 /// Runs one node until its source closes. Only the leader has followers.
-fn serve(log: Log, mut source: TcpStream, mut followers: Vec<Follower>) -> io::Result<()> {
-    let Log { mut segment, mut rounds } = log;
+fn serve(log: BaselineLog, mut source: TcpStream, mut followers: Vec<BaselineFollower>) -> io::Result<()> {
+    let BaselineLog { mut segment, mut rounds } = log;
     thread::scope(|scope| {
         let (begin, begun) = sync_channel(1);
         let (finish, finished) = sync_channel(1);
@@ -123,7 +126,7 @@ fn serve(log: Log, mut source: TcpStream, mut followers: Vec<Follower>) -> io::R
 }
 
 /// Waits until a follower has so many bytes on disk, unless there are no followers.
-fn wait_for_one(followers: &mut [Follower], bytes: usize) -> io::Result<()> {
+fn wait_for_one(followers: &mut [BaselineFollower], bytes: usize) -> io::Result<()> {
     while followers.iter().map(|follower| follower.durable_bytes).max().is_some_and(|most| most < bytes) {
         let mut sockets = Vec::from_iter(followers.iter().map(|follower| PollFd::new(&follower.stream, PollFlags::IN)));
         retry_on_intr(|| poll(&mut sockets, None))?;

@@ -20,12 +20,12 @@ const REFUSED_PAUSE: Duration = Duration::from_micros(PROBE_REFUSED_WAIT_US);
 const OVERTIME_MIN: Duration = Duration::from_secs(1);
 
 /// Something that commits records.
-pub trait Service {
+pub trait CommitService {
     /// Queues a request, and returns its id.
     fn queue(&mut self) -> io::Result<u64>;
 
     /// Sends what is queued, waits at most `timeout` for an answer, and adds those that have arrived.
-    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()>;
+    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()>;
 
     /// The clock, which tests replace.
     fn now(&self) -> Instant {
@@ -33,21 +33,21 @@ pub trait Service {
     }
 }
 
-pub struct Answer {
+pub struct CommitReply {
     pub id: u64,
     /// Why it was refused for now; `None` if it is committed.
     pub refusal: Option<String>,
 }
 
 #[derive(Clone, Copy)]
-pub struct Plan {
+pub struct CommitPlan {
     pub in_flight: usize,
     /// Requests a second; `None` for a closed loop.
     pub rate: Option<u32>,
     pub duration: Duration,
 }
 
-pub struct Outcome {
+pub struct CommitOutcome {
     pub latencies: Latencies,
     /// From when a request was due until it was first sent. This is part of its latency.
     pub send_delays: Histogram<u64>,
@@ -58,7 +58,7 @@ pub struct Outcome {
     pub unsent: u64,
 }
 
-impl Plan {
+impl CommitPlan {
     /// When request `number` is due, if the window has room `now`. `None` if the run sends no more.
     fn due(&self, number: u64, now: Duration) -> Option<Duration> {
         let due = self.rate.map_or(now, |rate| Duration::from_secs(number) / rate);
@@ -71,7 +71,7 @@ impl Plan {
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for CommitPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(rate) = self.rate {
             write!(f, "{rate}/s, up to ")?;
@@ -81,8 +81,8 @@ impl fmt::Display for Plan {
 }
 
 /// Returns when the time is over, and every request that was sent is committed.
-pub fn run(service: &mut dyn Service, plan: Plan) -> io::Result<Outcome> {
-    let mut run = Run {
+pub fn run(service: &mut dyn CommitService, plan: CommitPlan) -> io::Result<CommitOutcome> {
+    let mut run = Generator {
         plan,
         open: BTreeMap::new(),
         retries: VecDeque::new(),
@@ -102,7 +102,7 @@ pub fn run(service: &mut dyn Service, plan: Plan) -> io::Result<Outcome> {
         answers.drain(..).for_each(|answer| run.on_answer(answer, now));
     }
     let sent = run.send_delays.len();
-    Ok(Outcome {
+    Ok(CommitOutcome {
         latencies: run.recorder.finish(now),
         send_delays: run.send_delays,
         per_second: sent as f64 / now.max(plan.duration).as_secs_f64(),
@@ -113,8 +113,8 @@ pub fn run(service: &mut dyn Service, plan: Plan) -> io::Result<Outcome> {
 }
 
 /// All times count from the start of the run.
-struct Run {
-    plan: Plan,
+struct Generator {
+    plan: CommitPlan,
     // When requests were due. open.len() + retries.len() <= plan.in_flight
     open: BTreeMap<u64, Duration>,
     retries: VecDeque<Duration>,
@@ -126,9 +126,9 @@ struct Run {
     recorder: Recorder,
 }
 
-impl Run {
+impl Generator {
     /// Returns when to call it again at the latest, or `None` if the run is over.
-    fn queue_due(&mut self, service: &mut dyn Service, now: Duration) -> io::Result<Option<Duration>> {
+    fn queue_due(&mut self, service: &mut dyn CommitService, now: Duration) -> io::Result<Option<Duration>> {
         if self.open.is_empty() && self.retries.is_empty() {
             self.waiting_since = now;
         }
@@ -156,7 +156,7 @@ impl Run {
         Ok(if self.open.is_empty() { Some(self.plan.duration).filter(|end| now < *end) } else { Some(deadline) })
     }
 
-    fn on_answer(&mut self, answer: Answer, now: Duration) {
+    fn on_answer(&mut self, answer: CommitReply, now: Duration) {
         let Some(due) = self.open.remove(&answer.id) else { return };
         if answer.refusal.is_none() {
             self.recorder.record(now, now - due);
@@ -184,19 +184,21 @@ mod tests {
         refused_upto: u64,
     }
 
-    impl Service for Scripted {
+    impl CommitService for Scripted {
         fn queue(&mut self) -> io::Result<u64> {
             self.id += 1;
             assert!(self.answer_at.replace(self.now + Duration::from_millis((self.ms_of)(self.id))).is_none());
             Ok(self.id)
         }
 
-        fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+        fn exchange(&mut self, timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()> {
             self.now += timeout;
             if let Some(at) = self.answer_at.take_if(|at| *at <= self.now) {
                 self.now = at;
-                answers
-                    .push(Answer { id: self.id, refusal: (self.id <= self.refused_upto).then(|| "busy".to_owned()) });
+                answers.push(CommitReply {
+                    id: self.id,
+                    refusal: (self.id <= self.refused_upto).then(|| "busy".to_owned()),
+                });
             }
             Ok(())
         }
@@ -206,12 +208,12 @@ mod tests {
         }
     }
 
-    fn one_second(rate: Option<u32>, ms_of: fn(u64) -> u64, refused_upto: u64) -> io::Result<Outcome> {
+    fn one_second(rate: Option<u32>, ms_of: fn(u64) -> u64, refused_upto: u64) -> io::Result<CommitOutcome> {
         let mut service = Scripted { now: Instant::now(), id: 0, answer_at: None, ms_of, refused_upto };
-        run(&mut service, Plan { in_flight: 1, rate, duration: Duration::from_secs(1) })
+        run(&mut service, CommitPlan { in_flight: 1, rate, duration: Duration::from_secs(1) })
     }
 
-    fn ms(outcome: &Outcome, percentile: f64) -> f64 {
+    fn ms(outcome: &CommitOutcome, percentile: f64) -> f64 {
         (at_us(&outcome.latencies.all, percentile) / 1e3).round()
     }
 

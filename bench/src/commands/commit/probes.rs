@@ -8,12 +8,12 @@ use client::Options;
 use client::limits::CONNECT_US_MAX;
 use client::session::ConnectFailure;
 use client::shell::connection::Connection;
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{NodeId, RequestId};
 
-use super::generator::{Answer, Service};
+use super::generator::{CommitReply, CommitService};
 
-pub struct Probes {
+pub struct ProbeClient {
     /// Who answers.
     pub node: NodeId,
     /// By their reasons, with those of the warm-up.
@@ -23,12 +23,12 @@ pub struct Probes {
     id_last: u64,
 }
 
-impl Probes {
-    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<Probes, String> {
+impl ProbeClient {
+    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<ProbeClient, String> {
         let timeout = Duration::from_micros(CONNECT_US_MAX);
-        match Connection::open(address, options.key.as_ref(), Target::Any, options.cluster, timeout) {
+        match Connection::open(address, options.key.as_ref(), CoreSelector::Any, options.cluster, timeout) {
             Ok((connection, welcome)) => {
-                Ok(Probes { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })
+                Ok(ProbeClient { node: welcome.node, refusals: BTreeMap::new(), connection, record_bytes, id_last: 0 })
             }
             Err(ConnectFailure::Unreachable { text } | ConnectFailure::Refused { text, .. }) => {
                 Err(format!("{address}: {text}"))
@@ -37,7 +37,7 @@ impl Probes {
     }
 }
 
-impl Service for Probes {
+impl CommitService for ProbeClient {
     fn queue(&mut self) -> io::Result<u64> {
         self.id_last += 1;
         let probe = ClientRequest::Probe { request: RequestId(self.id_last), payload: vec![0x5a; self.record_bytes] };
@@ -45,14 +45,14 @@ impl Service for Probes {
         Ok(self.id_last)
     }
 
-    fn exchange(&mut self, mut timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+    fn exchange(&mut self, mut timeout: Duration, answers: &mut Vec<CommitReply>) -> io::Result<()> {
         self.connection.flush()?;
         while let Some(reply) = self.connection.receive(&mut Vec::new(), Some(timeout))? {
             match reply {
-                ClientReply::ProbeDone { request, .. } => answers.push(Answer { id: request.0, refusal: None }),
+                ClientReply::Done { request, .. } => answers.push(CommitReply { id: request.0, refusal: None }),
                 ClientReply::Failure { request: Some(request), refusal, text, .. } if refusal.is_transient() => {
                     *self.refusals.entry(text.clone()).or_default() += 1;
-                    answers.push(Answer { id: request.0, refusal: Some(text) });
+                    answers.push(CommitReply { id: request.0, refusal: Some(text) });
                 }
                 ClientReply::Failure { text, .. } => return Err(io::Error::other(text)),
                 // News of the ring, for example.

@@ -4,41 +4,41 @@ use cluster::Shape;
 use proto::ids::NodeId;
 use serde_json::{Value, json};
 
-use super::generator::{Outcome, Plan};
+use super::generator::{CommitOutcome, CommitPlan};
 use super::intervals;
-use crate::measure::load::Load;
-use crate::report::chart::{Axis, Line, Style};
+use crate::measure::load::CpuLoad;
+use crate::report::chart::{Axis, ChartLine, LineStyle};
 use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{page, shape};
 
 /// Bars are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
 /// the physical costs.
-const BAR_FACTOR: f64 = 2.0;
-/// Bar: commits per second with `BAR_RATE_IN_FLIGHT` requests in flight.
-const BAR_RATE: f64 = 20_000.0;
-const BAR_RATE_IN_FLIGHT: usize = 64;
+const GOAL_FACTOR: f64 = 2.0;
+/// Bar: commits per second with `GOAL_RATE_IN_FLIGHT` requests in flight.
+const GOAL_RATE: f64 = 20_000.0;
+const GOAL_RATE_IN_FLIGHT: usize = 64;
 /// Bar: p99 may be this many times p50.
-const BAR_P99_FACTOR: f64 = 3.0;
+const GOAL_P99_FACTOR: f64 = 3.0;
 /// Bar: with 1 request in flight, p99.9 may be this many times that of the baseline.
-const BAR_TAIL_FACTOR: f64 = 2.0;
+const GOAL_TAIL_FACTOR: f64 = 2.0;
 
 const HEAD: [&str; 12] =
     ["load", "", "commits", "commits/s", "p50", "p90", "p99", "p99.9", "max", "refused", "own CPU", "others"];
 
-pub struct Report {
+pub struct CommitReport {
     pub shape: Shape,
     pub size: usize,
     pub via: String,
     pub seconds: f64,
     pub has_started_nodes: bool,
     /// Before and after the steps.
-    pub costs: [Costs; 2],
-    pub steps: Vec<Step>,
+    pub costs: [CommitCosts; 2],
+    pub steps: Vec<CommitStep>,
 }
 
 /// Single operations on the idle machine: p50 in microseconds.
 #[derive(Clone, Copy)]
-pub struct Costs {
+pub struct CommitCosts {
     /// A 4 KiB append and its fdatasync.
     pub flush: f64,
     /// A 4 KiB write that bypasses the page cache.
@@ -47,16 +47,16 @@ pub struct Costs {
 }
 
 /// One load, first on the cluster and then on the baseline.
-pub struct Step {
-    pub plan: Plan,
-    pub route: Route,
-    pub cluster: Measured,
-    pub baseline: Measured,
+pub struct CommitStep {
+    pub plan: CommitPlan,
+    pub route: RequestPath,
+    pub cluster: CommitMeasurement,
+    pub baseline: CommitMeasurement,
 }
 
 /// The way of a step's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Route {
+pub struct RequestPath {
     /// Who got them.
     pub node: NodeId,
     /// When the step began.
@@ -64,24 +64,24 @@ pub struct Route {
     pub elections: u64,
 }
 
-pub struct Measured {
-    pub outcome: Outcome,
-    pub load: Load,
+pub struct CommitMeasurement {
+    pub outcome: CommitOutcome,
+    pub load: CpuLoad,
 }
 
-impl Step {
-    fn sides(&self) -> [(&'static str, &Measured); 2] {
+impl CommitStep {
+    fn sides(&self) -> [(&'static str, &CommitMeasurement); 2] {
         [("cluster", &self.cluster), ("baseline", &self.baseline)]
     }
 }
 
-impl Measured {
+impl CommitMeasurement {
     fn us(&self, percentile: f64) -> f64 {
         at_us(&self.outcome.latencies.all, percentile)
     }
 
-    fn json(&self, plan: Plan) -> Value {
-        let Outcome { latencies, send_delays, per_second, refused, last_refusal, unsent } = &self.outcome;
+    fn json(&self, plan: CommitPlan) -> Value {
+        let CommitOutcome { latencies, send_delays, per_second, refused, last_refusal, unsent } = &self.outcome;
         json!({
             "in_flight": plan.in_flight, "rate": plan.rate, "commits_per_second": round(*per_second),
             "refused": refused, "last_refusal": last_refusal, "unsent": unsent,
@@ -91,7 +91,7 @@ impl Measured {
     }
 }
 
-impl Report {
+impl CommitReport {
     pub fn print(&self) {
         shape::print(self.shape);
         say!("{}; latencies in microseconds", self.title());
@@ -125,11 +125,11 @@ impl Report {
         let mut maxima = Vec::new();
         let mut seconds = 0;
         for (index, (plan, side, measured)) in self.runs().enumerate() {
-            let style = Style { label: format!("{plan}, {side}"), color: index / 2, is_dashed: index % 2 == 1 };
+            let style = LineStyle { label: format!("{plan}, {side}"), color: index / 2, is_dashed: index % 2 == 1 };
             let latencies = &measured.outcome.latencies;
             let intervals = (1u32..).zip(&latencies.intervals);
             let points = intervals.filter_map(|(second, interval)| Some((f64::from(second), interval.max_us?)));
-            maxima.push(Line { style: style.clone(), points: points.collect() });
+            maxima.push(ChartLine { style: style.clone(), points: points.collect() });
             curves.push((style, &latencies.all));
             seconds = seconds.max(latencies.intervals.len());
         }
@@ -150,25 +150,25 @@ impl Report {
         intervals::log(&Vec::from_iter(runs))
     }
 
-    fn runs(&self) -> impl Iterator<Item = (Plan, &'static str, &Measured)> {
+    fn runs(&self) -> impl Iterator<Item = (CommitPlan, &'static str, &CommitMeasurement)> {
         self.steps.iter().flat_map(|step| step.sides().map(|(side, measured)| (step.plan, side, measured)))
     }
 
     /// That of all requests, if they had the same.
-    fn common_route(&self) -> Option<Route> {
+    fn common_route(&self) -> Option<RequestPath> {
         let first = self.steps.first()?.route;
         (first.elections == 0 && self.steps.iter().all(|step| step.route == first)).then_some(first)
     }
 
     fn title(&self) -> String {
-        let Some(Route { node, leader, .. }) = self.common_route() else {
+        let Some(RequestPath { node, leader, .. }) = self.common_route() else {
             return format!("commit of {} bytes; the way to the leader changed, see below", self.size);
         };
         format!("commit of {} bytes via {}, leader {leader}", self.size, if node == leader { "leader" } else { "any" })
     }
 
     fn rows(&self) -> Vec<Vec<String>> {
-        let rows = self.runs().map(|(plan, side, Measured { outcome, load })| {
+        let rows = self.runs().map(|(plan, side, CommitMeasurement { outcome, load })| {
             let latencies = &outcome.latencies.all;
             let mut row = vec![plan.to_string(), side.to_owned(), latencies.len().to_string()];
             row.push(shown(Some(outcome.per_second), 0));
@@ -181,7 +181,7 @@ impl Report {
 
     fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
-        for (plan, side, Measured { outcome, .. }) in self.runs().filter(|(plan, ..)| plan.rate.is_some()) {
+        for (plan, side, CommitMeasurement { outcome, .. }) in self.runs().filter(|(plan, ..)| plan.rate.is_some()) {
             let [p50, p99] = [50.0, 99.0].map(|percentile| at_us(&outcome.send_delays, percentile));
             remarks.push(match outcome.unsent {
                 0 => format!("{plan}, {side}: latencies include the wait until sent, p50 {p50:.0} and p99 {p99:.0} us"),
@@ -192,16 +192,18 @@ impl Report {
             remarks.push("a closed loop sends nothing during a stall: measure the tail with --rate".to_owned());
         }
         if self.common_route().is_none() {
-            remarks.extend(self.steps.iter().map(|Step { plan, route: Route { node, leader, elections }, .. }| {
-                let then = if *elections > 0 {
-                    " until an election: these figures mix the time before and after it"
-                } else {
-                    ""
-                };
-                format!("{plan}: sent to {node}, and {leader} led{then}")
-            }));
+            remarks.extend(self.steps.iter().map(
+                |CommitStep { plan, route: RequestPath { node, leader, elections }, .. }| {
+                    let then = if *elections > 0 {
+                        " until an election: these figures mix the time before and after it"
+                    } else {
+                        ""
+                    };
+                    format!("{plan}: sent to {node}, and {leader} led{then}")
+                },
+            ));
         }
-        for Step { plan, cluster, .. } in &self.steps {
+        for CommitStep { plan, cluster, .. } in &self.steps {
             if let Some(text) = &cluster.outcome.last_refusal {
                 remarks.push(format!("{plan}: latencies include the retries of REFUSED requests: {text}"));
             }
@@ -232,27 +234,27 @@ impl Report {
             let flush = before.flush.min(after.flush);
             let trip = before.round_trip.min(after.round_trip);
             let base = format!("(flush {flush:.0} + 2 x round trip {trip:.0})");
-            bars.push(latency_bar(step, 50.0, BAR_FACTOR, &base, flush + 2.0 * trip));
+            bars.push(latency_bar(step, 50.0, GOAL_FACTOR, &base, flush + 2.0 * trip));
         }
-        if let Some(step) = steps().find(|step| step.plan.in_flight == BAR_RATE_IN_FLIGHT) {
+        if let Some(step) = steps().find(|step| step.plan.in_flight == GOAL_RATE_IN_FLIGHT) {
             let found = step.cluster.outcome.per_second;
-            let text = format!("{}: {found:.0} commits/s >= {BAR_RATE:.0}", step.plan);
-            bars.push(json!({ "text": text, "limit": BAR_RATE, "found": round(found), "met": found >= BAR_RATE }));
+            let text = format!("{}: {found:.0} commits/s >= {GOAL_RATE:.0}", step.plan);
+            bars.push(json!({ "text": text, "limit": GOAL_RATE, "found": round(found), "met": found >= GOAL_RATE }));
         }
         for step in steps() {
             let p50 = step.cluster.us(50.0);
-            bars.push(latency_bar(step, 99.0, BAR_P99_FACTOR, &format!("p50 {p50:.0}"), p50));
+            bars.push(latency_bar(step, 99.0, GOAL_P99_FACTOR, &format!("p50 {p50:.0}"), p50));
             if step.plan.in_flight == 1 {
                 let tail = step.baseline.us(99.9);
                 let base = format!("that of bare durable writes {tail:.0}");
-                bars.push(latency_bar(step, 99.9, BAR_TAIL_FACTOR, &base, tail));
+                bars.push(latency_bar(step, 99.9, GOAL_TAIL_FACTOR, &base, tail));
             }
         }
         bars
     }
 }
 
-fn latency_bar(step: &Step, percentile: f64, factor: f64, base: &str, base_us: f64) -> Value {
+fn latency_bar(step: &CommitStep, percentile: f64, factor: f64, base: &str, base_us: f64) -> Value {
     let found = step.cluster.us(percentile);
     let limit = factor * base_us;
     let text = format!("{}: p{percentile} {found:.0} us <= {factor} x {base} = {limit:.0} us", step.plan);

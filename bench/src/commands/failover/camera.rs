@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::harness::testbed::{RECEIVER, Testbed};
-use crate::traffic::audit::Audit;
+use crate::traffic::audit::DeliveryAudit;
 use crate::traffic::python;
 use crate::traffic::receiving::beside_receiver;
 
@@ -17,7 +17,7 @@ pub fn freeze(
     python: &Path,
     key: Option<&Path>,
     image: &[u8],
-) -> Result<(Duration, Audit), String> {
+) -> Result<(Duration, DeliveryAudit), String> {
     let first = round % testbed.gateways.len();
     let victim = first as u64 + 1;
     let file = python::file_with(image)?;

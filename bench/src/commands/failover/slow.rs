@@ -12,26 +12,26 @@ use ::node::units;
 use clap::ValueEnum;
 use client::Options;
 use cluster::drive::Volume;
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
 use crate::failure::{failed, text};
 use crate::harness::namespace;
-use crate::harness::testbed::{Layout, Testbed};
+use crate::harness::testbed::{Testbed, TestbedLayout};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, name_of, percentiles_json, print_table, round};
 use crate::report::{progress, shape};
-use crate::traffic::audit::Audit;
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::audit::DeliveryAudit;
+use crate::traffic::stream::{self, StreamPlan};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Images flow for this long before anything is timed or slowed.
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The time that the cluster gets to avoid the slow node.
 const GRACE: Duration = Duration::from_secs(5);
 /// p99 may be this many times the healthy one.
-const BAR: f64 = 3.0;
+const GOAL: f64 = 3.0;
 const PAUSE: Duration = Duration::from_millis(250);
 const BETWEEN_PAUSES: Duration = Duration::from_millis(20);
 const FLUSH: Duration = Duration::from_millis(100);
@@ -40,7 +40,7 @@ const DRIVE_BYTES: u64 = 2 << 30;
 
 /// How a node is slowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Way {
+pub enum Slowdown {
     /// Its process runs 20 ms of every 270.
     Pauses,
     /// Its disk takes 100 ms for each durable write. Needs root: all nodes run on ext4 over FUSE.
@@ -48,8 +48,8 @@ pub enum Way {
 }
 
 /// The flags of the same names.
-pub struct Arguments {
-    pub slow: Vec<Way>,
+pub struct SlowArguments {
+    pub slow: Vec<Slowdown>,
     pub rate: u32,
     pub seconds: Duration,
     pub size: usize,
@@ -60,18 +60,18 @@ pub struct Arguments {
 }
 
 /// What was measured in one phase.
-struct Phase {
+struct SlowPhase {
     accepted: Histogram<u64>,
     delivered: Histogram<u64>,
-    audit: Audit,
+    audit: DeliveryAudit,
 }
 
-struct Series {
+struct SlowSeries {
     victim: &'static str,
-    way: String,
+    slowdown: String,
     is_marked: bool, // the status names the node as slow, and no other
-    healthy: Phase,
-    slowed: Phase,
+    healthy: SlowPhase,
+    slowed: SlowPhase,
 }
 
 /// Parses `--seconds`.
@@ -84,31 +84,32 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Measures and prints.
-pub fn run(arguments: &Arguments) -> Result<(), String> {
-    if arguments.slow.contains(&Way::Disk) {
+pub fn run(arguments: &SlowArguments) -> Result<(), String> {
+    if arguments.slow.contains(&Slowdown::Disk) {
         let needs = "a slow disk needs root and the program `unshare`; without them, use --slow pauses";
         namespace::enter_mounts(&[]).map_err(|_| needs)?;
     }
-    let cases = arguments.slow.iter().flat_map(|&way| [(way, false), (way, true)]);
-    let series: Vec<Series> = cases.map(|(way, leads)| measure(arguments, way, leads)).collect::<Result<_, _>>()?;
-    let mut audit = Audit::default();
+    let cases = arguments.slow.iter().flat_map(|&slowdown| [(slowdown, false), (slowdown, true)]);
+    let series: Vec<SlowSeries> =
+        cases.map(|(slowdown, leads)| measure(arguments, slowdown, leads)).collect::<Result<_, _>>()?;
+    let mut audit = DeliveryAudit::default();
     series.iter().flat_map(|series| [&series.healthy, &series.slowed]).for_each(|phase| audit.add(phase.audit));
     print(arguments, &series, audit);
     audit.check()
 }
 
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
-fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
-    progress::stage(format!("a slow {} ({way:?})", if leads { "leader" } else { "follower" }));
+fn measure(arguments: &SlowArguments, slowdown: Slowdown, leads: bool) -> Result<SlowSeries, String> {
+    progress::stage(format!("a slow {} ({slowdown:?})", if leads { "leader" } else { "follower" }));
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new()
         .prefix("heliograph-")
         .permissions(Permissions::from_mode(0o700))
         .tempdir_in(dir)
         .map_err(failed("--dir"))?;
-    let mut layout = Layout { timeout: PATIENCE, ..Layout::new(folder.path(), arguments.cores)? };
+    let mut layout = TestbedLayout { timeout: TIMEOUT, ..TestbedLayout::new(folder.path(), arguments.cores)? };
     let mut volumes = Vec::new();
-    for number in (1..=layout.setup.nodes).filter(|_| way == Way::Disk) {
+    for number in (1..=layout.setup.nodes).filter(|_| slowdown == Slowdown::Disk) {
         let (volume, place) = drive(folder.path(), number).map_err(text)?;
         volumes.push(volume);
         layout.setup.places.push(place);
@@ -119,13 +120,13 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
     let healthy = flow(arguments, &options, &receivers, WARM_UP)?;
 
     let leader = testbed.wait_ready()?;
-    let (victim, witness) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
+    let (victim, observer) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
     let slowed = thread::scope(|scope| {
         let load = scope.spawn(|| flow(arguments, &options, &receivers, WARM_UP + GRACE));
         thread::sleep(WARM_UP);
-        match way {
-            Way::Disk => volumes[victim as usize - 1].drive().delay_flushes(FLUSH),
-            Way::Pauses => {
+        match slowdown {
+            Slowdown::Disk => volumes[victim as usize - 1].drive().delay_flushes(FLUSH),
+            Slowdown::Pauses => {
                 let process = testbed.cluster.process(victim);
                 while !load.is_finished() {
                     process.pause_for(PAUSE).map_err(failed("pause"))?;
@@ -135,18 +136,27 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
         }
         parallel::join(load)
     })?;
-    let is_marked = testbed.status(witness)?.slow.iter().map(|node| node.0).eq([victim]);
+    let is_marked = testbed.status(observer)?.slow.iter().map(|node| node.0).eq([victim]);
     volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
     testbed.cluster.kill_together(&testbed.cluster.running()).map_err(text)?;
     volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
-    Ok(Series { victim: if leads { "leader" } else { "follower" }, way: name_of(&way), is_marked, healthy, slowed })
+    Ok(SlowSeries {
+        victim: if leads { "leader" } else { "follower" },
+        slowdown: name_of(&slowdown),
+        is_marked,
+        healthy,
+        slowed,
+    })
 }
 
 /// A filesystem for one node, on a drive that can be slowed.
-fn drive(folder: &Path, number: u64) -> Result<(Volume, Place), cluster::Problem> {
+fn drive(folder: &Path, number: u64) -> Result<(Volume, NodeLocation), cluster::Problem> {
     let [base, point, mounted] = ["drive", "point", "mounted"].map(|name| folder.join(format!("{name}-{number}")));
     Volume::format(&base, DRIVE_BYTES)?;
-    Ok((Volume::mount(&base, &point, &mounted)?, Place { data: Some(mounted.join("data")), ..Place::default() }))
+    Ok((
+        Volume::mount(&base, &point, &mounted)?,
+        NodeLocation { data: Some(mounted.join("data")), ..NodeLocation::default() },
+    ))
 }
 
 /// Registers one receiver for each node.
@@ -162,12 +172,18 @@ fn register(testbed: &Testbed) -> Result<Vec<String>, String> {
 }
 
 /// Sends a stream to each receiver, and times it from `timed` on.
-fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: Duration) -> Result<Phase, String> {
+fn flow(
+    arguments: &SlowArguments,
+    options: &Options,
+    receivers: &[String],
+    timed: Duration,
+) -> Result<SlowPhase, String> {
     let contents = stream::noise(8, arguments.size);
     let rate = Some(f64::from(arguments.rate) / receivers.len() as f64);
-    let plan = |receiver| Plan::new(contents.clone(), &[receiver], arguments.in_flight, timed + arguments.seconds);
-    let send = |receiver| stream::run_timing(options, &Plan { rate, ..plan(receiver) }, timed);
-    let mut phase = Phase { accepted: histogram(), delivered: histogram(), audit: Audit::default() };
+    let plan =
+        |receiver| StreamPlan::new(contents.clone(), &[receiver], arguments.in_flight, timed + arguments.seconds);
+    let send = |receiver| stream::run_timing(options, &StreamPlan { rate, ..plan(receiver) }, timed);
+    let mut phase = SlowPhase { accepted: histogram(), delivered: histogram(), audit: DeliveryAudit::default() };
     for outcome in parallel::map(receivers, send)? {
         phase.accepted += outcome.accepted;
         phase.delivered += outcome.delivered;
@@ -176,7 +192,7 @@ fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: D
     Ok(phase)
 }
 
-impl Series {
+impl SlowSeries {
     /// p99 of acceptance and of delivery in microseconds, each healthy and slowed.
     fn p99s_us(&self) -> [(f64, f64); 2] {
         let (healthy, slowed) = (&self.healthy, &self.slowed);
@@ -185,21 +201,24 @@ impl Series {
     }
 
     fn is_met(&self) -> bool {
-        self.p99s_us().iter().all(|(healthy, slowed)| *slowed <= BAR * healthy)
+        self.p99s_us().iter().all(|(healthy, slowed)| *slowed <= GOAL * healthy)
     }
 }
 
-fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
+fn print(arguments: &SlowArguments, series: &[SlowSeries], audit: DeliveryAudit) {
     let shape = shape::plain(arguments.cores);
     if arguments.json {
-        let phase = |phase: &Phase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
+        let phase = |phase: &SlowPhase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
         let series = series.iter().map(|series| {
-            json!({ "node": series.victim, "by": series.way, "marked": series.is_marked, "met": series.is_met(),
+            json!({ "node": series.victim, "by": series.slowdown, "marked": series.is_marked, "met": series.is_met(),
                 "healthy": phase(&series.healthy), "slowed": phase(&series.slowed) })
         });
         let audit = audit.json();
         let series: Vec<_> = series.collect();
-        return shape::print_json(shape, json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
+        return shape::print_json(
+            shape,
+            json!({ "slow": series, "rate": arguments.rate, "bar": GOAL, "audit": audit }),
+        );
     }
     shape::print(shape);
     say!(
@@ -208,8 +227,8 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
         arguments.size,
         GRACE.as_secs()
     );
-    let row = |series: &Series| {
-        let mut cells = vec![format!("{}, by {}", series.victim, series.way)];
+    let row = |series: &SlowSeries| {
+        let mut cells = vec![format!("{}, by {}", series.victim, series.slowdown)];
         for (healthy, slowed) in series.p99s_us() {
             cells.extend([healthy / 1e3, slowed / 1e3, slowed / healthy].map(|value| format!("{:.1}", round(value))));
         }

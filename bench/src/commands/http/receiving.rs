@@ -11,41 +11,42 @@ use proto::checksum::crc64;
 use proto::ids::InboxSeq;
 use serde_json::Value;
 
-use super::turns::{Turn, fill};
+use super::turns::{TrialResult, fill};
 use crate::failure::failed;
-use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
+use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
-use crate::traffic::audit::Tally;
-use crate::traffic::line::Line;
+use crate::traffic::audit::ArrivalTally;
+use crate::traffic::line::GatewayConnection;
 use crate::traffic::sending::Workload;
 
 /// Images a second while latencies are measured.
 const RATE: f64 = 100.0;
 
 /// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
-pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
-    let (sent, mut line) = (fill(testbed, load)?, Line::open(testbed.gateways[0], None)?);
-    let (start, mut tally) = (Instant::now(), Tally::default());
+pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<TrialResult, String> {
+    let (sent, mut connection) = (fill(testbed, load)?, GatewayConnection::open(testbed.gateways[0], None)?);
+    let (start, mut tally) = (Instant::now(), ArrivalTally::default());
     loop {
-        let list = line.ask(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
+        let list = connection.request(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
         let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
         let images = list["images"].as_array().map_or(&[][..], Vec::as_slice);
         for image in images {
-            let bytes = line.ask(&format!("GET {}", text(&image["href"])), b"")?;
+            let bytes = connection.request(&format!("GET {}", text(&image["href"])), b"")?;
             tally.note(text(&image["name"]), bytes == *load.image);
         }
         let Some(last) = images.last() else {
             return Ok((sent.counts[0] as f64 / start.elapsed().as_secs_f64(), tally.judge(&sent.counts)));
         };
-        line.ask(&format!("POST {}", text(&last["ack"])), b"")?;
+        connection.request(&format!("POST {}", text(&last["ack"])), b"")?;
     }
 }
 
 /// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
 /// Both get the same images, so a pause of the disk or the machine counts for both.
-pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn; 2], String> {
-    let events = Line::open(testbed.gateways[0], None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
+pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[TrialResult; 2], String> {
+    let events =
+        GatewayConnection::open(testbed.gateways[0], None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
     let inbox = Inbox::open(testbed.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
     let sender = Sender::connect(testbed.options.clone(), "bench").map_err(failed("connect"))?;
     let (count, start) = ((load.duration.as_secs_f64() * RATE) as u64, Instant::now());
@@ -58,19 +59,20 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn
     let send = || (0..count).map(submit).collect::<Vec<_>>().into_iter().try_for_each(|sent| sent?.wait().map(drop));
     let checksum = format!("{:016x}", crc64(&load.image));
     thread::scope(|scope| {
-        let (tell, told) = mpsc::channel();
+        let (announce, announced) = mpsc::channel();
         let sending = scope.spawn(|| send().map_err(failed("send")));
-        let receiving = scope.spawn(move || receive(load, inbox, count, due, told).map_err(failed("receive")));
-        let mut times = Times::new(due);
+        let receiving = scope.spawn(move || receive(load, inbox, count, due, announced).map_err(failed("receive")));
+        let mut times = ArrivalTimes::new(due);
         // A quiet stream has comments, so this ends even if events are missing.
-        let events = events.take_while(|_| Instant::now() < due(count) + PATIENCE);
-        let images = events.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
+        let events = events.take_while(|_| Instant::now() < due(count) + TIMEOUT);
+        let images =
+            events.filter_map(|connection| serde_json::from_str::<Value>(connection.strip_prefix("data: ")?).ok());
         for image in images.take(count as usize) {
             times.note(text(&image["name"]), image["checksum"] == checksum);
             // Fails only if the receiver has, which says why.
-            let _ = tell.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
+            let _ = announce.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
         }
-        drop(tell);
+        drop(announce);
         parallel::join(sending)?;
         let delivery = parallel::join(receiving)?;
         Ok([delivery, times.turn(count)])
@@ -83,33 +85,33 @@ fn receive(
     mut inbox: Inbox,
     count: u64,
     due: impl Fn(u64) -> Instant,
-    told: mpsc::Receiver<InboxSeq>,
-) -> Result<Turn, ClientError> {
-    let (mut times, mut received, mut told_upto) = (Times::new(due), VecDeque::new(), InboxSeq(0));
+    announced: mpsc::Receiver<InboxSeq>,
+) -> Result<TrialResult, ClientError> {
+    let (mut times, mut received, mut announced_upto) = (ArrivalTimes::new(due), VecDeque::new(), InboxSeq(0));
     for _ in 0..count {
-        let Some(delivery) = inbox.receive(PATIENCE)? else { break };
+        let Some(delivery) = inbox.receive(TIMEOUT)? else { break };
         times.note(&delivery.head.name, delivery.bytes == *load.image);
         received.push_back(delivery.head.seq);
-        told_upto = told.try_iter().last().unwrap_or(told_upto);
-        while let Some(seq) = received.pop_front_if(|seq| *seq <= told_upto) {
+        announced_upto = announced.try_iter().last().unwrap_or(announced_upto);
+        while let Some(seq) = received.pop_front_if(|seq| *seq <= announced_upto) {
             inbox.acknowledge(seq)?;
         }
     }
-    told.into_iter().for_each(drop);
+    announced.into_iter().for_each(drop);
     received.into_iter().try_for_each(|seq| inbox.acknowledge(seq))?;
-    inbox.flush(PATIENCE).map(|_| times.turn(count))
+    inbox.flush(TIMEOUT).map(|_| times.turn(count))
 }
 
 /// How long after they were due the images arrived.
-struct Times<Due> {
+struct ArrivalTimes<Due> {
     due: Due,
-    tally: Tally,
+    tally: ArrivalTally,
     latencies: Histogram<u64>,
 }
 
-impl<Due: Fn(u64) -> Instant> Times<Due> {
-    fn new(due: Due) -> Times<Due> {
-        Times { due, tally: Tally::default(), latencies: histogram() }
+impl<Due: Fn(u64) -> Instant> ArrivalTimes<Due> {
+    fn new(due: Due) -> ArrivalTimes<Due> {
+        ArrivalTimes { due, tally: ArrivalTally::default(), latencies: histogram() }
     }
 
     fn note(&mut self, name: &str, is_right: bool) {
@@ -118,7 +120,7 @@ impl<Due: Fn(u64) -> Instant> Times<Due> {
         }
     }
 
-    fn turn(&self, count: u64) -> Turn {
+    fn turn(&self, count: u64) -> TrialResult {
         (at_us(&self.latencies, 99.0) / 1e3, self.tally.judge(&[count]))
     }
 }

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{AsyncSender, Image, Rules, SharedConnection};
-use cluster::Process;
+use cluster::NodeProcess;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use crate::failure::failed;
-use crate::harness::testbed::{PATIENCE, Testbed};
+use crate::harness::testbed::{TIMEOUT, Testbed};
 use crate::measure::load;
 use crate::traffic::sending::Workload;
 
@@ -28,16 +28,16 @@ const STARTS_MAX: u32 = 64;
 const IDLE: Duration = Duration::from_secs(5);
 
 /// The gateway while all wait.
-pub struct Waiting {
+pub struct WaitingCost {
     clients: u32,
     threads: u64,
     memory_bytes: u64, // the most so far
     served: Duration,  // from the first image until each client has heard of one
 }
 
-impl Waiting {
+impl WaitingCost {
     pub fn text(&self) -> String {
-        let Waiting { clients, threads, memory_bytes, served } = self;
+        let WaitingCost { clients, threads, memory_bytes, served } = self;
         let megabytes = memory_bytes / 1_000_000;
         format!(
             "{clients} waiting receivers and workers: the gateway has {threads} threads and {megabytes} MB; an image for each took {served:.1?}"
@@ -56,28 +56,27 @@ pub fn check(clients: u32) -> Result<(), String> {
         .map_err(|limit| format!("{clients} waiting clients need {needed} open files, and the limit is {limit}"))
 }
 
-pub fn measure(testbed: &Testbed, load: &Workload, clients: u32) -> Result<Waiting, String> {
+pub fn measure(testbed: &Testbed, load: &Workload, clients: u32) -> Result<WaitingCost, String> {
     let (printed, output) = std::io::pipe().map_err(failed("pipe"))?;
     let program = std::env::current_exe().map_err(failed("own executable"))?;
-    let gateway = Process::spawn(
+    let gateway = NodeProcess::spawn(
         Command::new(program).arg("gateway").args(&testbed.options.nodes).stdin(Stdio::piped()).stdout(output),
     );
     let gateway = gateway.map_err(failed("start a gateway"))?;
     let address =
         BufReader::new(printed).lines().find_map(|line| line.ok()?.parse().ok()).ok_or("the gateway did not start")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed("runtime"))?;
-    let measuring =
-        async { tokio::time::timeout(5 * PATIENCE, crowd(testbed, load, &gateway, address, clients)).await };
+    let measuring = async { tokio::time::timeout(5 * TIMEOUT, crowd(testbed, load, &gateway, address, clients)).await };
     runtime.block_on(measuring).map_err(failed("waiting clients"))?
 }
 
 async fn crowd(
     testbed: &Testbed,
     load: &Workload,
-    gateway: &Process,
+    gateway: &NodeProcess,
     address: SocketAddr,
     clients: u32,
-) -> Result<Waiting, String> {
+) -> Result<WaitingCost, String> {
     let connection = SharedConnection::new(testbed.options.clone()).map_err(failed("connect"))?;
     connection.client().configure(POOL, true, Rules::default(), "").await.map_err(failed("register"))?;
     let starts = Arc::new(Semaphore::new(STARTS_MAX as usize));
@@ -112,7 +111,7 @@ async fn crowd(
     while let Some(ended) = waiting.join_next().await {
         ended.map_err(failed("a task"))??;
     }
-    Ok(Waiting { clients, threads, memory_bytes: memory_kib * 1024, served: began.elapsed() })
+    Ok(WaitingCost { clients, threads, memory_bytes: memory_kib * 1024, served: began.elapsed() })
 }
 
 fn inbox_of(number: u32) -> String {

@@ -8,7 +8,7 @@ use crate::measure::load::{TICK_US, ticks};
 
 /// What the machine did during a step.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Counts {
+pub(super) struct KernelCounters {
     pub cpu_ticks: u64,    // of the nodes
     pub client_ticks: u64, // of this process, which sends and receives
     pub writes: u64,       // of the disk
@@ -16,8 +16,8 @@ pub(super) struct Counts {
     pub packets: u64, // over loopback
 }
 
-impl Counts {
-    pub(super) fn now(nodes: &[u32], dir: &Path) -> Counts {
+impl KernelCounters {
+    pub(super) fn now(nodes: &[u32], dir: &Path) -> KernelCounters {
         let device = fs::metadata(dir).map_or(0, |found| found.st_dev());
         let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
         let numbers = |path: String| -> Vec<u64> {
@@ -26,7 +26,7 @@ impl Counts {
         };
         let disk = numbers(format!("/sys/dev/block/{major}:{minor}/stat"));
         let loopback = numbers("/sys/class/net/lo/statistics/tx_packets".to_owned());
-        Counts {
+        KernelCounters {
             cpu_ticks: nodes.iter().copied().filter_map(ticks).sum(),
             client_ticks: ticks(std::process::id()).unwrap_or(0),
             writes: disk.get(4).copied().unwrap_or(0),
@@ -35,8 +35,8 @@ impl Counts {
         }
     }
 
-    pub(super) fn since(self, before: Counts) -> Counts {
-        Counts {
+    pub(super) fn since(self, before: KernelCounters) -> KernelCounters {
+        KernelCounters {
             cpu_ticks: self.cpu_ticks.saturating_sub(before.cpu_ticks),
             client_ticks: self.client_ticks.saturating_sub(before.client_ticks),
             writes: self.writes.saturating_sub(before.writes),
@@ -47,7 +47,7 @@ impl Counts {
 
     /// CPU time of the nodes and of their clients, disk writes, disk flushes and packets, for each of so many images.
     pub(super) fn each(self, images: f64) -> [f64; 5] {
-        let Counts { cpu_ticks, client_ticks, writes, flushes, packets } = self;
+        let KernelCounters { cpu_ticks, client_ticks, writes, flushes, packets } = self;
         let us = |ticks: u64| ticks as f64 * TICK_US;
         [us(cpu_ticks), us(client_ticks), writes as f64, flushes as f64, packets as f64].map(|sum| sum / images)
     }

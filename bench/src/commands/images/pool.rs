@@ -10,7 +10,7 @@ use cluster::Shape;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::names::{Kind, Names};
+use crate::harness::names::{InboxKind, RunNames};
 use crate::measure::rounds;
 use crate::parallel;
 use crate::report::numbers::{median, print_table};
@@ -21,30 +21,30 @@ const ROUNDS: u64 = 3;
 /// Images between the sender and those who take them.
 const IN_FLIGHT: usize = 64;
 /// The pool's share of the ordered rate, and how many times as long an idle worker may wait.
-const BARS: [f64; 2] = [0.8, 2.0];
-const LOOK: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(30);
+const GOALS: [f64; 2] = [0.8, 2.0];
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two images for idle workers, so that they are.
 const PAUSE: Duration = Duration::from_millis(3);
 
 /// The number of an image, and when it was whole; `None` if its bytes are wrong.
-type Taken = Option<(usize, Instant)>;
+type TakenArrival = Option<(usize, Instant)>;
 
 /// Measures and prints.
 pub fn compare(
     options: &Options,
-    names: &Names,
+    names: &RunNames,
     shape: Shape,
     contents: &[Arc<Vec<u8>>],
     (workers, seconds): (u16, f64),
     is_json: bool,
 ) -> Result<(), String> {
-    let inboxes = [names.of("ordered"), names.of("pool")];
-    names.register(&inboxes[0], Kind::Ordered)?;
-    names.register(&inboxes[1], Kind::Pool)?;
+    let inboxes = [names.name_for("ordered"), names.name_for("pool")];
+    names.register(&inboxes[0], InboxKind::Ordered)?;
+    names.register(&inboxes[1], InboxKind::Pool)?;
     let time = Duration::from_secs_f64(seconds);
     let rate_and_wait = |name, workers| {
-        let turn = Turn { options, contents, name, workers };
+        let turn = PoolTrial { options, contents, name, workers };
         Ok::<_, String>((turn.run(IN_FLIGHT, time)?.len() as f64 / seconds, median(turn.run(1, time / 4)?)))
     };
     let [rate, ms, pool_rate, pool_ms] = rounds::measure(ROUNDS, |_| {
@@ -56,7 +56,10 @@ pub fn compare(
     let pool = [pool_rate, pool_ms];
     if is_json {
         let of = |[per_s, idle_ms]: [f64; 2]| json!({ "per_s": per_s, "idle_p50_ms": idle_ms });
-        shape::print_json(shape, json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": BARS }));
+        shape::print_json(
+            shape,
+            json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": GOALS }),
+        );
         return Ok(());
     }
     let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
@@ -70,14 +73,14 @@ pub fn compare(
     Ok(())
 }
 
-struct Turn<'a> {
+struct PoolTrial<'a> {
     options: &'a Options,
     contents: &'a [Arc<Vec<u8>>],
     name: &'a str,
     workers: u16, // 0: an ordered receiver
 }
 
-impl Turn<'_> {
+impl PoolTrial<'_> {
     /// Milliseconds from sending to having, for each image that was taken within `time` after a warm-up.
     fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, String> {
         let (teller, taken) = mpsc::channel();
@@ -88,7 +91,7 @@ impl Turn<'_> {
         taken.try_recv().map_or(times, |_| Err("an image came twice".to_owned()))
     }
 
-    fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<Taken>) -> Result<Vec<f64>, String> {
+    fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<TakenArrival>) -> Result<Vec<f64>, String> {
         let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("sender"))?;
         let (receivers, from) = ([self.name.to_owned()], Instant::now() + time / 4);
         let (mut sent, mut open, mut times) = (Vec::new(), 0, Vec::new());
@@ -107,7 +110,7 @@ impl Turn<'_> {
                     false => Ok(times),
                 };
             }
-            let came = taken.recv_timeout(PATIENCE).map_err(|_| format!("{open} images did not come"))?;
+            let came = taken.recv_timeout(TIMEOUT).map_err(|_| format!("{open} images did not come"))?;
             let (number, at) = came.ok_or("an image has wrong bytes")?;
             let sent_at = sent.get_mut(number).and_then(Option::take).ok_or("an image came twice")?;
             open -= 1;
@@ -118,7 +121,7 @@ impl Turn<'_> {
         }
     }
 
-    fn take(&self, number: u16, teller: &mpsc::Sender<Taken>, is_over: &AtomicBool) -> Result<(), String> {
+    fn take(&self, number: u16, teller: &mpsc::Sender<TakenArrival>, is_over: &AtomicBool) -> Result<(), String> {
         let tell = |name: &str, bytes: &[u8]| {
             let (at, is_right) =
                 (Instant::now(), |number: &usize| *self.contents[number % self.contents.len()] == bytes);
@@ -128,6 +131,6 @@ impl Turn<'_> {
         let mut options = self.options.clone();
         options.nodes.rotate_left(usize::from(number) % self.options.nodes.len());
         let worker = (self.workers > 0).then(|| format!("bench-{number}"));
-        take_until(&options, self.name, worker.as_deref(), LOOK, is_over, tell)
+        take_until(&options, self.name, worker.as_deref(), POLL_INTERVAL, is_over, tell)
     }
 }

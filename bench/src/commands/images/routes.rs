@@ -10,11 +10,11 @@ use cluster::Shape;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
-use crate::harness::names::Names;
+use crate::harness::names::RunNames;
 use crate::measure::rounds;
 use crate::report::numbers::{median, print_table, round};
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Plan};
+use crate::traffic::stream::{self, StreamPlan};
 
 /// Each way comes first equally often.
 const ROUNDS: usize = 6;
@@ -24,9 +24,9 @@ const NAMES_TRIED: usize = 10_000;
 /// Measures and prints each plan. All have the same single receiver.
 pub fn compare(
     options: &Options,
-    names: &Names,
+    names: &RunNames,
     shape: Shape,
-    plans: &[Plan],
+    plans: &[StreamPlan],
     rules: u16,
     is_json: bool,
 ) -> Result<(), String> {
@@ -36,7 +36,7 @@ pub fn compare(
     let home = |name: &str| ring.home(name).map(|member| member.node);
     let mut ways = vec![("direct", inbox.clone())];
     for (way, is_near) in [("route, same home", true), ("route, other home", false)] {
-        let mut tried = (0..NAMES_TRIED).map(|number| names.of(&format!("route-{number}")));
+        let mut tried = (0..NAMES_TRIED).map(|number| names.name_for(&format!("route-{number}")));
         ways.extend(tried.find(|name| (home(name) == home(inbox)) == is_near).map(|name| (way, name)));
     }
     let all: Vec<RouteRule> = (0..rules).map(|at| rule(at, inbox)).collect::<Result<_, _>>().map_err(failed("rule"))?;
@@ -50,7 +50,7 @@ pub fn compare(
 
 /// The medians of one way.
 #[derive(Clone)]
-struct Step {
+struct RouteStep {
     in_flight: usize,
     way: &'static str,
     rate: f64,
@@ -58,12 +58,18 @@ struct Step {
     percent: f64,
 }
 
-fn measure(options: &Options, plan: &Plan, ways: &[(&'static str, String)], rules: u16) -> Result<Vec<Step>, String> {
+fn measure(
+    options: &Options,
+    plan: &StreamPlan,
+    ways: &[(&'static str, String)],
+    rules: u16,
+) -> Result<Vec<RouteStep>, String> {
     let rate_of = |to: &str, duration: Duration| {
         let address = |turn: u64, name: &str, _: &str| {
             (described(turn, name, rules).expect("these details are valid"), to.to_owned())
         };
-        let outcome = stream::run_addressed(options, &Plan { duration, ..plan.clone() }, Duration::ZERO, &address)?;
+        let outcome =
+            stream::run_addressed(options, &StreamPlan { duration, ..plan.clone() }, Duration::ZERO, &address)?;
         let rate = outcome.rate().filter(|_| outcome.audit.is_good());
         rate.ok_or_else(|| format!("{} images to {to}: {}", outcome.times.len(), outcome.audit))
     };
@@ -75,7 +81,7 @@ fn measure(options: &Options, plan: &Plan, ways: &[(&'static str, String)], rule
     }
     let steps = ways.iter().zip(&rates).map(|((way, _), own)| {
         let percents = own.iter().zip(&rates[0]).map(|(own, direct)| 100.0 * own / direct);
-        Step { in_flight: plan.in_flight, way, rate: median(own.clone()), percent: median(percents) }
+        RouteStep { in_flight: plan.in_flight, way, rate: median(own.clone()), percent: median(percents) }
     });
     Ok(steps.collect())
 }
@@ -111,7 +117,7 @@ fn described(turn: u64, name: &str, stations: u16) -> Result<Description, Detail
     Description::new("", details)
 }
 
-fn print(shape: Shape, steps: &[Step], rules: u16, is_json: bool) {
+fn print(shape: Shape, steps: &[RouteStep], rules: u16, is_json: bool) {
     if is_json {
         let steps = steps.iter().map(|step| {
             json!({
@@ -121,7 +127,7 @@ fn print(shape: Shape, steps: &[Step], rules: u16, is_json: bool) {
         });
         return shape::print_json(shape, json!({ "rules": rules, "rounds": ROUNDS, "steps": Value::from_iter(steps) }));
     }
-    let rows = steps.iter().map(|Step { in_flight, way, rate, percent }| {
+    let rows = steps.iter().map(|RouteStep { in_flight, way, rate, percent }| {
         vec![in_flight.to_string(), way.to_string(), format!("{rate:.0}"), format!("{percent:.0} %")]
     });
     shape::print(shape);

@@ -9,18 +9,18 @@ use std::thread;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::counts::Counts;
-use super::{ImagesArguments, pictures, plan, start};
+use super::counts::KernelCounters;
+use super::{ImagesArguments, plan, read_images, start};
 use crate::failure::failed;
-use crate::harness::names::{Kind, Names};
+use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
-use crate::measure::leader::{self, Role};
+use crate::measure::leader::{self, LeaderRole};
 use crate::measure::rounds;
 use crate::parallel;
 use crate::report::numbers::{measured_us, print_table, shown};
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Outcome, Plan};
+use crate::traffic::stream::{self, StreamOutcome, StreamPlan};
 
 const LIGHT_BYTES: usize = 4 << 10;
 const LIGHT_PER_SECOND: f64 = 100.0;
@@ -39,7 +39,7 @@ const FIGURES: [(&str, &str, usize); 8] = [
 ];
 
 /// In the order of `FIGURES`, as far as they were measured.
-type Turn = [Option<f64>; FIGURES.len()];
+type TrialFigures = [Option<f64>; FIGURES.len()];
 
 /// The cluster of one program.
 struct Build {
@@ -50,15 +50,15 @@ struct Build {
 }
 
 /// The turns of each build, with one number in flight.
-struct Step {
+struct BuildsStep {
     in_flight: usize,
-    turns: Vec<Vec<Turn>>,
+    turns: Vec<Vec<TrialFigures>>,
 }
 
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
-    let contents = &pictures(arguments)?;
+    let contents = &read_images(arguments)?;
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
     let builds = programs.into_iter().map(|program| Build::start(arguments, program));
     let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;
@@ -76,7 +76,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
                 turns[at].push(build.measure(&plan, light.as_ref(), &arguments.dir)?);
             }
         }
-        steps.push(Step { in_flight, turns });
+        steps.push(BuildsStep { in_flight, turns });
     }
     if arguments.json {
         let steps = Value::from_iter(steps.iter().map(|step| step.json(&builds)));
@@ -89,33 +89,34 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     Ok(())
 }
 
-fn light_plan(heavy: &Plan, receiver: &str) -> Plan {
-    let plan = Plan::new(stream::noise(1, LIGHT_BYTES), &[receiver], LIGHT_IN_FLIGHT, heavy.duration);
-    Plan { rate: Some(LIGHT_PER_SECOND), ..plan }
+fn light_plan(heavy: &StreamPlan, receiver: &str) -> StreamPlan {
+    let plan = StreamPlan::new(stream::noise(1, LIGHT_BYTES), &[receiver], LIGHT_IN_FLIGHT, heavy.duration);
+    StreamPlan { rate: Some(LIGHT_PER_SECOND), ..plan }
 }
 
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, String> {
         let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
-        let names = Names::fixed(&testbed.options)?;
+        let names = RunNames::fixed(&testbed.options)?;
         let mut client = testbed.client()?;
-        let roles = arguments.leader.map_or_else(|| Role::value_variants().to_vec(), |role| vec![role]);
+        let roles = arguments.leader.map_or_else(|| LeaderRole::value_variants().to_vec(), |role| vec![role]);
         let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
         let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
-        receivers.iter().flatten().try_for_each(|name| names.register(name, Kind::Ordered))?;
+        receivers.iter().flatten().try_for_each(|name| names.register(name, InboxKind::Ordered))?;
         Ok(Build { program, testbed, receivers })
     }
 
-    fn measure(&self, plan: &Plan, light: Option<&Plan>, dir: &Path) -> Result<Turn, String> {
-        self.stream(&Plan { duration: plan.duration / 4, ..plan.clone() })?; // warms up
-        let before = Counts::now(&self.testbed.process_ids(), dir);
+    fn measure(&self, plan: &StreamPlan, light: Option<&StreamPlan>, dir: &Path) -> Result<TrialFigures, String> {
+        self.stream(&StreamPlan { duration: plan.duration / 4, ..plan.clone() })?; // warms up
+        let before = KernelCounters::now(&self.testbed.process_ids(), dir);
         let (heavy, light) = thread::scope(|scope| {
             let light = light.map(|light| scope.spawn(|| self.stream(light)));
             (self.stream(plan), light.map(parallel::join))
         });
         let (heavy, light) = (heavy?, light.transpose()?);
         let images = heavy.times.len() as f64;
-        let [cpu, _, writes, flushes, _] = Counts::now(&self.testbed.process_ids(), dir).since(before).each(images);
+        let [cpu, _, writes, flushes, _] =
+            KernelCounters::now(&self.testbed.process_ids(), dir).since(before).each(images);
         let counted = |each: f64| (each > 0.0 && each.is_finite()).then_some(each);
         let light_us = |percentile| measured_us(&light.as_ref()?.accepted, percentile);
         Ok([
@@ -130,21 +131,21 @@ impl Build {
         ])
     }
 
-    fn stream(&self, plan: &Plan) -> Result<Outcome, String> {
+    fn stream(&self, plan: &StreamPlan) -> Result<StreamOutcome, String> {
         let outcome = stream::run(&self.testbed.options, plan)?;
         outcome.audit.check().map(|()| outcome).map_err(failed(&self.program.display().to_string()))
     }
 }
 
-impl Step {
-    fn values(&self, build: usize, figure: usize) -> Option<Spread> {
-        Spread::of(self.turns[build].iter().filter_map(|turn| turn[figure]))
+impl BuildsStep {
+    fn values(&self, build: usize, figure: usize) -> Option<FigureSpread> {
+        FigureSpread::new(self.turns[build].iter().filter_map(|turn| turn[figure]))
     }
 
     /// The first build's figure, divided by that of another one.
-    fn ratios(&self, other: usize, figure: usize) -> Option<Spread> {
+    fn ratios(&self, other: usize, figure: usize) -> Option<FigureSpread> {
         let pairs = self.turns[0].iter().zip(&self.turns[other]).filter(|_| other > 0);
-        Spread::of(pairs.filter_map(|(this, other)| Some(this[figure]? / other[figure]?)))
+        FigureSpread::new(pairs.filter_map(|(this, other)| Some(this[figure]? / other[figure]?)))
     }
 
     fn print(&self, builds: &[Build]) {
@@ -165,9 +166,9 @@ impl Step {
     }
 
     fn json(&self, builds: &[Build]) -> Value {
-        let figures = |spread_of: &dyn Fn(usize) -> Option<Spread>| {
+        let figures = |spread_of: &dyn Fn(usize) -> Option<FigureSpread>| {
             Value::from_iter(
-                FIGURES.iter().enumerate().map(|(at, (key, ..))| (*key, json!(spread_of(at).map(Spread::json)))),
+                FIGURES.iter().enumerate().map(|(at, (key, ..))| (*key, json!(spread_of(at).map(FigureSpread::json)))),
             )
         };
         let builds = builds.iter().enumerate().map(|(at, build)| {
@@ -182,18 +183,18 @@ impl Step {
 
 /// One figure over all turns.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Spread {
+struct FigureSpread {
     median: f64,
     min: f64,
     max: f64,
 }
 
-impl Spread {
-    fn of(values: impl Iterator<Item = f64>) -> Option<Spread> {
+impl FigureSpread {
+    fn new(values: impl Iterator<Item = f64>) -> Option<FigureSpread> {
         let mut values = Vec::from_iter(values);
         values.sort_by(f64::total_cmp);
         let (min, max) = (*values.first()?, *values.last()?);
-        Some(Spread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
+        Some(FigureSpread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
     }
 
     fn text(self, decimals: usize) -> String {
@@ -216,9 +217,9 @@ mod tests {
         let turns = |rates: [Option<f64>; 4]| Vec::from(rates.map(|rate| [rate; FIGURES.len()]));
         let this = turns([Some(200.0), Some(30.0), Some(100.0), Some(7.0)]);
         let other = turns([Some(100.0), Some(10.0), Some(200.0), None]);
-        let step = Step { in_flight: 1, turns: vec![this, other] };
-        assert_eq!(step.ratios(1, 0), Some(Spread { median: 2.0, min: 0.5, max: 3.0 }));
+        let step = BuildsStep { in_flight: 1, turns: vec![this, other] };
+        assert_eq!(step.ratios(1, 0), Some(FigureSpread { median: 2.0, min: 0.5, max: 3.0 }));
         assert_eq!(step.ratios(0, 0), None);
-        assert_eq!(step.values(0, 0), Some(Spread { median: 65.0, min: 7.0, max: 200.0 }));
+        assert_eq!(step.values(0, 0), Some(FigureSpread { median: 65.0, min: 7.0, max: 200.0 }));
     }
 }

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use client::{Image, Outcome, Sender, Worker};
 
 use crate::failure::failed;
-use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
-use crate::traffic::receiving::Receiver;
+use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
+use crate::traffic::receiving::InboxReader;
 use crate::traffic::sending::{Workload, keep_in_flight};
 use crate::traffic::{python, stream};
 
@@ -22,17 +22,17 @@ pub const RESULT_BYTES: usize = 16;
 const POOLS: [&str; 3] = ["first", "second", "third"];
 
 /// Runs each stage of the pipeline once, and measures its images per second.
-pub struct Turns<'a> {
+pub struct PipelineTrials<'a> {
     testbed: &'a Testbed,
     load: Workload,
     images: u64,
 }
 
-impl<'a> Turns<'a> {
-    pub fn new(testbed: &'a Testbed, load: Workload, images: u64) -> Result<Turns<'a>, String> {
+impl<'a> PipelineTrials<'a> {
+    pub fn new(testbed: &'a Testbed, load: Workload, images: u64) -> Result<PipelineTrials<'a>, String> {
         testbed.register(&[RECEIVER])?;
         POOLS.into_iter().try_for_each(|pool| testbed.register_pool(pool))?;
-        Ok(Turns { testbed, load, images })
+        Ok(PipelineTrials { testbed, load, images })
     }
 
     pub fn engine(&self) -> Result<f64, String> {
@@ -177,8 +177,8 @@ impl<'a> Turns<'a> {
 
     fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
         let began = Instant::now();
-        let mut receiver = Receiver::open(&self.testbed.options, RECEIVER)?;
-        receiver.take(self.images, PATIENCE, |_, _, bytes| is_right(bytes))?;
+        let mut receiver = InboxReader::open(&self.testbed.options, RECEIVER)?;
+        receiver.take(self.images, TIMEOUT, |_, _, bytes| is_right(bytes))?;
         let rate = self.rate_since(began);
         receiver.close().map(|()| rate)
     }

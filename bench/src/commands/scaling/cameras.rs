@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::parallel;
 use crate::traffic::python;
-use crate::traffic::sending::{Sent, Workload};
+use crate::traffic::sending::{SendTotals, Workload};
 
 pub struct Cameras {
     pub count: usize,
@@ -18,7 +18,7 @@ pub struct Cameras {
 }
 
 /// Each camera sends at least one image, and stops at the first of the two limits.
-pub struct Plan<'a> {
+pub struct CameraPlan<'a> {
     /// A file for each camera.
     pub keys: &'a [PathBuf],
     pub to: &'a str,
@@ -27,13 +27,13 @@ pub struct Plan<'a> {
 }
 
 impl Cameras {
-    pub fn send_from_rust(&self, options: &Options, plan: &Plan<'_>) -> Result<Sent, String> {
+    pub fn send_from_rust(&self, options: &Options, plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
         let started = Instant::now();
         let counts = parallel::map(0..self.count, |number| self.camera(number, options, plan))?;
-        Ok(Sent { counts, seconds: started.elapsed().as_secs_f64() })
+        Ok(SendTotals { counts, seconds: started.elapsed().as_secs_f64() })
     }
 
-    pub fn send_from_python(&self, gateways: &[String], plan: &Plan<'_>) -> Result<Sent, String> {
+    pub fn send_from_python(&self, gateways: &[String], plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
         let image = python::file_with(&self.load.image)?;
         let keys = Vec::from_iter(plan.keys.iter().map(|path| path.to_string_lossy()));
         let plan = json!({
@@ -44,7 +44,7 @@ impl Cameras {
     }
 
     /// Returns how many images were accepted.
-    fn camera(&self, number: usize, options: &Options, plan: &Plan<'_>) -> Result<u64, String> {
+    fn camera(&self, number: usize, options: &Options, plan: &CameraPlan<'_>) -> Result<u64, String> {
         let name = format!("camera-{number}");
         let options = Options { key: Some(KeySource::File(plan.keys[number].clone())), ..options.clone() };
         let sender = Sender::connect(options, &name).map_err(failed(&name))?;

@@ -8,7 +8,7 @@ use crate::report::numbers::name_of;
 
 /// They sort as the plot groups them: by chart, line, and point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Case {
+pub struct ScalingCase {
     pub to: Destination,
     pub from: Language,
     pub nodes: u64,
@@ -39,7 +39,7 @@ pub enum Language {
     Python,
 }
 
-impl Case {
+impl ScalingCase {
     /// Such as `rust to pool`.
     pub fn load(self) -> String {
         format!("{} to {}", name_of(&self.from), name_of(&self.to))
@@ -51,7 +51,7 @@ impl Case {
     }
 }
 
-impl fmt::Display for Case {
+impl fmt::Display for ScalingCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, nodes={} cores={}", self.load(), self.nodes, self.cores)
     }

@@ -2,24 +2,24 @@
 
 use proto::ring::first_serving_core;
 
-use super::case::{Case, Language};
+use super::case::{Language, ScalingCase};
 use crate::measure::leader;
-use crate::measure::threads::Threads;
+use crate::measure::threads::ThreadTimes;
 
 /// One run. Its methods give microseconds of CPU time for each image, or `None` for what was not measured.
 #[derive(Clone)]
-pub struct Costs {
-    pub case: Case,
+pub struct ThreadCosts {
+    pub case: ScalingCase,
     pub images: u64,
     pub seconds: f64,
-    pub threads: Threads,
+    pub threads: ThreadTimes,
     /// Of the whole processes. It includes threads that have ended, but is counted in coarse ticks.
     pub processes_us: f64,
     /// `None` if the leader changed.
-    pub leader: Option<leader::Cost>,
+    pub leader: Option<leader::LeaderCost>,
 }
 
-impl Costs {
+impl ThreadCosts {
     /// The busiest of the cores that serve clients and store images.
     pub fn data_core_us(&self) -> Option<f64> {
         self.busiest_core_from(first_serving_core(self.case.cores).0)
@@ -60,11 +60,11 @@ mod tests {
     use super::*;
 
     fn figures(cores: u16, threads: &[(usize, &str, u64)]) -> [Option<f64>; 3] {
-        let costs = Costs {
-            case: Case { to: Destination::Pool, from: Language::Python, nodes: 2, cores },
+        let costs = ThreadCosts {
+            case: ScalingCase { to: Destination::Pool, from: Language::Python, nodes: 2, cores },
             images: 10,
             seconds: 1.0,
-            threads: Threads::of_us(threads),
+            threads: ThreadTimes::of_us(threads),
             processes_us: 0.0,
             leader: None,
         };

@@ -2,17 +2,23 @@
 
 use std::path::Path;
 
-use cluster::nodes::Place;
+use cluster::nodes::NodeLocation;
 use cluster::{ensure, problem};
 
-use super::case::{Case, Language};
+use super::case::{Language, ScalingCase};
 use crate::failure::text;
-use crate::harness::testbed::{Gateways, Layout, PATIENCE, Testbed};
+use crate::harness::testbed::{Gateways, TIMEOUT, Testbed, TestbedLayout};
 use crate::report::shape;
 
 /// Returns once the cluster has enabled its newest version and its history.
-pub fn start(case: Case, copies: u8, program: &Path, dir: &Path, places: Vec<Place>) -> Result<Testbed, String> {
-    let mut layout = Layout::new(dir, case.cores)?.run_by(Some(program))?;
+pub fn start(
+    case: ScalingCase,
+    copies: u8,
+    program: &Path,
+    dir: &Path,
+    places: Vec<NodeLocation>,
+) -> Result<Testbed, String> {
+    let mut layout = TestbedLayout::new(dir, case.cores)?.run_by(Some(program))?;
     layout.has_keys = true;
     layout.gateways = if case.from == Language::Python { Gateways::InNodes } else { Gateways::None };
     layout.setup.nodes = case.nodes;
@@ -27,7 +33,7 @@ pub fn start(case: Case, copies: u8, program: &Path, dir: &Path, places: Vec<Pla
     ];
     let mut testbed = layout.start()?;
     let leader = testbed.wait_ready()?;
-    let enabled = testbed.cluster.wait_for("the newest version and the history are enabled", PATIENCE, |cluster| {
+    let enabled = testbed.cluster.wait_for("the newest version and the history are enabled", TIMEOUT, |cluster| {
         let status = cluster.status(leader)?;
         let has_history = shape::of_cluster(&testbed.options).map_err(problem("the shape"))?.has_history;
         ensure(status.enabled >= status.version && has_history, || "they are not".to_owned())

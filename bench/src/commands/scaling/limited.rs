@@ -11,5 +11,5 @@ mod trial;
 
 pub use self::bandwidth::bits_per_second;
 
-pub use self::report::Rates;
-pub use self::trial::Trial;
+pub use self::report::BandwidthReport;
+pub use self::trial::BandwidthTrial;

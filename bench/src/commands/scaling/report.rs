@@ -4,48 +4,48 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::costs::Costs;
+use super::costs::ThreadCosts;
 use super::results::{self, BUILDS, Results};
-use super::trial::Trial;
-use crate::report::chart::{Axis, Chart, Line, Style};
+use super::trial::ScalingTrial;
+use crate::report::chart::{Axis, Chart, ChartLine, LineStyle};
 use crate::report::numbers::{round, shown};
 
-type Point = results::Point<Costs>;
+type CostPoint = results::Point<ThreadCosts>;
 
 const FIGURES: [Figure; 6] = [
-    Figure { title: "busiest data core", key: "data_core_us", of: Costs::data_core_us },
-    Figure { title: "leader's core 0", key: "leader_core_0_us", of: Costs::leader_us },
-    Figure { title: "HTTP thread", key: "http_thread_us", of: Costs::http_thread_us },
-    Figure { title: "all threads", key: "all_threads_us", of: Costs::all_threads_us },
-    Figure { title: "bound/s", key: "bound_per_second", of: Costs::bound },
-    Figure { title: "accepted/s", key: "images_per_second", of: |run| Some(run.images as f64 / run.seconds) },
+    Figure { title: "busiest data core", key: "data_core_us", value: ThreadCosts::data_core_us },
+    Figure { title: "leader's core 0", key: "leader_core_0_us", value: ThreadCosts::leader_us },
+    Figure { title: "HTTP thread", key: "http_thread_us", value: ThreadCosts::http_thread_us },
+    Figure { title: "all threads", key: "all_threads_us", value: ThreadCosts::all_threads_us },
+    Figure { title: "bound/s", key: "bound_per_second", value: ThreadCosts::bound },
+    Figure { title: "accepted/s", key: "images_per_second", value: |run| Some(run.images as f64 / run.seconds) },
 ];
 
 /// A column of the table, and a field in JSON.
 struct Figure {
     title: &'static str,
     key: &'static str,
-    of: fn(&Costs) -> Option<f64>,
+    value: fn(&ThreadCosts) -> Option<f64>,
 }
 
-pub struct Report {
-    pub trial: Trial,
+pub struct ScalingReport {
+    pub trial: ScalingTrial,
 
     pub rounds: usize,
     /// In the order of their cases.
-    pub points: Vec<Point>,
+    pub points: Vec<CostPoint>,
 }
 
-impl Point {
+impl CostPoint {
     /// Of the other build's figure.
     fn percent(&self, figure: &Figure) -> Option<f64> {
-        Some(100.0 * self.median(0, figure.of)? / self.median(1, figure.of)?)
+        Some(100.0 * self.median(0, figure.value)? / self.median(1, figure.value)?)
     }
 
     fn json(&self) -> Value {
         let mut point = self.case_json();
         for (build, runs) in self.builds.iter().enumerate() {
-            point[BUILDS[build]] = figures_json(|figure| self.median(build, figure.of));
+            point[BUILDS[build]] = figures_json(|figure| self.median(build, figure.value));
             point[BUILDS[build]]["runs"] = runs.iter().map(run_json).collect();
         }
         if self.builds.len() > 1 {
@@ -55,9 +55,9 @@ impl Point {
     }
 }
 
-impl Results for Report {
+impl Results for ScalingReport {
     fn title(&self) -> String {
-        let Trial { cameras, copies, .. } = &self.trial;
+        let ScalingTrial { cameras, copies, .. } = &self.trial;
         format!(
             "cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}",
             cameras.count,
@@ -71,7 +71,7 @@ impl Results for Report {
         let mut rows = Vec::new();
         for point in &self.points {
             for (build, name) in BUILDS.into_iter().enumerate().take(self.points[0].builds.len()) {
-                rows.push(point.row(name, FIGURES.map(|figure| shown(point.median(build, figure.of), 0))));
+                rows.push(point.row(name, FIGURES.map(|figure| shown(point.median(build, figure.value), 0))));
             }
             if self.points[0].builds.len() > 1 {
                 rows.push(point.row("% of other", FIGURES.map(|figure| shown(point.percent(&figure), 0))));
@@ -93,7 +93,7 @@ impl Results for Report {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        for Point { case, builds } in &self.points {
+        for CostPoint { case, builds } in &self.points {
             if builds.iter().flatten().any(|run| run.seconds < self.trial.cameras.load.duration.as_secs_f64()) {
                 warnings.push(format!("{case}: a run ended early, at half of the free disk space"));
             }
@@ -105,12 +105,12 @@ impl Results for Report {
     }
 
     fn json(&self) -> Value {
-        json!({ "cameras": self.trial.cameras.count, "points": Value::from_iter(self.points.iter().map(Point::json)) })
+        json!({ "cameras": self.trial.cameras.count, "points": Value::from_iter(self.points.iter().map(CostPoint::json)) })
     }
 
     /// One for each load, all on the same scale, with a line for each number of nodes and each build.
     fn charts(&self) -> Vec<Chart> {
-        let bounds = self.points.iter().flat_map(|point| [0, 1].map(|build| point.median(build, Costs::bound)));
+        let bounds = self.points.iter().flat_map(|point| [0, 1].map(|build| point.median(build, ThreadCosts::bound)));
         let bound_max = bounds.flatten().fold(1.0, f64::max);
         let cores = BTreeSet::from_iter(self.points.iter().map(|point| point.case.cores));
         let loads = self.points.chunk_by(|one, next| one.case.load() == next.case.load());
@@ -125,16 +125,17 @@ impl Results for Report {
     }
 }
 
-impl Report {
-    fn lines(&self, points: &[Point]) -> Vec<Line> {
+impl ScalingReport {
+    fn lines(&self, points: &[CostPoint]) -> Vec<ChartLine> {
         let mut lines = Vec::new();
         for (color, points) in points.chunk_by(|one, next| one.case.nodes == next.case.nodes).enumerate() {
             let nodes = points[0].case.nodes;
             let noun = if nodes == 1 { "node" } else { "nodes" };
             for (build, suffix) in ["", ", other build"].into_iter().enumerate().take(self.points[0].builds.len()) {
-                let style = Style { label: format!("{nodes} {noun}{suffix}"), color, is_dashed: build > 0 };
-                let position = |point: &Point| Some((f64::from(point.case.cores), point.median(build, Costs::bound)?));
-                lines.push(Line { style, points: points.iter().filter_map(position).collect() });
+                let style = LineStyle { label: format!("{nodes} {noun}{suffix}"), color, is_dashed: build > 0 };
+                let position =
+                    |point: &CostPoint| Some((f64::from(point.case.cores), point.median(build, ThreadCosts::bound)?));
+                lines.push(ChartLine { style, points: points.iter().filter_map(position).collect() });
             }
         }
         lines
@@ -145,8 +146,8 @@ fn figures_json(value: impl Fn(&Figure) -> Option<f64>) -> Value {
     FIGURES.iter().map(|figure| (figure.key, value(figure).map(round))).collect()
 }
 
-fn run_json(run: &Costs) -> Value {
-    let mut object = figures_json(|figure| (figure.of)(run));
+fn run_json(run: &ThreadCosts) -> Value {
+    let mut object = figures_json(|figure| (figure.value)(run));
     object["images"] = json!(run.images);
     object["seconds"] = json!(run.seconds);
     object["leader"] = json!(run.leader.map(|leader| leader.json()));

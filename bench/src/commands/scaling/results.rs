@@ -3,7 +3,7 @@
 use cluster::Shape;
 use serde_json::{Value, json};
 
-use super::case::Case;
+use super::case::ScalingCase;
 use crate::report::chart::Chart;
 use crate::report::numbers::{median, name_of};
 use crate::report::shape;
@@ -13,7 +13,7 @@ pub const BUILDS: [&str; 2] = ["this", "other"];
 
 /// The runs of one combination.
 pub struct Point<Run> {
-    pub case: Case,
+    pub case: ScalingCase,
     /// Of each program.
     pub builds: Vec<Vec<Run>>,
 }
@@ -32,7 +32,7 @@ impl<Run> Point<Run> {
     }
 
     pub fn case_json(&self) -> Value {
-        let Case { to, from, nodes, cores } = self.case;
+        let ScalingCase { to, from, nodes, cores } = self.case;
         let shape = shape::json(Shape { nodes, cores, has_keys: true, has_history: true, drives: 1 });
         json!({ "to": name_of(&to), "from": name_of(&from), "shape": shape })
     }

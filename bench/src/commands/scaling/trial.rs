@@ -5,32 +5,32 @@ use std::path::{Path, PathBuf};
 use client::{Options, RouteRule};
 use proto::limits::BLOCK_BYTES;
 
-use super::cameras::{Cameras, Plan};
-use super::case::{Case, Destination, Language};
-use super::costs::Costs;
+use super::cameras::{CameraPlan, Cameras};
+use super::case::{Destination, Language, ScalingCase};
+use super::costs::ThreadCosts;
 use super::deployment;
 use crate::failure::failed;
-use crate::harness::names::{Kind, Names};
+use crate::harness::names::{InboxKind, RunNames};
 use crate::harness::testbed::{RECEIVER, Testbed};
-use crate::measure::leader::Leader;
-use crate::measure::load::Snapshot;
-use crate::measure::threads::Threads;
+use crate::measure::leader::LeaderCounters;
+use crate::measure::load::CpuSnapshot;
+use crate::measure::threads::ThreadTimes;
 use crate::traffic::receiving::beside_receiver;
-use crate::traffic::sending::Sent;
+use crate::traffic::sending::SendTotals;
 
 pub const POOL: &str = "bench-pool";
 const ROUTE: &str = "bench-route";
 
 /// What all runs have in common.
-pub struct Trial {
+pub struct ScalingTrial {
     pub cameras: Cameras,
     pub copies: u8,
 
     pub dir: PathBuf,
 }
 
-impl Trial {
-    pub fn run(&self, case: Case, program: &Path) -> Result<Costs, String> {
+impl ScalingTrial {
+    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<ThreadCosts, String> {
         let mut testbed = deployment::start(case, self.copies, program, &self.dir, Vec::new())?;
         let (to, waiting_in): (_, &[&str]) = match case.to {
             Destination::Inbox => (RECEIVER, &[RECEIVER]),
@@ -41,8 +41,9 @@ impl Trial {
         };
         register(&testbed.options)?;
         let keys = testbed.camera_keys(self.cameras.count, to)?;
-        let plan = Plan { keys: &keys, to, duration: self.cameras.load.duration, images_max: self.images_max(case)? };
-        let warm_up = Plan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
+        let plan =
+            CameraPlan { keys: &keys, to, duration: self.cameras.load.duration, images_max: self.images_max(case)? };
+        let warm_up = CameraPlan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
         let earlier = self.send(case, &testbed, &warm_up)?.images();
         let costs = self.measure(case, &testbed, &plan)?;
         testbed.check_alive()?;
@@ -57,7 +58,7 @@ impl Trial {
     }
 
     /// For each camera. With a quarter more for the warm-up, the images take half of the free space.
-    fn images_max(&self, case: Case) -> Result<u64, String> {
+    fn images_max(&self, case: ScalingCase) -> Result<u64, String> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed("--dir"))?;
         // Each target of a route may add a holder.
         let copies = u64::from(self.copies) + u64::from(case.to == Destination::Route);
@@ -65,22 +66,23 @@ impl Trial {
         Ok(free / 5 * 2 / copies / (stored * self.cameras.count) as u64)
     }
 
-    fn measure(&self, case: Case, testbed: &Testbed, plan: &Plan<'_>) -> Result<Costs, String> {
+    fn measure(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<ThreadCosts, String> {
         let nodes = testbed.process_ids();
-        let leader = Leader::now(&testbed.options);
-        let threads = Threads::now(&nodes);
-        let before = Snapshot::now(&nodes);
+        let leader = LeaderCounters::now(&testbed.options);
+        let threads = ThreadTimes::now(&nodes);
+        let before = CpuSnapshot::now(&nodes);
         let sent = self.send(case, testbed, plan)?;
-        let after = Snapshot::now(&nodes);
-        let threads = Threads::now(&nodes).since(&threads);
+        let after = CpuSnapshot::now(&nodes);
+        let threads = ThreadTimes::now(&nodes).since(&threads);
         let images = sent.images();
-        let leader = leader.and_then(|leader| Leader::now(&testbed.options)?.since(leader, &threads, images as f64));
+        let leader =
+            leader.and_then(|leader| LeaderCounters::now(&testbed.options)?.since(leader, &threads, images as f64));
         let processes_us = before.own_us_until(after);
-        Ok(Costs { case, images, seconds: sent.seconds, threads, processes_us, leader })
+        Ok(ThreadCosts { case, images, seconds: sent.seconds, threads, processes_us, leader })
     }
 
     /// With a receiver, it returns when that has every image.
-    fn send(&self, case: Case, testbed: &Testbed, plan: &Plan<'_>) -> Result<Sent, String> {
+    fn send(&self, case: ScalingCase, testbed: &Testbed, plan: &CameraPlan<'_>) -> Result<SendTotals, String> {
         let send = || match case.from {
             Language::Rust => self.cameras.send_from_rust(&testbed.options, plan),
             Language::Python => self.cameras.send_from_python(&testbed.urls(), plan),
@@ -94,8 +96,8 @@ impl Trial {
 }
 
 fn register(options: &Options) -> Result<(), String> {
-    let names = Names::fixed(options)?;
-    names.register(RECEIVER, Kind::Ordered)?;
-    names.register(POOL, Kind::Pool)?;
+    let names = RunNames::fixed(options)?;
+    names.register(RECEIVER, InboxKind::Ordered)?;
+    names.register(POOL, InboxKind::Pool)?;
     names.add_route(ROUTE, &[RouteRule::to([RECEIVER, POOL])]).map_err(failed(ROUTE))
 }

@@ -2,7 +2,7 @@
 
 use logic::image::store::layout::FILE_BLOCKS;
 use logic::image::store::slot::{Slot, blocks_for};
-use logic::seam::io::{ChunkFileStart, Claim, CoreNote, Extent, FileId, Input, Now};
+use logic::seam::io::{ChunkFileIndex, Claim, CoreNote, Extent, FileId, Input, Now};
 use logic::shard::Shard;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
@@ -36,20 +36,20 @@ pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, Strin
                 image,
                 fingerprint,
                 index: LogIndex(birth),
-                is_coming: false,
-                urgency: Default::default(),
+                is_new_copy: false,
+                priority: Default::default(),
             });
             block += extent.blocks;
             bytes += fingerprint.length;
         }
         shard.step(
             Now::default(),
-            Input::FileFound(ChunkFileStart { file, signature: SIGNATURE, table }),
+            Input::FileFound(ChunkFileIndex { file, signature: SIGNATURE, table }),
             &mut effects,
         );
         shard.step(Now::default(), Input::Core { from: CoreId(0), note: CoreNote::Claims(claims) }, &mut effects);
     }
-    let load = shard.load();
+    let load = shard.usage();
     if (load.image_bytes, load.repairs) == (bytes, 0) {
         Ok(shard)
     } else {

@@ -8,31 +8,32 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use disk::PageFolder;
-use logic::group::log::SnapshotMark;
-use logic::group::snapshot::{Base, Catalog, Step, Writer, load};
+use logic::group::log::SnapshotId;
+use logic::group::snapshot::{Catalog, SnapshotBase, SnapshotWriter, WriteStep, load};
 use logic::group::state::State;
 use logic::seam::io::SnapshotFile;
 use proto::ids::{ClusterId, LogIndex, Term};
 use tempfile::TempDir;
 
 /// A folder with the newest snapshot.
-pub struct Snapshots {
+pub struct SnapshotFolder {
     folder: TempDir,
     catalog: Arc<Catalog>,
     newest: Option<LogIndex>,
 }
 
-impl Snapshots {
-    pub fn new(parent: &Path) -> io::Result<Snapshots> {
-        Ok(Snapshots { folder: tempfile::tempdir_in(parent)?, catalog: Arc::default(), newest: None })
+impl SnapshotFolder {
+    pub fn new(parent: &Path) -> io::Result<SnapshotFolder> {
+        Ok(SnapshotFolder { folder: tempfile::tempdir_in(parent)?, catalog: Arc::default(), newest: None })
     }
 
     /// Returns the bytes that were written, and the longest time for which the state was held up.
     pub fn make(&mut self, state: &mut State) -> io::Result<(u64, Duration)> {
         let folder = PageFolder::list(self.folder.path())?;
-        let mark = SnapshotMark { index: state.applied(), term: Term(1) };
+        let mark = SnapshotId { index: state.applied(), term: Term(1) };
         let mut began = Instant::now();
-        let mut writer = Writer::new(state, mark, Base { catalog: self.catalog.clone(), ..Base::default() });
+        let mut writer =
+            SnapshotWriter::new(state, mark, SnapshotBase { catalog: self.catalog.clone(), ..SnapshotBase::default() });
         let mut longest = Duration::ZERO;
         let mut written = 0;
         let mut open = BTreeMap::new();
@@ -40,16 +41,16 @@ impl Snapshots {
             let step = writer.step(state);
             longest = longest.max(began.elapsed());
             match step {
-                Step::Write(file, offset, bytes) => {
+                WriteStep::Write(file, offset, bytes) => {
                     if offset == 0 {
                         open.insert(file, File::create(folder.path_of(file))?);
                     }
                     (&open[&file]).write_all(&bytes)?;
                     written += bytes.len() as u64;
                 }
-                Step::Finish(file) => open.remove(&file).expect("it was written").sync_all()?,
-                Step::Fetch(..) => unreachable!("no file is carried over"),
-                Step::Done => break,
+                WriteStep::Finish(file) => open.remove(&file).expect("it was written").sync_all()?,
+                WriteStep::Fetch(..) => unreachable!("no file is carried over"),
+                WriteStep::Done => break,
             }
             began = Instant::now();
         }

@@ -12,36 +12,50 @@ use proto::history::HistoryAction;
 use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
 
-use crate::group::state::{Images, Outcome, State};
+use crate::group::state::{ApplyOutcome, ImageTable, State};
 use crate::seam::context::Context;
-use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect, Urgency};
-use crate::seam::limits::{CLAIMS_MAX, REPORT_US};
+use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect, RepairPriority};
+use crate::seam::limits::{CLAIMS_MAX, REPORT_INTERVAL_US};
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::small_map::SmallMap;
 
 /// Tells this node's cores which images the replicated state still needs.
-pub(super) struct Claims {
+pub(super) struct ClaimNotifier {
     node: NodeId,
     incarnation: Incarnation,
     cores: u16,
     walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
-    replaced: VecDeque<(Images, LogIndex)>, // of states whose claims may have ended, and where to continue in them
-    untold: SmallMap<CoreId, Vec<ClaimChange>>,
-    awaited: u16, // cores that have not taken the last batch
-    tell_all_us: u64,
+    replaced: VecDeque<(ImageTable, LogIndex)>, // of states whose claims may have ended, and where to continue in them
+    unsent: SmallMap<CoreId, Vec<ClaimChange>>,
+    cores_awaited: u16, // cores that have not taken the last batch
+    broadcast_due_us: u64,
     /// A record at or after the last erasure, unless the cores know it.
     erasure: Option<LogIndex>,
 }
 
-impl Claims {
+impl ClaimNotifier {
     /// At the start: begins to tell all claims of the recovered state.
-    pub fn new((node, incarnation): (NodeId, Incarnation), cores: u16, state: &State, out: &mut Vec<Effect>) -> Claims {
+    pub fn new(
+        (node, incarnation): (NodeId, Incarnation),
+        cores: u16,
+        state: &State,
+        out: &mut Vec<Effect>,
+    ) -> ClaimNotifier {
         let walk = Some((LogIndex(0), state.applied()));
-        let (replaced, untold) = Default::default();
+        let (replaced, unsent) = Default::default();
         let erasure = last_erasure(state);
-        let mut claims =
-            Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0, tell_all_us: 0, erasure };
-        claims.ask(out);
+        let mut claims = ClaimNotifier {
+            node,
+            incarnation,
+            cores,
+            walk,
+            replaced,
+            unsent,
+            cores_awaited: 0,
+            broadcast_due_us: 0,
+            erasure,
+        };
+        claims.request_capacity(out);
         claims
     }
 
@@ -57,8 +71,8 @@ impl Claims {
 
     /// A core can take more.
     pub fn on_taken(&mut self, cx: &mut Context<'_>, state: &State) {
-        self.awaited -= 1;
-        if self.awaited > 0 {
+        self.cores_awaited -= 1;
+        if self.cores_awaited > 0 {
             return;
         }
         let me = (self.node, self.incarnation);
@@ -71,43 +85,44 @@ impl Claims {
                 by_core.entry(holder.address.core).or_default().push(claim);
             }
             by_core.retain(|core, _| core.0 < self.cores);
-            by_core.into_iter().for_each(|(core, claims)| cx.tell(core, CoreNote::Claims(claims)));
+            by_core.into_iter().for_each(|(core, claims)| cx.notify(core, CoreNote::Claims(claims)));
             self.walk = next.filter(|next| *next <= upto).map(|next| (next, upto));
             if self.walk.is_none() {
-                (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::ClaimsComplete));
+                (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::ClaimsComplete));
             }
         } else if let Some((replaced, from)) = self.replaced.pop_front() {
-            let (claims, next) = replaced.claims(me, from, count, |_, _| Urgency::default());
+            let (claims, next) = replaced.claims(me, from, count, |_, _| RepairPriority::default());
             for (holder, claim) in
                 claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
             {
                 let is_lost = state.images().lost_record_of(claim.image).is_some();
-                self.note(&[holder], end_of_claim(claim.image, claim.index, is_lost));
+                self.queue_change(&[holder], end_of_claim(claim.image, claim.index, is_lost));
             }
             self.replaced.extend(next.map(|next| (replaced, next)));
-            self.tell(cx, state);
+            self.flush(cx, state);
         }
-        self.ask(cx.out);
+        self.request_capacity(cx.out);
     }
 
     /// Notes the claims that the record at `index` has made and ended.
-    pub fn on_record(&mut self, state: &State, index: LogIndex, (record, outcome): (&RecordBody, &Outcome)) {
-        if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = (record, outcome) {
-            let urgency = Urgency { copies: (ready.holders.len() as u8).saturating_sub(1), is_received: false };
-            let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false, urgency };
-            self.note(&ready.holders, ClaimChange::Begun(claim));
-        } else if let Outcome::Copying(begun, _) = outcome
+    pub fn on_record(&mut self, state: &State, index: LogIndex, (record, outcome): (&RecordBody, &ApplyOutcome)) {
+        if let (RecordBody::Ready(ready), ApplyOutcome::Ready(_) | ApplyOutcome::Result(..)) = (record, outcome) {
+            let priority = RepairPriority { copies: (ready.holders.len() as u8).saturating_sub(1), is_received: false };
+            let claim =
+                Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_new_copy: false, priority };
+            self.queue_change(&ready.holders, ClaimChange::Added(claim));
+        } else if let ApplyOutcome::Copying(begun, _) = outcome
             && let RecordBody::Copying(copies) | RecordBody::Replacing(copies, _) | RecordBody::Found(copies) = record
         {
-            let is_coming = !matches!(record, RecordBody::Found(_));
+            let is_new_copy = !matches!(record, RecordBody::Found(_));
             for &index in begun {
                 let row = state.images().get(index).expect("it was given a holder just now");
-                let urgency = state.urgency(index, &row, Some(self.node));
-                let claim = Claim { image: row.image, fingerprint: row.fingerprint, index, is_coming, urgency };
-                self.note(&[copies.holder], ClaimChange::Begun(claim));
+                let priority = state.urgency(index, &row, Some(self.node));
+                let claim = Claim { image: row.id, fingerprint: row.fingerprint, index, is_new_copy, priority };
+                self.queue_change(&[copies.holder], ClaimChange::Added(claim));
             }
         }
-        let has_erased = is_erasure(record) && matches!(outcome, Outcome::History(..));
+        let has_erased = is_erasure(record) && matches!(outcome, ApplyOutcome::History(..));
         if has_erased {
             self.erasure = Some(index);
         }
@@ -115,37 +130,37 @@ impl Claims {
             let change = if has_erased {
                 ClaimChange::Erased(freed.image, freed.index)
             } else {
-                end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..)))
+                end_of_claim(freed.image, freed.index, matches!(outcome, ApplyOutcome::Lost(..)))
             };
-            self.note(&freed.holders, change);
+            self.queue_change(&freed.holders, change);
         }
     }
 
     /// Tells the cores what was noted. That must come before any other word about the state.
-    pub fn tell(&mut self, cx: &mut Context<'_>, state: &State) {
+    pub fn flush(&mut self, cx: &mut Context<'_>, state: &State) {
         if self.walk.is_none()
             && self.replaced.is_empty()
             && let Some(index) = self.erasure.take()
         {
             for core in 0..self.cores {
-                self.untold.entry(CoreId(core)).or_default().push(ClaimChange::Erasure(index));
+                self.unsent.entry(CoreId(core)).or_default().push(ClaimChange::Erasure(index));
             }
         }
-        for (core, mut changes) in std::mem::take(&mut self.untold).into_iter().filter(|(core, _)| core.0 < self.cores)
+        for (core, mut changes) in std::mem::take(&mut self.unsent).into_iter().filter(|(core, _)| core.0 < self.cores)
         {
-            changes.extend(self.replaced.is_empty().then_some(ClaimChange::Upto(state.applied())));
-            changes.chunks(CLAIMS_MAX).for_each(|changes| cx.tell(core, CoreNote::Applied(changes.to_vec())));
+            changes.extend(self.replaced.is_empty().then_some(ClaimChange::AppliedUpto(state.applied())));
+            changes.chunks(CLAIMS_MAX).for_each(|changes| cx.notify(core, CoreNote::Applied(changes.to_vec())));
         }
     }
 
     /// Also cores that no record concerns hear how far the log is. A new leader needs that in their reports of copies.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us >= self.tell_all_us {
-            self.tell_all_us = cx.now.mono_us + REPORT_US;
+        if cx.now.mono_us >= self.broadcast_due_us {
+            self.broadcast_due_us = cx.now.mono_us + REPORT_INTERVAL_US;
             for core in 0..self.cores {
-                self.untold.entry(CoreId(core)).or_default();
+                self.unsent.entry(CoreId(core)).or_default();
             }
-            self.tell(cx, state);
+            self.flush(cx, state);
         }
     }
 
@@ -161,21 +176,23 @@ impl Claims {
     /// Tells all claims anew. The cores of a drive that has failed so learn which of its images wait.
     pub fn walk_again(&mut self, cx: &mut Context<'_>, state: &State) {
         self.walk = Some((LogIndex(0), state.applied()));
-        self.ask(cx.out);
+        self.request_capacity(cx.out);
     }
 
-    fn ask(&mut self, out: &mut Vec<Effect>) {
-        if self.awaited == 0 && (self.walk.is_some() || !self.replaced.is_empty()) {
-            self.awaited = self.cores;
-            out.extend((0..self.cores).map(|core| Effect::Tell { core: CoreId(core), note: CoreNote::ClaimsAsk }));
+    fn request_capacity(&mut self, out: &mut Vec<Effect>) {
+        if self.cores_awaited == 0 && (self.walk.is_some() || !self.replaced.is_empty()) {
+            self.cores_awaited = self.cores;
+            out.extend(
+                (0..self.cores).map(|core| Effect::Notify { core: CoreId(core), note: CoreNote::ClaimsReadyQuery }),
+            );
         }
     }
 
     /// Notes a change for those of the holders that are cores of this node.
-    fn note(&mut self, holders: &[Holder], change: ClaimChange) {
+    fn queue_change(&mut self, holders: &[Holder], change: ClaimChange) {
         let me = (self.node, self.incarnation);
         for holder in holders.iter().filter(|holder| (holder.address.node, holder.incarnation) == me) {
-            self.untold.entry(holder.address.core).or_default().push(change);
+            self.unsent.entry(holder.address.core).or_default().push(change);
         }
     }
 }
@@ -190,7 +207,7 @@ fn is_erasure(record: &RecordBody) -> bool {
 }
 
 fn last_erasure(state: &State) -> Option<LogIndex> {
-    Some(state.trail().last_erasure()).filter(|index| *index > LogIndex(0))
+    Some(state.audit_trail().last_erasure()).filter(|index| *index > LogIndex(0))
 }
 
 fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> ClaimChange {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use proto::ids::InboxSeq;
 use proto::rules::Rules;
 
-use super::{Claims, Context, CoreNote, Effect, Incarnation, NodeId, RecordBody};
+use super::{ClaimNotifier, Context, CoreNote, Effect, Incarnation, NodeId, RecordBody};
 use crate::group::state::PoolFeed;
 use crate::seam::io::Now;
 use crate::seam::mutant::with_tiny_pages;
@@ -22,29 +22,30 @@ fn walk_never_claims_what_was_freed_since_it_began() {
         counts: &mut Default::default(),
         discards: &mut Default::default(),
         out: &mut Vec::new(),
-        dismissed: Vec::new(),
+        disconnected: Vec::new(),
     };
-    let mut claims = Claims::new((NodeId(1), Incarnation(1)), 1, &feed.state, cx.out);
+    let mut claims = ClaimNotifier::new((NodeId(1), Incarnation(1)), 1, &feed.state, cx.out);
     for upto in [3, 4, 7, 7] {
         with_tiny_pages(|| claims.on_taken(&mut cx, &feed.state));
         let record = RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] };
         let outcome = feed.apply(record.clone());
         claims.on_record(&feed.state, feed.state.applied(), (&record, &outcome));
-        claims.tell(&mut cx, &feed.state);
+        claims.flush(&mut cx, &feed.state);
     }
     let mut kept = BTreeSet::new();
     for effect in cx.out.drain(..) {
         match effect {
-            Effect::Tell { note: CoreNote::Claims(told), .. } => {
-                kept.extend(told.iter().map(|claim| claim.image.sequence.0))
+            Effect::Notify { note: CoreNote::Claims(notes), .. } => {
+                kept.extend(notes.iter().map(|claim| claim.image.sequence.0))
             }
-            Effect::Tell { note: CoreNote::Applied(changes), .. } => {
-                for change in changes.into_iter().filter(|change| !matches!(change, super::ClaimChange::Upto(_))) {
+            Effect::Notify { note: CoreNote::Applied(changes), .. } => {
+                for change in changes.into_iter().filter(|change| !matches!(change, super::ClaimChange::AppliedUpto(_)))
+                {
                     let super::ClaimChange::Freed(image, _) = change else { panic!("{change:?}") };
                     kept.remove(&image.sequence.0);
                 }
             }
-            other => assert!(matches!(other, Effect::Tell { .. }), "all notes take one lane"),
+            other => assert!(matches!(other, Effect::Notify { .. }), "all notes take one lane"),
         }
     }
     assert_eq!((kept, claims.is_walking()), ([8, 9].into(), false));

@@ -1,52 +1,55 @@
 //! Predicts what a node will do with the files of its consensus group at its next start. It runs the code of the start
 //! itself, so the start reports the same in the same words.
 
-use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
-use proto::timelines::Past;
+use proto::ids::{CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::timelines::TimelinePosition;
 use proto::versions::Version;
 
 use crate::group::Group;
-use crate::group::consensus::Outlook;
+use crate::group::consensus::RecoveryPlan;
 use crate::group::log::SEGMENT_BYTES_DEFAULT;
-use crate::group::membership::identity::{Identity, IdentityError, IdentityState};
+use crate::group::membership::identity::{IdentityError, IdentityState, NodeIdentity};
 use crate::seam::io::{Now, Ticket};
 use crate::seam::limits::TICK_US;
-use crate::seam::start::{Beginning, GroupStart, ShardConfig};
+use crate::seam::start::{GroupOnDisk, ShardConfig, StartMode};
 
 /// What the next start will do with the files of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Forecast {
+pub struct StartForecast {
     /// What the node will do.
-    pub outlook: Outlook,
+    pub plan: RecoveryPlan,
     /// Damaged snapshots that it will not use, ascending. Unknown if the node refuses to start.
     pub unusable_snapshots: Vec<LogIndex>,
 }
 
-impl Forecast {
+impl StartForecast {
     /// What a group found at its start, and what it will do about it. Call it before the group's first turn.
-    pub(crate) fn of(group: &Group) -> Forecast {
+    pub(crate) fn from_group(group: &Group) -> StartForecast {
         let Some(running) = group.running() else {
-            return Forecast { outlook: Outlook::Begins, unusable_snapshots: Vec::new() };
+            return StartForecast { plan: RecoveryPlan::Bootstrap, unusable_snapshots: Vec::new() };
         };
-        Forecast { outlook: running.manager.outlook(), unusable_snapshots: running.snapshots.unusable() }
+        StartForecast { plan: running.manager.recovery_plan(), unusable_snapshots: running.snapshots.unusable() }
     }
 }
 
 /// Judges the files as a start of `node` with `cores` cores does. Only reads.
 ///
 /// Also returns the bytes that each core should have, ascending. They are unknown if the node refuses to start.
-pub fn forecast(node: NodeId, cores: u16, start: &GroupStart<'_>) -> (Forecast, Vec<(CoreId, ObjectId)>) {
-    match Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new()) {
-        Ok(group) => {
-            (Forecast::of(&group), group.running().map(|running| running.expected_objects(node)).unwrap_or_default())
+pub fn forecast(node: NodeId, cores: u16, start: &GroupOnDisk<'_>) -> (StartForecast, Vec<(CoreId, ObjectId)>) {
+    match Group::new(offline_config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new()) {
+        Ok(group) => (
+            StartForecast::from_group(&group),
+            group.running().map(|running| running.expected_objects(node)).unwrap_or_default(),
+        ),
+        Err(error) => {
+            (StartForecast { plan: RecoveryPlan::Refuse(error.text), unusable_snapshots: Vec::new() }, Vec::new())
         }
-        Err(error) => (Forecast { outlook: Outlook::Refuses(error.text), unusable_snapshots: Vec::new() }, Vec::new()),
     }
 }
 
-/// What `--rejoin` will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
+/// What `--forecast_rejoin` will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rejoin {
+pub enum RejoinPlan {
     /// The node asks to rejoin: its directory is empty, or it asked earlier and got no answer.
     Asks,
     /// The directory is set aside first, for this reason.
@@ -59,49 +62,49 @@ pub enum Rejoin {
     Refuses(String),
 }
 
-/// Judges the files as a start with `--rejoin` does. Only reads.
-pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
+/// Judges the files as a start with `--forecast_rejoin` does. Only reads.
+pub fn forecast_rejoin(start: &GroupOnDisk<'_>) -> RejoinPlan {
     let is_empty = start.segments.is_empty() && start.rounds.is_empty();
-    let identity = match start.identity.as_deref().map(Identity::decode) {
-        None if is_empty && start.vote.is_none() && start.snapshots.is_empty() => return Rejoin::Asks,
-        None => return Rejoin::SetsAside("the identity file is missing".to_owned()),
+    let identity = match start.identity.as_deref().map(NodeIdentity::decode) {
+        None if is_empty && start.vote.is_none() && start.snapshots.is_empty() => return RejoinPlan::Asks,
+        None => return RejoinPlan::SetsAside("the identity file is missing".to_owned()),
         Some(Ok(identity)) => identity,
-        Some(Err(error @ IdentityError::Version { .. })) => return Rejoin::Refuses(error.to_string()),
-        Some(Err(error)) => return Rejoin::SetsAside(error.to_string()),
+        Some(Err(error @ IdentityError::Version { .. })) => return RejoinPlan::Refuses(error.to_string()),
+        Some(Err(error)) => return RejoinPlan::SetsAside(error.to_string()),
     };
     let membership = match &identity.state {
-        IdentityState::Empty if start.segments.is_empty() && !is_empty => return Rejoin::Asks,
-        IdentityState::Empty => return Rejoin::SetsAside("it does not belong to a cluster yet".to_owned()),
+        IdentityState::Empty if start.segments.is_empty() && !is_empty => return RejoinPlan::Asks,
+        IdentityState::Empty => return RejoinPlan::SetsAside("it does not belong to a cluster yet".to_owned()),
         IdentityState::Member(membership) => membership,
     };
     if membership.voters == [identity.node] {
         let text = "this directory formed a cluster of its own. If that was a mistake, or the cluster has other voters now, move it \
                     away and start with --rejoin and --join. The only voter of a cluster cannot rejoin";
-        return Rejoin::Refuses(text.to_owned());
+        return RejoinPlan::Refuses(text.to_owned());
     }
-    let config = config(identity.node, identity.cores);
+    let config = offline_config(identity.node, identity.cores);
     match Group::new(config, start, None, Now::default(), Ticket(1), &mut Vec::new()) {
-        Ok(_) if membership.incarnation > Incarnation(1) => Rejoin::Admitted(membership.incarnation),
-        Ok(_) => Rejoin::Usable,
-        Err(error) if error.is_amnesia => Rejoin::SetsAside(error.text),
-        Err(error) => Rejoin::Refuses(error.text),
+        Ok(_) if membership.incarnation > Incarnation(1) => RejoinPlan::Admitted(membership.incarnation),
+        Ok(_) => RejoinPlan::Usable,
+        Err(error) if error.is_amnesia => RejoinPlan::SetsAside(error.text),
+        Err(error) => RejoinPlan::Refuses(error.text),
     }
 }
 
 /// The record of each image that these files make their node a holder of. None if they are not usable, or have no
 /// timelines.
-pub fn held_images(start: GroupStart<'_>) -> Vec<Past> {
-    let Some(Ok(identity)) = start.identity.as_deref().map(Identity::decode) else { return Vec::new() };
-    let (node, config) = (identity.node, config(identity.node, identity.cores));
-    let start = GroupStart { identity: Some(Identity { is_contradicted: false, ..identity }.encode()), ..start };
+pub fn held_images(start: GroupOnDisk<'_>) -> Vec<TimelinePosition> {
+    let Some(Ok(identity)) = start.identity.as_deref().map(NodeIdentity::decode) else { return Vec::new() };
+    let (node, config) = (identity.node, offline_config(identity.node, identity.cores));
+    let start = GroupOnDisk { identity: Some(NodeIdentity { has_diverged: false, ..identity }.encode()), ..start };
     let group = Group::new(config, &start, None, Now::default(), Ticket(1), &mut Vec::new());
     group.ok().and_then(|group| Some(group.running()?.held_images(node))).unwrap_or_default()
 }
 
 /// The smallest configuration that is enough to judge files.
-pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
+pub(crate) fn offline_config(node: NodeId, cores: u16) -> ShardConfig {
     ShardConfig {
-        address: Address { node, core: CoreId(0) },
+        address: CoreAddress { node, core: CoreId(0) },
         cores,
         entropy: [1; 4],
         directory: 0,
@@ -118,7 +121,7 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         scrub_pass_us: 0,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,
-        beginning: Beginning::Forms,
-        version: Version::OWN,
+        start_mode: StartMode::Bootstrap,
+        version: Version::CURRENT,
     }
 }

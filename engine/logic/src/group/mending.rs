@@ -4,47 +4,47 @@
 
 use std::sync::Arc;
 
-use proto::counts::Counts;
+use proto::counts::NodeCounters;
 use proto::discards::Discards;
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 
 use crate::group::Group;
-use crate::group::consensus::Outlook;
-use crate::group::forecast::{Forecast, config};
+use crate::group::consensus::RecoveryPlan;
+use crate::group::forecast::{StartForecast, offline_config};
 use crate::seam::context::{Context, Tickets};
 use crate::seam::io::{Effect, Input, Now, Ticket, View};
 use crate::seam::lanes::Lanes;
-use crate::seam::requests::Requests;
-use crate::seam::start::{GroupStart, StartError};
+use crate::seam::requests::LeaderRequests;
+use crate::seam::start::{GroupOnDisk, ShardStartError};
 
 /// Most turns until the files are mended: for the vote, for the log, and one that finds nothing more.
 const TURNS_MAX: u32 = 8;
 
 /// A start that only mends the files.
-pub struct Mending {
+pub struct OfflineRepair {
     group: Group,
-    me: Address,
+    me: CoreAddress,
     is_vote_due: bool, // its copies differ, or do not record yet that the log lost entries
     turns: u32,
 }
 
-impl Mending {
+impl OfflineRepair {
     /// Judges the files as a start of `node` with `cores` cores does. Changes nothing. On an error, the node refuses to
     /// start.
-    pub fn new(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Result<Mending, StartError> {
-        let me = Address { node, core: CoreId(0) };
-        let group = Group::new(config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new())?;
-        let outlook = Forecast::of(&group).outlook;
-        let is_member = outlook != Outlook::Begins;
-        let loses = matches!(outlook, Outlook::Heals(_, Some(_)));
+    pub fn new(node: NodeId, cores: u16, start: &GroupOnDisk<'_>) -> Result<OfflineRepair, ShardStartError> {
+        let me = CoreAddress { node, core: CoreId(0) };
+        let group = Group::new(offline_config(node, cores), start, None, Now::default(), Ticket(1), &mut Vec::new())?;
+        let plan = StartForecast::from_group(&group).plan;
+        let is_member = plan != RecoveryPlan::Bootstrap;
+        let loses = matches!(plan, RecoveryPlan::RepairFromPeers(_, Some(_)));
         let is_vote_due = is_member && (loses || start.vote.as_ref().is_some_and(|[one, other]| one != other));
-        Ok(Mending { group, me, is_vote_due, turns: 0 })
+        Ok(OfflineRepair { group, me, is_vote_due, turns: 0 })
     }
 
-    /// The next change: `Effect::VoteWrite` or `Effect::LogFlush`. Make it durable and call `done` before asking for
+    /// The next change: `Effect::VoteWrite` or `Effect::LogFlush`. Make it durable and call `on_durable` before asking for
     /// the next.
     pub fn take_next(&mut self) -> Option<Effect> {
-        while self.group.consensus().is_some_and(|manager| manager.log().needs_mending()) || self.is_vote_due {
+        while self.group.consensus().is_some_and(|manager| manager.log().needs_fixup()) || self.is_vote_due {
             assert!(self.turns < TURNS_MAX, "a start mends its files in {TURNS_MAX} turns");
             self.turns += 1;
             let mut effects = Vec::new();
@@ -60,13 +60,13 @@ impl Mending {
     }
 
     /// The last change is durable. `input` is its completion.
-    pub fn done(&mut self, input: Input) {
+    pub fn on_durable(&mut self, input: Input) {
         self.with_group(&mut Vec::new(), |group, cx| group.on_completion(cx, input));
     }
 
     fn with_group(&mut self, out: &mut Vec<Effect>, act: impl FnOnce(&mut Group, &mut Context<'_>)) {
         let view = Arc::<View>::default();
-        let (mut requests, mut tickets) = (Requests::new(1), Tickets::default());
+        let (mut requests, mut tickets) = (LeaderRequests::new(1), Tickets::default());
         let mut cx = Context {
             now: Now::default(),
             me: self.me,
@@ -74,10 +74,10 @@ impl Mending {
             lanes: &mut Lanes::default(),
             requests: &mut requests,
             tickets: &mut tickets,
-            counts: &mut Counts::default(),
+            counts: &mut NodeCounters::default(),
             discards: &mut Discards::default(),
             out,
-            dismissed: Vec::new(),
+            disconnected: Vec::new(),
         };
         act(&mut self.group, &mut cx);
     }

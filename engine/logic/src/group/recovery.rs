@@ -4,39 +4,42 @@ use proto::codec::decode_record;
 use proto::ids::{ClusterId, Incarnation, LogIndex};
 use proto::record::Record;
 
-use crate::group::log::vote::{Healing, Vote};
-use crate::group::log::{Log, LogConfig, RecoverError, RecoverInput, SnapshotMark, StoreId};
-use crate::group::membership::identity::{Identity, Membership};
-use crate::group::snapshot::{Catalog, Kept, LoadError, Preloaded, SnapshotHeader, Snapshots, files_of};
-use crate::group::state::{Outcome, State};
+use crate::group::log::vote::{LogLoss, Vote};
+use crate::group::log::{LogConfig, LogStore, RecoverError, RecoverInput, SnapshotId, StoreId};
+use crate::group::membership::identity::{Membership, NodeIdentity};
+use crate::group::snapshot::{
+    Catalog, KeptSnapshot, LoadError, LoadedSnapshot, SnapshotHeader, SnapshotManager, files_of,
+};
+use crate::group::state::{ApplyOutcome, State};
 use crate::seam::io::PageFile;
 use crate::seam::mutant::Mutant;
-use crate::seam::start::{GroupStart, ShardConfig, StartError};
+use crate::seam::start::{GroupOnDisk, ShardConfig, ShardStartError};
 
 /// The remedy for a directory that lost something. For messages.
-pub(super) const FOR_GOOD: &str = "restore the directory as it was. If that is impossible, start the node with \
+pub(super) const TEXT_OF_REMEDY: &str = "restore the directory as it was. If that is impossible, start the node with \
      --rejoin to add it to the cluster again";
 
 /// What a member starts with.
-pub(super) struct Recovered {
+pub(super) struct RecoveredMember {
     pub vote: Vote,
-    pub log: Log,
+    pub log: LogStore,
     pub state: State, // with all entries that the log knows to be committed
-    pub snapshots: Snapshots,
+    pub snapshots: SnapshotManager,
 }
 
-impl Recovered {
+impl RecoveredMember {
     /// On an error, the node does not start.
     pub fn read(
         config: &ShardConfig,
-        identity: &Identity,
+        identity: &NodeIdentity,
         membership: &Membership,
-        start: &GroupStart<'_>,
-        newest: Option<Preloaded>,
-    ) -> Result<Recovered, StartError> {
+        start: &GroupOnDisk<'_>,
+        newest: Option<LoadedSnapshot>,
+    ) -> Result<RecoveredMember, ShardStartError> {
         let mut vote = read_vote(identity, membership, start)?;
-        let Found { mut state, catalog, kept, bad, doubt } = Found::read(start, newest, membership.cluster);
-        let marks: Vec<SnapshotMark> = kept.iter().map(|kept| kept.mark).collect();
+        let FoundSnapshots { mut state, catalog, kept, damaged, doubt } =
+            FoundSnapshots::read(start, newest, membership.cluster);
+        let snapshot_ids: Vec<SnapshotId> = kept.iter().map(|kept| kept.id).collect();
         let input = RecoverInput {
             segments: &start.segments,
             rounds: start.rounds,
@@ -45,43 +48,47 @@ impl Recovered {
                 segment_bytes: config.segment_bytes,
                 store: StoreId { cluster: membership.cluster, nonce: identity.nonce },
             },
-            snapshots: &marks,
+            snapshots: &snapshot_ids,
             covered: start.snapshots.last().map_or(LogIndex(0), |&(index, _)| index),
             // The only voter has no other node to heal from. It decides alone about a round that may not have finished.
-            heals: if vote.others_vote { Healing::Rot } else { Healing::Uncertain },
+            accepted_loss: if vote.others_vote { LogLoss::Corruption } else { LogLoss::Uncertain },
         };
         let log = replay(input, &mut state);
         // Healing would cut off the log that continues the snapshot.
-        if let Some(doubt) = doubt.filter(|_| !log.as_ref().is_ok_and(|log| log.lost() == Healing::Whole)) {
-            return Err(StartError::new(format!("a snapshot is needed, and {doubt}")));
+        if let Some(doubt) = doubt.filter(|_| !log.as_ref().is_ok_and(|log| log.loss() == LogLoss::Nothing)) {
+            return Err(ShardStartError::new(format!("a snapshot is needed, and {doubt}")));
         }
         let log = log?;
         if let Some(finding) = log.finding() {
             tracing::warn!("the log lost entries: {finding}; recovering them from peers, cannot vote yet");
-        } else if vote.healing != Healing::Whole {
+        } else if vote.log_loss != LogLoss::Nothing {
             tracing::warn!("the log is not complete; fetching its entries from peers, cannot vote yet");
         }
-        vote.healing = vote.healing.max(log.lost());
-        let snapshots = Snapshots::new(config, membership.cluster, (kept, bad), (start.pages, catalog));
-        Ok(Recovered { vote, log, state, snapshots })
+        vote.log_loss = vote.log_loss.max(log.loss());
+        let snapshots = SnapshotManager::new(config, membership.cluster, (kept, damaged), (start.pages, catalog));
+        Ok(RecoveredMember { vote, log, state, snapshots })
     }
 }
 
 /// Term and vote, or those of a member that never voted.
-fn read_vote(identity: &Identity, membership: &Membership, start: &GroupStart<'_>) -> Result<Vote, StartError> {
+fn read_vote(
+    identity: &NodeIdentity,
+    membership: &Membership,
+    start: &GroupOnDisk<'_>,
+) -> Result<Vote, ShardStartError> {
     let (node, cluster) = (identity.node, membership.cluster);
     let vote = match &start.vote {
-        Some([one, other]) => Vote::choose([one, other]).map_err(StartError::amnesia)?,
+        Some([one, other]) => Vote::choose([one, other]).map_err(ShardStartError::amnesia)?,
         None => None,
     };
     match vote {
-        Some(vote) if (vote.node, vote.cluster) != (node, cluster) => Err(StartError::new(format!(
+        Some(vote) if (vote.node, vote.cluster) != (node, cluster) => Err(ShardStartError::new(format!(
             "the vote file belongs to node {} of cluster {}, but this is node {} of cluster {}: restore the right file",
             vote.node.0, vote.cluster, node.0, cluster
         ))),
-        None if membership.incarnation > Incarnation(1) => {
-            Err(StartError::amnesia(format!("the vote file is missing, and this node may have voted; {FOR_GOOD}")))
-        }
+        None if membership.incarnation > Incarnation(1) => Err(ShardStartError::amnesia(format!(
+            "the vote file is missing, and this node may have voted; {TEXT_OF_REMEDY}"
+        ))),
         vote => Ok(vote.unwrap_or_else(|| {
             let others_vote = membership.voters != [node];
             Vote { node, cluster, others_vote, ..Vote::default() }
@@ -90,9 +97,9 @@ fn read_vote(identity: &Identity, membership: &Membership, start: &GroupStart<'_
 }
 
 /// Recovers the log, and applies the entries that it knows to be committed to the state of the last snapshot.
-fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<Log, StartError> {
+fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<LogStore, ShardStartError> {
     let (mut bad, mut again) = (None, Vec::new());
-    let log = Log::recover(input, |index, _term, payload| {
+    let log = LogStore::recover(input, |index, _term, payload| {
         if let Err(error) = apply(state, index, payload) {
             bad.get_or_insert(error);
         }
@@ -101,8 +108,8 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<Log, StartError>
         }
     })
     .map_err(|error| match error {
-        RecoverError::Amnesia { .. } => StartError::amnesia(error),
-        _ => StartError::new(error),
+        RecoverError::VoteLost { .. } => ShardStartError::amnesia(error),
+        _ => ShardStartError::new(error),
     })?;
     if let Some(error) = bad {
         return Err(error);
@@ -111,38 +118,42 @@ fn replay(input: RecoverInput<'_>, state: &mut State) -> Result<Log, StartError>
         apply(state, index, &payload)?;
     }
     if Mutant::ForgetAtRestart.is_planted() {
-        state.forget_images();
+        state.forget_decisions();
     }
     Ok(log)
 }
 
 /// Applies one entry. Returns `None` if it has no record.
-pub(super) fn apply(state: &mut State, index: LogIndex, data: &[u8]) -> Result<Option<(Outcome, Record)>, StartError> {
+pub(super) fn apply(
+    state: &mut State,
+    index: LogIndex,
+    data: &[u8],
+) -> Result<Option<(ApplyOutcome, Record)>, ShardStartError> {
     let enabled = state.enabled();
     if data.is_empty() {
         state.apply_empty(index);
-        state.extend_chain(enabled, data);
+        state.extend_checksum_chain(enabled, data);
         return Ok(None);
     }
     let record = decode_record(data).map_err(|error| {
-        StartError::new(format!(
+        ShardStartError::new(format!(
             "this program cannot read the committed entry {index} ({error}); use the version that wrote it"
         ))
     })?;
     let outcome = state.apply(index, &record);
-    state.extend_chain(enabled, data);
+    state.extend_checksum_chain(enabled, data);
     Ok(Some((outcome, record)))
 }
 
 /// Files that cannot be read or found may come back; wrong bytes do not.
-fn doubt_about(error: &LoadError, start: &GroupStart<'_>) -> Option<String> {
+fn why_maybe_intact(error: &LoadError, start: &GroupOnDisk<'_>) -> Option<String> {
     let is_missing = |file: &PageFile| start.pages.files().keys().all(|found| !file.copies().contains(found));
     match error {
         LoadError::Unreadable(_) => Some(format!(
             "{error}. It may be intact, and nothing was changed: check its permissions and the disk (`dmesg`), then start the node again"
         )),
         LoadError::Page(file) if is_missing(file) => Some(format!(
-            "its files snapshots/{:016}-{}-*.pages are missing. Nothing was changed: {FOR_GOOD}",
+            "its files snapshots/{:016}-{}-*.pages are missing. Nothing was changed: {TEXT_OF_REMEDY}",
             file.index.0, file.part
         )),
         _ => None,
@@ -151,50 +162,50 @@ fn doubt_about(error: &LoadError, start: &GroupStart<'_>) -> Option<String> {
 
 /// The readable snapshots found at start.
 #[derive(Default)]
-struct Found {
-    state: State,    // of the last one
-    kept: Vec<Kept>, // ascending
-    bad: Vec<LogIndex>,
+struct FoundSnapshots {
+    state: State,            // of the last one
+    kept: Vec<KeptSnapshot>, // ascending
+    damaged: Vec<LogIndex>,
     catalog: Catalog,      // of the last one
     doubt: Option<String>, // why a bad one may be intact after all, and what to do
 }
 
-impl Found {
+impl FoundSnapshots {
     /// Reads the newest intact snapshot, and only the lists of pages of older ones. Damaged snapshots are ignored.
-    fn read(start: &GroupStart<'_>, mut newest: Option<Preloaded>, cluster: ClusterId) -> Found {
-        let mut found = Found::default();
+    fn read(start: &GroupOnDisk<'_>, mut newest: Option<LoadedSnapshot>, cluster: ClusterId) -> FoundSnapshots {
+        let mut found = FoundSnapshots::default();
         let mut has_state = false;
         for &(index, bytes) in start.snapshots.iter().rev() {
             let header = SnapshotHeader::decode(bytes).map_err(LoadError::from);
             let read = match header {
-                Ok(header) if has_state && (header.cluster, header.mark.index) == (cluster, index) => {
-                    Ok((header.mark, None))
+                Ok(header) if has_state && (header.cluster, header.id.index) == (cluster, index) => {
+                    Ok((header.id, None))
                 }
                 _ if let Some(loaded) = newest.take().filter(|newest| newest.is_of(bytes, cluster)) => {
-                    Ok((loaded.header.mark, Some(loaded)))
+                    Ok((loaded.header.id, Some(loaded)))
                 }
-                _ => Preloaded::read(bytes, cluster, start.pages).map(|loaded| (loaded.header.mark, Some(loaded))),
+                _ => LoadedSnapshot::read(bytes, cluster, start.pages).map(|loaded| (loaded.header.id, Some(loaded))),
             };
             match read {
-                Ok((mark, loaded)) if mark.index == index => {
+                Ok((id, loaded)) if id.index == index => {
                     has_state = true;
                     let files =
                         loaded.as_ref().map_or_else(|| files_of(bytes), |loaded| loaded.catalog.files().collect());
-                    found.kept.insert(0, Kept { mark, bytes: bytes.len() as u64, files, read_us: 0 });
+                    found.kept.insert(0, KeptSnapshot { id, bytes: bytes.len() as u64, files, last_read_us: 0 });
                     if let Some(loaded) = loaded {
                         found.state = loaded.state;
                         found.catalog = loaded.catalog;
                     }
                 }
-                Ok((mark, _)) => {
-                    found.bad.push(index);
-                    let (index, found) = (index.0, mark.index.0);
+                Ok((id, _)) => {
+                    found.damaged.push(index);
+                    let (index, found) = (index.0, id.index.0);
                     tracing::warn!(index, found, "ignoring a snapshot with a wrong file name");
                 }
                 Err(error) => {
-                    found.bad.push(index);
+                    found.damaged.push(index);
                     tracing::warn!(index = index.0, %error, "ignoring a damaged snapshot");
-                    found.doubt = found.doubt.take().or_else(|| doubt_about(&error, start));
+                    found.doubt = found.doubt.take().or_else(|| why_maybe_intact(&error, start));
                 }
             }
         }

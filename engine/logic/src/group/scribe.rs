@@ -6,7 +6,7 @@
 use proto::audit::{EVENTS_MAX, LOG_TARGET};
 use proto::ids::LogIndex;
 
-use crate::group::state::Trail;
+use crate::group::state::AuditTrail;
 
 /// The trail is quiet after so long without a step.
 const QUIET_US: u64 = 1_000_000;
@@ -17,23 +17,23 @@ const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 
 /// The audit logger: it writes each event of the trail into the node's log.
 #[derive(Debug, Default)]
-pub(super) struct Scribe {
-    written: LogIndex,         // the newest step that has a line
-    written_events: u64,       // how many had begun by then
-    newest: (LogIndex, u64),   // the newest one of all, and when it was seen
-    unwritten_us: Option<u64>, // since when one waits
+pub(super) struct AuditLogger {
+    written: LogIndex,               // the newest step that has a line
+    written_events: u64,             // how many had begun by then
+    newest: (LogIndex, u64),         // the newest one of all, and when it was seen
+    unwritten_since_us: Option<u64>, // since when one waits
 }
 
-impl Scribe {
+impl AuditLogger {
     /// The node may have stopped before it wrote the last lines.
-    pub fn resume(trail: &Trail) -> Scribe {
+    pub fn resume(trail: &AuditTrail) -> AuditLogger {
         let last_ms = trail.events().map(|event| event.last_ms).max().unwrap_or(0);
         let recent = trail.events().filter(|event| last_ms - event.last_ms <= WAIT_US_MAX / 1000);
         let first = recent.map(|event| event.last_record).min().unwrap_or_default();
-        Scribe { written: LogIndex(first.0.saturating_sub(1)), ..Scribe::default() }
+        AuditLogger { written: LogIndex(first.0.saturating_sub(1)), ..AuditLogger::default() }
     }
 
-    pub fn on_tick(&mut self, trail: &Trail, now_us: u64) {
+    pub fn on_tick(&mut self, trail: &AuditTrail, now_us: u64) {
         let last = trail.last_record();
         if last <= self.written {
             return;
@@ -42,7 +42,7 @@ impl Scribe {
             self.newest = (last, now_us);
         }
         let events = trail.forgotten().0.saturating_add(trail.len());
-        let due_us = (self.newest.1 + QUIET_US).min(*self.unwritten_us.get_or_insert(now_us) + WAIT_US_MAX);
+        let due_us = (self.newest.1 + QUIET_US).min(*self.unwritten_since_us.get_or_insert(now_us) + WAIT_US_MAX);
         if now_us < due_us && events.saturating_sub(self.written_events) < UNWRITTEN_MAX {
             return;
         }
@@ -60,7 +60,7 @@ impl Scribe {
                 "audit"
             );
         }
-        (self.written, self.unwritten_us) = (last, None);
+        (self.written, self.unwritten_since_us) = (last, None);
         self.written_events = events;
     }
 }

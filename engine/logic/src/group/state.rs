@@ -16,7 +16,7 @@
 //! | `pools` | leases and attempts |
 //! | `history` | which received images are retained |
 //! | `routing` | routes and links |
-//! | `trail` | who did what |
+//! | `audit_trail` | who did what |
 //!
 //! | what spans parts | |
 //! |---|---|
@@ -50,85 +50,85 @@ use proto::ring::Ring;
 use proto::snapshot::ImageItem;
 use proto::versions::Version;
 
-pub use self::cluster::{Chain, Cluster, Likeness, Members, Timelines};
-pub use self::history::History;
-pub use self::images::Images;
-pub(crate) use self::images::{Descriptions, TextPage, Texts};
-pub use self::inboxes::Inboxes;
-pub use self::keys::Keys;
-use self::persist::frozen::Frozen;
-pub(crate) use self::persist::frozen::{PageId, Tables, texts_of};
+pub use self::cluster::{ChecksumChain, ClusterState, LogMatch, MemberTable, TimelineList};
+pub use self::history::RetainedImages;
+pub use self::images::ImageTable;
+pub(crate) use self::images::{DescriptionPage, Descriptions, PackedDescriptions};
+pub use self::inboxes::InboxTable;
+pub use self::keys::KeyTable;
+use self::persist::frozen::FrozenState;
+pub(crate) use self::persist::frozen::{FrozenTables, PageId, decode_descriptions};
 pub use self::persist::frozen::{StoredImage, images_in};
-pub use self::persist::{BadSnapshot, Rebuild};
-pub use self::pools::Leases;
-pub use self::routing::{Links, RouteTable, text_of_unknown};
+pub use self::persist::{BadSnapshot, StateBuilder};
+pub use self::pools::LeaseTable;
+pub use self::routing::{LinkTable, RouteTable, unknown_receiver_text};
 use self::sessions::Deduplication;
-pub use self::sessions::{Sessions, content_of, earlier_content_of, with_input};
-use self::shared::Moment;
-pub use self::shared::{ApplyRule, Freed, Outcome};
-pub use self::trail::Trail;
-pub use self::transactions::{Standing, Wanting, id_of_returned, text_of_no_pool, text_of_pool};
-pub(crate) use self::views::Fetched;
-pub use self::views::{Addressed, Reader, Remembered, Scan};
+pub use self::sessions::{SessionTable, content_checksum, earlier_content_checksum, with_input};
+use self::shared::ApplyContext;
+pub use self::shared::{ApplyOutcome, ApplyRule, Freed};
+pub use self::trail::AuditTrail;
+pub use self::transactions::{AcceptanceStatus, CopyNeed, is_a_pool_text, not_a_pool_text, returned_image_id};
+pub(crate) use self::views::FetchedDescriptions;
+pub use self::views::{ImageScan, KnownImage, Recipients, StateReader};
 #[cfg(test)]
-pub(crate) use self::{persist::Life, transactions::Site};
+pub(crate) use self::{persist::RecordGenerator, transactions::TestCluster};
 #[cfg(test)]
-pub(crate) use self::{persist::picture, transactions::PoolFeed};
+pub(crate) use self::{persist::debug_dump, transactions::PoolFeed};
 use crate::seam::mutant::Mutant;
 
 /// The replicated state.
 #[derive(Clone, Debug, Default)]
 pub struct State {
-    cluster: Cluster,
-    keys: Keys,
-    sessions: Sessions,
+    cluster: ClusterState,
+    keys: KeyTable,
+    sessions: SessionTable,
     deduplication: Deduplication,
-    images: Images,
-    inboxes: Inboxes,
-    leases: Leases,
-    history: History,
+    images: ImageTable,
+    inboxes: InboxTable,
+    leases: LeaseTable,
+    history: RetainedImages,
     routes: RouteTable,
-    links: Links,
-    trail: Trail,
+    links: LinkTable,
+    audit_trail: AuditTrail,
     log_time_ms: u64, // never falls
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot without pages
     applied: LogIndex,
-    chain: Chain,
-    timelines: Timelines,
-    frozen: Option<Box<Frozen>>, // while a snapshot is made
+    checksum_chain: ChecksumChain,
+    timelines: TimelineList,
+    frozen: Option<Box<FrozenState>>, // while a snapshot is made
 }
 
 impl State {
     /// Applies the record at `index`, which must come after the last applied one.
-    pub fn apply(&mut self, index: LogIndex, record: &Record) -> Outcome {
+    pub fn apply(&mut self, index: LogIndex, record: &Record) -> ApplyOutcome {
         self.advance(index);
         self.log_time_ms = self.log_time_ms.max(record.time_ms);
         self.wall_ms = record.wall_ms();
         self.deduplication.sweep(self.log_time_ms);
-        self.begin_postponed();
+        self.apply_due_postponed();
         let State { cluster, keys, images, inboxes, history, routes, .. } = &*self;
-        let step = deeds::step_of(&deeds::Before { cluster, keys, images, inboxes, history, routes }, record);
-        let outcome = self.carry_out(index, record);
-        if let Some(step) = step.and_then(|step| step.ended_by(&outcome)) {
+        let step = deeds::audit_step(&deeds::StateBefore { cluster, keys, images, inboxes, history, routes }, record);
+        let outcome = self.dispatch(index, record);
+        if let Some(step) = step.and_then(|step| step.with_outcome(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");
-            self.trail.add((index, self.wall_ms), record.by.as_deref().unwrap_or(&cluster), step);
+            self.audit_trail.add((index, self.wall_ms), record.by.as_deref().unwrap_or(&cluster), step);
         }
         outcome
     }
 
-    fn carry_out(&mut self, index: LogIndex, record: &Record) -> Outcome {
-        let Moment { log_ms, wall_ms, enabled } = self.now();
+    fn dispatch(&mut self, index: LogIndex, record: &Record) -> ApplyOutcome {
+        let ApplyContext { log_ms, wall_ms, enabled } = self.apply_context();
         match &record.body {
             // The cluster.
-            RecordBody::Genesis { .. } => self.cluster.found(index, &record.body),
+            RecordBody::Genesis { .. } => self.cluster.apply_genesis(index, &record.body),
             RecordBody::RingChange { .. } => self.cluster.change_ring(index, &record.body, log_ms),
-            RecordBody::Probe { payload } => self.cluster.note_report(payload, log_ms),
-            RecordBody::Capacity(capacity) => self.cluster.note_capacity(*capacity),
-            RecordBody::Gone { node, incarnation } => self.cluster.members_mut().give_up(*node, *incarnation),
+            RecordBody::Probe { payload } => self.cluster.record_version_report(payload, log_ms),
+            RecordBody::Capacity(capacity) => self.cluster.record_capacity(*capacity),
+            RecordBody::Gone { node, incarnation } => self.cluster.members_mut().mark_gone(*node, *incarnation),
             RecordBody::Slow { node, incarnation, slow } => {
                 self.cluster.members_mut().mark_slow(index, *node, *incarnation, *slow)
             }
-            RecordBody::Seat(seat) => self.cluster.members_mut().take_seat(index, seat),
+            RecordBody::Seat(seat) => self.cluster.members_mut().set_seat(index, seat),
             RecordBody::Voters { nodes } => self.cluster.members_mut().change_voters(index, nodes),
             RecordBody::Leave { node, leaving } => self.cluster.members_mut().leave(index, *node, *leaving),
             RecordBody::Removed { node, incarnation } => self.remove_member(index, *node, *incarnation),
@@ -142,14 +142,14 @@ impl State {
                 if enabled < Version::CASELESS_ROUTES && *version >= Version::CASELESS_ROUTES {
                     self.routes.revise(index);
                 }
-                if !ApplyRule::HighestDeleted.holds_in(enabled) && ApplyRule::HighestDeleted.holds_in(*version) {
+                if !ApplyRule::HighestDeleted.applies_in(enabled) && ApplyRule::HighestDeleted.applies_in(*version) {
                     self.inboxes.align_deleted(index);
                 }
-                Outcome::Changed
+                ApplyOutcome::Changed
             }
             RecordBody::Timeline { id, directory } => {
                 self.timelines.begin(index, *id, *directory);
-                Outcome::Changed
+                ApplyOutcome::Changed
             }
             // Keys.
             RecordBody::Grant(grant) => self.keys.grant(grant, wall_ms),
@@ -165,17 +165,17 @@ impl State {
             RecordBody::OpenSession { sender, key } => self.sessions.open(index, sender, *key, log_ms),
             RecordBody::EndSession { session } => {
                 self.sessions.end(*session);
-                Outcome::Nothing
+                ApplyOutcome::Nothing
             }
             RecordBody::ExpireSessions { idle_since_ms } => {
                 self.sessions.expire(*idle_since_ms, enabled);
-                Outcome::Nothing
+                ApplyOutcome::Nothing
             }
             &RecordBody::Refused { image, low_water, fingerprint, refusal, .. } => {
                 let refused = ImageItem { image, fingerprint, content: 0, index, refusal: Some(refusal) };
                 self.sessions.refuse(&refused, low_water, log_ms)
             }
-            RecordBody::Ready(ready) => self.make_ready(index, ready),
+            RecordBody::Ready(ready) => self.apply_ready(index, ready),
             RecordBody::Forward(forward) => self.forward(index, forward),
             // Receiving.
             RecordBody::Acked { upto } => self.acknowledge(upto),
@@ -185,13 +185,13 @@ impl State {
             }
             RecordBody::ChangeHistory(change) => self.change_history(change),
             // Copies.
-            RecordBody::Lost(lost) => self.lose(index, lost),
+            RecordBody::Lost(lost) => self.remove_lost_holder(index, lost),
             RecordBody::Copying(copies) => self.begin_copies(copies, None),
             RecordBody::Copied(copies) => self.finish_copies(copies, None),
             RecordBody::Replacing(copies, yielding) => self.begin_copies(copies, Some(yielding)),
             RecordBody::Replaced(copies, yielding) => self.finish_copies(copies, Some(yielding)),
             RecordBody::Released(copies) => self.release(copies),
-            RecordBody::Found(copies) => self.find_again(copies),
+            RecordBody::Found(copies) => self.mark_found(copies),
         }
     }
 
@@ -200,15 +200,15 @@ impl State {
         self.advance(index);
         self.timelines.end(index);
         if Mutant::ForgetAtLeaderChange.is_planted() {
-            self.forget_images();
+            self.forget_decisions();
         }
     }
 
     /// Adds the bytes of the entry that was applied last to the chain. `before` was enabled until then.
-    pub fn extend_chain(&mut self, before: Version, data: &[u8]) {
-        let begins = !ApplyRule::Chain.holds_in(before) && ApplyRule::Chain.holds_in(self.enabled());
-        if begins || self.chain.last().is_some() {
-            self.chain.extend(self.applied, data);
+    pub fn extend_checksum_chain(&mut self, before: Version, data: &[u8]) {
+        let begins = !ApplyRule::Chain.applies_in(before) && ApplyRule::Chain.applies_in(self.enabled());
+        if begins || self.checksum_chain.last().is_some() {
+            self.checksum_chain.extend(self.applied, data);
         }
     }
 
@@ -223,12 +223,12 @@ impl State {
     }
 
     /// The checksum over the applied entries.
-    pub fn chain(&self) -> &Chain {
-        &self.chain
+    pub fn checksum_chain(&self) -> &ChecksumChain {
+        &self.checksum_chain
     }
 
     /// Which leader wrote which entries.
-    pub fn timelines(&self) -> &Timelines {
+    pub fn timelines(&self) -> &TimelineList {
         &self.timelines
     }
 
@@ -243,42 +243,42 @@ impl State {
     }
 
     /// Identity and settings.
-    pub fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
 
     /// The nodes.
-    pub fn members(&self) -> &Members {
+    pub fn members(&self) -> &MemberTable {
         self.cluster.members()
     }
 
     /// What keys allow.
-    pub fn keys(&self) -> &Keys {
+    pub fn keys(&self) -> &KeyTable {
         &self.keys
     }
 
     /// The senders' sessions.
-    pub fn sessions(&self) -> &Sessions {
+    pub fn sessions(&self) -> &SessionTable {
         &self.sessions
     }
 
     /// The images, by record.
-    pub fn images(&self) -> &Images {
+    pub fn images(&self) -> &ImageTable {
         &self.images
     }
 
     /// The inboxes, pools among them.
-    pub fn inboxes(&self) -> &Inboxes {
+    pub fn inboxes(&self) -> &InboxTable {
         &self.inboxes
     }
 
     /// The leases of all pools.
-    pub fn leases(&self) -> &Leases {
+    pub fn leases(&self) -> &LeaseTable {
         &self.leases
     }
 
     /// The retained images.
-    pub fn history(&self) -> &History {
+    pub fn history(&self) -> &RetainedImages {
         &self.history
     }
 
@@ -288,13 +288,13 @@ impl State {
     }
 
     /// The links to other clusters.
-    pub fn links(&self) -> &Links {
+    pub fn links(&self) -> &LinkTable {
         &self.links
     }
 
     /// Who did what.
-    pub fn trail(&self) -> &Trail {
-        &self.trail
+    pub fn audit_trail(&self) -> &AuditTrail {
+        &self.audit_trail
     }
 
     pub(crate) fn descriptions(&self) -> &Descriptions {
@@ -307,18 +307,18 @@ impl State {
     }
 
     /// Keeps only the images, without their descriptions.
-    pub(crate) fn into_images(mut self) -> Images {
+    pub(crate) fn into_images(mut self) -> ImageTable {
         *self.descriptions_mut() = Descriptions::default();
         self.images
     }
 
     /// Forgets the reports of versions, which differ between nodes.
-    pub(crate) fn forget_reports(&mut self) {
-        self.cluster.forget_reports();
+    pub(crate) fn forget_version_reports(&mut self) {
+        self.cluster.forget_version_reports();
     }
 
     /// Only a mutant forgets what recognises retries.
-    pub(crate) fn forget_images(&mut self) {
+    pub(crate) fn forget_decisions(&mut self) {
         self.sessions.forget_decisions();
     }
 
@@ -328,8 +328,8 @@ impl State {
         self.cluster.pretend_enabled(Version::BASE);
     }
 
-    fn now(&self) -> Moment {
-        Moment { log_ms: self.log_time_ms, wall_ms: self.wall_ms, enabled: self.enabled() }
+    fn apply_context(&self) -> ApplyContext {
+        ApplyContext { log_ms: self.log_time_ms, wall_ms: self.wall_ms, enabled: self.enabled() }
     }
 
     fn advance(&mut self, index: LogIndex) {

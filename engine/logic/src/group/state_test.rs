@@ -3,7 +3,7 @@
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
 use proto::inboxes::{InboxDropped, InboxStatus};
@@ -11,18 +11,18 @@ use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, SESSION_WINDOW};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 
-use super::{Outcome, Standing, State, content_of};
+use super::{AcceptanceStatus, ApplyOutcome, State, content_checksum};
 
-struct Feed {
+struct StateFixture {
     state: State,
     index: u64,
     time_ms: u64,
     wall_ms: u64,
 }
 
-impl Feed {
-    fn new() -> Feed {
-        let mut feed = Feed { state: State::default(), index: 0, time_ms: 1000, wall_ms: 1000 };
+impl StateFixture {
+    fn new() -> StateFixture {
+        let mut feed = StateFixture { state: State::default(), index: 0, time_ms: 1000, wall_ms: 1000 };
         let members = [1, 2, 3].map(member).to_vec();
         feed.apply(RecordBody::Genesis {
             cluster: ClusterId(7),
@@ -34,14 +34,14 @@ impl Feed {
         feed
     }
 
-    fn apply(&mut self, body: RecordBody) -> Outcome {
+    fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         self.index += 1;
-        self.state.apply(LogIndex(self.index), &Record::at(self.time_ms, self.wall_ms, body))
+        self.state.apply(LogIndex(self.index), &Record::new(self.time_ms, self.wall_ms, body))
     }
 
     fn register(&mut self, name: &str) -> InboxId {
         match self.apply(RecordBody::Register { name: name.into(), seal: String::new() }) {
-            Outcome::Registered(inbox) => inbox,
+            ApplyOutcome::Registered(inbox) => inbox,
             other => panic!("{other:?}"),
         }
     }
@@ -52,7 +52,7 @@ impl Feed {
 
     fn session_with(&mut self, key: u128) -> SessionId {
         match self.apply(RecordBody::OpenSession { sender: "cam".into(), key }) {
-            Outcome::SessionOpened(session, ..) => session,
+            ApplyOutcome::SessionOpened(session, ..) => session,
             other => panic!("{other:?}"),
         }
     }
@@ -83,28 +83,34 @@ impl Feed {
             output: None,
         }));
         match outcome {
-            Outcome::Ready(ready) => ready.len(),
-            Outcome::Ignored => 0,
+            ApplyOutcome::Ready(ready) => ready.len(),
+            ApplyOutcome::Ignored => 0,
             other => panic!("{other:?}"),
         }
     }
 
-    fn refuse(&mut self, session: SessionId, sequence: u64) -> Outcome {
+    fn refuse(&mut self, session: SessionId, sequence: u64) -> ApplyOutcome {
         let image = ImageId { session, sequence: Sequence(sequence) };
         let (low_water, refusal) = (Sequence(1), Refusal::UnknownReceiver);
         self.apply(RecordBody::Refused { image, low_water, fingerprint: BYTES, refusal, text: String::new() })
     }
 
     /// How an image stands for a sender that asks with the same name and these receivers.
-    fn standing(&self, session: SessionId, sequence: u64, fingerprint: Fingerprint, receivers: &[&str]) -> Standing {
-        let content = content_of(&Description::named("a.png"), receivers.iter().copied(), None);
+    fn standing(
+        &self,
+        session: SessionId,
+        sequence: u64,
+        fingerprint: Fingerprint,
+        receivers: &[&str],
+    ) -> AcceptanceStatus {
+        let content = content_checksum(&Description::named("a.png"), receivers.iter().copied(), None);
         let image = ImageId { session, sequence: Sequence(sequence) };
-        self.state.standing(image, Sequence(1), fingerprint, Some(content))
+        self.state.acceptance_status(image, Sequence(1), fingerprint, Some(content))
     }
 
     fn drop_images(&mut self, inbox: InboxId, upto: u64, unregister: bool) -> Option<(InboxDropped, usize)> {
         match self.apply(RecordBody::Dropped { inbox, upto: InboxSeq(upto), unregister }) {
-            Outcome::Dropped(dropped, freed) => dropped.map(|dropped| (dropped, freed.len())),
+            ApplyOutcome::Dropped(dropped, freed) => dropped.map(|dropped| (dropped, freed.len())),
             other => panic!("{other:?}"),
         }
     }
@@ -122,7 +128,7 @@ fn member(node: u64) -> Member {
 }
 
 fn holder(node: u64, life: u32) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(life) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(life) }
 }
 
 fn holders() -> Vec<Holder> {
@@ -131,7 +137,7 @@ fn holders() -> Vec<Holder> {
 
 #[test]
 fn image_shows_the_wall_clock_although_log_time_stood_still() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (inbox, session) = (feed.register("a"), feed.session());
     feed.wall_ms = 86_400_000;
     feed.ready(session, 1, 1, &[inbox]);
@@ -141,27 +147,27 @@ fn image_shows_the_wall_clock_although_log_time_stood_still() {
 
 #[test]
 fn a_record_that_comes_again_changes_nothing_and_the_retry_gets_the_first_answer() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (gallery, session) = (feed.register("gallery"), feed.session());
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 1);
     let index = LogIndex(feed.index);
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 0);
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), Standing::Ready { index, holders: holders() });
+    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: holders() });
     feed.apply(RecordBody::Acked { upto: vec![(gallery, InboxSeq(1))] });
     assert_eq!(feed.ready(session, 1, 1, &[gallery]), 0, "also after the acknowledgement");
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), Standing::Ready { index, holders: vec![] });
+    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Ready { index, holders: vec![] });
     assert_eq!(feed.inbox(gallery), []);
     assert_eq!(feed.ready(session, 2, 2, &[gallery]), 1);
-    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), Standing::Refused(Refusal::AlreadyFinished));
+    assert_eq!(feed.standing(session, 1, BYTES, &["gallery"]), AcceptanceStatus::Refused(Refusal::AlreadyFinished));
     assert_eq!(feed.inbox(gallery), [(2, 2)]);
 }
 
 #[test]
 fn an_image_stands_for_its_bytes_its_name_and_its_receivers() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, _, session) = (feed.register("a"), feed.register("b"), feed.session());
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
-    let other = Standing::Refused(Refusal::DifferentBytes);
+    let other = AcceptanceStatus::Refused(Refusal::DifferentBytes);
     assert_eq!(feed.standing(session, 1, BYTES, &["a", "b"]), other);
     assert_eq!(feed.standing(session, 1, BYTES, &["b"]), other);
     assert_eq!(feed.standing(session, 1, Fingerprint { length: 10, checksum: 2 }, &["a"]), other);
@@ -169,12 +175,12 @@ fn an_image_stands_for_its_bytes_its_name_and_its_receivers() {
 
 #[test]
 fn images_of_a_session_are_accepted_in_its_order() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
     assert_eq!(feed.ready(session, 2, 1, &[a]), 0, "1 is not decided");
     assert_eq!(feed.state.sessions().next_of(session), Some(Sequence(1)));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
-    assert_eq!(feed.refuse(session, 3), Outcome::Refused);
+    assert_eq!(feed.refuse(session, 3), ApplyOutcome::Refused);
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
     assert_eq!(feed.ready(session, 3, 1, &[a]), 0, "it is refused");
     assert_eq!(feed.ready(session, 4, 1, &[a]), 1);
@@ -182,8 +188,8 @@ fn images_of_a_session_are_accepted_in_its_order() {
 }
 
 #[test]
-fn record_counts_only_if_enough_nodes_have_the_bytes_in_their_present_life() {
-    let mut feed = Feed::new();
+fn record_counts_only_if_enough_nodes_have_the_bytes_in_their_present_incarnation() {
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
     for holders in [&[holder(1, 1)][..], &[holder(1, 1), holder(2, 2)], &[holder(1, 1), holder(9, 1)]] {
         assert_eq!(feed.ready_on(session, (1, 1), &[a], holders), 0, "{holders:?}");
@@ -193,22 +199,22 @@ fn record_counts_only_if_enough_nodes_have_the_bytes_in_their_present_life() {
 
 #[test]
 fn a_retry_that_cannot_be_judged_gets_an_error() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
-    assert_eq!(feed.standing(SessionId(99), 1, BYTES, &["a"]), Standing::Refused(Refusal::SessionUnknown));
+    assert_eq!(feed.standing(SessionId(99), 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
-    assert_eq!(feed.standing(session, SESSION_WINDOW, BYTES, &["a"]), Standing::Open);
+    assert_eq!(feed.standing(session, SESSION_WINDOW, BYTES, &["a"]), AcceptanceStatus::Open);
     let beyond = feed.standing(session, SESSION_WINDOW + 1, BYTES, &["a"]);
-    assert_eq!(beyond, Standing::Refused(Refusal::OutOfWindow));
+    assert_eq!(beyond, AcceptanceStatus::Refused(Refusal::OutOfWindow));
     feed.time_ms = 9000;
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: 8000 });
     assert_eq!(feed.ready(session, 2, 1, &[a]), 0);
-    assert_eq!(feed.standing(session, 2, BYTES, &["a"]), Standing::Refused(Refusal::SessionUnknown));
+    assert_eq!(feed.standing(session, 2, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::SessionUnknown));
 }
 
 #[test]
 fn a_session_is_found_again_by_its_key_until_it_ends() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let session = feed.session_with(5);
     assert_eq!(feed.session_with(5), session);
     assert_ne!(feed.session_with(6), session);
@@ -221,7 +227,7 @@ fn a_session_is_found_again_by_its_key_until_it_ends() {
 
 #[test]
 fn an_unknown_receiver_refuses_the_whole_record() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
     assert_eq!(feed.ready(session, 1, 1, &[a, InboxId(77)]), 0);
     assert_eq!(feed.inbox(a), []);
@@ -229,28 +235,28 @@ fn an_unknown_receiver_refuses_the_whole_record() {
 
 #[test]
 fn bytes_are_freed_with_the_last_receivers_acknowledgement_and_not_before() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
     assert!(feed.ready(session, 1, 1, &[a, b]) > 0);
     let image = ImageId { session, sequence: Sequence(1) };
     let index = LogIndex(feed.index);
     match feed.apply(RecordBody::Acked { upto: vec![(a, InboxSeq(1))] }) {
-        Outcome::Acked(acked, freed) => assert_eq!((acked, freed), (vec![(a, InboxSeq(1))], vec![])),
+        ApplyOutcome::Acked(acked, freed) => assert_eq!((acked, freed), (vec![(a, InboxSeq(1))], vec![])),
         other => panic!("{other:?}"),
     }
     match feed.apply(RecordBody::Acked { upto: vec![(b, InboxSeq(1))] }) {
-        Outcome::Acked(_, freed) => assert_eq!((freed[0].image, freed[0].index, freed.len()), (image, index, 1)),
+        ApplyOutcome::Acked(_, freed) => assert_eq!((freed[0].image, freed[0].index, freed.len()), (image, index, 1)),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn an_acknowledgement_is_clamped_to_what_was_assigned() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
     assert!(feed.ready(session, 1, 1, &[a]) > 0);
     match feed.apply(RecordBody::Acked { upto: vec![(a, InboxSeq(50))] }) {
-        Outcome::Acked(acked, _) => assert_eq!(acked, vec![(a, InboxSeq(1))]),
+        ApplyOutcome::Acked(acked, _) => assert_eq!(acked, vec![(a, InboxSeq(1))]),
         other => panic!("{other:?}"),
     }
     assert!(feed.ready(session, 2, 2, &[a]) > 0);
@@ -259,7 +265,7 @@ fn an_acknowledgement_is_clamped_to_what_was_assigned() {
 
 #[test]
 fn image_that_is_not_known_yet_is_not_decided() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let image = |session, sequence| ImageId { session: SessionId(session), sequence: Sequence(sequence) };
     let session = feed.session();
     assert!(!feed.state.is_decided(image(session.0, 1)), "never ready");
@@ -269,7 +275,7 @@ fn image_that_is_not_known_yet_is_not_decided() {
 
 #[test]
 fn a_known_name_keeps_its_inbox() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let a = feed.register("a");
     feed.register("b");
     assert_eq!(feed.register("a"), a);
@@ -297,12 +303,12 @@ fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
     };
     state.apply(LogIndex(2), &Record { time_ms: 1, behind_s: 0, body: genesis, by: None });
     let image = ImageId { session: SessionId(1), sequence: Sequence(u64::MAX) };
-    assert_eq!(state.standing(image, Sequence(u64::MAX), BYTES, None), Standing::Open);
+    assert_eq!(state.acceptance_status(image, Sequence(u64::MAX), BYTES, None), AcceptanceStatus::Open);
 }
 
 #[test]
 fn dropped_images_go_on_to_their_other_receivers_and_are_freed_with_the_last() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
     assert_eq!(feed.ready(session, 1, 1, &[a, b]), 2);
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
@@ -324,13 +330,13 @@ fn dropped_images_go_on_to_their_other_receivers_and_are_freed_with_the_last() {
 
 #[test]
 fn inbox_is_removed_only_when_nothing_waits_in_it() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
     let images = DROP_IMAGES_MAX + 2;
     for sequence in 1..=images {
         assert_eq!(feed.ready(session, sequence, sequence, &[a]), 1);
     }
-    let step = |feed: &mut Feed, upto| {
+    let step = |feed: &mut StateFixture, upto| {
         feed.drop_images(a, upto, true).map(|(dropped, _)| (dropped.images, dropped.left.images))
     };
     assert_eq!(step(&mut feed, 0), Some((0, images)), "no image was to be dropped");
@@ -344,32 +350,35 @@ fn inbox_is_removed_only_when_nothing_waits_in_it() {
 
 #[test]
 fn image_that_is_decided_stays_so() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, session) = (feed.register("a"), feed.session());
-    assert_eq!(feed.refuse(session, 1), Outcome::Refused);
+    assert_eq!(feed.refuse(session, 1), ApplyOutcome::Refused);
     assert_eq!(feed.ready(session, 1, 1, &[a]), 0);
-    assert_eq!(feed.standing(session, 1, BYTES, &["a"]), Standing::Refused(Refusal::UnknownReceiver));
+    assert_eq!(feed.standing(session, 1, BYTES, &["a"]), AcceptanceStatus::Refused(Refusal::UnknownReceiver));
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
-    assert_eq!(feed.refuse(session, 2), Outcome::Ignored);
-    assert!(matches!(feed.standing(session, 2, BYTES, &["a"]), Standing::Ready { .. }));
+    assert_eq!(feed.refuse(session, 2), ApplyOutcome::Ignored);
+    assert!(matches!(feed.standing(session, 2, BYTES, &["a"]), AcceptanceStatus::Ready { .. }));
 }
 
 #[test]
 fn name_that_is_registered_again_begins_empty_and_gets_nothing_from_before() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (a, b, session) = (feed.register("a"), feed.register("b"), feed.session());
     assert_eq!(feed.ready(session, 1, 1, &[a, b]), 2);
     feed.drop_images(a, 1, true).unwrap();
     let anew = feed.register("a");
     assert!(anew > a);
-    assert!(matches!(feed.standing(session, 1, BYTES, &["a", "b"]), Standing::Ready { .. }), "the sender tries again");
+    assert!(
+        matches!(feed.standing(session, 1, BYTES, &["a", "b"]), AcceptanceStatus::Ready { .. }),
+        "the sender tries again"
+    );
     assert_eq!(feed.ready(session, 2, 1, &[anew]), 1);
     assert_eq!((feed.inbox(anew), feed.inbox(b)), (vec![(1, 2)], vec![(1, 1)]));
 }
 
 #[test]
 fn inboxes_are_listed_by_name_page_by_page() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let names: Vec<String> = (0..INBOXES_MAX + 5).map(|number| format!("cam-{number:04}")).collect();
     for name in names.iter().rev().map(String::as_str).chain(["cam", "can", "b"]) {
         feed.register(name);
@@ -389,7 +398,7 @@ fn inboxes_are_listed_by_name_page_by_page() {
 
 #[test]
 fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let mut names: Vec<String> = (0..3 * INBOXES_MAX).map(|number| format!("cam-{number}")).collect();
     names.extend(["cam", "camera-1", "gallery", "gallery-1"].map(str::to_owned));
     names.sort();
@@ -416,7 +425,7 @@ fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
             assert!(found.iter().eq(expected), "{patterns:?} {prefix:?}: {found:?}");
         }
     }
-    for number in 0..crate::seam::limits::LIST_LOOKS_MAX {
+    for number in 0..crate::seam::limits::LIST_SCAN_NAMES_MAX {
         feed.register(&format!("other-{number}"));
     }
     assert_eq!(feed.state.readable_after(&grant(&["*-x"]), "", ""), None, "a search has a bound");
@@ -426,7 +435,7 @@ fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
 /// A node ended when a client asked for what comes after the last possible place.
 #[test]
 fn clients_may_ask_for_any_place_of_an_inbox() {
-    let mut feed = Feed::new();
+    let mut feed = StateFixture::new();
     let (gallery, session) = (feed.register("gallery"), feed.session());
     for sequence in 1..=3 {
         feed.ready(session, sequence, 1, &[gallery]);

@@ -8,44 +8,44 @@ use std::collections::BTreeMap;
 use proto::ids::{Fingerprint, Holder, ImageId, NodeId, ObjectId, RequestId, Sequence};
 use proto::limits::HOLDERS_MAX;
 use proto::peer::LeaderRequest;
-use proto::runs::{BATCH_IMAGES_MAX, Run, weight_of};
+use proto::runs::{BATCH_IMAGES_MAX, IntentRun, batch_weight};
 
 use crate::seam::context::Context;
 use crate::seam::mutant::sized;
 
 /// Batches the requests to accept small images that have their copies.
 #[derive(Debug, Default)]
-pub(super) struct Batching {
-    storing: BTreeMap<ImageId, Batched>,
-    whole: BTreeMap<ImageId, Batched>,
-    sent: Vec<(ImageId, Batched)>, // for the next leader
-    is_due: bool,                  // one of `whole` may be able to go
+pub(super) struct IntentBatcher {
+    storing: BTreeMap<ImageId, BatchedIntent>,
+    complete: BTreeMap<ImageId, BatchedIntent>,
+    sent: Vec<(ImageId, BatchedIntent)>, // for the next leader
+    is_due: bool,                        // one of `complete` may be able to go
 }
 
 #[derive(Debug)]
-struct Batched {
+struct BatchedIntent {
     request: RequestId,
     fingerprint: Fingerprint,
     holders: Vec<Holder>,
 }
 
-impl Batching {
+impl IntentBatcher {
     /// An image begins whose request is deferred. One that passes its input on needs no holders.
     pub fn add(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, has_bytes: bool) {
-        let images = if has_bytes { &mut self.storing } else { &mut self.whole };
-        images.insert(image, Batched { request, fingerprint, holders: Vec::new() });
+        let images = if has_bytes { &mut self.storing } else { &mut self.complete };
+        images.insert(image, BatchedIntent { request, fingerprint, holders: Vec::new() });
         self.is_due |= !has_bytes;
     }
 
     /// A core has all bytes. Whether it is still a target does not matter.
-    pub fn on_whole(&mut self, holder: Holder, ObjectId { image, fingerprint }: ObjectId, copies: u8) {
+    pub fn on_complete(&mut self, holder: Holder, ObjectId { image, fingerprint }: ObjectId, copies: u8) {
         let Some(batched) = self.storing.get_mut(&image).filter(|found| found.fingerprint == fingerprint) else {
             return;
         };
         batched.holders.retain(|known| known.address.node != holder.address.node);
         batched.holders.push(holder);
         if batched.holders.len() >= usize::from(copies).min(HOLDERS_MAX) {
-            self.whole.extend(self.storing.remove_entry(&image));
+            self.complete.extend(self.storing.remove_entry(&image));
             self.is_due = true;
         }
     }
@@ -56,8 +56,8 @@ impl Batching {
     }
 
     /// Another leader is known: it does not know the holders.
-    pub fn on_leader(&mut self, cx: &Context<'_>) {
-        self.whole.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));
+    pub fn on_leader_change(&mut self, cx: &Context<'_>) {
+        self.complete.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));
         self.is_due = true;
     }
 
@@ -65,7 +65,7 @@ impl Batching {
     pub fn on_tick(&mut self, cx: &Context<'_>) {
         self.storing.retain(|_, batched| cx.requests.is_open(batched.request));
         self.sent.retain(|(_, batched)| cx.requests.is_open(batched.request));
-        self.is_due = !self.whole.is_empty();
+        self.is_due = !self.complete.is_empty();
     }
 
     /// Sends the images that have their copies, unless the one before them is about to follow.
@@ -73,32 +73,32 @@ impl Batching {
         if !std::mem::take(&mut self.is_due) {
             return;
         }
-        let (mut runs, mut weight): (Vec<Run>, usize) = (Vec::new(), 0);
+        let (mut runs, mut weight): (Vec<IntentRun>, usize) = (Vec::new(), 0);
         let mut last_held = None;
-        for (image, batched) in std::mem::take(&mut self.whole) {
+        for (image, batched) in std::mem::take(&mut self.complete) {
             let before = ImageId { sequence: Sequence(image.sequence.0 - 1), ..image };
-            let is_deferred = |before: &Batched| cx.requests.is_deferred(before.request);
+            let is_deferred = |before: &BatchedIntent| cx.requests.is_deferred(before.request);
             let waits = last_held == Some(before) || self.storing.get(&before).is_some_and(is_deferred);
             if waits && is_deferred(&batched) {
                 last_held = Some(image);
-                self.whole.insert(image, batched);
+                self.complete.insert(image, batched);
                 continue;
             }
             let Some(intent) = cx.requests.for_batch(cx.now, batched.request) else { continue };
             let (request, holders) = (batched.request, batched.holders.clone());
-            weight += weight_of(intent);
+            weight += batch_weight(intent);
             match runs.last_mut().filter(|run| run.is_continued_by(intent)) {
                 Some(run) => run.push(request, intent, holders),
-                None => runs.push(Run { intent: intent.clone(), request, holders, further: Vec::new() }),
+                None => runs.push(IntentRun { intent: intent.clone(), request, holders, rest: Vec::new() }),
             }
             self.sent.push((image, batched));
             if weight >= sized(BATCH_IMAGES_MAX, 3) {
                 weight = 0;
-                cx.requests.tell(cx.me, LeaderRequest::Batch { runs: std::mem::take(&mut runs) }, cx.out);
+                cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs: std::mem::take(&mut runs) }, cx.out);
             }
         }
         if !runs.is_empty() {
-            cx.requests.tell(cx.me, LeaderRequest::Batch { runs }, cx.out);
+            cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs }, cx.out);
         }
     }
 }

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use proto::codec::{Encoder, decode_peer_message, encode_peer_message};
 use proto::description::{Description, Details};
 use proto::frame::{FrameHeader, FrameLimits};
-use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId, Sequence, SessionId};
+use proto::ids::{
+    CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId, Sequence, SessionId,
+};
 use proto::limits::{LABELS_MAX, NAME_BYTES_MAX, RECEIVERS_MAX};
 use proto::peer::{Intent, LeaderRequest, PeerMessage};
-use proto::runs::Run;
+use proto::runs::IntentRun;
 
-use super::Batching;
+use super::IntentBatcher;
 use crate::seam::context::Context;
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::REQUEST_RETRY_US;
-use crate::seam::requests::Purpose;
+use crate::seam::requests::LeaderCallPurpose;
 
-const ME: Address = Address { node: NodeId(1), core: CoreId(0) };
+const ME: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
 
 fn object(sequence: u64) -> ObjectId {
     let image = ImageId { session: SessionId(4), sequence: Sequence(sequence) };
@@ -35,13 +37,13 @@ fn intent(sequence: u64) -> Intent {
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     }
 }
 
-fn with_ingest(act: impl FnOnce(&mut Batching, &mut Context<'_>)) {
+fn with_ingest(act: impl FnOnce(&mut IntentBatcher, &mut Context<'_>)) {
     let mut cx = Context {
         now: Now::default(),
         me: ME,
@@ -52,23 +54,27 @@ fn with_ingest(act: impl FnOnce(&mut Batching, &mut Context<'_>)) {
         counts: &mut Default::default(),
         discards: &mut Default::default(),
         out: &mut Vec::new(),
-        dismissed: Vec::new(),
+        disconnected: Vec::new(),
     };
-    act(&mut Batching::default(), &mut cx);
+    act(&mut IntentBatcher::default(), &mut cx);
 }
 
-fn begin(batching: &mut Batching, cx: &mut Context<'_>, intent: Intent) {
+fn begin(batching: &mut IntentBatcher, cx: &mut Context<'_>, intent: Intent) {
     let object = object(intent.image.sequence.0);
-    batching.add(object, cx.requests.defer(cx.now, Purpose::Image(object), LeaderRequest::Intent(intent)), true);
+    batching.add(
+        object,
+        cx.requests.defer(cx.now, LeaderCallPurpose::Image(object), LeaderRequest::Intent(intent)),
+        true,
+    );
 }
 
-fn report(batching: &mut Batching, node: u64, sequences: &[u64]) {
-    let holder = Holder { address: Address { node: NodeId(node), ..ME }, incarnation: Incarnation(1) };
-    sequences.iter().for_each(|&sequence| batching.on_whole(holder, object(sequence), 2));
+fn report(batching: &mut IntentBatcher, node: u64, sequences: &[u64]) {
+    let holder = Holder { address: CoreAddress { node: NodeId(node), ..ME }, incarnation: Incarnation(1) };
+    sequences.iter().for_each(|&sequence| batching.on_complete(holder, object(sequence), 2));
 }
 
 /// The runs that a turn sends, each batch by way of a frame.
-fn turn(batching: &mut Batching, cx: &mut Context<'_>) -> Vec<Run> {
+fn turn(batching: &mut IntentBatcher, cx: &mut Context<'_>) -> Vec<IntentRun> {
     cx.out.clear();
     batching.turn(cx);
     let runs_of = |effect: Effect| {
@@ -85,7 +91,7 @@ fn turn(batching: &mut Batching, cx: &mut Context<'_>) -> Vec<Run> {
     cx.out.drain(..).flat_map(runs_of).collect()
 }
 
-fn spans(runs: &[Run]) -> Vec<(u64, u64)> {
+fn spans(runs: &[IntentRun]) -> Vec<(u64, u64)> {
     runs.iter().map(|run| (run.intent.image.sequence.0, run.last().sequence.0)).collect()
 }
 
@@ -101,7 +107,7 @@ fn images_leave_in_the_order_of_their_session_and_again_for_a_new_leader() {
         report(batching, 2, &[2]);
         assert_eq!(spans(&turn(batching, cx)), [(2, 4), (5, 5)]);
         cx.requests.take(first[0].request);
-        batching.on_leader(cx);
+        batching.on_leader_change(cx);
         assert_eq!(spans(&turn(batching, cx)), [(2, 4), (5, 5)]);
     });
 }
@@ -114,7 +120,7 @@ fn image_that_has_asked_alone_holds_up_no_batch() {
         begin(batching, cx, intent(2));
         (1..=2).for_each(|node| report(batching, node, &[2]));
         assert_eq!(turn(batching, cx), []);
-        cx.requests.repeat(ME, cx.now, proto::ids::RequestId(1), cx.out);
+        cx.requests.retransmit(ME, cx.now, proto::ids::RequestId(1), cx.out);
         batching.on_tick(cx);
         assert_eq!(spans(&turn(batching, cx)), [(2, 2)]);
     });
@@ -125,8 +131,8 @@ fn any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
     with_ingest(|batching, cx| {
         begin(batching, cx, intent(1));
         report(batching, 1, &[1, 1]);
-        let other = Holder { address: Address { node: NodeId(2), ..ME }, incarnation: Incarnation(1) };
-        batching.on_whole(other, ObjectId { fingerprint: object(2).fingerprint, ..object(1) }, 2);
+        let other = Holder { address: CoreAddress { node: NodeId(2), ..ME }, incarnation: Incarnation(1) };
+        batching.on_complete(other, ObjectId { fingerprint: object(2).fingerprint, ..object(1) }, 2);
         assert_eq!(turn(batching, cx), []);
         // The rival, and then the holder that it has replaced.
         [3, 2].into_iter().for_each(|node| report(batching, node, &[1]));

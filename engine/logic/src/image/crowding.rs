@@ -15,16 +15,16 @@ const QUEUED_HERE_MIN: usize = 2;
 /// at so many ticks in a row.
 const TICKS_MIN: u32 = 10;
 /// Then it is relieved for this long.
-const RELIEF_US: u64 = 10_000_000;
+const SPREAD_US: u64 = 10_000_000;
 
 /// Tracks the nodes that fall behind one ingest, so that its images spread over all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Crowding {
+pub(super) struct HolderBacklogs {
     ticks: SmallMap<NodeId, u32>,
     until_us: SmallMap<NodeId, u64>,
 }
 
-impl Crowding {
+impl HolderBacklogs {
     /// `waits`: each holder that has not yet stored an image that was sent whole, and since when.
     pub fn on_tick(&mut self, now: Now, data_cores: u16, waits: impl Iterator<Item = (NodeId, u64)>) {
         let mut queued: SmallMap<NodeId, usize> = SmallMap::new();
@@ -36,7 +36,7 @@ impl Crowding {
         self.ticks =
             queued.into_keys().map(|holder| (holder, self.ticks.get(&holder).map_or(1, |ticks| ticks + 1))).collect();
         let behind = self.ticks.iter().filter(|(_, ticks)| **ticks >= TICKS_MIN);
-        self.until_us.extend(behind.map(|(holder, _)| (*holder, now.mono_us + RELIEF_US)));
+        self.until_us.extend(behind.map(|(holder, _)| (*holder, now.mono_us + SPREAD_US)));
         self.until_us.retain(|_, until_us| now.mono_us < *until_us);
     }
 
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn queue_that_is_spread_over_the_cores_counts_as_one() {
         for (data_cores, images, expected) in [(7, 3, true), (7, 2, false), (1, 3, false), (31, 1, false)] {
-            let mut crowding = Crowding::default();
+            let mut crowding = HolderBacklogs::default();
             let now = Now { mono_us: 1_000_000, wall_ms: 0 };
             (0..TICKS_MIN).for_each(|_| crowding.on_tick(now, data_cores, std::iter::repeat_n((NodeId(1), 0), images)));
             assert_eq!(crowding.is_behind(NodeId(1)), expected, "{images} at each of {data_cores}");
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn only_a_long_queue_that_lasts_counts_and_not_for_ever() {
-        let mut crowding = Crowding::default();
+        let mut crowding = HolderBacklogs::default();
         let mut now = Now { mono_us: 1_000_000, wall_ms: 0 };
         let mut is_behind_after = |ticks, images, waited_ms: u64| {
             for _ in 0..ticks {

@@ -6,7 +6,7 @@
 //! Ack -> leader (batched: one request under way) -> Acked
 //! ```
 //! A relay, which sends an outbox to another cluster, is a receiver, too. Only what is committed moves its window.
-//! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way, and the next one is read ahead.
+//! A client that only looks at an image that waits (`PendingPeek`) gets its chunks in the same way, and the next one is read ahead.
 //! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
 //! `READ_AHEAD_CHUNKS`, `READ_AHEAD_BYTES` and `FETCHES_AHEAD_MAX`. A chunk that is not what the log says is never
@@ -16,48 +16,50 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use proto::client::{ClientReply, ImageHead};
-use proto::discards::Discard;
+use proto::discards::DiscardReason;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
+use proto::ids::{
+    CoreAddress, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId,
+};
 use proto::inboxes::PlacedImage;
 use proto::limits::{ACKS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
-use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 
-use crate::image::holder::Holder;
-use crate::image::shares::Payer;
+use crate::image::holder::HolderStage;
+use crate::image::shares::QuotaOwner;
 use crate::image::store::chunks::ReadPurpose;
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
-use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, Piece};
+use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
 use crate::seam::limits::{
-    ACK_PACE_IMAGES, ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US,
-    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_BYTES,
-    READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
+    ACK_BATCH_IMAGES, ACK_INTERVAL_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_RETRY_US,
+    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, NOTICE_RETRY_US, PEEKS_MAX,
+    PEEKS_PER_CLIENT_MAX, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
 };
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Answer, Purpose};
-use crate::seam::stalls::Stalls;
+use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
+use crate::seam::stalls::StallDetector;
 
-const SUPERSEDED: &str = "a newer session of this inbox took over";
+const SUPERSEDED_TEXT: &str = "a newer session of this inbox took over";
 
 /// The receivers connected to this core.
 #[derive(Debug, Default)]
-pub(crate) struct Delivery {
-    sessions: BTreeMap<ConnId, Session>,
+pub(crate) struct DeliveryStage {
+    sessions: BTreeMap<ConnId, ReceiverSession>,
     by_name: BTreeMap<String, ConnId>, // the newest session of each receiver
-    wanted: WantedChunks,
+    pending: PendingChunks,
     acks: BTreeMap<InboxId, InboxSeq>, // to be asked with the next request
-    ack_asked: bool,
-    ack_again_us: u64, // not before: the leader refused, or was asked a moment ago
-    unsure: usize,     // receivers that may belong elsewhere since the ring changed,
-    looked_at: ConnId, // beginning after this one
-    stalls: Stalls<Awaited>,
+    is_ack_pending: bool,
+    next_ack_us: u64,       // not before: the leader refused, or was asked a moment ago
+    homes_unchecked: usize, // receivers that may belong elsewhere since the ring changed,
+    last_checked: ConnId,   // beginning after this one
+    stalls: StallDetector<DeliveryWait>,
 }
 
 /// What a receiver may wait for in vain.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Awaited {
+enum DeliveryWait {
     Inbox(String),
     Bytes(ImageId),
     Acks,
@@ -65,26 +67,26 @@ enum Awaited {
 
 /// One receiver.
 #[derive(Debug, Default)]
-struct Session {
+struct ReceiverSession {
     name: String,
     inbox: Option<InboxId>,        // once core 0 answered
     entries: VecDeque<InboxEntry>, // to be sent, in order, the first one perhaps in part
     pulled: InboxSeq,              // the last one asked of core 0 and received
-    pulling: bool,
+    is_pulling: bool,
     acked: InboxSeq,         // by the receiver
     credit: u64,             // body bytes permitted in all
     first_credit: u64,       // what was permitted at first; the rest was permitted as it took bytes
     resume: (InboxSeq, u64), // an image that the receiver has up to that byte
     sent_bytes: u64,         // body bytes sent in all
-    head_sent: bool,         // of the first entry
+    is_head_sent: bool,      // of the first entry
     sent_end: u64,           // bytes of the first entry that were sent
     pause_until_us: u64,     // no holder could serve: wait
 }
 
 /// Chunks on their way into the cache, each once for all who wait for it.
 #[derive(Debug, Default)]
-struct WantedChunks {
-    chunks: BTreeMap<(ObjectId, u64), Wanted>,
+struct PendingChunks {
+    chunks: BTreeMap<(ObjectId, u64), PendingChunk>,
     fetches: BTreeMap<RequestId, (ObjectId, u64)>, // those that other holders were asked for
     last_fetch: u64,
     ahead_max: usize, // no image is fetched ahead while so many are under way; a busy holder halves it
@@ -92,30 +94,31 @@ struct WantedChunks {
 
 /// A chunk that is being read here or fetched from another holder.
 #[derive(Debug)]
-struct Wanted {
+struct PendingChunk {
     conns: Vec<ConnId>, // sessions that wait for it
-    peeks: Vec<Peek>,
-    index: LogIndex,       // the record of its image
-    holders: Vec<Address>, // the other ones, in the order in which they are asked
-    tried: usize,          // of the holders
-    asked_us: u64,
+    peeks: Vec<PendingPeek>,
+    index: LogIndex,           // the record of its image
+    holders: Vec<CoreAddress>, // the other ones, in the order in which they are asked
+    tried: usize,              // of the holders
+    requested_us: u64,
     was_busy: bool, // a holder has it, but had too many other reads
 }
 
 /// A client that only looks at a chunk.
 #[derive(Debug)]
-struct Peek {
+struct PendingPeek {
     conn: ConnId,
-    payer: Payer,
+    quota_owner: QuotaOwner,
     request: RequestId,
     placed: PlacedImage,
 }
 
-impl Delivery {
+impl DeliveryStage {
     /// Fetches are numbered from a place of chance, so that bytes sent to a former life of this process are nobody's.
-    pub fn new(entropy: u64) -> Delivery {
-        let wanted = WantedChunks { last_fetch: entropy >> 1, ahead_max: FETCHES_AHEAD_MAX, ..WantedChunks::default() };
-        Delivery { wanted, ..Delivery::default() }
+    pub fn new(entropy: u64) -> DeliveryStage {
+        let pending =
+            PendingChunks { last_fetch: entropy >> 1, ahead_max: FETCHES_AHEAD_MAX, ..PendingChunks::default() };
+        DeliveryStage { pending, ..DeliveryStage::default() }
     }
 
     /// A receiver wants its inbox.
@@ -123,22 +126,23 @@ impl Delivery {
     /// `resume` names an image that it has in part, and the first byte that it lacks of it.
     pub fn on_open(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String, credit: u64, resume: (InboxSeq, u64)) {
         if self.sessions.contains_key(&conn) {
-            return cx.dismiss(conn, Refusal::BadRequest, "a connection opens one inbox");
+            return cx.disconnect(conn, Refusal::BadRequest, "a connection opens one inbox");
         }
         if !is_home_here(cx, &name) {
-            return send_home(cx, conn, &name);
+            return redirect_home(cx, conn, &name);
         }
         if let Some(older) = self.by_name.insert(name.clone(), conn) {
-            cx.dismiss(older, Refusal::Superseded, SUPERSEDED);
+            cx.disconnect(older, Refusal::Superseded, SUPERSEDED_TEXT);
         }
-        cx.tell(CoreId(0), CoreNote::InboxSubscribe { name: name.clone(), conn });
-        self.sessions.insert(conn, Session { name, credit, first_credit: credit, resume, ..Session::default() });
+        cx.notify(CoreId(0), CoreNote::InboxSubscribe { name: name.clone(), conn });
+        self.sessions
+            .insert(conn, ReceiverSession { name, credit, first_credit: credit, resume, ..ReceiverSession::default() });
     }
 
     /// Core 0 knows the inbox or not.
     pub fn on_subscribed(&mut self, cx: &mut Context<'_>, conn: ConnId, result: Result<(InboxId, InboxSeq), Refusal>) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(Discard::ClientGone) };
-        self.stalls.end(&Awaited::Inbox(session.name.clone()));
+        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(DiscardReason::ClientGone) };
+        self.stalls.clear(&DeliveryWait::Inbox(session.name.clone()));
         match result {
             Ok((inbox, acked_upto)) => {
                 session.inbox = Some(inbox);
@@ -152,10 +156,10 @@ impl Delivery {
                 let text = match refusal {
                     Refusal::UnknownReceiver => format!("client '{name}' is not registered; register it first"),
                     Refusal::BadRequest => format!("'{name}' is a pool: its images are leased, as `helio work` does"),
-                    Refusal::Superseded => SUPERSEDED.to_owned(),
+                    Refusal::Superseded => SUPERSEDED_TEXT.to_owned(),
                     _ => format!("the inbox of '{name}' cannot be opened yet: this node hears no leader; try again"),
                 };
-                cx.dismiss(conn, refusal, &text);
+                cx.disconnect(conn, refusal, &text);
             }
         }
     }
@@ -165,50 +169,67 @@ impl Delivery {
     pub fn on_dropped(&mut self, cx: &mut Context<'_>, conn: ConnId, upto: InboxSeq) {
         let session = self.sessions.get(&conn);
         // A relay may have sent some of them, and must learn that they count as decided.
-        let concerns = |session: &Session| {
+        let concerns = |session: &ReceiverSession| {
             is_outbox(&session.name) || session.entries.front().map_or(session.pulled < upto, |next| next.seq <= upto)
         };
         if session.is_some_and(|session| !session.only_claims() && concerns(session)) {
-            begin_again(cx, conn);
+            force_reopen(cx, conn);
         }
     }
 
     /// Core 0 has entries.
-    pub fn on_entries(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId, entries: Vec<InboxEntry>) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(Discard::ClientGone) };
-        session.pulling = false;
+    pub fn on_entries(
+        &mut self,
+        cx: &mut Context<'_>,
+        holder: &mut HolderStage,
+        conn: ConnId,
+        entries: Vec<InboxEntry>,
+    ) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(DiscardReason::ClientGone) };
+        session.is_pulling = false;
         if entries.first().is_some_and(|first| first.seq.0 > session.pulled.0 + 1) {
-            return begin_again(cx, conn);
+            return force_reopen(cx, conn);
         }
         for entry in entries {
             assert_eq!(entry.seq.0, session.pulled.0 + 1, "an inbox has no gaps");
             session.pulled = entry.seq;
             session.entries.push_back(entry);
         }
-        if Mutant::OutOfOrder.is_planted() && !session.head_sent {
+        if Mutant::OutOfOrder.is_planted() && !session.is_head_sent {
             session.entries.make_contiguous().sort_by_key(|entry| entry.fingerprint.length);
         }
         self.push(cx, holder, conn);
     }
 
     /// The receiver permits more bytes.
-    pub fn on_credit(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId, credit: u64) {
+    pub fn on_credit(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, conn: ConnId, credit: u64) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         session.credit = session.credit.max(credit);
         self.push(cx, holder, conn);
     }
 
     /// The receiver has everything up to `upto` durably.
-    pub fn on_ack(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId, inbox: InboxId, upto: InboxSeq) {
+    pub fn on_ack(
+        &mut self,
+        cx: &mut Context<'_>,
+        holder: &mut HolderStage,
+        conn: ConnId,
+        inbox: InboxId,
+        upto: InboxSeq,
+    ) {
         let session = self.sessions.get_mut(&conn).filter(|session| session.inbox == Some(inbox));
         let Some(session) = session else {
-            return cx.dismiss(conn, Refusal::BadRequest, "acknowledged an inbox that is not open on this connection");
+            return cx.disconnect(
+                conn,
+                Refusal::BadRequest,
+                "acknowledged an inbox that is not open on this connection",
+            );
         };
         // It may be ahead of what was sent here: an earlier connection delivered it. Applying clamps what is too much.
         if !is_outbox(&session.name) {
             // A fast receiver would run out of places in its record before the next commit is due.
-            if upto.0 / ACK_PACE_IMAGES > session.acked.0 / ACK_PACE_IMAGES {
-                self.ack_again_us = 0;
+            if upto.0 / ACK_BATCH_IMAGES > session.acked.0 / ACK_BATCH_IMAGES {
+                self.next_ack_us = 0;
             }
             session.acked = session.acked.max(upto);
         } else if Mutant::MarkAheadOfAck.is_planted() {
@@ -220,11 +241,17 @@ impl Delivery {
     }
 
     /// The leader committed acknowledgements, or not.
-    pub fn on_ack_answer(&mut self, cx: &mut Context<'_>, holder: &mut Holder, asked: LeaderRequest, answer: Answer) {
-        self.ack_asked = false;
-        let Answer::Other(LeaderAnswer::Acked { upto }) = answer else {
+    pub fn on_ack_answer(
+        &mut self,
+        cx: &mut Context<'_>,
+        holder: &mut HolderStage,
+        asked: LeaderRequest,
+        answer: RequestOutcome,
+    ) {
+        self.is_ack_pending = false;
+        let RequestOutcome::Other(LeaderReply::Acked { upto }) = answer else {
             // Refused for now: asked again with the next ones, after a while.
-            self.ack_again_us = cx.now.mono_us + NOTICE_RETRY_US;
+            self.next_ack_us = cx.now.mono_us + NOTICE_RETRY_US;
             if let LeaderRequest::Ack { upto } = asked {
                 for (inbox, seq) in upto {
                     let ack = self.acks.entry(inbox).or_default();
@@ -233,7 +260,7 @@ impl Delivery {
             }
             return;
         };
-        self.stalls.end(&Awaited::Acks);
+        self.stalls.clear(&DeliveryWait::Acks);
         let mut relays = Vec::new();
         for (&conn, session) in &mut self.sessions {
             if let Some(&(inbox, upto)) = upto.iter().find(|(inbox, _)| session.inbox == Some(*inbox)) {
@@ -248,40 +275,46 @@ impl Delivery {
     }
 
     /// A receiver wants to know how far its inbox goes.
-    pub fn on_end_ask(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId) {
+    pub fn on_end_query(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId) {
         if self.sessions.contains_key(&conn) {
-            self.ack_again_us = 0; // It is about to end, and waits for its acknowledgements.
-            cx.tell(CoreId(0), CoreNote::InboxEndAsk { conn, request });
+            self.next_ack_us = 0; // It is about to end, and waits for its acknowledgements.
+            cx.notify(CoreId(0), CoreNote::InboxEndQuery { conn, request });
         } else {
-            cx.dismiss(conn, Refusal::BadRequest, "asked how far an inbox goes that is not open on this connection");
+            cx.disconnect(conn, Refusal::BadRequest, "asked how far an inbox goes that is not open on this connection");
         }
     }
 
     /// The ring, or whether a leader is heard, changed: receivers that belong elsewhere go there.
     pub fn on_view(&mut self, cx: &mut Context<'_>) {
-        self.unsure = self.sessions.len();
-        self.look(cx);
+        self.homes_unchecked = self.sessions.len();
+        self.check_homes(cx);
     }
 
     /// Goes on with the next receivers that may belong elsewhere.
-    pub fn look(&mut self, cx: &mut Context<'_>) {
+    pub fn check_homes(&mut self, cx: &mut Context<'_>) {
         // A node without a leader must not serve anybody any longer.
-        let count = self.unsure.min(if cx.view.contact { SESSIONS_LOOKED_AT } else { usize::MAX });
-        self.unsure -= count;
-        let after = self.sessions.range((Bound::Excluded(self.looked_at), Bound::Unbounded));
+        let count = self.homes_unchecked.min(if cx.view.has_leader { HOME_CHECKS_MAX } else { usize::MAX });
+        self.homes_unchecked -= count;
+        let after = self.sessions.range((Bound::Excluded(self.last_checked), Bound::Unbounded));
         for (&conn, session) in after.chain(&self.sessions).take(count) {
-            self.looked_at = conn;
+            self.last_checked = conn;
             if !is_home_here(cx, &session.name) {
-                send_home(cx, conn, &session.name);
+                redirect_home(cx, conn, &session.name);
             }
         }
-        if self.unsure > 0 {
-            cx.tell(cx.me.core, CoreNote::LookOn);
+        if self.homes_unchecked > 0 {
+            cx.notify(cx.me.core, CoreNote::RecheckHomes);
         }
     }
 
     /// A chunk for receivers was read here.
-    pub fn on_read(&mut self, cx: &mut Context<'_>, holder: &mut Holder, chunk: (ObjectId, u64), body: Option<Body>) {
+    pub fn on_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        holder: &mut HolderStage,
+        chunk: (ObjectId, u64),
+        body: Option<Body>,
+    ) {
         match body {
             Some(body) => self.on_bytes(cx, holder, chunk, body),
             None => self.fetch(cx, chunk),
@@ -292,9 +325,9 @@ impl Delivery {
     pub fn on_peek(
         &mut self,
         cx: &mut Context<'_>,
-        holder: &mut Holder,
-        (conn, payer, request): (ConnId, Payer, RequestId),
-        Piece { offset, entry, placed, next }: Piece,
+        holder: &mut HolderStage,
+        (conn, quota_owner, request): (ConnId, QuotaOwner, RequestId),
+        PeekedChunk { offset, entry, placed, next }: PeekedChunk,
     ) -> bool {
         let cached = holder.chunks.cached(object_of(&entry), offset);
         let fault = if chunk_length(entry.fingerprint.length, offset) == 0 {
@@ -302,7 +335,7 @@ impl Delivery {
         } else if entry.holders.is_empty() {
             Some((Refusal::Damaged, "no server has the bytes of this image any more"))
         } else if cached.is_none() {
-            self.wanted.why_full(payer).map(|text| (Refusal::Busy, text))
+            self.pending.why_full(quota_owner).map(|text| (Refusal::Busy, text))
         } else {
             None
         };
@@ -310,80 +343,83 @@ impl Delivery {
             cx.fail(conn, request, refusal, text);
             return false;
         }
-        let peek = Peek { conn, payer, request, placed };
+        let peek = PendingPeek { conn, quota_owner, request, placed };
         match cached {
-            Some(body) => show(cx, peek, body),
-            None => self.wanted.want(cx, holder, &entry, offset).peeks.push(peek),
+            Some(body) => send_peek(cx, peek, body),
+            None => self.pending.request(cx, holder, &entry, offset).peeks.push(peek),
         }
         // Whoever reads an inbox this way asks for one chunk after the other.
         let end = offset + CHUNK_BYTES_MAX as u64;
         let following = if end < entry.fingerprint.length { Some((entry, end)) } else { next.map(|next| (next, 0)) };
         if let Some((entry, offset)) = following
-            && self.wanted.chunks.len() < PEEKS_A_CLIENT
+            && self.pending.chunks.len() < PEEKS_PER_CLIENT_MAX
             && !entry.holders.is_empty()
             && holder.chunks.cached(object_of(&entry), offset).is_none()
         {
-            self.wanted.want(cx, holder, &entry, offset);
+            self.pending.request(cx, holder, &entry, offset);
         }
-        self.give_up_hopeless(cx);
+        self.fail_exhausted(cx);
         true
     }
 
     /// Another holder sent a chunk.
-    pub fn on_fetched(&mut self, cx: &mut Context<'_>, holder: &mut Holder, request: RequestId, body: Body) {
-        match self.wanted.fetches.remove(&request) {
+    pub fn on_fetched(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, request: RequestId, body: Body) {
+        match self.pending.fetches.remove(&request) {
             Some(chunk) if u64::from(body.length) == chunk_length(chunk.0.fingerprint.length, chunk.1) => {
                 self.on_bytes(cx, holder, chunk, body);
             }
             Some(chunk) => {
-                cx.discard_body(Discard::Invalid, body);
+                cx.discard_body(DiscardReason::Invalid, body);
                 self.fetch(cx, chunk);
             }
-            None => cx.discard_body(Discard::Outdated, body),
+            None => cx.discard_body(DiscardReason::Outdated, body),
         }
     }
 
     /// A holder does not have a chunk: the next one is asked.
     pub fn on_fetch_failed(&mut self, cx: &mut Context<'_>, request: RequestId) {
-        match self.wanted.fetches.remove(&request) {
+        match self.pending.fetches.remove(&request) {
             Some(chunk) => self.fetch(cx, chunk),
-            None => cx.discard(Discard::Outdated),
+            None => cx.discard(DiscardReason::Outdated),
         }
     }
 
     /// A holder has too many reads: the next one is asked, and less is read ahead.
     pub fn on_holder_busy(&mut self, cx: &mut Context<'_>, request: RequestId) {
-        if let Some(wanted) = self.wanted.fetches.get(&request).and_then(|chunk| self.wanted.chunks.get_mut(chunk)) {
-            wanted.was_busy = true;
-            self.wanted.ahead_max /= 2;
+        if let Some(pending) = self.pending.fetches.get(&request).and_then(|chunk| self.pending.chunks.get_mut(chunk)) {
+            pending.was_busy = true;
+            self.pending.ahead_max /= 2;
         }
         self.on_fetch_failed(cx, request);
     }
 
     /// A node is down or cannot be reached: what it was asked for is fetched from the next holder.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        for request in self.wanted.hopeless(|at, _| at.node == node) {
+        for request in self.pending.expired_fetches(|at, _| at.node == node) {
             self.on_fetch_failed(cx, request);
         }
     }
 
     /// The nodes that owe a chunk.
     pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
-        self.wanted.chunks.values().filter_map(|wanted| Some(wanted.holders.get(wanted.tried.checked_sub(1)?)?.node))
+        self.pending
+            .chunks
+            .values()
+            .filter_map(|pending| Some(pending.holders.get(pending.tried.checked_sub(1)?)?.node))
     }
 
-    /// Notes what receivers wait for. Called every `REPORT_US`.
-    pub fn look_for_stalls(&mut self, cx: &Context<'_>) {
-        self.stalls.next_look();
-        for ((object, _), wanted) in &self.wanted.chunks {
-            wanted.note_wait(cx, object.image, &mut self.stalls);
+    /// Notes what receivers wait for. Called every `REPORT_INTERVAL_US`.
+    pub fn check_stalls(&mut self, cx: &Context<'_>) {
+        self.stalls.begin_check();
+        for ((object, _), pending) in &self.pending.chunks {
+            pending.watch_for_stall(cx, object.image, &mut self.stalls);
         }
         // Without a leader there are no sessions.
         for session in self.sessions.values().filter(|session| session.inbox.is_none()) {
-            self.stalls.note(Awaited::Inbox(session.name.clone()), 0);
+            self.stalls.observe(DeliveryWait::Inbox(session.name.clone()), 0);
         }
-        if self.ack_asked && cx.view.contact {
-            self.stalls.note(Awaited::Acks, 0);
+        if self.is_ack_pending && cx.view.has_leader {
+            self.stalls.observe(DeliveryWait::Acks, 0);
         }
     }
 
@@ -402,14 +438,14 @@ impl Delivery {
     pub fn on_fetch(
         &mut self,
         cx: &mut Context<'_>,
-        holder: &mut Holder,
-        (to, request): (Address, RequestId),
+        holder: &mut HolderStage,
+        (to, request): (CoreAddress, RequestId),
         (object, offset): (ObjectId, u64),
     ) {
         let image = object.image;
         match holder.slot(object, offset) {
             Some(slot)
-                if holder.chunks.space.is_sound(&slot)
+                if holder.chunks.drives.is_healthy(&slot)
                     && let Some(body) = holder.chunks.cached(object, offset) =>
             {
                 let message = PeerMessage::Fetched { request, image, offset, crc32: body.crc32 };
@@ -430,7 +466,7 @@ impl Delivery {
     pub fn on_fetch_read(
         &mut self,
         cx: &mut Context<'_>,
-        (to, request): (Address, RequestId),
+        (to, request): (CoreAddress, RequestId),
         (image, offset): (ImageId, u64),
         read: Result<Body, Refusal>,
     ) {
@@ -445,11 +481,11 @@ impl Delivery {
     }
 
     /// Fetches without an answer go to the next holder; receivers that had to wait are served again.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut Holder) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage) {
         let now_us = cx.now.mono_us;
-        self.wanted.ahead_max = FETCHES_AHEAD_MAX.min(self.wanted.ahead_max + 1);
-        let is_late = |at, asked_us| cx.lanes.waited_us(at, Lane::Fetch, asked_us, cx.now) >= FETCH_TIMEOUT_US;
-        for request in self.wanted.hopeless(is_late) {
+        self.pending.ahead_max = FETCHES_AHEAD_MAX.min(self.pending.ahead_max + 1);
+        let is_late = |at, requested_us| cx.lanes.waited_us(at, Lane::Fetch, requested_us, cx.now) >= FETCH_TIMEOUT_US;
+        for request in self.pending.expired_fetches(is_late) {
             self.on_fetch_failed(cx, request);
         }
         let paused: Vec<ConnId> = self
@@ -468,14 +504,14 @@ impl Delivery {
     pub fn on_holders(
         &mut self,
         cx: &mut Context<'_>,
-        holder: &mut Holder,
+        holder: &mut HolderStage,
         index: LogIndex,
         holders: Option<&[Holds]>,
     ) {
         let Some(holders) = holders else {
-            let waits = |session: &Session| session.entries.front().is_some_and(|entry| entry.owner == index);
+            let waits = |session: &ReceiverSession| session.entries.front().is_some_and(|entry| entry.owner == index);
             let waiting = self.sessions.iter().filter(|(_, session)| waits(session));
-            return waiting.for_each(|(&conn, _)| begin_again(cx, conn));
+            return waiting.for_each(|(&conn, _)| force_reopen(cx, conn));
         };
         let mut changed = Vec::new();
         for (&conn, session) in &mut self.sessions {
@@ -494,14 +530,18 @@ impl Delivery {
     /// Asks the leader to commit what was acknowledged meanwhile. A single acknowledgement does not wait; those of a stream share
     /// a record.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
-        if cx.now.mono_us < self.ack_again_us || self.ack_asked || self.acks.is_empty() || !cx.requests.has_room() {
+        if cx.now.mono_us < self.next_ack_us
+            || self.is_ack_pending
+            || self.acks.is_empty()
+            || !cx.requests.has_capacity()
+        {
             return;
         }
-        (self.ack_asked, self.ack_again_us) = (true, cx.now.mono_us + ACK_PACE_US);
+        (self.is_ack_pending, self.next_ack_us) = (true, cx.now.mono_us + ACK_INTERVAL_US);
         let upto: Vec<(InboxId, InboxSeq)> =
             self.acks.iter().take(ACKS_MAX).map(|(&inbox, &seq)| (inbox, seq)).collect();
         self.acks.retain(|inbox, _| upto.last().is_some_and(|(last, _)| inbox > last));
-        cx.requests.ask(cx.me, cx.now, Purpose::Ack, LeaderRequest::Ack { upto }, cx.out);
+        cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::Ack, LeaderRequest::Ack { upto }, cx.out);
     }
 
     /// Bytes that one receiver may be sent before it has taken some.
@@ -510,7 +550,7 @@ impl Delivery {
     }
 
     /// Sends a receiver what it may get now, and has the next bytes read.
-    fn push(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId) {
+    fn push(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, conn: ConnId) {
         let share = self.share();
         loop {
             let Some(session) = self.sessions.get_mut(&conn) else { return };
@@ -519,15 +559,15 @@ impl Delivery {
             if session.pause_until_us != 0 || !session.is_in_window(entry) {
                 return;
             }
-            if entry.seq <= session.acked && !session.head_sent {
+            if entry.seq <= session.acked && !session.is_head_sent {
                 session.next_entry();
                 continue;
             }
             let (seq, image, length) = (entry.seq, entry.image, entry.fingerprint.length);
             let object = object_of(entry);
             let is_damaged = entry.holders.is_empty();
-            if !session.head_sent || is_damaged {
-                session.head_sent = true;
+            if !session.is_head_sent || is_damaged {
+                session.is_head_sent = true;
                 if session.resume.0 == seq && session.resume.1 < length {
                     session.sent_end = session.resume.1;
                 }
@@ -575,12 +615,12 @@ impl Delivery {
     }
 
     /// Has the next chunks for a receiver brought into the cache, as far as its credit goes.
-    fn read_ahead(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId) {
+    fn read_ahead(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, conn: ConnId) {
         let share = self.share();
         let Some(session) = self.sessions.get(&conn) else { return };
         let Some(entry) = session.entries.front() else { return };
         let object = object_of(entry);
-        let is_asked = self.wanted.chunks.contains_key(&(object, session.sent_end));
+        let is_requested = self.pending.chunks.contains_key(&(object, session.sent_end));
         for ahead in 0..READ_AHEAD_CHUNKS as u64 {
             let offset = session.sent_end + ahead * CHUNK_BYTES_MAX as u64;
             let part = chunk_length(object.fingerprint.length, offset);
@@ -590,46 +630,48 @@ impl Delivery {
             if holder.chunks.cached(object, offset).is_some() {
                 continue;
             }
-            let conns = &mut self.wanted.want(cx, holder, entry, offset).conns;
+            let conns = &mut self.pending.request(cx, holder, entry, offset).conns;
             if !conns.contains(&conn) {
                 conns.push(conn);
             }
         }
-        if !is_asked && session.sent_end == 0 {
+        if !is_requested && session.sent_end == 0 {
             // They wait in the cache, which must keep those of all receivers until they are sent.
-            let room = READ_AHEAD_BYTES.min(holder.chunks.cache_bytes_max() / (2 * self.sessions.len() as u64));
-            for entry in session.following(room, session.permitted(share)) {
+            let bytes_max = READ_AHEAD_BYTES.min(holder.chunks.cache_bytes_max() / (2 * self.sessions.len() as u64));
+            for entry in session.following(bytes_max, session.permitted(share)) {
                 let object = object_of(entry);
-                let may_fetch = !entry.holders.is_empty() && self.wanted.fetches.len() < self.wanted.ahead_max;
+                let may_fetch = !entry.holders.is_empty() && self.pending.fetches.len() < self.pending.ahead_max;
                 if (may_fetch || holder.slot(object, 0).is_some()) && holder.chunks.cached(object, 0).is_none() {
-                    self.wanted.want(cx, holder, entry, 0);
+                    self.pending.request(cx, holder, entry, 0);
                 }
             }
         }
-        self.give_up_hopeless(cx);
+        self.fail_exhausted(cx);
     }
 
     /// A chunk arrived: it goes to all receivers that wait for it.
-    fn on_bytes(&mut self, cx: &mut Context<'_>, holder: &mut Holder, chunk: (ObjectId, u64), body: Body) {
-        let Some(wanted) = self.wanted.chunks.remove(&chunk) else { return cx.discard_body(Discard::Outdated, body) };
-        self.stalls.end(&Awaited::Bytes(chunk.0.image));
-        wanted.peeks.into_iter().for_each(|peek| show(cx, peek, body));
-        holder.chunks.keep(cx, chunk.0, chunk.1, body);
-        wanted.conns.into_iter().for_each(|conn| self.push(cx, holder, conn));
+    fn on_bytes(&mut self, cx: &mut Context<'_>, holder: &mut HolderStage, chunk: (ObjectId, u64), body: Body) {
+        let Some(pending) = self.pending.chunks.remove(&chunk) else {
+            return cx.discard_body(DiscardReason::Outdated, body);
+        };
+        self.stalls.clear(&DeliveryWait::Bytes(chunk.0.image));
+        pending.peeks.into_iter().for_each(|peek| send_peek(cx, peek, body));
+        holder.chunks.add_to_cache(cx, chunk.0, chunk.1, body);
+        pending.conns.into_iter().for_each(|conn| self.push(cx, holder, conn));
     }
 
     /// Asks the next holder for a chunk that this core does not have.
     fn fetch(&mut self, cx: &mut Context<'_>, chunk: (ObjectId, u64)) {
-        self.wanted.fetch(cx, chunk);
-        self.give_up_hopeless(cx);
+        self.pending.fetch(cx, chunk);
+        self.fail_exhausted(cx);
     }
 
     /// No holder could send these chunks now. The receivers wait a while, and core 0 says who has the bytes then.
-    fn give_up_hopeless(&mut self, cx: &mut Context<'_>) {
-        let is_hopeless = |_: &(ObjectId, u64), wanted: &mut Wanted| wanted.tried > wanted.holders.len();
-        for ((object, _), wanted) in self.wanted.chunks.extract_if(.., is_hopeless).collect::<Vec<_>>() {
-            wanted.note_wait(cx, object.image, &mut self.stalls);
-            for Peek { conn, request, .. } in wanted.peeks {
+    fn fail_exhausted(&mut self, cx: &mut Context<'_>) {
+        let has_failed = |_: &(ObjectId, u64), pending: &mut PendingChunk| pending.tried > pending.holders.len();
+        for ((object, _), pending) in self.pending.chunks.extract_if(.., has_failed).collect::<Vec<_>>() {
+            pending.watch_for_stall(cx, object.image, &mut self.stalls);
+            for PendingPeek { conn, request, .. } in pending.peeks {
                 cx.fail(
                     conn,
                     request,
@@ -637,18 +679,18 @@ impl Delivery {
                     "no server that stores this image can be reached, or read it, now; try again",
                 );
             }
-            cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: wanted.index });
-            for conn in wanted.conns {
+            cx.notify(CoreId(0), CoreNote::HoldersQuery { image: object.image, index: pending.index });
+            for conn in pending.conns {
                 let Some(session) = self.sessions.get_mut(&conn) else { continue };
-                let front = session.entries.front().filter(|entry| entry.owner == wanted.index).map(|entry| entry.seq);
+                let front = session.entries.front().filter(|entry| entry.owner == pending.index).map(|entry| entry.seq);
                 match front {
                     Some(seq) if seq <= session.acked => {
                         // Acknowledged meanwhile on another connection, and freed: the next tick continues after it.
                         session.next_entry();
                         session.pause_until_us = cx.now.mono_us;
                     }
-                    Some(_) if wanted.was_busy => session.pause_until_us = cx.now.mono_us,
-                    Some(_) => session.pause_until_us = cx.now.mono_us + FETCH_AGAIN_US,
+                    Some(_) if pending.was_busy => session.pause_until_us = cx.now.mono_us,
+                    Some(_) => session.pause_until_us = cx.now.mono_us + FETCH_RETRY_US,
                     None => {}
                 }
             }
@@ -661,49 +703,51 @@ impl Delivery {
         if self.by_name.get(&session.name) == Some(&conn) {
             self.by_name.remove(&session.name);
         }
-        cx.tell(CoreId(0), CoreNote::InboxUnsubscribe { conn });
+        cx.notify(CoreId(0), CoreNote::InboxUnsubscribe { conn });
     }
 }
 
 /// Whether this node may serve the inbox. Outboxes are served wherever they have a relay.
 fn is_home_here(cx: &Context<'_>, name: &str) -> bool {
     let is_home = || cx.view.ring.home(name).is_some_and(|home| home.node == cx.me.node);
-    cx.view.contact && (is_outbox(name) || is_home())
+    cx.view.has_leader && (is_outbox(name) || is_home())
 }
 
 /// The receiver belongs to another node, or only others can tell where it belongs.
-fn send_home(cx: &mut Context<'_>, conn: ConnId, name: &str) {
-    cx.reply(conn, ClientReply::Guide(cx.view.ring.guide(name)));
+fn redirect_home(cx: &mut Context<'_>, conn: ConnId, name: &str) {
+    cx.reply(conn, ClientReply::HomeInfo(cx.view.ring.home_info(name)));
     // A client takes `NotHome` for "no leader" only from the core of its name. From any other, it would come back for
     // ever.
     if cx.view.ring.home(name).is_some_and(|home| home.node == cx.me.node && home.core_for(name) != cx.me) {
-        return cx.dismiss(conn, Refusal::NoLeader, "the receiver's node has no contact with a leader");
+        return cx.disconnect(conn, Refusal::NoLeader, "the receiver's node has no contact with a leader");
     }
-    cx.dismiss(conn, Refusal::NotHome, "another node is the receiver's home now");
+    cx.disconnect(conn, Refusal::NotHome, "another node is the receiver's home now");
 }
 
 /// What this connection was about to deliver was acknowledged on another one, or deleted. The receiver opens its inbox again, and
 /// gets what comes after that.
-fn begin_again(cx: &mut Context<'_>, conn: ConnId) {
+fn force_reopen(cx: &mut Context<'_>, conn: ConnId) {
     let text = "images of this inbox were acknowledged on another connection, or deleted; open it again";
-    cx.dismiss(conn, Refusal::NotReady, text);
+    cx.disconnect(conn, Refusal::NotReady, text);
 }
 
 /// The other holders of an image that are up, in the order in which this core asks them: those of its own node first,
 /// and slow or unreached nodes last. Among the rest, each node begins with another one.
-fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
-    let is_up = |address: &Address| cx.view.ring.member(address.node).is_some_and(|member| member.up);
+fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<CoreAddress> {
+    let is_up = |address: &CoreAddress| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
-    let mut others: Vec<Address> = others.filter(is_up).collect();
+    let mut others: Vec<CoreAddress> = others.filter(is_up).collect();
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
     let is_slow = |node| cx.view.ring.member(node).is_some_and(|member| member.slow);
-    others.sort_by_key(|&Address { node, .. }| (cx.view.unreached.contains(&node), is_slow(node), node != cx.me.node));
+    others.sort_by_key(|&CoreAddress { node, .. }| {
+        (cx.view.unreachable.contains(&node), is_slow(node), node != cx.me.node)
+    });
     others
 }
 
 /// Sends the piece that a client wants to see.
-fn show(cx: &mut Context<'_>, Peek { conn, request, placed, .. }: Peek, body: Body) {
+fn send_peek(cx: &mut Context<'_>, PendingPeek { conn, request, placed, .. }: PendingPeek, body: Body) {
     let message = ClientReply::Peeked { request, crc32: body.crc32, placed: Some(Box::new(placed)) };
     cx.out.push(Effect::ClientSend { conn, message, body: Some(body) });
 }
@@ -712,29 +756,43 @@ fn object_of(entry: &InboxEntry) -> ObjectId {
     ObjectId { image: entry.original, fingerprint: entry.fingerprint }
 }
 
-impl Wanted {
+impl PendingChunk {
     /// Notes a wait for the bytes of `image`, if somebody needs them and a holder is up.
-    fn note_wait(&self, cx: &Context<'_>, image: ImageId, stalls: &mut Stalls<Awaited>) {
+    fn watch_for_stall(&self, cx: &Context<'_>, image: ImageId, stalls: &mut StallDetector<DeliveryWait>) {
         let is_needed = !self.conns.is_empty() || !self.peeks.is_empty();
         let is_read_here = self.tried == 0;
         if self.holders.iter().any(|&at| cx.lanes.is_moving(at, Lane::Fetch, cx.now)) {
-            stalls.end(&Awaited::Bytes(image));
+            stalls.clear(&DeliveryWait::Bytes(image));
         } else if is_needed && (is_read_here || self.holders.iter().any(|at| cx.is_up(at.node))) {
-            stalls.note(Awaited::Bytes(image), 0);
+            stalls.observe(DeliveryWait::Bytes(image), 0);
         }
     }
 }
 
-impl WantedChunks {
+impl PendingChunks {
     /// Notes that a chunk is wanted, and has it brought here if it is not on its way.
-    fn want(&mut self, cx: &mut Context<'_>, holder: &mut Holder, entry: &InboxEntry, offset: u64) -> &mut Wanted {
+    fn request(
+        &mut self,
+        cx: &mut Context<'_>,
+        holder: &mut HolderStage,
+        entry: &InboxEntry,
+        offset: u64,
+    ) -> &mut PendingChunk {
         let object = object_of(entry);
         let chunk = (object, offset);
         let is_new = !self.chunks.contains_key(&chunk);
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
-            let (index, asked_us) = (entry.owner, cx.now.mono_us);
-            Wanted { conns: Vec::new(), peeks: Vec::new(), index, holders, tried: 0, asked_us, was_busy: false }
+            let (index, requested_us) = (entry.owner, cx.now.mono_us);
+            PendingChunk {
+                conns: Vec::new(),
+                peeks: Vec::new(),
+                index,
+                holders,
+                tried: 0,
+                requested_us,
+                was_busy: false,
+            }
         });
         if is_new {
             match holder.slot(object, offset) {
@@ -750,7 +808,7 @@ impl WantedChunks {
         let Some(known) = self.chunks.get_mut(&chunk) else { return };
         known.tried += 1;
         let Some(&address) = known.holders.get(known.tried - 1) else { return };
-        known.asked_us = cx.now.mono_us;
+        known.requested_us = cx.now.mono_us;
         self.last_fetch += 1;
         let request = RequestId(self.last_fetch);
         self.fetches.insert(request, chunk);
@@ -759,10 +817,10 @@ impl WantedChunks {
     }
 
     /// Fetches that nobody needs any more, and those that will not be answered, judged by who was asked and when.
-    fn hopeless(&self, is_hopeless: impl Fn(Address, u64) -> bool) -> Vec<RequestId> {
-        let is_over = |wanted: &Wanted| {
-            let asked = wanted.tried.checked_sub(1).and_then(|last| wanted.holders.get(last));
-            asked.is_none_or(|&at| is_hopeless(at, wanted.asked_us))
+    fn expired_fetches(&self, has_failed: impl Fn(CoreAddress, u64) -> bool) -> Vec<RequestId> {
+        let is_over = |pending: &PendingChunk| {
+            let asked = pending.tried.checked_sub(1).and_then(|last| pending.holders.get(last));
+            asked.is_none_or(|&at| has_failed(at, pending.requested_us))
         };
         self.fetches
             .iter()
@@ -772,16 +830,16 @@ impl WantedChunks {
     }
 
     /// Why this client may not wait for another piece to look at; `None` if it may.
-    fn why_full(&self, payer: Payer) -> Option<&'static str> {
-        let peeks = || self.chunks.values().flat_map(|wanted| &wanted.peeks);
-        if peeks().filter(|peek| peek.payer == payer).count() >= PEEKS_A_CLIENT {
+    fn why_full(&self, quota_owner: QuotaOwner) -> Option<&'static str> {
+        let peeks = || self.chunks.values().flat_map(|pending| &pending.peeks);
+        if peeks().filter(|peek| peek.quota_owner == quota_owner).count() >= PEEKS_PER_CLIENT_MAX {
             return Some("too many reads of one client wait for their bytes; try again");
         }
         (peeks().count() >= PEEKS_MAX).then_some("too many images are being looked at; try again")
     }
 }
 
-impl Session {
+impl ReceiverSession {
     /// Body bytes that it may get in all: as it permitted, and at most a share of what this core sends.
     fn permitted(&self, share: u64) -> u64 {
         self.credit.min((self.credit - self.first_credit).saturating_add(share))
@@ -792,13 +850,13 @@ impl Session {
         entry.seq.0.saturating_sub(self.acked.0) <= window
     }
 
-    /// The images after the first one that may be sent at once, as long as they fit into `room` bytes of memory together with it.
-    fn following(&self, room: u64, permitted: u64) -> impl Iterator<Item = &InboxEntry> {
+    /// The images after the first one that may be sent at once, as long as they fit into `bytes_max` bytes of memory together with it.
+    fn following(&self, bytes_max: u64, permitted: u64) -> impl Iterator<Item = &InboxEntry> {
         let (mut bytes, mut memory) = (self.sent_bytes, 0);
         let fits = move |entry: &&InboxEntry| {
             let length = entry.fingerprint.length;
             (bytes, memory) = (bytes + length, memory + length + BLOCK_BYTES as u64);
-            bytes <= permitted && memory <= room && self.is_in_window(entry)
+            bytes <= permitted && memory <= bytes_max && self.is_in_window(entry)
         };
         self.entries.iter().take_while(fits).skip(1)
     }
@@ -811,15 +869,15 @@ impl Session {
 
     /// Asks core 0 for what comes next, when little is left.
     fn pull(&mut self, cx: &mut Context<'_>, conn: ConnId) {
-        if self.inbox.is_some() && !self.pulling && !self.only_claims() {
-            self.pulling = true;
-            cx.tell(CoreId(0), CoreNote::InboxPull { conn, after: self.pulled });
+        if self.inbox.is_some() && !self.is_pulling && !self.only_claims() {
+            self.is_pulling = true;
+            cx.notify(CoreId(0), CoreNote::InboxPull { conn, after: self.pulled });
         }
     }
 
     fn next_entry(&mut self) {
         self.entries.pop_front();
-        self.head_sent = false;
+        self.is_head_sent = false;
         self.sent_end = 0;
     }
 }

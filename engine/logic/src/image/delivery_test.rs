@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId,
 };
 use proto::inboxes::{PlacedImage, WaitingImage};
@@ -16,20 +16,22 @@ use proto::ring::{Member, Ring, core_of};
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::versions::Version;
 
-use crate::group::forecast::config;
+use crate::group::forecast::offline_config;
 use crate::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
 use crate::image::store::slot::Slot;
-use crate::seam::io::{Body, BufId, Caller, ConnId, CoreNote, Effect, InboxEntry, Input, Now, Piece, Room, View};
+use crate::seam::io::{
+    Body, BufId, Caller, ConnId, CoreNote, Effect, FilesystemSpace, InboxEntry, Input, Now, PeekedChunk, View,
+};
 use crate::seam::io::{Claim, Extent, FileId};
 use crate::seam::limits::{
-    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, PEEKS_A_CLIENT, QUESTIONS_PER_SECOND, SESSIONS_LOOKED_AT,
+    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, HOME_CHECKS_MAX, PEEKS_PER_CLIENT_MAX, QUERIES_PER_SECOND,
 };
-use crate::seam::start::{ChunkFileStart, ShardConfig, ShardStart};
+use crate::seam::start::{ChunkFileIndex, ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
 const CONN: ConnId = ConnId(1);
 /// Another core of the node.
-const OTHER: Address = Address { node: NodeId(1), core: CoreId(0) };
+const OTHER: CoreAddress = CoreAddress { node: NodeId(1), core: CoreId(0) };
 const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
 
 /// The second core of the only node.
@@ -54,15 +56,15 @@ impl Home {
     }
 
     fn asks_core_0(&self, wanted: impl Fn(&CoreNote) -> bool) -> bool {
-        self.effects.iter().any(|effect| matches!(effect, Effect::Tell { note, .. } if wanted(note)))
+        self.effects.iter().any(|effect| matches!(effect, Effect::Notify { note, .. } if wanted(note)))
     }
 
     fn says(&self, wanted: impl Fn(&ClientReply) -> bool) -> bool {
         self.effects.iter().any(|effect| matches!(effect, Effect::ClientSend { message, .. } if wanted(message)))
     }
 
-    fn peek(&mut self, conn: ConnId, piece: Piece) {
-        self.note(CoreNote::Peek { conn, request: RequestId(1), piece: Box::new(piece) });
+    fn peek(&mut self, conn: ConnId, piece: PeekedChunk) {
+        self.note(CoreNote::Peek { conn, request: RequestId(1), chunk: Box::new(piece) });
     }
 
     /// The sequences of the images that it asks another holder for, each with the offset.
@@ -75,7 +77,7 @@ impl Home {
     }
 
     /// Whom it asks for chunks, and under which numbers.
-    fn asked(&self) -> Vec<(Address, RequestId)> {
+    fn asked(&self) -> Vec<(CoreAddress, RequestId)> {
         let fetch = |effect: &Effect| match effect {
             Effect::Send { to, message: PeerMessage::Fetch { request, .. }, .. } => Some((*to, *request)),
             _ => None,
@@ -85,7 +87,7 @@ impl Home {
 
     fn refuse_fetch(&mut self, request: RequestId, refusal: Refusal) {
         let message = PeerMessage::FetchFailed { request, image: ImageId::default(), refusal };
-        self.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body: None });
+        self.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), connection: 0, message, body: None });
     }
 
     fn is_busy(&self) -> bool {
@@ -111,10 +113,10 @@ fn view(members: Vec<Member>) -> CoreNote {
     CoreNote::View(Arc::new(View {
         ring: Ring::new(RingEpoch(members.len() as u64), members),
         leader: NodeId(1),
-        contact: true,
+        has_leader: true,
         copies: 1,
         image_bytes_max: 1 << 30,
-        enabled: Version::OWN,
+        enabled: Version::CURRENT,
         ..View::default()
     }))
 }
@@ -124,20 +126,20 @@ fn hello() -> ClientRequest {
         version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
+        target: CoreSelector::Any,
         credentials: Vec::new(),
     }
 }
 
 /// With a connection that has said hello.
-fn greeted() -> Home {
-    greeted_with(Vec::new(), 64 << 20)
+fn connected() -> Home {
+    connected_with(Vec::new(), 64 << 20)
 }
 
-fn greeted_with(files: Vec<ChunkFileStart>, cache_bytes: u64) -> Home {
-    let address = Address { node: NodeId(1), core: CoreId(1) };
-    let config = ShardConfig { address, cache_bytes, ..config(NodeId(1), 2) };
-    let start = ShardStart { files, room: Room { free_bytes: 0 }, group: None };
+fn connected_with(files: Vec<ChunkFileIndex>, cache_bytes: u64) -> Home {
+    let address = CoreAddress { node: NodeId(1), core: CoreId(1) };
+    let config = ShardConfig { address, cache_bytes, ..offline_config(NodeId(1), 2) };
+    let start = ShardOnDisk { files, free_space: FilesystemSpace { free_bytes: 0 }, group: None };
     let shard = Shard::new(config, start, NOW, &mut Vec::new()).unwrap();
     let mut home = Home { shard, name: names().next().unwrap(), effects: Vec::new() };
     home.note(view(vec![Member { cores: 2, ..Member::new(NodeId(1)) }]));
@@ -147,7 +149,7 @@ fn greeted_with(files: Vec<ChunkFileStart>, cache_bytes: u64) -> Home {
 
 /// With an open inbox.
 fn home() -> Home {
-    let mut home = greeted();
+    let mut home = connected();
     home.opens();
     home.subscribed();
     assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxPull { .. })));
@@ -162,9 +164,9 @@ fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
         let object = proto::ids::ObjectId { image, fingerprint };
         let slot = Slot { object, chunk: 0, length: 10, crc32: 0, crc64: 1, extent, birth: seq.0 };
         table[seq.0 as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(7));
-        claims.push(Claim { image, fingerprint, index, is_coming: false, urgency: Default::default() });
+        claims.push(Claim { image, fingerprint, index, is_new_copy: false, priority: Default::default() });
     }
-    let mut home = greeted_with(vec![ChunkFileStart { file: FileId(1), signature: 7, table }], cache_bytes);
+    let mut home = connected_with(vec![ChunkFileIndex { file: FileId(1), signature: 7, table }], cache_bytes);
     home.note(CoreNote::Claims(claims));
     let name = home.name.clone();
     home.client(ClientRequest::OpenInbox { name, credit, resume_seq: InboxSeq(0), resume_from: 0 });
@@ -195,11 +197,11 @@ fn busy_holder_is_asked_again_soon_and_for_less() {
 
 #[test]
 fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_its_drive_hangs() {
-    let remote = Address { node: NodeId(2), core: CoreId(0) };
+    let remote = CoreAddress { node: NodeId(2), core: CoreId(0) };
     for (order, hangs) in [([OTHER, remote], false), ([remote, OTHER], true)] {
-        let mut home = greeted();
+        let mut home = connected();
         home.note(view(vec![Member { cores: 2, ..Member::new(NodeId(1)) }, Member::new(NodeId(2))]));
-        let mut piece = Piece { next: None, ..piece(1) };
+        let mut piece = PeekedChunk { next: None, ..piece(1) };
         piece.entry.holders = order.map(|address| Holder { address, incarnation: Incarnation(1) }).into();
         home.peek(CONN, piece);
         let (first, request) = home.asked()[0];
@@ -216,19 +218,19 @@ fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_i
 
 #[test]
 fn receiver_on_another_core_than_that_of_its_name_is_served_and_hears_when_the_leader_is_lost() {
-    let mut home = greeted();
+    let mut home = connected();
     home.name = (0..).map(|number| format!("r{number}")).find(|name| core_of(name, 2) == CoreId(0)).unwrap();
     home.opens();
     home.subscribed();
     assert!(home.says(|reply| matches!(reply, ClientReply::InboxOpened { .. })));
     let ring = Ring::new(RingEpoch(1), vec![Member { cores: 2, ..Member::new(NodeId(1)) }]);
-    home.note(CoreNote::View(Arc::new(View { ring, contact: false, enabled: Version::OWN, ..View::default() })));
+    home.note(CoreNote::View(Arc::new(View { ring, has_leader: false, enabled: Version::CURRENT, ..View::default() })));
     assert!(home.says(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::NoLeader, .. })));
 }
 
 #[test]
 fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
-    let mut home = greeted();
+    let mut home = connected();
     let name = home.name.clone();
     let member = Member { cores: 2, client_address: "home:1".to_owned(), ..Member::new(NodeId(1)) };
     let CoreNote::View(plain) = view(vec![member]) else { unreachable!() };
@@ -236,19 +238,21 @@ fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
     home.note(CoreNote::View(Arc::new(View { routes, ..View::clone(&plain) })));
     let leads_to = |home: &Home, address: &str| {
         home.says(|reply| match reply {
-            ClientReply::Guide(guide) | ClientReply::Welcome { guide, .. } => guide.home().unwrap().address == address,
+            ClientReply::HomeInfo(home_info) | ClientReply::Welcome { home_info, .. } => {
+                home_info.home().unwrap().address == address
+            }
             _ => false,
         })
     };
-    home.client(ClientRequest::Find { name: "inbox".to_owned() });
+    home.client(ClientRequest::Locate { name: "inbox".to_owned() });
     assert!(leads_to(&home, "home:1"));
-    home.client(ClientRequest::Find { name: name.clone() });
+    home.client(ClientRequest::Locate { name: name.clone() });
     assert!(leads_to(&home, ""));
 
     home.step(Input::ClientClosed { conn: CONN });
     let mut hello = hello();
     let ClientRequest::Hello { target, .. } = &mut hello else { unreachable!() };
-    *target = Target::Client(name);
+    *target = CoreSelector::Client(name);
     home.step(Input::ClientOpened { conn: CONN, hello, caller: Caller::Anyone });
     assert!(leads_to(&home, "home:1"), "it may be the receiver");
     begin(&mut home, 1);
@@ -259,16 +263,16 @@ fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
 fn how_far_an_inbox_goes_core_0_says() {
     let (mut home, request) = (home(), RequestId(1));
     home.client(ClientRequest::InboxEnd { request });
-    assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxEndAsk { request: RequestId(1), .. })));
+    assert!(home.asks_core_0(|note| matches!(note, CoreNote::InboxEndQuery { request: RequestId(1), .. })));
     let message = ClientReply::InboxEnd { request, last: InboxSeq(7) };
-    home.note(CoreNote::ClientTold { conn: CONN, message, is_news: false });
+    home.note(CoreNote::ClientQueryReply { conn: CONN, message, is_notification: false });
     assert!(home.says(|reply| matches!(reply, ClientReply::InboxEnd { last: InboxSeq(7), .. })));
 }
 
 /// Both were subscribed, each got the images that waited, and the node panicked.
 #[test]
 fn connection_that_opens_two_inboxes_at_once_ends_alone() {
-    let mut home = greeted();
+    let mut home = connected();
     home.opens();
     home.opens();
     let is_error = |reply: &ClientReply| matches!(reply, ClientReply::Failure { refusal: Refusal::BadRequest, .. });
@@ -294,7 +298,7 @@ fn receiver_may_permit_any_number_of_bytes() {
 
 #[test]
 fn receiver_without_credit_keeps_its_inbox_and_gets_no_images() {
-    let mut home = greeted();
+    let mut home = connected();
     let name = home.name.clone();
     home.client(ClientRequest::OpenInbox { name, credit: 0, resume_seq: InboxSeq(0), resume_from: 0 });
     home.subscribed();
@@ -332,8 +336,8 @@ fn image_that_was_acknowledged_and_freed_before_its_bytes_were_sent_does_not_hol
     let request = fetch.expect("the bytes are elsewhere");
     home.client(ClientRequest::Ack { inbox: InboxId(1), upto: InboxSeq(1) });
     let message = PeerMessage::FetchFailed { request, image: entry(1).image, refusal: Refusal::NotHeld };
-    let (incarnation, link) = (Incarnation(1), 0);
-    home.step(Input::Peer { from: OTHER, incarnation, link, message, body: None });
+    let (incarnation, connection) = (Incarnation(1), 0);
+    home.step(Input::Peer { from: OTHER, incarnation, connection, message, body: None });
     home.step(Input::Tick);
     assert!(home.says(|reply| matches!(reply, ClientReply::Head(head) if head.seq == InboxSeq(2))));
 }
@@ -348,7 +352,7 @@ fn images_that_were_acknowledged_on_another_connection_are_not_waited_for() {
     let mut waiting = home();
     waiting.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(1)] });
     assert!(!is_sent_back(&waiting));
-    waiting.note(CoreNote::Holders { image: entry(1).image, index: entry(1).index, holders: None });
+    waiting.note(CoreNote::HoldersReply { image: entry(1).image, index: entry(1).index, holders: None });
     assert!(is_sent_back(&waiting), "{:?}", waiting.effects);
     let mut idle = home();
     idle.note(CoreNote::InboxEntries { conn: CONN, entries: vec![entry(2)] });
@@ -387,22 +391,22 @@ fn begin(home: &mut Home, sequence: u64) -> (ImageId, Fingerprint) {
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     };
     home.client(ClientRequest::Begin(begin));
     (image, fingerprint)
 }
 
 #[test]
-fn image_goes_to_another_core_of_a_node_with_room_and_later_ones_follow() {
-    let mut home = greeted();
+fn image_goes_to_another_core_of_a_node_with_space_and_later_ones_follow() {
+    let mut home = connected();
     let refuse = |home: &mut Home, (image, fingerprint), core, other| {
         let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
         let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: Some(CoreId(other)) };
-        let from = Address { node: NodeId(1), core: CoreId(core) };
-        home.step(Input::Peer { from, incarnation: Incarnation(1), link: 0, message, body: None });
+        let from = CoreAddress { node: NodeId(1), core: CoreId(core) };
+        home.step(Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: None });
     };
     let holder_of = |home: &mut Home, image| {
         let body = Some(Body { buf: BufId(1), length: 1 << 20, crc32: 0, crc64: 0, looks_sealed: false });
@@ -419,7 +423,7 @@ fn image_goes_to_another_core_of_a_node_with_room_and_later_ones_follow() {
     let first = begin(&mut home, 1);
     assert_eq!(holder_of(&mut home, first.0), Some(1));
     refuse(&mut home, first, 1, 0);
-    assert!(home.says(|reply| matches!(reply, ClientReply::BeginAnswer { resume_from: 0, .. })));
+    assert!(home.says(|reply| matches!(reply, ClientReply::BeginReply { resume_from: 0, .. })));
     assert_eq!(holder_of(&mut home, first.0), Some(0));
     let second = begin(&mut home, 2);
     assert_eq!(holder_of(&mut home, second.0), Some(0), "it is not sent twice");
@@ -432,7 +436,7 @@ fn core_0_is_asked_for_a_holder_whose_node_has_rejoined_with_fewer_cores() {
     let mut home = home();
     let member = Member { cores: 2, up: true, incarnation: Incarnation(2), ..Member::new(NodeId(1)) };
     home.note(view(vec![member]));
-    let former = Holder { address: Address { node: NodeId(1), core: CoreId(7) }, incarnation: Incarnation(1) };
+    let former = Holder { address: CoreAddress { node: NodeId(1), core: CoreId(7) }, incarnation: Incarnation(1) };
     home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![InboxEntry { holders: vec![former], ..entry(1) }] });
     let is_asked =
         |effect: &Effect| matches!(effect, Effect::Send { to: OTHER, message: PeerMessage::Fetch { .. }, .. });
@@ -441,15 +445,15 @@ fn core_0_is_asked_for_a_holder_whose_node_has_rejoined_with_fewer_cores() {
 
 /// Found by the simulator, seed 42002419: each refused chunk withdrew the image again and sent the client back to the beginning.
 #[test]
-fn image_without_room_is_withdrawn_once() {
-    let mut home = greeted();
+fn image_without_space_is_withdrawn_once() {
+    let mut home = connected();
     let (image, fingerprint) = begin(&mut home, 1);
-    let from = Address { node: NodeId(1), core: CoreId(1) };
+    let from = CoreAddress { node: NodeId(1), core: CoreId(1) };
     let mut withdrawn = 0;
     for _ in 0..3 {
         let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
         let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: None };
-        home.step(Input::Peer { from, incarnation: Incarnation(1), link: 0, message, body: None });
+        home.step(Input::Peer { from, incarnation: Incarnation(1), connection: 0, message, body: None });
         let asks = |effect: &&Effect| {
             matches!(
                 effect,
@@ -457,15 +461,15 @@ fn image_without_room_is_withdrawn_once() {
             )
         };
         withdrawn += home.effects.iter().filter(asks).count();
-        assert!(!home.says(|reply| matches!(reply, ClientReply::BeginAnswer { .. })));
+        assert!(!home.says(|reply| matches!(reply, ClientReply::BeginReply { .. })));
     }
     assert_eq!(withdrawn, 1);
 }
 
 #[test]
 fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
-    let mut home = greeted();
-    let count = 2 * SESSIONS_LOOKED_AT + 3;
+    let mut home = connected();
+    let count = 2 * HOME_CHECKS_MAX + 3;
     for (name, conn) in names().take(count).zip(2..) {
         let conn = ConnId(conn);
         home.step(Input::ClientOpened { conn, hello: hello(), caller: Caller::Anyone });
@@ -477,14 +481,14 @@ fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
     let (mut sent, mut steps) = (0, 1);
     loop {
         let is_sent = |effect: &&Effect| {
-            matches!(effect, Effect::ClientSend { message: ClientReply::Guide(guide), .. }
+            matches!(effect, Effect::ClientSend { message: ClientReply::HomeInfo(guide), .. }
                 if guide.home().is_some_and(|home| home.node == NodeId(2)))
         };
         sent += home.effects.iter().filter(is_sent).count();
-        if !home.asks_core_0(|note| matches!(note, CoreNote::LookOn)) {
+        if !home.asks_core_0(|note| matches!(note, CoreNote::RecheckHomes)) {
             break;
         }
-        home.note(CoreNote::LookOn);
+        home.note(CoreNote::RecheckHomes);
         steps += 1;
     }
     assert_eq!((sent, steps), (count, 3));
@@ -492,9 +496,9 @@ fn all_receivers_of_a_node_that_loses_its_seat_are_sent_to_their_new_home() {
 
 #[test]
 fn image_is_looked_at_without_opening_its_inbox() {
-    let mut home = greeted();
+    let mut home = connected();
     let look = |home: &mut Home, offset, holders: Vec<Holder>| {
-        home.peek(CONN, Piece { offset, entry: InboxEntry { holders, ..entry(7) }, ..piece(7) });
+        home.peek(CONN, PeekedChunk { offset, entry: InboxEntry { holders, ..entry(7) }, ..piece(7) });
         let fetch = |effect: &Effect| match effect {
             Effect::Send { to: OTHER, message: PeerMessage::Fetch { request, .. }, .. } => Some(*request),
             _ => None,
@@ -515,11 +519,11 @@ fn image_is_looked_at_without_opening_its_inbox() {
     let request = look(&mut home, 0, entry(7).holders).expect("the bytes are elsewhere");
     assert_eq!(look(&mut home, 0, entry(7).holders), None, "they come once for both");
     let message = PeerMessage::FetchFailed { request, image: entry(7).image, refusal: Refusal::NotHeld };
-    home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body: None });
+    home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), connection: 0, message, body: None });
     assert_eq!(refusals(&home), [Refusal::NotHeld; 2]);
 }
 
-fn piece(seq: u64) -> Piece {
+fn piece(seq: u64) -> PeekedChunk {
     let entry = entry(seq);
     let image = WaitingImage {
         seq: entry.seq,
@@ -532,14 +536,14 @@ fn piece(seq: u64) -> Piece {
         is_damaged: false,
         work: None,
     };
-    Piece { offset: 0, entry, placed: PlacedImage { inbox: InboxId(1), image }, next: None }
+    PeekedChunk { offset: 0, entry, placed: PlacedImage { inbox: InboxId(1), image }, next: None }
 }
 
 #[test]
 fn chunk_after_the_one_that_is_looked_at_is_read_ahead() {
-    let mut home = greeted();
+    let mut home = connected();
     let long = InboxEntry { fingerprint: Fingerprint { length: (1 << 20) + 1, checksum: 1 }, ..entry(1) };
-    let at = |offset| Piece { offset, entry: long.clone(), next: Some(entry(2)), ..piece(1) };
+    let at = |offset| PeekedChunk { offset, entry: long.clone(), next: Some(entry(2)), ..piece(1) };
     home.peek(CONN, at(0));
     assert_eq!(home.fetches(), [(1, 0), (1, 1 << 20)]);
     home.peek(CONN, at(1 << 20));
@@ -547,30 +551,30 @@ fn chunk_after_the_one_that_is_looked_at_is_read_ahead() {
 }
 
 #[test]
-fn one_client_that_looks_at_images_leaves_room_for_others() {
-    let (mut home, other) = (greeted(), ConnId(2));
+fn one_client_that_peeks_at_images_leaves_capacity_for_others() {
+    let (mut home, other) = (connected(), ConnId(2));
     home.step(Input::ClientOpened { conn: other, hello: hello(), caller: Caller::Anyone });
     let (mut admitted, mut fetched) = (0, 0);
     for seq in 1..=100 {
-        home.peek(CONN, Piece { next: Some(entry(1000 + seq)), ..piece(seq) });
+        home.peek(CONN, PeekedChunk { next: Some(entry(1000 + seq)), ..piece(seq) });
         admitted += usize::from(!home.is_busy());
         fetched += home.fetches().len();
     }
-    assert_eq!((admitted, fetched), (PEEKS_A_CLIENT, PEEKS_A_CLIENT + PEEKS_A_CLIENT / 2));
+    assert_eq!((admitted, fetched), (PEEKS_PER_CLIENT_MAX, PEEKS_PER_CLIENT_MAX + PEEKS_PER_CLIENT_MAX / 2));
     home.peek(other, piece(200));
     assert_eq!(home.fetches(), [(200, 0)]);
 }
 
 #[test]
-fn reads_that_find_their_bytes_are_no_questions_and_others_are() {
-    let mut home = greeted();
+fn only_reads_that_find_no_bytes_count_as_queries() {
+    let mut home = connected();
     home.peek(CONN, piece(1));
     let Some(&Effect::Send { message: PeerMessage::Fetch { request, image, .. }, .. }) = home.effects.last() else {
         panic!("{:?}", home.effects)
     };
     let message = PeerMessage::Fetched { request, image, offset: 0, crc32: 1 };
     let body = Some(Body { buf: BufId(1), length: 10, crc32: 1, crc64: 1, looks_sealed: false });
-    home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body });
+    home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), connection: 0, message, body });
     let placed = Some(Box::new(piece(1).placed));
     assert!(
         home.says(|reply| *reply == ClientReply::Peeked { request: RequestId(1), crc32: 1, placed: placed.clone() })
@@ -586,11 +590,11 @@ fn reads_that_find_their_bytes_are_no_questions_and_others_are() {
                 with_history: false,
             });
             let is_admitted = !home.is_busy();
-            home.peek(CONN, Piece { offset, ..piece(1) });
+            home.peek(CONN, PeekedChunk { offset, ..piece(1) });
             is_admitted
         };
-        (0..10 * QUESTIONS_PER_SECOND).take_while(is_admitted).count() as u64
+        (0..10 * QUERIES_PER_SECOND).take_while(is_admitted).count() as u64
     };
-    assert_eq!(admitted(0), 10 * QUESTIONS_PER_SECOND);
-    assert_eq!(admitted(1 << 20), 2 * QUESTIONS_PER_SECOND);
+    assert_eq!(admitted(0), 10 * QUERIES_PER_SECOND);
+    assert_eq!(admitted(1 << 20), 2 * QUERIES_PER_SECOND);
 }

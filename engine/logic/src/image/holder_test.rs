@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::ids::{
-    Address, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
+    CoreAddress, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
     SessionId,
 };
 use proto::peer::PeerMessage;
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 
-use crate::group::forecast::config;
+use crate::group::forecast::offline_config;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::slot::Slot;
 use crate::seam::io::{
-    Body, BufId, ChunkFileStart, Claim, ClaimChange, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId,
-    Input, Now, Room, Scanned, View,
+    Body, BufId, ChunkFileIndex, Claim, ClaimChange, CoreNote, CoreSpace, DiskError, DriveId, DriveScanResult, Effect,
+    Extent, FileId, FilesystemSpace, Input, Now, View,
 };
-use crate::seam::limits::{LACKING_MAX, PROBE_READS, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
-use crate::seam::start::{ShardConfig, ShardStart};
+use crate::seam::limits::{PROBE_READS, REPAIR_QUEUE_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
+use crate::seam::start::{ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
 /// A core on a full disk. Changes of files are done at once; reads and writes wait in `effects`.
@@ -44,8 +44,8 @@ fn slot(number: u64, file: u64, block: u32) -> Slot {
     }
 }
 
-fn file(slots: &[Slot]) -> ChunkFileStart {
-    ChunkFileStart {
+fn file(slots: &[Slot]) -> ChunkFileIndex {
+    ChunkFileIndex {
         file: slots[0].extent.file,
         signature: 7,
         table: slots.iter().flat_map(|slot| slot.encode(7)).collect(),
@@ -58,14 +58,14 @@ impl Core {
     }
 
     fn with_scrub(slots: &[Slot], scrub_pass_us: u64) -> Core {
-        let address = Address { node: NodeId(1), core: CoreId(1) };
-        let config = ShardConfig { address, scrub_pass_us, ..config(NodeId(1), 2) };
+        let address = CoreAddress { node: NodeId(1), core: CoreId(1) };
+        let config = ShardConfig { address, scrub_pass_us, ..offline_config(NodeId(1), 2) };
         let files = slots.chunk_by(|one, next| one.extent.file == next.extent.file).map(file).collect();
-        let start = ShardStart { files, room: Room::default(), group: None };
+        let start = ShardOnDisk { files, free_space: FilesystemSpace::default(), group: None };
         let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).unwrap();
         let mut core = Core { shard, now: Now::default(), effects: Vec::new() };
         let ring = Ring::new(RingEpoch(1), vec![Member::new(NodeId(1))]);
-        core.note(CoreNote::View(Arc::new(View { ring, enabled: Version::OWN, ..View::default() })));
+        core.note(CoreNote::View(Arc::new(View { ring, enabled: Version::CURRENT, ..View::default() })));
         core
     }
 
@@ -74,8 +74,8 @@ impl Core {
             image: slot.object.image,
             fingerprint: slot.object.fingerprint,
             index: LogIndex(9),
-            is_coming: false,
-            urgency: Default::default(),
+            is_new_copy: false,
+            priority: Default::default(),
         };
         self.note(CoreNote::Claims(slots.iter().map(claim).collect()));
         self.note(CoreNote::ClaimsComplete);
@@ -115,7 +115,13 @@ impl Core {
     fn fetch(&mut self, slot: &Slot) -> Option<Refusal> {
         let ObjectId { image, fingerprint } = slot.object;
         let message = PeerMessage::Fetch { request: RequestId(1), image, fingerprint, offset: 0 };
-        self.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body: None });
+        self.step(Input::Peer {
+            from: CoreAddress::default(),
+            incarnation: Incarnation(1),
+            connection: 0,
+            message,
+            body: None,
+        });
         self.refusal()
     }
 
@@ -150,9 +156,9 @@ impl Core {
 
     /// Chunks that take space.
     fn stored(&mut self) -> u64 {
-        self.note(CoreNote::ReportAsk);
+        self.note(CoreNote::ReportRequest);
         let bytes = |effect: &Effect| {
-            if let Effect::Tell { note: CoreNote::Report(report), .. } = effect {
+            if let Effect::Notify { note: CoreNote::Report(report), .. } = effect {
                 Some(report.store.drives[0].image_bytes)
             } else {
                 None
@@ -166,14 +172,14 @@ impl Core {
 fn loading_core_takes_no_claims_and_never_says_that_it_lacks_a_chunk() {
     let late = slot(1, 5, 0);
     let mut core = Core::new(&[]);
-    core.step(Input::DriveScanned { drive: DriveId(0), scanned: Scanned::Loading { last: FileId(5) } });
-    core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 30 } });
+    core.step(Input::DriveScanned { drive: DriveId(0), result: DriveScanResult::Loading { last: FileId(5) } });
+    core.step(Input::FreeSpaceMeasured { drive: DriveId(0), free_space: FilesystemSpace { free_bytes: 1 << 30 } });
     assert!(core.effects.iter().any(|effect| matches!(effect, Effect::FileCreate { file: FileId(6), .. })));
-    core.note(CoreNote::ClaimsAsk);
-    let taken = |effect: &Effect| matches!(effect, Effect::Tell { note: CoreNote::ClaimsTaken, .. }).then_some(());
+    core.note(CoreNote::ClaimsReadyQuery);
+    let taken = |effect: &Effect| matches!(effect, Effect::Notify { note: CoreNote::ClaimsReady, .. }).then_some(());
     assert_eq!((core.fetch(&late), core.take(taken)), (Some(Refusal::NotReady), None));
     core.step(Input::FileFound(file(&[late])));
-    core.step(Input::DriveScanned { drive: DriveId(0), scanned: Scanned::All });
+    core.step(Input::DriveScanned { drive: DriveId(0), result: DriveScanResult::All });
     assert!(core.take(taken).is_some());
     core.claim(&[late]);
     assert_eq!((core.fetch(&late), core.read(1)), (None, 5));
@@ -186,7 +192,7 @@ fn another_image_that_a_lost_write_left_in_its_place_is_not_served() {
     core.claim(&slots);
     core.fetch(&slots[0]);
     core.read(2);
-    assert_eq!((core.refusal(), core.shard.load().repairs), (Some(Refusal::NotHeld), 1));
+    assert_eq!((core.refusal(), core.shard.usage().repairs), (Some(Refusal::NotHeld), 1));
 }
 
 #[test]
@@ -196,7 +202,7 @@ fn slots_of_a_drained_backlog_are_unpacked_a_few_at_a_time() {
     core.claim(&slots[..10]);
     for _ in 0..6 {
         let unclaimed = |effect: &Effect| {
-            if let Effect::Tell { note: CoreNote::Unclaimed { images }, .. } = effect {
+            if let Effect::Notify { note: CoreNote::Unclaimed { images }, .. } = effect {
                 Some(images.clone())
             } else {
                 None
@@ -213,14 +219,14 @@ fn slots_of_a_drained_backlog_are_unpacked_a_few_at_a_time() {
 
 #[test]
 fn claims_beyond_the_queue_of_repairs_count_and_end_like_others() {
-    let lost: Vec<Slot> = (1..=LACKING_MAX as u64 + 5).map(|number| slot(number, 1, 0)).collect();
+    let lost: Vec<Slot> = (1..=REPAIR_QUEUE_MAX as u64 + 5).map(|number| slot(number, 1, 0)).collect();
     let mut core = Core::new(&[]);
     core.claim(&lost);
-    for slot in [lost[0], lost[LACKING_MAX + 4]] {
+    for slot in [lost[0], lost[REPAIR_QUEUE_MAX + 4]] {
         core.note(CoreNote::Applied(vec![ClaimChange::Freed(slot.object.image, LogIndex(9))]));
         core.ticks(1);
     }
-    assert_eq!(core.shard.load().repairs, LACKING_MAX as u64 + 3);
+    assert_eq!(core.shard.usage().repairs, REPAIR_QUEUE_MAX as u64 + 3);
 }
 
 /// The only chunk of file 2 was read, to be moved into file 1. No file can be made.
@@ -291,8 +297,8 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
         image,
         fingerprint,
         index: LogIndex(8),
-        is_coming: false,
-        urgency: Default::default(),
+        is_new_copy: false,
+        priority: Default::default(),
     }]));
     core.fetch(&slots[0]);
     // After a failed read, the drive's other chunks are probed.
@@ -311,7 +317,7 @@ fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
     let slots = Vec::from_iter((0..200).map(|at| slot(at + 1, 1 + at / 100, (at % 100) as u32)));
     let mut core = Core::with_scrub(&slots, 1_000_000);
     core.claim(&slots);
-    core.note(CoreNote::Applied(vec![ClaimChange::Upto(LogIndex(9))]));
+    core.note(CoreNote::Applied(vec![ClaimChange::AppliedUpto(LogIndex(9))]));
     let mut reads_of_last = 0;
     for tick in 0..400 {
         core.ticks(1);
@@ -337,12 +343,18 @@ fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
 }
 
 #[test]
-fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
-    let store = |core: &mut Core, leaves| {
+fn full_core_names_one_with_space_and_half_of_the_node_is_kept_from_links() {
+    let store = |core: &mut Core, is_outbound| {
         let ObjectId { image, fingerprint } = slot(1, 1, 0).object;
-        let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, leaves, is_batched: false };
+        let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, is_outbound, is_batched: false };
         let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1, looks_sealed: false });
-        core.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body });
+        core.step(Input::Peer {
+            from: CoreAddress::default(),
+            incarnation: Incarnation(1),
+            connection: 0,
+            message,
+            body,
+        });
         core.take(|effect| match effect {
             Effect::Send { message: PeerMessage::StoreRefused { refusal, other_core, .. }, .. } => {
                 Some((*refusal, *other_core))
@@ -353,11 +365,11 @@ fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
     let mut core = Core::new(&[]);
     core.claim(&[]);
     assert_eq!(store(&mut core, false), Some((Refusal::NoSpace, None)));
-    let other = CoreRoom { image_bytes: 1 << 30, free_bytes: 8 << 20 };
-    core.note(CoreNote::Rooms([other, CoreRoom::default()].into()));
+    let other = CoreSpace { image_bytes: 1 << 30, free_bytes: 8 << 20 };
+    core.note(CoreNote::CoreSpaces([other, CoreSpace::default()].into()));
     assert_eq!(store(&mut core, false), Some((Refusal::NoSpace, Some(CoreId(0)))));
     assert_eq!(store(&mut core, true), Some((Refusal::NoSpace, None)));
-    core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 29 } });
+    core.step(Input::FreeSpaceMeasured { drive: DriveId(0), free_space: FilesystemSpace { free_bytes: 1 << 29 } });
     assert_eq!(store(&mut core, true), Some((Refusal::NoSpace, None)), "this core is empty, but the node is not");
     assert_eq!(store(&mut core, false), None);
 }
@@ -373,7 +385,7 @@ fn sample_has_the_oldest_chunk_of_each_file_wherever_it_lies() {
     let mut core = Core::new(&slots);
     core.claim(&slots);
     core.effects.clear();
-    core.note(CoreNote::SampleAsk);
+    core.note(CoreNote::SampleRequest);
     let extent = |effect: &Effect| if let Effect::ChunkRead { extent, .. } = effect { Some(*extent) } else { None };
     let read = Vec::from_iter(core.effects.iter().filter_map(extent));
     assert!(read.len() <= PROBE_READS && (1..=3).all(|file| read.contains(&chunk(file, 77).extent)), "{read:?}");

@@ -3,28 +3,28 @@
 
 use std::collections::VecDeque;
 
-use proto::condition::LATELY_SECONDS;
+use proto::condition::RECENT_REFUSALS_SECONDS;
 use proto::error::Refusal;
 
-pub(super) const NO_LEADER: &str = "no leader: fewer than a majority of the voters can be reached";
+pub(super) const NO_LEADER_TEXT: &str = "no leader: fewer than a majority of the voters can be reached";
 
 /// Refusals within this time are forgotten together. That bounds the table.
-const SPAN_US: u64 = 10_000_000;
+const BUCKET_US: u64 = 10_000_000;
 
 /// Counts the recent refusals of senders.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
-    spans: VecDeque<Span>, // the oldest first
+pub(crate) struct RecentRefusals {
+    buckets: VecDeque<RefusalBucket>, // the oldest first
 }
 
 #[derive(Debug)]
-struct Span {
-    begun_us: u64,
+struct RefusalBucket {
+    started_us: u64,
     refusal: Refusal,
     times: u64,
 }
 
-impl Refusals {
+impl RecentRefusals {
     /// Counts an answer to a sender, unless senders deal with it by themselves.
     pub fn on_answer(&mut self, now_us: u64, refusal: Refusal) {
         use Refusal::{AlreadyFinished, OutOfWindow, Repeated, SessionUnknown, Withdrawn};
@@ -37,22 +37,24 @@ impl Refusals {
     /// Counts any reason.
     pub fn add(&mut self, now_us: u64, refusal: Refusal, times: u64) {
         self.forget_old(now_us);
-        let mut open = self.spans.iter_mut().rev().take_while(|span| now_us < span.begun_us + SPAN_US);
-        match open.find(|span| span.refusal == refusal) {
-            Some(span) => span.times += times,
-            None => self.spans.push_back(Span { begun_us: now_us, refusal, times }),
+        let mut open = self.buckets.iter_mut().rev().take_while(|bucket| now_us < bucket.started_us + BUCKET_US);
+        match open.find(|bucket| bucket.refusal == refusal) {
+            Some(bucket) => bucket.times += times,
+            None => self.buckets.push_back(RefusalBucket { started_us: now_us, refusal, times }),
         }
     }
 
     /// Forgets the older ones, and lists the others. A reason may occur several times.
-    pub fn lately(&mut self, now_us: u64) -> Vec<(Refusal, u64)> {
+    pub fn recent(&mut self, now_us: u64) -> Vec<(Refusal, u64)> {
         self.forget_old(now_us);
-        self.spans.iter().map(|span| (span.refusal, span.times)).collect()
+        self.buckets.iter().map(|bucket| (bucket.refusal, bucket.times)).collect()
     }
 
     fn forget_old(&mut self, now_us: u64) {
-        let old = self.spans.partition_point(|span| span.begun_us + SPAN_US + LATELY_SECONDS * 1_000_000 <= now_us);
-        self.spans.drain(..old);
+        let old = self
+            .buckets
+            .partition_point(|bucket| bucket.started_us + BUCKET_US + RECENT_REFUSALS_SECONDS * 1_000_000 <= now_us);
+        self.buckets.drain(..old);
     }
 }
 
@@ -62,15 +64,15 @@ mod tests {
 
     #[test]
     fn refusals_are_forgotten_and_retries_never_count() {
-        let mut refusals = Refusals::default();
+        let mut refusals = RecentRefusals::default();
         for refusal in [Refusal::NoSpace, Refusal::NoLeader, Refusal::Repeated, Refusal::NoSpace] {
             refusals.on_answer(0, refusal);
         }
         refusals.on_answer(60_000_000, Refusal::NotPermitted);
-        assert_eq!(refusals.lately(300_000_000), [(Refusal::NoSpace, 2), (Refusal::NotPermitted, 1)]);
-        assert_eq!(refusals.lately(310_000_000), [(Refusal::NotPermitted, 1)]);
-        assert!(refusals.lately(370_000_000).is_empty());
+        assert_eq!(refusals.recent(300_000_000), [(Refusal::NoSpace, 2), (Refusal::NotPermitted, 1)]);
+        assert_eq!(refusals.recent(310_000_000), [(Refusal::NotPermitted, 1)]);
+        assert!(refusals.recent(370_000_000).is_empty());
         (400..4000).for_each(|second| refusals.add(second * 1_000_000, Refusal::Busy, 1));
-        assert!(refusals.spans.len() < 40, "also if nobody asks");
+        assert!(refusals.buckets.len() < 40, "also if nobody asks");
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use proto::client::RelayStatus;
-use proto::links::{OUTBOXES, Relay, outbox};
+use proto::links::{OUTBOXES, RelayTask, outbox};
 use proto::peer::PeerMessage;
 
 use crate::seam::context::Context;
@@ -20,19 +20,19 @@ use crate::seam::mutant::Mutant;
 
 /// The relays of one core.
 #[derive(Debug, Default)]
-pub(crate) struct Relays {
-    running: Vec<Relay>,
-    helps: BTreeMap<String, u64>, // outboxes of other homes, and until when this core sends them
-    told: BTreeMap<String, RelayStatus>,
+pub(crate) struct RelayStage {
+    running: Vec<RelayTask>,
+    helping_until: BTreeMap<String, u64>, // outboxes of other homes, and until when this core sends them
+    statuses: BTreeMap<String, RelayStatus>,
 }
 
-impl Relays {
+impl RelayStage {
     /// The ring, a link, or whether a leader is heard changed; or time passed.
-    pub fn look(&mut self, cx: &mut Context<'_>) {
-        self.helps.retain(|_, until_us| cx.now.mono_us < *until_us);
-        let wanted = if cx.view.contact { self.wanted(cx) } else { Vec::new() };
+    pub fn reconcile(&mut self, cx: &mut Context<'_>) {
+        self.helping_until.retain(|_, until_us| cx.now.mono_us < *until_us);
+        let wanted = if cx.view.has_leader { self.wanted(cx) } else { Vec::new() };
         if wanted != self.running {
-            self.told.retain(|outbox, _| wanted.iter().any(|relay| relay.outbox == *outbox));
+            self.statuses.retain(|outbox, _| wanted.iter().any(|relay| relay.outbox == *outbox));
             self.running.clone_from(&wanted);
             cx.out.push(Effect::Relays { relays: wanted });
         }
@@ -40,21 +40,21 @@ impl Relays {
 
     /// The home of an outbox cannot reach the other cluster.
     pub fn on_help(&mut self, cx: &mut Context<'_>, outbox: String) {
-        self.helps.insert(outbox, cx.now.mono_us + RELAY_HELP_US);
-        self.look(cx);
+        self.helping_until.insert(outbox, cx.now.mono_us + RELAY_HELP_US);
+        self.reconcile(cx);
     }
 
     /// A relay reports.
     pub fn on_status(&mut self, cx: &mut Context<'_>, status: RelayStatus, is_stuck: bool) {
         if is_stuck && is_home(cx, &status.outbox) {
-            for address in cx.placement(&status.outbox).take(1 + RELAY_HELPERS).collect::<Vec<_>>() {
+            for address in cx.relay_candidates(&status.outbox).take(1 + RELAY_HELPERS).collect::<Vec<_>>() {
                 if address != cx.me {
                     cx.send(address, PeerMessage::Relay { outbox: status.outbox.clone() });
                 }
             }
         }
         if self.running.iter().any(|relay| relay.outbox == status.outbox) {
-            self.told.insert(status.outbox.clone(), status);
+            self.statuses.insert(status.outbox.clone(), status);
         }
     }
 
@@ -62,21 +62,21 @@ impl Relays {
     ///
     /// A helper that has neither got an image through nor failed is left out: it would hide the home's failure.
     pub fn statuses(&self) -> Vec<RelayStatus> {
-        let status = |relay: &Relay| {
+        let status = |relay: &RelayTask| {
             let new = || RelayStatus { outbox: relay.outbox.clone(), up: true, ..RelayStatus::default() };
-            self.told.get(&relay.outbox).cloned().unwrap_or_else(new)
+            self.statuses.get(&relay.outbox).cloned().unwrap_or_else(new)
         };
         let is_untried =
-            |status: &RelayStatus| self.helps.contains_key(&status.outbox) && status.up && status.images == 0;
+            |status: &RelayStatus| self.helping_until.contains_key(&status.outbox) && status.up && status.images == 0;
         self.running.iter().map(status).filter(|status| !is_untried(status)).collect()
     }
 
-    fn wanted(&self, cx: &Context<'_>) -> Vec<Relay> {
+    fn wanted(&self, cx: &Context<'_>) -> Vec<RelayTask> {
         let outboxes = cx.view.links.iter().flat_map(|link| (0..OUTBOXES).map(move |number| (link, number)));
         let all = outboxes.map(|(link, number)| (link, outbox(&link.name, number)));
-        let ours = all.filter(|(_, outbox)| is_home(cx, outbox) || self.helps.contains_key(outbox));
+        let ours = all.filter(|(_, outbox)| is_home(cx, outbox) || self.helping_until.contains_key(outbox));
         let relay = |(link, outbox)| {
-            let mut relay = Relay { outbox, link: proto::links::Link::clone(link), source: cx.view.cluster };
+            let mut relay = RelayTask { outbox, link: proto::links::Link::clone(link), source: cx.view.cluster };
             if Mutant::SessionOfRelay.is_planted() {
                 relay.link.key = relay.link.key.wrapping_add(u128::from(cx.me.node.0) << 64);
             }
@@ -100,15 +100,15 @@ mod tests {
 
     #[test]
     fn helper_counts_only_once_it_has_got_through_or_failed() {
-        let relay = Relay { outbox: outbox("east", 0), link: Link::default(), source: ClusterId(1) };
+        let relay = RelayTask { outbox: outbox("east", 0), link: Link::default(), source: ClusterId(1) };
         let outbox = relay.outbox.clone();
-        let mut relays = Relays { running: vec![relay], ..Relays::default() };
+        let mut relays = RelayStage { running: vec![relay], ..RelayStage::default() };
         assert!(relays.statuses()[0].up, "a home without images works, as far as is known");
-        relays.helps.insert(outbox.clone(), u64::MAX);
+        relays.helping_until.insert(outbox.clone(), u64::MAX);
         assert_eq!(relays.statuses(), []);
         for (up, images, is_listed) in [(true, 0, false), (false, 0, true), (true, 1, true)] {
             let status = RelayStatus { outbox: outbox.clone(), up, images, ..RelayStatus::default() };
-            relays.told.insert(outbox.clone(), status.clone());
+            relays.statuses.insert(outbox.clone(), status.clone());
             assert_eq!(relays.statuses(), Vec::from_iter(is_listed.then_some(status)));
         }
     }

@@ -1,15 +1,15 @@
-//! What the holder of a key may ask for. `fault` judges the right that a request needs; `shown_inbox` and `trim_status` trim answers. A connection without a grant may do everything.
+//! What the holder of a key may ask for. `check_right` judges the right that a request needs; `visible_status` and `redact_status` trim answers. A connection without a grant may do everything.
 
 use std::sync::Arc;
 
-use proto::class::{Class, RequestKind, Right};
+use proto::class::{RequestClass, RequestKind, Right};
 use proto::client::{Begin, NodeStatus};
-use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE};
+use proto::grants::{Grant, HIDDEN_LINK_ERROR_TEXT, KeyId};
 use proto::inboxes::InboxStatus;
-use proto::terms::Terms;
+use proto::terms::KeyRestrictions;
 
 use crate::seam::io::{Caller, Now};
-use crate::seam::view::Grants;
+use crate::seam::view::GrantMap;
 
 /// By what the cluster knows a caller; `None` without keys.
 pub(crate) fn key_of(caller: Caller) -> Option<KeyId> {
@@ -20,7 +20,7 @@ pub(crate) fn key_of(caller: Caller) -> Option<KeyId> {
 }
 
 /// What a caller may do: everything if `None`. Or why it is not admitted at all.
-pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Option<Arc<Grant>>, &'static str> {
+pub(crate) fn grant_of(grants: &GrantMap, caller: Caller, now: Now) -> Result<Option<Arc<Grant>>, &'static str> {
     let Some(key) = key_of(caller) else { return Ok(None) };
     match (grants.get(&key), caller) {
         (Some(grant), Caller::Client(_)) if grant.is_revoked() => {
@@ -45,7 +45,7 @@ pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Opti
 }
 
 /// Why a key lacks a right; `None` if it has it.
-pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
+pub(crate) fn check_right(grant: &Grant, right: Right<'_>) -> Option<String> {
     let name = &grant.name;
     let may_not_send_to = |refused: &String| format!("the key {name:?} may not send to {refused:?}");
     match right {
@@ -53,37 +53,37 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
         Right::SendAs(sender) => {
             (!grant.may_send_as(sender)).then(|| format!("the key {name:?} may not send as {sender:?}"))
         }
-        Right::Send(begin) => fault_of_image(grant, begin),
+        Right::Send(begin) => check_image(grant, begin),
         Right::SendTo(names) => names.iter().find(|name| !grant.may_send_to(name)).map(may_not_send_to),
         Right::SendResult(names, pool) => {
-            fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
+            check_right(grant, Right::SendTo(names)).or_else(|| check_right(grant, Right::Receive(pool)))
         }
         // A receiver may undo its own work.
         Right::Forward(forwarding) if forwarding.receivers == [forwarding.name.as_str()] => {
-            fault(grant, Right::Receive(&forwarding.name))
-                .or_else(|| fault(grant, Right::SendAs(&forwarding.sender)).filter(|_| forwarding.sender != *name))
+            check_right(grant, Right::Receive(&forwarding.name)).or_else(|| {
+                check_right(grant, Right::SendAs(&forwarding.sender)).filter(|_| forwarding.sender != *name)
+            })
         }
-        Right::Forward(forwarding) => fault(grant, Right::SendResult(&forwarding.receivers, &forwarding.name))
-            .or_else(|| fault(grant, Right::SendAs(&forwarding.sender))),
-        Right::SendAsTo(sender, name) => {
-            fault(grant, Right::SendTo(std::slice::from_ref(name))).or_else(|| fault(grant, Right::SendAs(sender)))
-        }
+        Right::Forward(forwarding) => check_right(grant, Right::SendResult(&forwarding.receivers, &forwarding.name))
+            .or_else(|| check_right(grant, Right::SendAs(&forwarding.sender))),
+        Right::SendAsTo(sender, name) => check_right(grant, Right::SendTo(std::slice::from_ref(name)))
+            .or_else(|| check_right(grant, Right::SendAs(sender))),
         Right::SendToOrReceive(names) => {
             names.iter().find(|name| !grant.may_send_to(name) && !grant.may_read(name)).map(may_not_send_to)
         }
-        Right::LookUp(wanted) if grant.may_send_to(wanted) => None, // See `shown_inbox`.
+        Right::LookUp(wanted) if grant.may_send_to(wanted) => None, // See `visible_status`.
         Right::LookUp(wanted) | Right::Read(wanted) => {
-            (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted))
+            (!grant.may_read(wanted)).then(|| unreadable_text(grant, wanted))
         }
         Right::Receive(wanted) | Right::Manage(wanted) if grant.may_receive(wanted) => None,
-        Right::Receive(wanted) | Right::Manage(wanted) => fault(grant, Right::Read(wanted)).or_else(|| {
+        Right::Receive(wanted) | Right::Manage(wanted) => check_right(grant, Right::Read(wanted)).or_else(|| {
             Some(format!(
                 "the key {name:?} may only read {wanted:?}: `helio find --out` saves copies, and changes nothing"
             ))
         }),
-        Right::Undo { pool, reviewer } if reviewer == name => fault(grant, Right::Receive(pool)),
+        Right::Undo { pool, reviewer } if reviewer == name => check_right(grant, Right::Receive(pool)),
         Right::Undo { pool, reviewer } => {
-            fault(grant, Right::Receive(pool)).or_else(|| fault(grant, Right::SendAs(reviewer)))
+            check_right(grant, Right::Receive(pool)).or_else(|| check_right(grant, Right::SendAs(reviewer)))
         }
         Right::Audit => (!grant.may_audit()).then(|| {
             format!("only administrators and keys with --audit may read the trail, and the key {name:?} is neither")
@@ -93,19 +93,19 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
 }
 
 /// A session outlasts its connections, so its key may have lost the sender's name since it was opened.
-fn fault_of_image(grant: &Grant, begin: &Begin) -> Option<String> {
+fn check_image(grant: &Grant, begin: &Begin) -> Option<String> {
     let right = match &begin.input {
         Some(input) => Right::SendResult(&begin.receivers, &input.name),
         None => Right::SendTo(&begin.receivers),
     };
-    fault(grant, right).or_else(|| match begin.origin {
+    check_right(grant, right).or_else(|| match begin.origin {
         Some(_) => (!grant.is_for_link()).then(|| format!("the key {:?} may not send for a cluster", grant.name)),
-        None => fault(grant, Right::SendAs(&begin.sender)),
+        None => check_right(grant, Right::SendAs(&begin.sender)),
     })
 }
 
 /// Why the terms of a key forbid a request, whatever its grant allows.
-pub(crate) fn fault_of_terms(terms: &Terms, class: Class<'_>) -> Option<String> {
+pub(crate) fn check_terms(terms: &KeyRestrictions, class: RequestClass<'_>) -> Option<String> {
     match class.right {
         Right::Redeem => None,
         Right::Any if class.kind == RequestKind::Transfer => None,
@@ -122,24 +122,24 @@ pub(crate) fn fault_of_terms(terms: &Terms, class: Class<'_>) -> Option<String> 
 
 /// What a key may know of an inbox that it asked for. Another cluster learns its id and public key. Other senders are refused, which
 /// tells them only that the name is registered.
-pub(crate) fn shown_inbox(grant: &Grant, status: InboxStatus) -> Result<InboxStatus, String> {
+pub(crate) fn visible_status(grant: &Grant, status: InboxStatus) -> Result<InboxStatus, String> {
     if grant.may_read(&status.name) {
         return Ok(status);
     }
     if !grant.is_for_link() {
-        return Err(text_of_unreadable(grant, &status.name));
+        return Err(unreadable_text(grant, &status.name));
     }
     Ok(InboxStatus { name: status.name, inbox: status.inbox, seal: status.seal, ..InboxStatus::default() })
 }
 
-fn text_of_unreadable(grant: &Grant, wanted: &str) -> String {
+fn unreadable_text(grant: &Grant, wanted: &str) -> String {
     format!("the key {:?} may not receive for {wanted:?}", grant.name)
 }
 
 /// Removes from a status what only administrators may know: the refusals of other clusters name receivers.
-pub(crate) fn trim_status(status: &mut NodeStatus) {
+pub(crate) fn redact_status(status: &mut NodeStatus) {
     for relay in status.relays.iter_mut().filter(|relay| !relay.text.is_empty()) {
-        TEXT_OF_HIDDEN_TROUBLE.clone_into(&mut relay.text);
+        HIDDEN_LINK_ERROR_TEXT.clone_into(&mut relay.text);
     }
 }
 

@@ -3,11 +3,11 @@ use std::sync::Arc;
 
 use proto::client::{ClientRequest, NodeStatus, RelayStatus};
 use proto::grants::{Grant, KeyId};
-use proto::history::Forwarding;
+use proto::history::ForwardRequest;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 
-use super::{fault, grant_of, trim_status};
+use super::{check_right, grant_of, redact_status};
 use crate::seam::io::{Caller, Now};
 
 fn names(patterns: &[&str]) -> Vec<String> {
@@ -24,7 +24,7 @@ fn check(request: &ClientRequest, expected: [bool; 3]) {
     let camera = grant(&["camera-*"], &["gallery", "*@east"], &[]);
     let gallery = grant(&[], &[], &["gallery"]);
     let link = grant(&["@*"], &["*"], &[]);
-    let found = [camera, gallery, link].map(|grant| fault(&grant, request.class().right).is_none());
+    let found = [camera, gallery, link].map(|grant| check_right(&grant, request.class().right).is_none());
     assert_eq!(found, expected, "{request:?}");
 }
 
@@ -64,18 +64,18 @@ fn key_allows_what_its_grant_names() {
     let seals = |receivers: &[&str]| ClientRequest::Seals { request, names: names(receivers) };
     check(&seals(&["gallery"]), [true, true, true]);
     check(&seals(&["gallery", "other"]), [false, false, true]);
-    let slip = |sender: &str, name: &str| ClientRequest::Slip {
+    let dedup_record = |sender: &str, name: &str| ClientRequest::DedupRecord {
         request,
         sender: sender.into(),
         name: name.into(),
         path: "a".into(),
     };
-    check(&slip("camera-1", "gallery"), [true, false, false]);
-    check(&slip("camera-1", "other"), [false; 3]);
-    check(&slip("other", "gallery"), [false; 3]);
+    check(&dedup_record("camera-1", "gallery"), [true, false, false]);
+    check(&dedup_record("camera-1", "other"), [false; 3]);
+    check(&dedup_record("other", "gallery"), [false; 3]);
     let search = |name: &str| ClientRequest::Search {
         request,
-        search: proto::search::Search { name: name.into(), ..Default::default() },
+        search: proto::search::InboxSearch { name: name.into(), ..Default::default() },
     };
     check(&search("gallery"), [false, true, false]);
     check(&search("other"), [false; 3]);
@@ -92,16 +92,16 @@ fn key_allows_what_its_grant_names() {
     check(&open("gallery"), [false, true, false]);
     check(&open("other"), [false, false, false]);
     check(&open("@east/3"), [false, false, false]);
-    check(&ClientRequest::Drop { request, drop: drop("gallery"), witness: 0 }, [false, true, false]);
-    check(&ClientRequest::Drop { request, drop: drop("other"), witness: 0 }, [false, false, false]);
+    check(&ClientRequest::Drop { request, drop: drop("gallery"), proof: 0 }, [false, true, false]);
+    check(&ClientRequest::Drop { request, drop: drop("other"), proof: 0 }, [false, false, false]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("gallery") };
-    check(&ClientRequest::Drop { request, drop: look, witness: 0 }, [true; 3]);
+    check(&ClientRequest::Drop { request, drop: look, proof: 0 }, [true; 3]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("other") };
-    check(&ClientRequest::Drop { request, drop: look, witness: 0 }, [false, false, true]);
+    check(&ClientRequest::Drop { request, drop: look, proof: 0 }, [false, false, true]);
     check(&list(""), [true; 3]);
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.
-    assert!(fault(&grant(&["*"], &["*"], &["*"]), open("@east/3").class().right).is_some());
+    assert!(check_right(&grant(&["*"], &["*"], &["*"]), open("@east/3").class().right).is_some());
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn no_pattern_allows_the_name_of_another_clusters_client() {
 fn changes_of_the_cluster_are_only_for_administrators() {
     let everything_else = grant(&["*", "@*"], &["*"], &["*"]);
     for request in samples::client_requests() {
-        let is_refused = fault(&everything_else, request.class().right).is_some();
+        let is_refused = check_right(&everything_else, request.class().right).is_some();
         let is_for_administrators = match &request {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
             ClientRequest::ChangeHistory { change, .. } => change.name.is_empty(),
@@ -170,23 +170,23 @@ fn status_tells_clients_that_a_link_fails_but_not_why() {
     let relay = |text: &str| RelayStatus { text: text.into(), ..RelayStatus::default() };
     let mut status =
         NodeStatus { relays: vec![relay(""), relay("too much waits for \"gallery\"")], ..NodeStatus::default() };
-    trim_status(&mut status);
-    assert_eq!(status.relays, [relay(""), relay(proto::grants::TEXT_OF_HIDDEN_TROUBLE)]);
+    redact_status(&mut status);
+    assert_eq!(status.relays, [relay(""), relay(proto::grants::HIDDEN_LINK_ERROR_TEXT)]);
 }
 
 #[test]
 fn forwarding_needs_the_source_and_receivers_may_only_undo() {
     let may = |grant: &Grant, sender: &str, name: &str, to: &str| {
-        let forwarding = Forwarding {
+        let forwarding = ForwardRequest {
             sender: sender.into(),
             key: 1,
             name: name.into(),
             inbox: InboxId(7),
             places: Vec::new(),
             receivers: names(&[to]),
-            is_guest: false,
+            is_send_only: false,
         };
-        fault(grant, ClientRequest::Forward { request: RequestId(1), forwarding }.class().right).is_none()
+        check_right(grant, ClientRequest::Forward { request: RequestId(1), forwarding }.class().right).is_none()
     };
     let receiver = grant(&[], &[], &["a"]);
     assert!(may(&receiver, "x", "a", "a") && !may(&receiver, "camera", "a", "a") && !may(&receiver, "x", "a", "b"));

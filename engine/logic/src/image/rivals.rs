@@ -8,18 +8,18 @@ use proto::ids::NodeId;
 
 use crate::seam::context::Context;
 use crate::seam::io::Now;
-use crate::seam::limits::{RIVAL_AFTER_US, RIVAL_FACTOR, TICK_US};
+use crate::seam::limits::{HEDGE_AFTER_US, HEDGE_FACTOR, TICK_US};
 use crate::seam::small_map::SmallMap;
 
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
 #[derive(Debug, Default)]
-pub(super) struct Rivals {
+pub(super) struct HedgePolicy {
     usual_us: SmallMap<NodeId, u64>, // from the last chunk to acceptance; a peak that fades with each image
     tick_us: u64,
     awake_us: u64, // since when this core has been running without a pause
 }
 
-impl Rivals {
+impl HedgePolicy {
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
         if now.mono_us > self.tick_us + TICK_US + TICK_US / 2 {
@@ -34,17 +34,17 @@ impl Rivals {
     }
 
     /// An image that was sent to this node was accepted so long after its last chunk.
-    pub fn on_accepted(&mut self, node: NodeId, took_us: u64) {
+    pub fn on_accepted(&mut self, node: NodeId, elapsed_us: u64) {
         let usual_us = self.usual_us.entry(node).or_default();
-        *usual_us = took_us.max(*usual_us - *usual_us / 16);
+        *usual_us = elapsed_us.max(*usual_us - *usual_us / 16);
     }
 
     /// How long a holder may take with an image that the client sent within `upload_us`. `None` until its usual time is
     /// known.
-    pub fn patience_us(&self, cx: &Context<'_>, node: NodeId, upload_us: u64) -> Option<u64> {
+    pub fn timeout_us(&self, cx: &Context<'_>, node: NodeId, upload_us: u64) -> Option<u64> {
         let usual_us = *self.usual_us.get(&node)?;
         // Images that it holds up at the same time must not excuse each other.
-        let usual_us = if cx.lanes.is_late(node, cx.now) { 0 } else { usual_us };
-        Some(RIVAL_AFTER_US.max(RIVAL_FACTOR * usual_us).max(upload_us))
+        let usual_us = if cx.lanes.is_hedged(node, cx.now) { 0 } else { usual_us };
+        Some(HEDGE_AFTER_US.max(HEDGE_FACTOR * usual_us).max(upload_us))
     }
 }

@@ -14,62 +14,62 @@ use proto::grants::{Grant, KeyId};
 use crate::image::rights::key_of;
 use crate::seam::io::{Caller, ConnId};
 use crate::seam::limits::{
-    ABANDONED_LEAK_US, QUESTIONS_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPETITIONS_PER_SECOND,
+    ABANDONED_DECAY_US, QUERIES_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPEATED_BEGINS_PER_SECOND,
     UNACCEPTED_BYTES_MAX,
 };
-use crate::seam::view::Grants;
+use crate::seam::view::GrantMap;
 
-/// See `Allowance`.
+/// See `RateQuota`.
 const BURST_US: u64 = 2_000_000;
 /// So many images may begin for one that may be refused.
 const REFUSAL_WEIGHT: u64 = 10;
 /// An image with an idempotency key needs a session, and `helio send` asks in a second one whether it was sent before.
-const SESSIONS_AN_IMAGE: u64 = 2;
+const SESSIONS_PER_IMAGE: u64 = 2;
 
 /// Whose account it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Payer {
+pub(crate) enum QuotaOwner {
     Key(KeyId),
     Conn(ConnId),
 }
 
-impl Payer {
-    pub fn of(caller: Caller, conn: ConnId) -> Payer {
-        key_of(caller).map_or(Payer::Conn(conn), Payer::Key)
+impl QuotaOwner {
+    pub fn new(caller: Caller, conn: ConnId) -> QuotaOwner {
+        key_of(caller).map_or(QuotaOwner::Conn(conn), QuotaOwner::Key)
     }
 
     /// What its key allows. A derived key has the rights of the one that pays for it.
-    pub fn grant(self, grants: &Grants) -> Option<&Grant> {
+    pub fn grant(self, grants: &GrantMap) -> Option<&Grant> {
         match self {
-            Payer::Key(key) => grants.get(&key).map(|grant| &**grant),
-            Payer::Conn(_) => None,
+            QuotaOwner::Key(key) => grants.get(&key).map(|grant| &**grant),
+            QuotaOwner::Conn(_) => None,
         }
     }
 }
 
 /// The accounts of one core.
 #[derive(Debug, Default)]
-pub(crate) struct Shares {
-    accounts: BTreeMap<Payer, Account>,
+pub(crate) struct Quotas {
+    by_owner: BTreeMap<QuotaOwner, Quota>,
 }
 
 #[derive(Debug, Default)]
-struct Account {
-    questions: Allowance,
-    records: Allowance,
-    refusals: Allowance,
-    repetitions: Allowance,
+struct Quota {
+    queries: RateQuota,
+    records: RateQuota,
+    refusals: RateQuota,
+    repeated_begins: RateQuota,
     unaccepted: u64, // bytes of images that are on their way
     abandoned: u64,  // bytes that were on their way when a connection ended; they are forgotten in time
 }
 
 /// So many a second, and as many as in `BURST_US` at once.
 #[derive(Debug, Default)]
-struct Allowance {
+struct RateQuota {
     due_us: u64, // when all that was taken will have been earned
 }
 
-impl Allowance {
+impl RateQuota {
     fn take(&mut self, now_us: u64, per_second: u64) -> bool {
         let due_us = self.due_us.max(now_us) + 1_000_000 / per_second;
         let is_allowed = due_us <= now_us + BURST_US;
@@ -85,98 +85,98 @@ impl Allowance {
     }
 
     /// One of them did not count.
-    fn give_back(&mut self, per_second: u64) {
+    fn refund(&mut self, per_second: u64) {
         self.due_us = self.due_us.saturating_sub(1_000_000 / per_second);
     }
 }
 
-impl Shares {
+impl Quotas {
     /// Why a request must wait; `None` if it need not. One that is allowed is counted.
-    pub fn take(&mut self, payer: Payer, now_us: u64, kind: RequestKind) -> Option<String> {
+    pub fn take(&mut self, quota_owner: QuotaOwner, now_us: u64, kind: RequestKind) -> Option<String> {
         let refused = |what: &str, count: u64| format!("more than {count} {what} a second from one client; try again");
-        match (kind, payer) {
-            (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, Payer::Conn(_)) => None,
-            (RequestKind::Question | RequestKind::Query(_), _) => {
-                let is_allowed = self.account(payer).questions.take(now_us, QUESTIONS_PER_SECOND);
-                (!is_allowed).then(|| refused("questions", QUESTIONS_PER_SECOND))
+        match (kind, quota_owner) {
+            (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, QuotaOwner::Conn(_)) => None,
+            (RequestKind::Local | RequestKind::Query(_), _) => {
+                let is_allowed = self.quota(quota_owner).queries.take(now_us, QUERIES_PER_SECOND);
+                (!is_allowed).then(|| refused("questions", QUERIES_PER_SECOND))
             }
-            (RequestKind::Leader, Payer::Key(_)) => {
-                let is_allowed = self.account(payer).records.take(now_us, RECORDS_PER_SECOND);
+            (RequestKind::Leader, QuotaOwner::Key(_)) => {
+                let is_allowed = self.quota(quota_owner).records.take(now_us, RECORDS_PER_SECOND);
                 (!is_allowed).then(|| refused("changes", RECORDS_PER_SECOND))
             }
         }
     }
 
     /// A question has turned out to be a transfer, which has bounds of its own.
-    pub fn on_transfer(&mut self, payer: Payer) {
-        self.account(payer).questions.give_back(QUESTIONS_PER_SECOND);
+    pub fn on_transfer(&mut self, quota_owner: QuotaOwner) {
+        self.quota(quota_owner).queries.refund(QUERIES_PER_SECOND);
     }
 
     /// Counts a new image of a client. Why it may not begin now; `None` if it may.
-    pub fn begin(&mut self, payer: Payer, now_us: u64) -> Option<String> {
-        let account = self.account(payer);
-        if account.unaccepted + account.abandoned > UNACCEPTED_BYTES_MAX {
+    pub fn begin(&mut self, quota_owner: QuotaOwner, now_us: u64) -> Option<String> {
+        let quota = self.quota(quota_owner);
+        if quota.unaccepted + quota.abandoned > UNACCEPTED_BYTES_MAX {
             let most = UNACCEPTED_BYTES_MAX;
             return Some(format!("more than {most} bytes of unfinished images from one client; finish some"));
         }
         // As if it were refused: that is known only later.
-        let is_allowed = account.refusals.take(now_us, REFUSALS_PER_SECOND);
+        let is_allowed = quota.refusals.take(now_us, REFUSALS_PER_SECOND);
         (!is_allowed).then(|| format!("more than {REFUSALS_PER_SECOND} refusals a second for one client; try again"))
     }
 
     /// An image was announced again, or in vain. Returns whether the client should rest.
-    pub fn on_repeated(&mut self, payer: Payer, now_us: u64) -> bool {
-        !self.account(payer).repetitions.take(now_us, REPETITIONS_PER_SECOND)
+    pub fn on_repeated(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
+        !self.quota(quota_owner).repeated_begins.take(now_us, REPEATED_BEGINS_PER_SECOND)
     }
 
     /// An image was not refused for good after all.
-    pub fn on_good(&mut self, payer: Payer) {
-        self.account(payer).refusals.give_back(REFUSALS_PER_SECOND);
+    pub fn refund_refusal(&mut self, quota_owner: QuotaOwner) {
+        self.quota(quota_owner).refusals.refund(REFUSALS_PER_SECOND);
     }
 
     /// An image was refused for good. It counts as several: as long as nothing is accepted, little is to be refused.
-    pub fn on_bad(&mut self, payer: Payer, now_us: u64) {
-        self.account(payer).refusals.spend(now_us, (REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND);
+    pub fn charge_refusal(&mut self, quota_owner: QuotaOwner, now_us: u64) {
+        self.quota(quota_owner).refusals.spend(now_us, (REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND);
     }
 
     /// Something was refused. Returns whether the client should rest: refusing costs as much as serving.
-    pub fn on_refused(&mut self, payer: Payer, now_us: u64) -> bool {
-        !self.account(payer).refusals.take(now_us, REFUSALS_PER_SECOND)
+    pub fn on_refused(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
+        !self.quota(quota_owner).refusals.take(now_us, REFUSALS_PER_SECOND)
     }
 
     /// Bytes that each client has under way now.
-    pub fn on_tick(&mut self, now_us: u64, tick_us: u64, under_way: &BTreeMap<Payer, u64>) {
-        for (payer, bytes) in under_way {
-            self.account(*payer).unaccepted = *bytes;
+    pub fn on_tick(&mut self, now_us: u64, tick_us: u64, in_flight: &BTreeMap<QuotaOwner, u64>) {
+        for (quota_owner, bytes) in in_flight {
+            self.quota(*quota_owner).unaccepted = *bytes;
         }
-        let leak = UNACCEPTED_BYTES_MAX * tick_us / ABANDONED_LEAK_US;
-        self.accounts.retain(|payer, account| {
-            account.unaccepted = under_way.get(payer).copied().unwrap_or_default();
-            account.abandoned = account.abandoned.saturating_sub(leak);
-            let is_idle = [&account.questions, &account.records, &account.refusals, &account.repetitions]
+        let decay = UNACCEPTED_BYTES_MAX * tick_us / ABANDONED_DECAY_US;
+        self.by_owner.retain(|quota_owner, quota| {
+            quota.unaccepted = in_flight.get(quota_owner).copied().unwrap_or_default();
+            quota.abandoned = quota.abandoned.saturating_sub(decay);
+            let is_idle = [&quota.queries, &quota.records, &quota.refusals, &quota.repeated_begins]
                 .iter()
                 .all(|spent| spent.due_us <= now_us);
-            !is_idle || account.unaccepted + account.abandoned > 0
+            !is_idle || quota.unaccepted + quota.abandoned > 0
         });
     }
 
     /// A connection ended with so many bytes under way. Others still store them.
-    pub fn on_abandoned(&mut self, payer: Payer, bytes: u64) {
-        if let (Payer::Key(_), 1..) = (payer, bytes) {
-            self.account(payer).abandoned += bytes;
+    pub fn on_abandoned(&mut self, quota_owner: QuotaOwner, bytes: u64) {
+        if let (QuotaOwner::Key(_), 1..) = (quota_owner, bytes) {
+            self.quota(quota_owner).abandoned += bytes;
         }
     }
 
     /// An image was accepted: its client does not only begin, or only open sessions.
-    pub fn on_accepted(&mut self, payer: Payer, bytes: u64) {
-        if let Some(account) = self.accounts.get_mut(&payer) {
-            account.abandoned = account.abandoned.saturating_sub(bytes);
-            (0..SESSIONS_AN_IMAGE).for_each(|_| account.records.give_back(RECORDS_PER_SECOND));
+    pub fn on_accepted(&mut self, quota_owner: QuotaOwner, bytes: u64) {
+        if let Some(quota) = self.by_owner.get_mut(&quota_owner) {
+            quota.abandoned = quota.abandoned.saturating_sub(bytes);
+            (0..SESSIONS_PER_IMAGE).for_each(|_| quota.records.refund(RECORDS_PER_SECOND));
         }
     }
 
-    fn account(&mut self, payer: Payer) -> &mut Account {
-        self.accounts.entry(payer).or_default()
+    fn quota(&mut self, quota_owner: QuotaOwner) -> &mut Quota {
+        self.by_owner.entry(quota_owner).or_default()
     }
 }
 
@@ -194,53 +194,54 @@ mod tests {
 
     #[test]
     fn one_client_cannot_ask_without_end_and_others_do_not_notice() {
-        let (mut shares, busy, other) = (Shares::default(), Payer::Key(KeyId([1; 32])), Payer::Key(KeyId([2; 32])));
-        let allowed = |shares: &mut Shares, payer, now_us, request: &ClientRequest| {
-            (0..100_000).filter(|_| shares.take(payer, now_us, request.class().kind).is_none()).count() as u64
+        let (mut quotas, busy, other) =
+            (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])), QuotaOwner::Key(KeyId([2; 32])));
+        let allowed = |quotas: &mut Quotas, quota_owner, now_us, request: &ClientRequest| {
+            (0..100_000).filter(|_| quotas.take(quota_owner, now_us, request.class().kind).is_none()).count() as u64
         };
-        assert_eq!(allowed(&mut shares, busy, 0, &STATUS), 2 * QUESTIONS_PER_SECOND);
-        assert_eq!(allowed(&mut shares, busy, 1_000_000, &STATUS), QUESTIONS_PER_SECOND);
-        assert_eq!(allowed(&mut shares, busy, 1_000_000, &register()), 2 * RECORDS_PER_SECOND);
-        assert_eq!(shares.take(other, 1_000_000, STATUS.class().kind), None);
-        let keyless = Payer::Conn(ConnId(1));
-        assert_eq!(allowed(&mut shares, keyless, 0, &register()), 100_000, "such nodes trust everybody");
-        shares.on_tick(20_000_000, 50_000, &BTreeMap::new());
-        assert!(shares.accounts.is_empty(), "nothing is kept for ever");
+        assert_eq!(allowed(&mut quotas, busy, 0, &STATUS), 2 * QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &STATUS), QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &register()), 2 * RECORDS_PER_SECOND);
+        assert_eq!(quotas.take(other, 1_000_000, STATUS.class().kind), None);
+        let keyless = QuotaOwner::Conn(ConnId(1));
+        assert_eq!(allowed(&mut quotas, keyless, 0, &register()), 100_000, "such nodes trust everybody");
+        quotas.on_tick(20_000_000, 50_000, &BTreeMap::new());
+        assert!(quotas.by_owner.is_empty(), "nothing is kept for ever");
     }
 
     #[test]
     fn who_leaves_images_unfinished_must_finish_some_or_wait() {
-        let (mut shares, payer) = (Shares::default(), Payer::Key(KeyId([1; 32])));
-        shares.on_tick(0, 50_000, &BTreeMap::from([(payer, UNACCEPTED_BYTES_MAX)]));
-        let is_full = |shares: &mut Shares| shares.begin(payer, 0).is_some();
-        assert!(!is_full(&mut shares));
-        shares.on_abandoned(payer, UNACCEPTED_BYTES_MAX + 9);
-        shares.on_tick(0, 0, &BTreeMap::new());
-        assert!(is_full(&mut shares));
-        shares.on_accepted(payer, 10);
-        assert!(!is_full(&mut shares));
-        shares.on_abandoned(payer, UNACCEPTED_BYTES_MAX);
-        shares.on_tick(0, ABANDONED_LEAK_US, &BTreeMap::new());
-        assert!(!is_full(&mut shares), "an hour later");
+        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
+        quotas.on_tick(0, 50_000, &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
+        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, 0).is_some();
+        assert!(!is_full(&mut quotas));
+        quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX + 9);
+        quotas.on_tick(0, 0, &BTreeMap::new());
+        assert!(is_full(&mut quotas));
+        quotas.on_accepted(quota_owner, 10);
+        assert!(!is_full(&mut quotas));
+        quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX);
+        quotas.on_tick(0, ABANDONED_DECAY_US, &BTreeMap::new());
+        assert!(!is_full(&mut quotas), "an hour later");
     }
 
     #[test]
     fn who_sends_only_what_is_refused_must_wait() {
-        let (mut shares, payer) = (Shares::default(), Payer::Key(KeyId([1; 32])));
+        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
         let most = 2 * REFUSALS_PER_SECOND;
         for _ in 0..3 * most {
-            assert_eq!(shares.begin(payer, 0), None, "accepted images do not count");
-            shares.on_good(payer);
+            assert_eq!(quotas.begin(quota_owner, 0), None, "accepted images do not count");
+            quotas.refund_refusal(quota_owner);
         }
-        assert_eq!((0..2 * most).filter(|_| shares.begin(payer, 0).is_none()).count() as u64, most);
-        assert!(shares.on_refused(payer, 0));
-        let hasty = Payer::Key(KeyId([2; 32]));
+        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, 0).is_none()).count() as u64, most);
+        assert!(quotas.on_refused(quota_owner, 0));
+        let hasty = QuotaOwner::Key(KeyId([2; 32]));
         let refused = (0..2 * most).take_while(|_| {
-            let may = shares.begin(hasty, 0).is_none();
-            shares.on_bad(hasty, 0);
+            let may = quotas.begin(hasty, 0).is_none();
+            quotas.charge_refusal(hasty, 0);
             may
         });
         assert_eq!(refused.count() as u64, most / REFUSAL_WEIGHT);
-        assert_eq!(shares.begin(payer, 1_000_000), None);
+        assert_eq!(quotas.begin(quota_owner, 1_000_000), None);
     }
 }

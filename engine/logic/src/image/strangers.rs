@@ -6,61 +6,62 @@ use std::collections::BTreeMap;
 use proto::client::ClientRequest;
 
 use crate::seam::io::{Caller, ConnId};
-use crate::seam::limits::{STRANGER_ASK_US, STRANGER_WAIT_US, STRANGERS_MAX};
+use crate::seam::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL_US, UNKNOWN_KEY_TIMEOUT_US};
 
-/// Those of one core, at most `STRANGERS_MAX`.
+/// Those of one core, at most `UNKNOWN_KEY_CLIENTS_MAX`.
 #[derive(Debug, Default)]
-pub(super) struct Strangers {
-    waiting: BTreeMap<ConnId, Stranger>,
-    round: u64,  // of the last question to core 0
-    ask_us: u64, // no question before this time
+pub(super) struct UnknownKeys {
+    waiting: BTreeMap<ConnId, UnknownKeyClient>,
+    round: u64,         // of the last question to core 0
+    next_query_us: u64, // no question before this time
 }
 
 /// A client that waits.
 #[derive(Debug)]
-pub(super) struct Stranger {
+pub(super) struct UnknownKeyClient {
     pub hello: ClientRequest,
     pub caller: Caller,
     round: u64, // the first question after it came
     until_us: u64,
 }
 
-impl Stranger {
+impl UnknownKeyClient {
     /// Whether the answer to this question knows every key that was made before the client came.
     pub fn is_answered_by(&self, round: u64) -> bool {
         self.round <= round
     }
 
     /// Whether it has waited too long.
-    pub fn is_late(&self, now_us: u64) -> bool {
+    pub fn is_expired(&self, now_us: u64) -> bool {
         now_us >= self.until_us
     }
 }
 
-impl Strangers {
+impl UnknownKeys {
     /// Whether another one may wait.
-    pub fn has_room(&self) -> bool {
-        self.waiting.len() < STRANGERS_MAX
+    pub fn has_capacity(&self) -> bool {
+        self.waiting.len() < UNKNOWN_KEY_CLIENTS_MAX
     }
 
-    /// The caller must check `has_room`.
+    /// The caller must check `has_capacity`.
     pub fn add(&mut self, now_us: u64, conn: ConnId, hello: ClientRequest, caller: Caller) {
-        let stranger = Stranger { hello, caller, round: self.round + 1, until_us: now_us + STRANGER_WAIT_US };
-        self.waiting.insert(conn, stranger);
+        let pending =
+            UnknownKeyClient { hello, caller, round: self.round + 1, until_us: now_us + UNKNOWN_KEY_TIMEOUT_US };
+        self.waiting.insert(conn, pending);
     }
 
     /// The round of the question that is due now, if one is.
-    pub fn ask(&mut self, now_us: u64) -> Option<u64> {
-        if self.waiting.is_empty() || now_us < self.ask_us {
+    pub fn next_query(&mut self, now_us: u64) -> Option<u64> {
+        if self.waiting.is_empty() || now_us < self.next_query_us {
             return None;
         }
-        (self.round, self.ask_us) = (self.round + 1, now_us + STRANGER_ASK_US);
+        (self.round, self.next_query_us) = (self.round + 1, now_us + UNKNOWN_KEY_QUERY_INTERVAL_US);
         Some(self.round)
     }
 
     /// Takes those that need not wait any more.
-    pub fn take(&mut self, is_over: impl Fn(&Stranger) -> bool) -> Vec<(ConnId, Stranger)> {
-        self.waiting.extract_if(.., |_, stranger| is_over(stranger)).collect()
+    pub fn take(&mut self, is_over: impl Fn(&UnknownKeyClient) -> bool) -> Vec<(ConnId, UnknownKeyClient)> {
+        self.waiting.extract_if(.., |_, pending| is_over(pending)).collect()
     }
 
     /// Forgets a connection. Returns whether it waited.

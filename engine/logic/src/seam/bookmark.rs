@@ -25,41 +25,41 @@ pub(crate) const BAD_RANGES_MAX: usize = 90;
 /// The saved progress and findings of a core's scrub.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bookmark {
-    pub images: Progress<Places>,
+    pub images: ScrubProgress<ScrubCursor>,
     /// At the last snapshot that was read. Core 0 only.
-    pub snapshots: Progress<LogIndex>,
+    pub snapshots: ScrubProgress<LogIndex>,
     /// Covers the images that read wrong or not at all, and are not repaired yet.
-    pub bad: Vec<RangeInclusive<ImageId>>,
+    pub corrupt: Vec<RangeInclusive<ImageId>>,
     /// The bytes of what was erased up to this record are overwritten.
-    pub overwritten: LogIndex,
+    pub overwritten_upto: LogIndex,
 }
 
 /// How far a pass over the chunks has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Places {
+pub(crate) struct ScrubCursor {
     /// It skips the chunks from this birth on. `None` until it has begun to read.
     pub births_end: Option<u64>,
     /// The first that is not read yet. A drive without one is read from its beginning.
-    pub of_drives: Vec<Place>,
+    pub positions: Vec<BlockPosition>,
 }
 
 /// A block of a chunk file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct BlockPosition {
     pub file: FileId,
     pub block: u32,
 }
 
 /// Where one scrub stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Progress<At> {
+pub(crate) struct ScrubProgress<Cursor> {
     /// When the next pass begins, by the wall clock.
     pub due_ms: u64,
     /// `None` between passes.
-    pub at: Option<At>,
+    pub cursor: Option<Cursor>,
 }
 
-impl<At> Progress<At> {
+impl<Cursor> ScrubProgress<Cursor> {
     /// When the next pass begins. If that is more than a period away, the clock or the setting has changed, and it begins now.
     pub fn due(&self, now: Now, pass_us: u64) -> Now {
         let wait_us = self.due_ms.saturating_sub(now.wall_ms).saturating_mul(1000);
@@ -69,17 +69,17 @@ impl<At> Progress<At> {
 
 impl Bookmark {
     pub fn encode(&self) -> Vec<u8> {
-        let Bookmark { images, snapshots, bad, overwritten } = self;
-        let Places { births_end, of_drives } = images.at.clone().unwrap_or_default();
+        let Bookmark { images, snapshots, corrupt, overwritten_upto } = self;
+        let ScrubCursor { births_end, positions } = images.cursor.clone().unwrap_or_default();
         let mut numbers =
-            vec![images.due_ms, images.at.is_some().into(), births_end.unwrap_or(0), of_drives.len() as u64];
-        numbers.extend(of_drives.iter().flat_map(|place| [place.file.0, place.block.into()]));
-        numbers.extend([snapshots.due_ms, snapshots.at.is_some().into(), snapshots.at.unwrap_or_default().0]);
-        for image in bad.iter().flat_map(|range| [range.start(), range.end()]) {
+            vec![images.due_ms, images.cursor.is_some().into(), births_end.unwrap_or(0), positions.len() as u64];
+        numbers.extend(positions.iter().flat_map(|position| [position.file.0, position.block.into()]));
+        numbers.extend([snapshots.due_ms, snapshots.cursor.is_some().into(), snapshots.cursor.unwrap_or_default().0]);
+        for image in corrupt.iter().flat_map(|range| [range.start(), range.end()]) {
             numbers.extend([image.session.0, image.sequence.0]);
         }
-        if *overwritten > LogIndex(0) {
-            numbers.push(overwritten.0);
+        if *overwritten_upto > LogIndex(0) {
+            numbers.push(overwritten_upto.0);
         }
         let mut bytes = MAGIC.to_vec();
         bytes.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
@@ -96,27 +96,27 @@ impl Bookmark {
         let image = |pair: &[u64]| ImageId { session: SessionId(pair[0]), sequence: Sequence(pair[1]) };
         let (&[due_ms, in_pass], rest) = numbers.split_first_chunk()?;
         let (places, rest) = match magic {
-            MAGIC => Places::decode(rest)?,
-            MAGIC_BY_IMAGE => (Places::default(), rest.get(3..)?),
+            MAGIC => ScrubCursor::decode(rest)?,
+            MAGIC_BY_IMAGE => (ScrubCursor::default(), rest.get(3..)?),
             _ => return None,
         };
-        let images = Progress { due_ms, at: (in_pass == 1).then_some(places) };
+        let images = ScrubProgress { due_ms, cursor: (in_pass == 1).then_some(places) };
         let (&[due_ms, in_pass, index], rest) = rest.split_first_chunk()?;
-        let snapshots = Progress { due_ms, at: (in_pass == 1).then_some(LogIndex(index)) };
-        let bad = rest.chunks_exact(4).map(|range| image(&range[..2])..=image(&range[2..])).collect();
-        let overwritten = LogIndex(rest.chunks_exact(4).remainder().first().copied().unwrap_or(0));
-        Some(Bookmark { images, snapshots, bad, overwritten })
+        let snapshots = ScrubProgress { due_ms, cursor: (in_pass == 1).then_some(LogIndex(index)) };
+        let corrupt = rest.chunks_exact(4).map(|range| image(&range[..2])..=image(&range[2..])).collect();
+        let overwritten_upto = LogIndex(rest.chunks_exact(4).remainder().first().copied().unwrap_or(0));
+        Some(Bookmark { images, snapshots, corrupt, overwritten_upto })
     }
 }
 
-impl Places {
+impl ScrubCursor {
     /// Returns the numbers that follow, too.
-    fn decode(numbers: &[u64]) -> Option<(Places, &[u64])> {
+    fn decode(numbers: &[u64]) -> Option<(ScrubCursor, &[u64])> {
         let (&[births_end, count], rest) = numbers.split_first_chunk()?;
         let (pairs, rest) = rest.split_at_checked(usize::try_from(count).ok()?.checked_mul(2)?)?;
-        let place = |pair: &[u64]| Some(Place { file: FileId(pair[0]), block: pair[1].try_into().ok()? });
-        let of_drives = pairs.chunks_exact(2).map(place).collect::<Option<_>>()?;
-        Some((Places { births_end: (births_end > 0).then_some(births_end), of_drives }, rest))
+        let position = |pair: &[u64]| Some(BlockPosition { file: FileId(pair[0]), block: pair[1].try_into().ok()? });
+        let positions = pairs.chunks_exact(2).map(position).collect::<Option<_>>()?;
+        Some((ScrubCursor { births_end: (births_end > 0).then_some(births_end), positions }, rest))
     }
 }
 
@@ -130,16 +130,20 @@ mod tests {
         ImageId { session: SessionId(3), sequence: Sequence(number) }
     }
 
-    fn pass_over(drives: usize) -> Progress<Places> {
-        let of_drives = vec![Place { file: FileId(4), block: 2 }; drives];
-        Progress { due_ms: 9, at: Some(Places { births_end: Some(6), of_drives }) }
+    fn pass_over(drives: usize) -> ScrubProgress<ScrubCursor> {
+        let positions = vec![BlockPosition { file: FileId(4), block: 2 }; drives];
+        ScrubProgress { due_ms: 9, cursor: Some(ScrubCursor { births_end: Some(6), positions }) }
     }
 
     #[test]
     fn largest_bookmark_fits_into_a_block() {
-        let bad = vec![image(1)..=image(1); BAD_RANGES_MAX];
-        let largest =
-            Bookmark { images: pass_over(DRIVES_MAX + 1), bad, overwritten: LogIndex(1), ..Bookmark::default() };
+        let corrupt = vec![image(1)..=image(1); BAD_RANGES_MAX];
+        let largest = Bookmark {
+            images: pass_over(DRIVES_MAX + 1),
+            corrupt,
+            overwritten_upto: LogIndex(1),
+            ..Bookmark::default()
+        };
         assert!(largest.encode().len() <= BLOCK_BYTES);
     }
 
@@ -149,10 +153,10 @@ mod tests {
         bytes.extend([9u64, 1, 3, 4, 2, 7, 1, 11, 3, 5, 3, 8].into_iter().flat_map(u64::to_le_bytes));
         bytes.extend(crc32(&bytes).to_le_bytes());
         let expected = Bookmark {
-            images: Progress { due_ms: 9, at: Some(Places::default()) },
-            snapshots: Progress { due_ms: 7, at: Some(LogIndex(11)) },
-            bad: vec![image(5)..=image(8)],
-            overwritten: LogIndex(0),
+            images: ScrubProgress { due_ms: 9, cursor: Some(ScrubCursor::default()) },
+            snapshots: ScrubProgress { due_ms: 7, cursor: Some(LogIndex(11)) },
+            corrupt: vec![image(5)..=image(8)],
+            overwritten_upto: LogIndex(0),
         };
         assert_eq!(Bookmark::decode(&bytes), Some(expected));
     }
@@ -161,25 +165,25 @@ mod tests {
     fn bookmark_is_read_back_unless_it_is_cut_or_changed() {
         let bookmark = Bookmark {
             images: pass_over(2),
-            snapshots: Progress { due_ms: 7, at: None },
-            bad: vec![image(1)..=image(1), image(5)..=image(8)],
-            overwritten: LogIndex(12),
+            snapshots: ScrubProgress { due_ms: 7, cursor: None },
+            corrupt: vec![image(1)..=image(1), image(5)..=image(8)],
+            overwritten_upto: LogIndex(12),
         };
         let bytes = bookmark.encode();
         assert_eq!(Bookmark::decode(&bytes), Some(bookmark));
-        for at in 0..bytes.len() {
+        for cursor in 0..bytes.len() {
             let mut changed = bytes.clone();
-            changed[at] ^= 1;
+            changed[cursor] ^= 1;
             assert_eq!(Bookmark::decode(&changed), None);
-            assert_eq!(Bookmark::decode(&bytes[..at]), None);
+            assert_eq!(Bookmark::decode(&bytes[..cursor]), None);
         }
     }
 
     #[test]
     fn clock_that_was_set_back_does_not_put_the_pass_off() {
         let now = Now { mono_us: 0, wall_ms: 100 };
-        let waits =
-            [50, 104, 110, 111, u64::MAX].map(|due_ms| Progress::<()> { due_ms, at: None }.due(now, 10_000).mono_us);
+        let waits = [50, 104, 110, 111, u64::MAX]
+            .map(|due_ms| ScrubProgress::<()> { due_ms, cursor: None }.due(now, 10_000).mono_us);
         assert_eq!(waits, [0, 4_000, 10_000, 0, 0]);
     }
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use proto::client::ClientReply;
-use proto::counts::Counts;
-use proto::discards::{Discard, Discards};
+use proto::counts::NodeCounters;
+use proto::discards::{DiscardReason, Discards};
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Holder, NodeId, RequestId};
+use proto::ids::{CoreAddress, CoreId, Holder, NodeId, RequestId};
 use proto::peer::{Lane, PeerMessage};
 use proto::ring::Member;
 
@@ -15,26 +15,26 @@ use crate::seam::discards;
 use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::lanes::Lanes;
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::Requests;
+use crate::seam::requests::LeaderRequests;
 
 /// The context of one step.
 pub(crate) struct Context<'a> {
     pub now: Now,
-    pub me: Address,
+    pub me: CoreAddress,
     pub view: &'a Arc<View>,
     pub lanes: &'a mut Lanes,
-    pub requests: &'a mut Requests,
+    pub requests: &'a mut LeaderRequests,
     pub tickets: &'a mut Tickets,
-    pub counts: &'a mut Counts,
+    pub counts: &'a mut NodeCounters,
     pub discards: &'a mut Discards,
     pub out: &'a mut Vec<Effect>,
-    pub dismissed: Vec<ConnId>, // in this step; every stage forgets them at its end
+    pub disconnected: Vec<ConnId>, // in this step; every stage forgets them at its end
 }
 
 impl Context<'_> {
     pub fn reply(&mut self, conn: ConnId, message: ClientReply) {
         if let ClientReply::Refused { refusal, .. } = message {
-            self.counts.refuse(refusal, 1);
+            self.counts.count_refusals(refusal, 1);
         }
         self.out.push(Effect::ClientSend { conn, message, body: None });
     }
@@ -44,21 +44,21 @@ impl Context<'_> {
         self.reply(conn, ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() });
     }
 
-    pub fn send(&mut self, to: Address, message: PeerMessage) {
+    pub fn send(&mut self, to: CoreAddress, message: PeerMessage) {
         self.send_on(Lane::Control, to, message);
     }
 
     /// Sends a message that keeps its order with the chunks of that lane.
-    pub fn send_on(&mut self, lane: Lane, to: Address, message: PeerMessage) {
+    pub fn send_on(&mut self, lane: Lane, to: CoreAddress, message: PeerMessage) {
         self.out.push(Effect::Send { to, lane, message, body: None });
     }
 
-    pub fn send_body(&mut self, lane: Lane, to: Address, message: PeerMessage, body: Body) {
+    pub fn send_body(&mut self, lane: Lane, to: CoreAddress, message: PeerMessage, body: Body) {
         self.out.push(Effect::Send { to, lane, message, body: Some(body) });
     }
 
-    pub fn tell(&mut self, core: CoreId, note: CoreNote) {
-        self.out.push(Effect::Tell { core, note });
+    pub fn notify(&mut self, core: CoreId, note: CoreNote) {
+        self.out.push(Effect::Notify { core, note });
     }
 
     pub fn release(&mut self, buf: BufId) {
@@ -66,37 +66,37 @@ impl Context<'_> {
     }
 
     /// Counts a message that is not acted on.
-    pub fn discard(&mut self, reason: Discard) {
+    pub fn discard(&mut self, reason: DiscardReason) {
         discards::count(self.discards, reason, 1);
     }
 
     /// The same for one with bytes.
-    pub fn discard_body(&mut self, reason: Discard, body: Body) {
+    pub fn discard_body(&mut self, reason: DiscardReason, body: Body) {
         self.discard(reason);
         self.release(body.buf);
     }
 
     /// Whether a node is up, and answers this one.
     pub fn is_up(&self, node: NodeId) -> bool {
-        self.view.ring.member(node).is_some_and(|member| member.up) && !self.view.unreached.contains(&node)
+        self.view.ring.member(node).is_some_and(|member| member.up) && !self.view.unreachable.contains(&node)
     }
 
     /// The core to ask for a holder's bytes. If its node has rejoined with fewer cores, core 0 says that they are gone.
-    pub fn address_of(&self, Holder { address, incarnation }: Holder) -> Address {
+    pub fn address_of(&self, Holder { address, incarnation }: Holder) -> CoreAddress {
         let member = self.view.ring.member(address.node);
         let is_gone = member.is_some_and(|member| incarnation < member.incarnation && address.core.0 >= member.cores);
-        if is_gone { Address { core: CoreId(0), ..address } } else { address }
+        if is_gone { CoreAddress { core: CoreId(0), ..address } } else { address }
     }
 
     /// Whether a node could not be reached lately.
     pub fn is_suspect(&self, node: NodeId) -> bool {
         self.lanes.is_suspect(node, self.now)
-            || self.view.unreached.contains(&node) && !Mutant::StoreAcrossCut.is_planted()
+            || self.view.unreachable.contains(&node) && !Mutant::StoreAcrossCut.is_planted()
     }
 
     /// The shards that may relay the outbox `client` now, in the order of the ring, the home first. Nodes that are
     /// down are skipped. Nodes that could not be reached lately come last.
-    pub fn placement(&self, client: &str) -> impl Iterator<Item = Address> {
+    pub fn relay_candidates(&self, client: &str) -> impl Iterator<Item = CoreAddress> {
         let is_suspect = |member: &&Member| self.is_suspect(member.node);
         let good = self.view.ring.successors(client).filter(move |member| !is_suspect(member));
         let bad = self.view.ring.successors(client).filter(is_suspect);
@@ -105,10 +105,10 @@ impl Context<'_> {
 
     /// Closes a client connection with a reason. At the end of this step every stage forgets the connection, and later
     /// messages of the client are ignored.
-    pub fn dismiss(&mut self, conn: ConnId, refusal: Refusal, text: &str) {
+    pub fn disconnect(&mut self, conn: ConnId, refusal: Refusal, text: &str) {
         self.reply(conn, ClientReply::Failure { request: None, refusal, text: text.to_owned() });
         self.out.push(Effect::ClientClose { conn });
-        self.dismissed.push(conn);
+        self.disconnected.push(conn);
     }
 }
 

@@ -22,23 +22,23 @@ use std::sync::Arc;
 use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
 use proto::condition::FailedDrive;
-use proto::counts::Counts;
+use proto::counts::NodeCounters;
 use proto::description::Description;
 use proto::discards::Discards;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId,
 };
 use proto::limits::SLOT_BYTES;
-use proto::links::Relay;
+use proto::links::RelayTask;
 use proto::pages::PageRef;
 use proto::peer::{Lane, PeerMessage};
 
-use crate::seam::traffic::{Carried, Traffic};
+use crate::seam::traffic::{CoreTraffic, NetworkBytes};
 pub use crate::seam::view::View;
-use crate::seam::view::{Grants, KeyTerms};
+use crate::seam::view::{GrantMap, KeyTerms};
 
 /// The time of an input. The clocks of two shards may differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -93,7 +93,7 @@ pub struct PageFile {
 
 impl PageFile {
     /// The file of a page.
-    pub fn of(page: &PageRef) -> PageFile {
+    pub fn from_page(page: &PageRef) -> PageFile {
         PageFile { index: page.index, part: page.part }
     }
 
@@ -162,14 +162,14 @@ pub enum DiskError {
 
 /// Room for new chunk files of a core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct FilesystemSpace {
     /// Free bytes on the filesystem of the drive.
     pub free_bytes: u64,
 }
 
 /// A chunk file as found.
 #[derive(Clone, Debug)]
-pub struct ChunkFileStart {
+pub struct ChunkFileIndex {
     /// Which file.
     pub file: FileId,
     /// Of its slots.
@@ -191,7 +191,7 @@ pub struct MachineFaults {
 
 /// Which of a core's chunk files on a drive have been read since the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scanned {
+pub enum DriveScanResult {
     /// Every one.
     All,
     /// Some cannot be read.
@@ -253,26 +253,26 @@ pub enum Input {
         conn: ConnId,
     },
     /// Bytes of that client are arriving slowly.
-    ClientPulse {
+    ClientKeepalive {
         /// The connection.
         conn: ConnId,
     },
     /// Bytes queue up on a lane, and are moving: on `Fetch` those from that core, and else those for it.
-    PeerPulse {
+    PeerKeepalive {
         /// The other core.
-        at: Address,
+        at: CoreAddress,
         /// The lane.
         lane: Lane,
     },
     /// A message of another core (or this one).
     Peer {
         /// Who says it.
-        from: Address,
+        from: CoreAddress,
         /// The sender's incarnation, from the handshake of the link.
         incarnation: Incarnation,
         /// Numbers the links that this process accepted from that shard: messages of an older link have a smaller
         /// number and are stale. 0 for this node's own cores.
-        link: u64,
+        connection: u64,
         /// What it says.
         message: PeerMessage,
         /// Bytes, for the messages that have them.
@@ -281,10 +281,10 @@ pub enum Input {
     /// Bytes that another core sends here for storing queue up, and are moving.
     StoreQueued {
         /// That core.
-        from: Address,
+        from: CoreAddress,
     },
     /// The bytes that have passed the sockets of this core since the last such input.
-    Carried(Carried),
+    Transferred(NetworkBytes),
     /// A connection to `node` has ended with bytes that were never acknowledged, or in an unanswered handshake.
     PeerStalled {
         /// The node.
@@ -295,7 +295,7 @@ pub enum Input {
         /// The node.
         node: NodeId,
         /// Which packets reach it.
-        passing: Passing,
+        result: PacketTestResult,
     },
     /// A connection to `node` was refused, or closed and then refused.
     PeerUnreachable {
@@ -371,22 +371,22 @@ pub enum Input {
         drive: DriveId,
     },
     /// `Effect::DriveScan` has read a file.
-    FileFound(ChunkFileStart),
+    FileFound(ChunkFileIndex),
     /// Completion of `Effect::DriveScan`. Also comes before all other inputs, for what the start has read.
     DriveScanned {
         /// Which drive.
         drive: DriveId,
         /// What is known of it now.
-        scanned: Scanned,
+        result: DriveScanResult,
     },
     /// What an earlier process wrote with `Effect::BookmarkWrite`, if anything. Comes before all other inputs.
     BookmarkFound(Vec<u8>),
     /// Room for new chunk files, measured about once a second.
-    Space {
+    FreeSpaceMeasured {
         /// Where.
         drive: DriveId,
         /// The current room.
-        room: Room,
+        free_space: FilesystemSpace,
     },
     /// Completion of `Effect::LogFlush`: its writes are durable.
     LogFlushed {
@@ -446,7 +446,7 @@ pub enum Input {
         is_stuck: bool,
     },
     /// A relay heard from the other cluster that too much waits for these.
-    FullThere {
+    RemoteInboxesFull {
         /// As this cluster calls them.
         receivers: Vec<String>,
     },
@@ -489,7 +489,7 @@ pub enum Effect {
     /// Sends to a core of any node, this one included. The message may be lost; whoever needs the answer asks again.
     Send {
         /// To whom.
-        to: Address,
+        to: CoreAddress,
         /// Messages on one lane keep their order. Chunks from an ingest and questions about them: `Store`; `Fetched`:
         /// `Fetch`; all else: `Control`.
         lane: Lane,
@@ -499,7 +499,7 @@ pub enum Effect {
         body: Option<Body>,
     },
     /// Tells another core of this node; never lost, in order.
-    Tell {
+    Notify {
         /// Which core.
         core: CoreId,
         /// What to say.
@@ -516,12 +516,12 @@ pub enum Effect {
         buf: BufId,
     },
     /// Drops the image bytes that wait to be sent to a node, so that their senders get the credit back.
-    HangUp {
+    AbortTransfers {
         /// The node. It is down, or does not answer.
         node: NodeId,
     },
     /// Closes this core's connections to a node, except those on which bytes were acknowledged a moment ago.
-    Renew {
+    Reconnect {
         /// The node.
         node: NodeId,
     },
@@ -689,7 +689,7 @@ pub enum Effect {
         bytes: Vec<u8>,
     },
     /// Nothing is read from a client for a moment: it is refused again and again.
-    ClientRest {
+    ThrottleClient {
         /// The connection.
         conn: ConnId,
     },
@@ -699,7 +699,7 @@ pub enum Effect {
         keys: Vec<KeyId>,
     },
     /// From now on, connections with a derived key count as those of its parent.
-    Terms {
+    KeyTerms {
         /// Of all keys.
         terms: Arc<KeyTerms>,
     },
@@ -720,7 +720,7 @@ pub enum Effect {
     /// From now on, run exactly these relays (`client::relay`). Each is a client of this core.
     Relays {
         /// What they send.
-        relays: Vec<Relay>,
+        relays: Vec<RelayTask>,
     },
     /// The process ends in order.
     End {
@@ -771,9 +771,9 @@ pub enum CoreNote {
     /// From core 0: what applied records mean for the bytes of this core, in their order. At most `limits::CLAIMS_MAX`.
     Applied(Vec<ClaimChange>),
     /// From core 0: say when you can take more claims.
-    ClaimsAsk,
+    ClaimsReadyQuery,
     /// To core 0: the answer.
-    ClaimsTaken,
+    ClaimsReady,
     /// From core 0, after a start or a received snapshot: all claims were sent.
     ClaimsComplete,
     /// To core 0, after start and with each report: stored images that no claim names.
@@ -782,14 +782,14 @@ pub enum CoreNote {
         images: Vec<ImageId>,
     },
     /// To core 0: who has the bytes of that record?
-    HoldersAsk {
+    HoldersQuery {
         /// The image of the record.
         image: ImageId,
         /// The record.
         index: LogIndex,
     },
     /// From core 0, the answer.
-    Holders {
+    HoldersReply {
         /// The image of the record.
         image: ImageId,
         /// The record.
@@ -822,7 +822,7 @@ pub enum CoreNote {
         result: Result<(InboxId, InboxSeq), Refusal>,
     },
     /// To core 0: what is the last place in the inbox of this connection, by everything that is committed now?
-    InboxEndAsk {
+    InboxEndQuery {
         /// Who asks.
         conn: ConnId,
         /// Its request. A newer one replaces it.
@@ -857,7 +857,7 @@ pub enum CoreNote {
         upto: InboxSeq,
     },
     /// To core 0: a client asks something that the replicated state answers.
-    ClientAsk {
+    ClientQuery {
         /// Who asks.
         conn: ConnId,
         /// A query.
@@ -868,25 +868,25 @@ pub enum CoreNote {
         grant: Option<Arc<Grant>>,
     },
     /// To core 0: what do keys allow, by everything that is committed now? Without a leader there is no answer.
-    GrantsAsk {
+    GrantsQuery {
         /// Counts the questions of the core. A newer one replaces an older one.
         round: u64,
     },
     /// From core 0: the answer.
-    GrantsTold {
+    GrantsReply {
         /// From the question.
         round: u64,
         /// What keys allow.
-        grants: Arc<Grants>,
+        grants: Arc<GrantMap>,
     },
-    /// From core 0: the answer to `ClientAsk` or `InboxEndAsk`.
-    ClientTold {
+    /// From core 0: the answer to `ClientQuery` or `InboxEndQuery`.
+    ClientQueryReply {
         /// Who asked.
         conn: ConnId,
         /// What to tell it.
         message: ClientReply,
         /// It tells of a change that the client waited for, so it does not count as one of its questions.
-        is_news: bool,
+        is_notification: bool,
     },
     /// From core 0: a client wants to see this piece of an image that waits.
     Peek {
@@ -895,35 +895,35 @@ pub enum CoreNote {
         /// Its request.
         request: proto::ids::RequestId,
         /// What it wants to see.
-        piece: Box<Piece>,
+        chunk: Box<PeekedChunk>,
     },
     /// To the own core: look for more receivers that belong elsewhere since the ring changed.
-    LookOn,
+    RecheckHomes,
     /// An operator gives up what cannot be read now.
     GiveUp,
     /// From core 0: read a few chunks of each drive.
-    SampleAsk,
+    SampleRequest,
     /// To core 0: that is done, and the report before this note has the faults.
     Sampled {
         /// False if it has chunks, and could read none.
         has_read: bool,
     },
     /// From core 0: send a report now.
-    ReportAsk,
-    /// To core 0: the status of a core. Sent every `REPORT_US`, and when core 0 asks.
+    ReportRequest,
+    /// To core 0: the status of a core. Sent every `REPORT_INTERVAL_US`, and when core 0 asks.
     Report(Box<CoreReport>),
     /// From core 0: what each core stores, and its room. Only on a node with several cores.
-    Rooms(Arc<[CoreRoom]>),
+    CoreSpaces(Arc<[CoreSpace]>),
     /// From core 0: how fast missing chunks may be fetched from now on.
-    Pace(Pace),
-    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
+    RepairPace(RepairPace),
+    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_INTERVAL_US`.
     Lag(CoreLag),
-    /// To core 0: what this core has carried. Sent every `REPORT_US`.
-    Traffic(Box<Traffic>),
+    /// To core 0: what this core has carried. Sent every `REPORT_INTERVAL_US`.
+    Traffic(Box<CoreTraffic>),
     /// To core 0: see `Input::PeerStalled`.
     Stalled(NodeId),
-    /// From core 0: see `Effect::Renew`.
-    Renew(NodeId),
+    /// From core 0: see `Effect::Reconnect`.
+    Reconnect(NodeId),
     /// From core 0: see `Effect::SmallPackets`.
     SmallPackets {
         /// The node.
@@ -931,17 +931,17 @@ pub enum CoreNote {
         /// Whether they are used.
         is_small: bool,
     },
-    /// To core 0: this core waits for these nodes. Sent every `REPORT_US`, if there are any.
+    /// To core 0: this core waits for these nodes. Sent every `REPORT_INTERVAL_US`, if there are any.
     Awaited(Vec<NodeId>),
     /// To core 0: a client asks for the node's status.
-    StatusAsk {
+    StatusQuery {
         /// Who asks.
         conn: ConnId,
         /// Its request.
         request: proto::ids::RequestId,
     },
     /// From core 0: the answer.
-    StatusTold {
+    StatusReply {
         /// Who asked.
         conn: ConnId,
         /// Its request.
@@ -949,7 +949,7 @@ pub enum CoreNote {
         /// The node's state.
         status: Box<proto::client::NodeStatus>,
         /// Its faults.
-        condition: Box<proto::condition::Condition>,
+        condition: Box<proto::condition::NodeCondition>,
     },
 }
 
@@ -965,11 +965,11 @@ pub struct CoreReport {
     /// The outboxes whose relays have neither an image nor a complaint.
     pub idle_outboxes: Vec<String>,
     /// What it has done.
-    pub counts: Counts,
+    pub counts: NodeCounters,
     /// What it has discarded.
     pub discards: Discards,
-    /// Its part of `Condition::refused_lately`. A reason may occur several times.
-    pub refused_lately: Vec<(Refusal, u64)>,
+    /// Its part of `Condition::recent_refusals`. A reason may occur several times.
+    pub recent_refusals: Vec<(Refusal, u64)>,
     /// Frames to and from other nodes.
     pub frames: u64,
     /// Uploads that make no progress (`stalls`).
@@ -984,7 +984,7 @@ pub struct CoreReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimChange {
     /// A record names this core as holder.
-    Begun(Claim),
+    Added(Claim),
     /// This core need not keep the bytes for that record any more.
     Freed(ImageId, LogIndex),
     /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
@@ -994,12 +994,12 @@ pub enum ClaimChange {
     /// Something was erased, at the latest by this record. The core has heard of all claims that have ended until then.
     Erasure(LogIndex),
     /// The core has now heard what all records up to this one mean for it.
-    Upto(LogIndex),
+    AppliedUpto(LogIndex),
 }
 
 /// A core's part of its node's drives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CoreRoom {
+pub struct CoreSpace {
     /// Image bytes in its store.
     pub image_bytes: u64,
     /// Room in its chunk files, which only this core can fill.
@@ -1008,7 +1008,7 @@ pub struct CoreRoom {
 
 /// Which packets reach another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passing {
+pub enum PacketTestResult {
     /// Also the largest ones that the two nodes would use.
     All,
     /// Small ones do, and the largest ones do not.
@@ -1044,7 +1044,7 @@ pub struct StoreStatus {
     /// Those of them that no other holder supplied.
     pub stranded: u64,
     /// Those of its repairs that are new copies without a fault.
-    pub coming: u64,
+    pub new_copies: u64,
     /// Whether its scrub is late and has found faults, so that more are likely.
     pub expects_faults: bool,
     /// The largest image that it can store now.
@@ -1057,7 +1057,7 @@ pub struct StoreStatus {
 
 /// What a core that fetches missing chunks must leave room for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pace {
+pub struct RepairPace {
     /// The cluster has accepted no image lately.
     pub is_idle: bool,
     /// Cores of this node that fetch.
@@ -1076,14 +1076,14 @@ pub struct Claim {
     /// The record.
     pub index: LogIndex,
     /// The core need not have the bytes yet. It counts as a holder once it has told the leader that it does.
-    pub is_coming: bool,
+    pub is_new_copy: bool,
     /// If the core lacks them.
-    pub urgency: Urgency,
+    pub priority: RepairPriority,
 }
 
 /// How soon an image needs another copy. The least comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Urgency {
+pub struct RepairPriority {
     /// Its other copies on nodes that are up. Without any, nothing can be fetched, and this is the largest number.
     pub copies: u8,
     /// Whether nobody waits for it.
@@ -1117,7 +1117,7 @@ pub struct InboxEntry {
 
 /// A chunk of an image that waits in an inbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct PeekedChunk {
     /// Of the first byte.
     pub offset: u64,
     /// The image.

@@ -13,29 +13,29 @@ use crate::seam::limits::{DISK_BYTES_PER_SECOND_MIN, TICK_US};
 
 /// The time-weighted mean delay of this core's ticks and disk writes.
 #[derive(Debug, Default)]
-pub(crate) struct Lag {
+pub(crate) struct LagMeter {
     tick_us: Option<u64>,
-    ticks: Delays,
-    writes: Delays,
-    writing: BTreeMap<Ticket, Write>,
+    ticks: WeightedDelay,
+    writes: WeightedDelay,
+    writing: BTreeMap<Ticket, PendingWrite>,
     writing_bytes: u64, // the sum of `writing`
     written_bytes: u64, // since the last report
 }
 
 #[derive(Debug)]
-struct Write {
+struct PendingWrite {
     bytes: u64,
-    begun_us: u64,
+    started_us: u64,
     allowed_us: u64, // for its bytes, and those before it in the queue
 }
 
 #[derive(Debug, Default)]
-struct Delays {
+struct WeightedDelay {
     squares: u128,
-    all_us: u64,
+    total_us: u64,
 }
 
-impl Lag {
+impl LagMeter {
     /// Notes ticks, and the ends of writes.
     pub fn on_input(&mut self, input: &Input, now: Now) {
         if let Input::ChunkWritten { ticket } | Input::LogFlushed { ticket } = input
@@ -43,7 +43,7 @@ impl Lag {
         {
             self.writing_bytes -= write.bytes;
             self.written_bytes += write.bytes;
-            self.writes.add(now.mono_us - write.begun_us, write.allowed_us);
+            self.writes.add(now.mono_us - write.started_us, write.allowed_us);
         } else if matches!(input, Input::Tick)
             && let Some(last_us) = self.tick_us.replace(now.mono_us)
         {
@@ -69,7 +69,7 @@ impl Lag {
 
     /// The lag since the last call. Writes that are under way count with their age.
     pub fn take(&mut self, now: Now) -> CoreLag {
-        self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.begun_us, write.allowed_us));
+        self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.started_us, write.allowed_us));
         let written_bytes = std::mem::take(&mut self.written_bytes);
         CoreLag { ticks_us: self.ticks.take_us(), writes_us: self.writes.take_us(), written_bytes }
     }
@@ -77,12 +77,12 @@ impl Lag {
     fn begin(&mut self, ticket: Ticket, bytes: u64, now: Now) {
         self.writing_bytes += bytes;
         let allowed_us = self.writing_bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
-        self.writing.insert(ticket, Write { bytes, begun_us: now.mono_us, allowed_us });
+        self.writing.insert(ticket, PendingWrite { bytes, started_us: now.mono_us, allowed_us });
     }
 }
 
 /// The lag of a node: that of its slowest core.
-pub(crate) fn of_node_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
+pub(crate) fn node_lag_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
     let written_bytes: u64 = cores.clone().map(|core| core.written_bytes).sum();
     let lag_us = |core: CoreLag| {
         let others_us = (written_bytes - core.written_bytes) * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
@@ -91,15 +91,15 @@ pub(crate) fn of_node_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
     cores.map(lag_us).max().unwrap_or(0)
 }
 
-impl Delays {
-    fn add(&mut self, took_us: u64, allowed_us: u64) {
-        self.squares += u128::from(took_us.saturating_sub(allowed_us)).pow(2);
-        self.all_us += took_us;
+impl WeightedDelay {
+    fn add(&mut self, elapsed_us: u64, allowed_us: u64) {
+        self.squares += u128::from(elapsed_us.saturating_sub(allowed_us)).pow(2);
+        self.total_us += elapsed_us;
     }
 
     fn take_us(&mut self) -> u64 {
-        let Delays { squares, all_us } = std::mem::take(self);
-        (squares / u128::from(all_us.max(1))) as u64
+        let WeightedDelay { squares, total_us } = std::mem::take(self);
+        (squares / u128::from(total_us.max(1))) as u64
     }
 }
 
@@ -113,14 +113,14 @@ mod tests {
     }
 
     fn of_ticks(times_ms: &[u64]) -> u64 {
-        let mut lag = Lag::default();
+        let mut lag = LagMeter::default();
         times_ms.iter().for_each(|ms| lag.on_input(&Input::Tick, at(*ms)));
         lag.take(at(times_ms[times_ms.len() - 1])).ticks_us
     }
 
     /// After writes that begin together and end at these times; those later than 500 ms are still under way.
     fn of_writes(bytes: u64, ends_ms: impl Iterator<Item = u64> + Clone) -> u64 {
-        let mut lag = Lag::default();
+        let mut lag = LagMeter::default();
         let writes = (0..).map(Ticket).zip(ends_ms);
         writes.clone().for_each(|(ticket, _)| lag.begin(ticket, bytes, at(0)));
         for (ticket, ms) in writes.filter(|(_, ms)| *ms <= 500) {
@@ -139,9 +139,9 @@ mod tests {
     #[test]
     fn disk_that_is_busy_with_other_cores_is_not_slow() {
         let core = |writes_us, written_bytes| CoreLag { ticks_us: 0, writes_us, written_bytes };
-        assert_eq!(of_node_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
-        assert!(of_node_us([core(300_000, 64 << 10); 32].into_iter()) > SLOW_LAG_US, "4 MiB/s");
-        assert_eq!(of_node_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
+        assert_eq!(node_lag_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
+        assert!(node_lag_us([core(300_000, 64 << 10); 32].into_iter()) > SLOW_LAG_US, "4 MiB/s");
+        assert_eq!(node_lag_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
     }
 
     #[test]

@@ -2,15 +2,15 @@
 
 /// What one core holds. For the simulator, which compares it with `limits`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Load {
+pub struct ShardUsage {
     /// Client connections (`CONNECTIONS_MAX`).
     pub connections: u64,
     /// Requests that wait for the leader (`REQUESTS_MAX`).
     pub requests: u64,
     /// Uploads passed on as ingest (`INGEST_UPLOADS_MAX`).
     pub ingest_uploads: u64,
-    /// Images of which a holder has only a part (`RECEIVING_MAX`).
-    pub receiving: u64,
+    /// Images of which a holder has only a part (`PARTIAL_IMAGES_MAX`).
+    pub partial_images: u64,
     /// Image bytes in the store, or on their way into it.
     pub image_bytes: u64,
     /// Bytes of buffers in the cache (`ShardConfig::cache_bytes`).
@@ -21,8 +21,8 @@ pub struct Load {
     pub fetches: u64,
     /// Images that are fetched again from other holders.
     pub repairs: u64,
-    /// As leader: records under way (`PENDING_MAX`).
-    pub pending: u64,
+    /// As leader: records under way (`PROPOSALS_MAX`).
+    pub proposals: u64,
     /// As leader: images that are not decided (`UNDECIDED_MAX`).
     pub undecided: u64,
     /// Uploads and deliveries that make no progress.

@@ -73,7 +73,7 @@ mutants! {
     /// An image is accepted before the earlier ones of its session are decided (P2).
     ReadyOutOfTurn = "ready-out-of-turn",
     /// A record counts although a holder that it names has begun a new life (P1).
-    ReadyWithFormerLife = "ready-with-former-life",
+    ReadyWithFormerIncarnation = "ready-with-former-life",
     /// A vote is sent, or counted for the node itself, before it is durable: after a crash the node votes again in that
     /// term (P1).
     VoteBeforeSync = "vote-before-sync",
@@ -92,9 +92,9 @@ mutants! {
     /// A node is removed although a record names it as a holder (P1).
     RemoveWhileNamed = "remove-while-named",
     /// A node that joins with the number of a removed one begins its first life again: old records count it as a holder (P1).
-    RemovedLifeAgain = "removed-life-again",
+    RemovedIncarnationAgain = "removed-life-again",
     /// A log that is corrupt in a provably durable part is truncated there, as if that part was torn (P4).
-    TruncateRot = "truncate-rot",
+    TruncateCorruption = "truncate-rot",
     /// A damaged last round that may have been acknowledged is truncated, as if it was torn (P4).
     TruncateUncertain = "truncate-uncertain",
     /// The segments that a replaced log has removed count as lost: after a kill, the node cannot vote (P15).
@@ -120,9 +120,9 @@ mutants! {
     /// A port is judged only by its own peak, so one that was never fast is not slow (P15).
     PortUncompared = "port-uncompared",
     /// Parts of a snapshot are requested again while they still queue on a thin line.
-    ThinLineLooksLossy = "thin-line-looks-lossy",
+    LowBandwidthLooksLossy = "thin-line-looks-lossy",
     /// A node counts as unreached while pings queue behind its log, so each leader hands over before that arrives.
-    ThinLineLooksCut = "thin-line-looks-cut",
+    LowBandwidthLooksCut = "thin-line-looks-cut",
     /// Each probe of a follower's log is a full append, so copies of it fill a thin line (P15).
     FullProbes = "full-probes",
     /// Heartbeats push out the entries that wait for a comparison, so a node on a thin line never gets them.
@@ -142,9 +142,9 @@ mutants! {
     /// A snapshot lacks the images that sessions remember to recognise retries (P2).
     SnapshotForgetsImages = "snapshot-forgets-images",
     /// Recovery skips any corrupt part of the log, even if no snapshot covers the missing entries (P1, P4).
-    LeapOverRot = "leap-over-rot",
+    LeapOverCorruption = "leap-over-rot",
     /// Corruption that the scrub finds in the log is not covered by a new snapshot: the next start finds it (P4).
-    ScrubForgetsRot = "scrub-forgets-rot",
+    ScrubForgetsCorruption = "scrub-forgets-rot",
     /// A node that installs a snapshot of another node does not tell its cores which bytes to keep (P1).
     InstallForgetsClaims = "install-forgets-claims",
     /// Recovery applies all entries in the log, not only those known to be committed (P2).
@@ -168,15 +168,15 @@ mutants! {
     /// Bytes that are read from disk for a receiver or for another home are not compared with their slot (P3).
     SkipChunkChecksum = "skip-chunk-checksum",
     /// A chunk that the system refuses to read for a moment counts as corrupt (P4).
-    RefusedIsRot = "refused-is-rot",
+    RefusedIsCorruption = "refused-is-rot",
     /// A chunk that the drive fails to read counts as corrupt (P10).
-    ErrorIsRot = "error-is-rot",
+    ErrorIsCorruption = "error-is-rot",
     /// A holder that cannot read a chunk answers that it does not have it (P10).
     ErrorIsNotHeld = "error-is-not-held",
     /// The chunks in files that a start cannot read count as lost (P10).
     UnscannedIsLost = "unscanned-is-lost",
     /// One failed read of the log or of a snapshot has it replaced (P10).
-    LogErrorIsRot = "log-error-is-rot",
+    LogErrorIsCorruption = "log-error-is-rot",
     /// An order to give up also hits chunks that can be read again (P10).
     GiveUpUnread = "give-up-unread",
     /// A holder without room gives up its copy before a new one is whole (P10).
@@ -242,9 +242,9 @@ mutants! {
     /// A postponed limit begins although it was set again meanwhile.
     CorrectionIgnored = "correction-ignored",
     /// Slips age only by log time, which stands still while the cluster does.
-    SlipByLogTime = "slip-by-log-time",
+    DedupByLogTime = "slip-by-log-time",
     /// Raft messages that arrive over a replaced link are accepted.
-    OldLink = "old-link",
+    OldConnection = "old-link",
     /// A request is answered with the outcome of any record applied at its index, even one of another leader (P1).
     AnswerByIndex = "answer-by-index",
     /// Requests are numbered from 1 after each restart: a late answer from before the restart answers a new request
@@ -265,7 +265,7 @@ mutants! {
     /// A node rejoins before the other nodes have committed the record that admits it (P1, P4).
     RejoinBeforeCommit = "rejoin-before-commit",
     /// A node that rejoins keeps its incarnation: records that name its former life count for the new one (P1).
-    RejoinKeepsLife = "rejoin-keeps-life",
+    RejoinKeepsIncarnation = "rejoin-keeps-life",
     /// The leader admits every node that rejoins, as if an image always had its other copies (P10).
     RejoinUnjudged = "rejoin-unjudged",
     /// A holder that is down counts as another copy, so two nodes that rejoin rely on each other (P10).
@@ -277,7 +277,7 @@ mutants! {
     /// A version is enabled although a member that is down has not reported it: that member cannot read the log (P4).
     EnableWhileDown = "enable-while-down",
     /// A version is enabled when all members run it, although an older program could still start with their directories (P4).
-    EnableAboveFloor = "enable-above-floor",
+    EnableAboveMinVersion = "enable-above-floor",
     /// An image is retained although it exceeds the limit alone, so that all others go before it (P10).
     EvictInVain = "evict-in-vain",
     /// The audit trail is not read from a snapshot.
@@ -304,7 +304,7 @@ mutants! {
     /// A leader that is slow goes on leading (P9).
     SlowLeaderStays = "slow-leader-stays",
     /// A holder gets a rival although the other holders are no faster (P9).
-    RivalAmongEquals = "rival-among-equals",
+    HedgeAmongEquals = "rival-among-equals",
     /// A track expires like any other session (P2).
     TrackExpires = "track-expires",
     /// A track reports a refused image as accepted (P10).
@@ -382,10 +382,10 @@ impl Mutant {
         IS_AVAILABLE && PLANTED.get() == self
     }
 
-    /// Plants this mutant on this thread while `act` runs.
-    pub fn while_planted<R>(self, act: impl FnOnce() -> R) -> R {
-        let _setting = Setting::new(&PLANTED, self);
-        act()
+    /// Plants this mutant on this thread while `action` runs.
+    pub fn while_planted<R>(self, action: impl FnOnce() -> R) -> R {
+        let _guard = ScopedOverride::new(&PLANTED, self);
+        action()
     }
 }
 
@@ -394,10 +394,10 @@ pub(crate) fn grants_max() -> usize {
     if IS_AVAILABLE { GRANTS.get() } else { GRANTS_MAX }
 }
 
-/// Clusters on this thread know at most `count` keys while `act` runs.
-pub fn with_grants_max<R>(count: usize, act: impl FnOnce() -> R) -> R {
-    let _setting = Setting::new(&GRANTS, count);
-    act()
+/// Clusters on this thread know at most `count` keys while `action` runs.
+pub fn with_grants_max<R>(count: usize, action: impl FnOnce() -> R) -> R {
+    let _guard = ScopedOverride::new(&GRANTS, count);
+    action()
 }
 
 /// A limit, or what takes its place in `with_tiny_pages`.
@@ -405,19 +405,19 @@ pub fn sized<T>(usual: T, tiny: T) -> T {
     if IS_AVAILABLE && IS_TINY.get() { tiny } else { usual }
 }
 
-/// Pages, caches and batches on this thread hold only a few items while `act` runs.
-pub fn with_tiny_pages<R>(act: impl FnOnce() -> R) -> R {
-    let _setting = Setting::new(&IS_TINY, true);
-    act()
+/// Pages, caches and batches on this thread hold only a few items while `action` runs.
+pub fn with_tiny_pages<R>(action: impl FnOnce() -> R) -> R {
+    let _guard = ScopedOverride::new(&IS_TINY, true);
+    action()
 }
 
 /// Gives a switch of this thread a value until it is dropped, also by a panic.
-struct Setting<T: Copy + 'static> {
+struct ScopedOverride<T: Copy + 'static> {
     switch: &'static LocalKey<Cell<T>>,
     before: T,
 }
 
-impl<T: Copy> Setting<T> {
+impl<T: Copy> ScopedOverride<T> {
     fn new(switch: &'static LocalKey<Cell<T>>, value: T) -> Self {
         if !IS_AVAILABLE {
             panic!("a release build has no mutants: use --profile checked instead");
@@ -426,7 +426,7 @@ impl<T: Copy> Setting<T> {
     }
 }
 
-impl<T: Copy> Drop for Setting<T> {
+impl<T: Copy> Drop for ScopedOverride<T> {
     fn drop(&mut self) {
         self.switch.set(self.before);
     }

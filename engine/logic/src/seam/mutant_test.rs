@@ -4,22 +4,22 @@ use std::collections::BTreeSet;
 
 use proto::description::Description;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, Sequence, SessionId, Term,
 };
-use proto::peer::{self, Intent, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{self, Intent, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 
 use super::Mutant;
-use crate::group::consensus::{Desk, LogRoom, Request};
-use crate::group::leader::admission::{Admission, LeaderDesk};
-use crate::group::log::disk_model::{Disk, append_flushed, start};
-use crate::group::log::vote::Healing;
-use crate::group::log::{Judgement, RecoverInput, examine};
-use crate::group::membership::bootstrap::Bootstrap;
+use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
+use crate::group::leader::admission::{Admitter, Proposer};
+use crate::group::log::disk_model::{DiskModel, append_flushed, start};
+use crate::group::log::vote::LogLoss;
+use crate::group::log::{LogVerdict, RecoverInput, examine};
+use crate::group::membership::bootstrap::Bootstrapper;
 use crate::group::membership::identity::MemberIdentity;
-use crate::group::state::{Outcome, State};
+use crate::group::state::{ApplyOutcome, State};
 use crate::seam::io::{Effect, LogFile, Now, SegmentId};
 
 const SESSION: SessionId = SessionId(4);
@@ -40,12 +40,12 @@ fn founded() -> State {
     state
 }
 
-fn apply(state: &mut State, body: RecordBody) -> Outcome {
+fn apply(state: &mut State, body: RecordBody) -> ApplyOutcome {
     state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body, by: None })
 }
 
 fn holder(node: u64) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
 }
 
 fn ready(sequence: u64, receivers: &[InboxId]) -> RecordBody {
@@ -70,7 +70,7 @@ fn is_ready_again(mutant: Mutant, between: fn(&mut State)) -> bool {
         let mut state = founded();
         apply(&mut state, ready(1, &[InboxId(2)]));
         between(&mut state);
-        matches!(apply(&mut state, ready(1, &[InboxId(2)])), Outcome::Ready(_))
+        matches!(apply(&mut state, ready(1, &[InboxId(2)])), ApplyOutcome::Ready(_))
     })
 }
 
@@ -87,17 +87,17 @@ fn intent(key: u128) -> Intent {
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     }
 }
 
-fn admit(state: &State, admission: &mut Admission, out: &mut Vec<Effect>, intent: Intent) {
-    let mut desk = LeaderDesk { admission, state, now: Now::default(), out };
+fn admit(state: &State, proposer: &mut Proposer, out: &mut Vec<Effect>, intent: Intent) {
+    let mut sink = Admitter { proposer, state, now: Now::default(), out };
     let body = LeaderRequest::Intent(intent);
-    desk.admit(Request {
-        origin: Address::default(),
+    sink.admit(RoutedRequest {
+        origin: CoreAddress::default(),
         request: RequestId(1),
         hops: 0,
         is_repeat: false,
@@ -108,20 +108,20 @@ fn admit(state: &State, admission: &mut Admission, out: &mut Vec<Effect>, intent
 
 /// The leader's answers when a sender wants bytes with checksum 1 accepted and these nodes have bytes with these
 /// checksums, and how many records it proposes.
-fn answers(stored: &[(u64, u64)]) -> (Vec<LeaderAnswer>, usize) {
-    let (state, mut admission, mut out) = (founded(), Admission::default(), Vec::new());
+fn answers(stored: &[(u64, u64)]) -> (Vec<LeaderReply>, usize) {
+    let (state, mut admission, mut out) = (founded(), Proposer::default(), Vec::new());
     admit(&state, &mut admission, &mut out, intent(1));
     for &(node, checksum) in stored {
         let fingerprint = Fingerprint { checksum, ..intent(1).fingerprint };
         admission.on_stored(&state, intent(1).image, fingerprint, holder(node), Now::default());
     }
     let mut proposed = 0;
-    admission.turn(&mut out, (LogRoom::Enough, 0), |records| {
+    admission.turn(&mut out, (LogSpace::Enough, 0), |records| {
         proposed = records.len();
         Ok((Term(1), LogIndex(5)))
     });
     let answers = out.into_iter().filter_map(|effect| match effect {
-        Effect::Send { message: PeerMessage::Answer { body, .. }, .. } => Some(body),
+        Effect::Send { message: PeerMessage::Reply { body, .. }, .. } => Some(body),
         _ => None,
     });
     (answers.collect(), proposed)
@@ -139,7 +139,7 @@ fn images_are_forgotten_at_a_change_of_leader_or_a_restart() {
     let change: fn(&mut State) = |state| state.apply_empty(LogIndex(state.applied().0 + 1));
     assert!(!is_ready_again(Mutant::None, change));
     assert!(is_ready_again(Mutant::ForgetAtLeaderChange, change));
-    assert!(is_ready_again(Mutant::ForgetAtRestart, State::forget_images));
+    assert!(is_ready_again(Mutant::ForgetAtRestart, State::forget_decisions));
 }
 
 #[test]
@@ -155,12 +155,12 @@ fn records_applied_again_open_a_session_that_ended() {
 #[test]
 fn image_is_accepted_out_of_turn_or_with_a_holder_that_lost_everything() {
     let is_ready = |mutant: Mutant, record: RecordBody| {
-        mutant.while_planted(|| matches!(apply(&mut founded(), record), Outcome::Ready(_)))
+        mutant.while_planted(|| matches!(apply(&mut founded(), record), ApplyOutcome::Ready(_)))
     };
     for (mutant, expected) in [(Mutant::None, false), (Mutant::ReadyOutOfTurn, true)] {
         assert_eq!(is_ready(mutant, ready(2, &[InboxId(2)])), expected, "{}", mutant.name());
     }
-    for (mutant, expected) in [(Mutant::None, false), (Mutant::ReadyWithFormerLife, true)] {
+    for (mutant, expected) in [(Mutant::None, false), (Mutant::ReadyWithFormerIncarnation, true)] {
         let RecordBody::Ready(mut record) = ready(1, &[InboxId(2)]) else { unreachable!("built above") };
         record.holders[1].incarnation = Incarnation(2);
         assert_eq!(is_ready(mutant, RecordBody::Ready(record)), expected, "{}", mutant.name());
@@ -175,7 +175,7 @@ fn ids_are_given_out_twice() {
     Mutant::SessionIdTwice.while_planted(|| {
         let mut state = founded();
         let open = RecordBody::OpenSession { sender: "phone".into(), key: 2 };
-        assert_eq!(apply(&mut state, open), Outcome::SessionOpened(SessionId(1), Sequence(1), Sequence(0)));
+        assert_eq!(apply(&mut state, open), ApplyOutcome::SessionOpened(SessionId(1), Sequence(1), Sequence(0)));
         assert_eq!(state.counts().1, 1, "two sessions are one");
     });
 }
@@ -189,7 +189,7 @@ fn acknowledgement_frees_too_early_or_leaves_a_gap() {
             let mut state = founded();
             apply(&mut state, ready(1, &[InboxId(2), InboxId(3)]));
             let acked = apply(&mut state, RecordBody::Acked { upto: vec![(InboxId(2), InboxSeq(9))] });
-            let Outcome::Acked(_, freed) = acked else { panic!("acknowledged") };
+            let ApplyOutcome::Acked(_, freed) = acked else { panic!("acknowledged") };
             assert_eq!(freed.len(), freed_at_first, "{}", mutant.name());
             apply(&mut state, ready(2, &[InboxId(2)]));
             let entries = state.reader().entries_after(InboxId(2), InboxSeq(0), 9);
@@ -202,7 +202,7 @@ fn acknowledgement_frees_too_early_or_leaves_a_gap() {
 fn leader_takes_too_few_or_different_copies_or_answers_too_early() {
     let check = |mutant: Mutant, stored: &[(u64, u64)], expected: (usize, usize)| {
         let (answers, proposed) = mutant.while_planted(|| answers(stored));
-        let early = answers.iter().filter(|answer| matches!(answer, LeaderAnswer::Ready { .. })).count();
+        let early = answers.iter().filter(|answer| matches!(answer, LeaderReply::Ready { .. })).count();
         assert_eq!((early, proposed), expected, "{} {answers:?}", mutant.name());
     };
     check(Mutant::None, &[(1, 1)], (0, 0));
@@ -216,7 +216,7 @@ fn leader_takes_too_few_or_different_copies_or_answers_too_early() {
 #[test]
 fn image_is_accepted_in_the_session_of_somebody_else() {
     let is_refused = || {
-        let (state, mut admission, mut out) = (founded(), Admission::default(), Vec::new());
+        let (state, mut admission, mut out) = (founded(), Proposer::default(), Vec::new());
         admit(&state, &mut admission, &mut out, intent(2));
         !out.is_empty()
     };
@@ -227,14 +227,14 @@ fn image_is_accepted_in_the_session_of_somebody_else() {
 #[test]
 fn lost_proposal_is_answered_by_what_took_its_place() {
     for (mutant, expected) in [(Mutant::None, false), (Mutant::AnswerByIndex, true)] {
-        let (mut admission, mut out) = (Admission::default(), Vec::new());
-        admission.propose(Some((Address::default(), RequestId(1))), ready(1, &[InboxId(2)]));
-        admission.turn(&mut out, (LogRoom::Enough, 0), |_| Ok((Term(1), LogIndex(5))));
-        let applied = Outcome::Registered(InboxId(5));
+        let (mut admission, mut out) = (Proposer::default(), Vec::new());
+        admission.propose(Some((CoreAddress::default(), RequestId(1))), ready(1, &[InboxId(2)]));
+        admission.turn(&mut out, (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(5))));
+        let applied = ApplyOutcome::Registered(InboxId(5));
         mutant.while_planted(|| admission.on_applied(&mut out, &Default::default(), LogIndex(5), Term(2), &applied));
         let is_answered = matches!(
             &out[..],
-            [Effect::Send { message: PeerMessage::Answer { body: LeaderAnswer::Registered { .. }, .. }, .. }]
+            [Effect::Send { message: PeerMessage::Reply { body: LeaderReply::Registered { .. }, .. }, .. }]
         );
         assert_eq!(is_answered, expected, "{out:?}");
     }
@@ -242,7 +242,7 @@ fn lost_proposal_is_answered_by_what_took_its_place() {
 
 #[test]
 fn damaged_log_is_cut_off() {
-    let examined = |disk: &Disk, mutant: Mutant| {
+    let examined = |disk: &DiskModel, mutant: Mutant| {
         let segments: Vec<_> = disk.segments.iter().map(|(id, bytes)| (SegmentId(*id), bytes.as_slice())).collect();
         let input = RecoverInput {
             snapshots: &[],
@@ -251,7 +251,7 @@ fn damaged_log_is_cut_off() {
             rounds: &disk.rounds,
             vote_term: Term(u64::MAX),
             config: disk.config(),
-            heals: Healing::Whole,
+            accepted_loss: LogLoss::Nothing,
         };
         let examined = mutant.while_planted(|| examine(&input));
         examined.map(|examined| (examined.judgement, examined.last.0.0, examined.commit.0))
@@ -260,26 +260,26 @@ fn damaged_log_is_cut_off() {
     for _ in 0..10 {
         append_flushed(&mut disk, &mut log, 1, 100);
     }
-    assert_eq!(examined(&disk, Mutant::None), Ok((Judgement::Clean, 10, 9)));
-    assert_eq!(examined(&disk, Mutant::ApplyUncommitted), Ok((Judgement::Clean, 10, 10)));
+    assert_eq!(examined(&disk, Mutant::None), Ok((LogVerdict::Clean, 10, 9)));
+    assert_eq!(examined(&disk, Mutant::ApplyUncommitted), Ok((LogVerdict::Clean, 10, 10)));
     let mut end = disk.clone();
     end.file(LogFile::Segment(SegmentId(1)))[512 + 168 * 9 + 80] ^= 1;
     disk.file(LogFile::Segment(SegmentId(1)))[512 + 168 * 4 + 80] ^= 1;
     assert!(examined(&disk, Mutant::None).is_err() && examined(&disk, Mutant::TruncateUncertain).is_err());
-    assert!(matches!(examined(&disk, Mutant::TruncateRot), Ok((Judgement::Rot(_), 4, 3))));
-    assert!(examined(&end, Mutant::None).is_err() && examined(&end, Mutant::TruncateRot).is_err());
-    assert!(matches!(examined(&end, Mutant::TruncateUncertain), Ok((Judgement::Uncertain(_), 9, 8))));
+    assert!(matches!(examined(&disk, Mutant::TruncateCorruption), Ok((LogVerdict::Corrupt(_), 4, 3))));
+    assert!(examined(&end, Mutant::None).is_err() && examined(&end, Mutant::TruncateCorruption).is_err());
+    assert!(matches!(examined(&end, Mutant::TruncateUncertain), Ok((LogVerdict::Uncertain(_), 9, 8))));
 }
 
 #[test]
 fn emptied_member_is_taken_in_again() {
     let node =
-        |id, nonce| Bootstrap::new(MemberIdentity { node: NodeId(id), nonce, cores: 1 }, vec![NodeId(1), NodeId(2)]);
+        |id, nonce| Bootstrapper::new(MemberIdentity { node: NodeId(id), nonce, cores: 1 }, vec![NodeId(1), NodeId(2)]);
     let mut one = node(1, 11);
-    let minted = one.on_message(NodeId(2), &node(2, 22).greeting().0).unwrap();
+    let minted = one.on_message(NodeId(2), &node(2, 22).handshake().0).unwrap();
     let members = minted.founders.iter().map(|founder| (founder.node, founder.nonce, founder.cores)).collect();
-    let told = peer::Bootstrap::Minted { cluster: minted.cluster, members };
-    assert_eq!(node(2, 33).on_message(NodeId(1), &told), None);
-    let taken = Mutant::EmptiedRejoins.while_planted(|| node(2, 33).on_message(NodeId(1), &told));
+    let replies = peer::BootstrapMessage::Formed { cluster: minted.cluster, members };
+    assert_eq!(node(2, 33).on_message(NodeId(1), &replies), None);
+    let taken = Mutant::EmptiedRejoins.while_planted(|| node(2, 33).on_message(NodeId(1), &replies));
     assert_eq!(taken, Some(minted));
 }

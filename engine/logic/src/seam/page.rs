@@ -18,11 +18,11 @@ const SPARE_BYTES: usize = 128;
 
 /// Rows of `N` integers, compressed by frame-of-reference encoding in whole bytes.
 #[derive(Clone)]
-pub struct Page<const N: usize> {
+pub struct PackedPage<const N: usize> {
     /// No other content of a page of this table has it.
     pub stamp: u64,
     bases: [u64; N],
-    tops: [u64; N], // no value is larger
+    maxima: [u64; N], // no value is larger
     widths: [u8; N],
     offsets: [u8; N],
     stride: usize,
@@ -31,38 +31,38 @@ pub struct Page<const N: usize> {
     bytes: Vec<u8>,
 }
 
-impl<const N: usize> Page<N> {
-    pub(super) fn pack(rows: &[[u64; N]], stamp: u64) -> Page<N> {
-        Page::pack_after(rows, stamp, [0; N], [u64::MAX; N])
+impl<const N: usize> PackedPage<N> {
+    pub(super) fn pack(rows: &[[u64; N]], stamp: u64) -> PackedPage<N> {
+        PackedPage::pack_after(rows, stamp, [0; N], [u64::MAX; N])
     }
 
     /// A column that has left its former bounds gets room to go on: downwards as far as that is free, and upwards as
     /// far as it spans. Otherwise a queue would be packed anew every few rows.
-    fn pack_after(rows: &[[u64; N]], stamp: u64, former_bases: [u64; N], former_limits: [u64; N]) -> Page<N> {
+    fn pack_after(rows: &[[u64; N]], stamp: u64, old_bases: [u64; N], old_limits: [u64; N]) -> PackedPage<N> {
         let mut bases = [u64::MAX; N];
-        let mut tops = [0; N];
+        let mut maxima = [0; N];
         for row in rows {
             for column in 0..N {
                 bases[column] = bases[column].min(row[column]);
-                tops[column] = tops[column].max(row[column]);
+                maxima[column] = maxima[column].max(row[column]);
             }
         }
         let mut widths = [0; N];
         for column in 0..N {
-            let span = tops[column] - bases[column];
-            let wanted = if tops[column] > former_limits[column] { span.saturating_mul(2) } else { span };
+            let span = maxima[column] - bases[column];
+            let wanted = if maxima[column] > old_limits[column] { span.saturating_mul(2) } else { span };
             widths[column] = 8 - (wanted.leading_zeros() / 8) as u8;
-            if bases[column] < former_bases[column] {
+            if bases[column] < old_bases[column] {
                 bases[column] = bases[column].saturating_sub((mask(widths[column]) - span) / 2);
             }
         }
-        let mut page = Page::zeroed(bases, widths, rows.len());
+        let mut page = PackedPage::zeroed(bases, widths, rows.len());
         page.stamp = stamp;
         rows.iter().enumerate().for_each(|(at, row)| page.write(at, row));
         page
     }
 
-    fn zeroed(bases: [u64; N], widths: [u8; N], rows: usize) -> Page<N> {
+    fn zeroed(bases: [u64; N], widths: [u8; N], rows: usize) -> PackedPage<N> {
         const { assert!(N < 32) };
         let mut stride = 0;
         let offsets = widths.map(|width| {
@@ -71,7 +71,7 @@ impl<const N: usize> Page<N> {
         });
         let stride = usize::from(stride);
         let bytes = vec![0; rows * stride + PADDING];
-        Page { stamp: 0, bases, tops: bases, widths, offsets, stride, rows, head: 0, bytes }
+        PackedPage { stamp: 0, bases, maxima: bases, widths, offsets, stride, rows, head: 0, bytes }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -99,12 +99,12 @@ impl<const N: usize> Page<N> {
 
     /// No value of a column lies outside of these.
     pub(super) fn bounds(&self) -> (&[u64; N], &[u64; N]) {
-        (&self.bases, &self.tops)
+        (&self.bases, &self.maxima)
     }
 
     /// A decoded page must be told each of its rows.
-    pub(super) fn note(&mut self, row: &[u64; N]) {
-        for (top, value) in self.tops.iter_mut().zip(row) {
+    pub(super) fn update_maxima(&mut self, row: &[u64; N]) {
+        for (top, value) in self.maxima.iter_mut().zip(row) {
             *top = (*top).max(*value);
         }
     }
@@ -135,7 +135,7 @@ impl<const N: usize> Page<N> {
         let mut rows = self.unpack();
         rows[at] = *row;
         let limits = std::array::from_fn(|column| self.bases[column].saturating_add(mask(self.widths[column])));
-        *self = Page::pack_after(&rows, self.stamp, self.bases, limits);
+        *self = PackedPage::pack_after(&rows, self.stamp, self.bases, limits);
     }
 
     pub(super) fn insert(&mut self, at: usize, row: &[u64; N]) {
@@ -176,7 +176,7 @@ impl<const N: usize> Page<N> {
         bytes
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Page<N>> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<PackedPage<N>> {
         let (&[low, high, columns], mut rest) = bytes.split_first_chunk()?;
         let rows = usize::from(u16::from_le_bytes([low, high]));
         let mut bases = [0; N];
@@ -191,7 +191,7 @@ impl<const N: usize> Page<N> {
         if !(1..=PAGE_ROWS_MAX).contains(&rows) || rest.len() != rows * stride {
             return None;
         }
-        let mut page = Page::zeroed(bases, widths, rows);
+        let mut page = PackedPage::zeroed(bases, widths, rows);
         page.bytes[..rest.len()].copy_from_slice(rest);
         Some(page)
     }
@@ -205,7 +205,7 @@ impl<const N: usize> Page<N> {
     }
 
     fn write(&mut self, at: usize, row: &[u64; N]) {
-        self.note(row);
+        self.update_maxima(row);
         // Each value overwrites the spare bytes of the one before. Loading those back would stall the CPU for each column.
         let start = self.start(at);
         let bytes = &mut self.bytes[start..][..self.stride + PADDING];

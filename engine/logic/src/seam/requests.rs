@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use proto::audit::Author;
-use proto::ids::{Address, CoreId, LogIndex, ObjectId, RequestId};
-use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::ids::{CoreAddress, CoreId, LogIndex, ObjectId, RequestId};
+use proto::peer::{Intent, Lane, LeaderReply, LeaderRequest, PeerMessage};
 
 use crate::seam::io::{ConnId, Effect, Now};
 use crate::seam::limits::{FRONT_SESSIONS, REQUEST_DEADLINE_US, REQUEST_HOPS, REQUEST_RETRY_US, REQUESTS_MAX};
@@ -18,7 +18,7 @@ use crate::seam::mutant::Mutant;
 
 /// What a request is for, and so who gets the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum LeaderCallPurpose {
     /// A client's own request: the answer is passed to it.
     Client { conn: ConnId, request: RequestId },
     /// An image is to be accepted, or refused for good (stage ingest).
@@ -34,7 +34,7 @@ pub(crate) enum Purpose {
     /// A read barrier, after which this node has caught up (core 0).
     CatchUp,
     /// This node asks to be marked as up again.
-    Return,
+    MarkUp,
     /// This core lost bytes of images (stage holder).
     Lost,
     /// This core got bytes of images (stage holder).
@@ -43,7 +43,7 @@ pub(crate) enum Purpose {
 
 /// An answer of the leader, as its asker must understand it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum RequestOutcome {
     /// A client's probe or change is committed at this index.
     Committed(LogIndex),
     /// Whoever has applied this index has everything that was committed before the request.
@@ -53,37 +53,39 @@ pub(crate) enum Answer {
     /// The image's session was opened, but the leader did not know that yet when it was asked.
     LeaderLagged,
     /// An answer that means the same to every asker.
-    Other(LeaderAnswer),
+    Other(LeaderReply),
 }
 
-impl Answer {
+impl RequestOutcome {
     /// Translates what the leader said. It has one word for every record without a result.
-    pub fn of(purpose: Purpose, asked: &LeaderRequest, told: LeaderAnswer) -> Answer {
-        let LeaderAnswer::Applied { index } = told else { return Answer::Other(told) };
-        match asked {
+    pub fn new(purpose: LeaderCallPurpose, request: &LeaderRequest, reply: LeaderReply) -> RequestOutcome {
+        let LeaderReply::Applied { index } = reply else { return RequestOutcome::Other(reply) };
+        match request {
             // The leader did not know the session, and set a barrier. A session has the index of the record that opened it.
             LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. } => {
-                if image.session.0 > index.0 { Answer::SessionUnknown } else { Answer::LeaderLagged }
+                if image.session.0 > index.0 { RequestOutcome::SessionUnknown } else { RequestOutcome::LeaderLagged }
             }
-            _ if matches!(purpose, Purpose::Barrier | Purpose::CatchUp) => Answer::Barrier(index),
-            _ => Answer::Committed(index),
+            _ if matches!(purpose, LeaderCallPurpose::Barrier | LeaderCallPurpose::CatchUp) => {
+                RequestOutcome::Barrier(index)
+            }
+            _ => RequestOutcome::Committed(index),
         }
     }
 }
 
 #[derive(Debug)]
-struct Open {
-    purpose: Purpose,
+struct LeaderCall {
+    purpose: LeaderCallPurpose,
     body: LeaderRequest,
-    by: Option<Box<Author>>,
-    asked_us: u64,
+    author: Option<Box<Author>>,
+    opened_us: u64,
     sent_us: u64,
     is_sent: bool,
 }
 
-impl Open {
-    fn send(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
-        out.push(send(me, request, self.body.clone(), self.by.clone(), self.is_sent));
+impl LeaderCall {
+    fn send(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+        out.push(send(me, request, self.body.clone(), self.author.clone(), self.is_sent));
         self.sent_us = now.mono_us;
         self.is_sent = true;
     }
@@ -95,19 +97,19 @@ impl Open {
 
 /// The open requests of one core.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
-    open: BTreeMap<RequestId, Box<Open>>, // boxed, since each removal moves its neighbours
+pub(crate) struct LeaderRequests {
+    open: BTreeMap<RequestId, Box<LeaderCall>>, // boxed, since each removal moves its neighbours
     last: u64,
 }
 
-impl Requests {
+impl LeaderRequests {
     /// The first number is random: a late answer to a request from before a restart must not match a new request.
-    pub fn new(entropy: u64) -> Requests {
-        Requests { last: entropy >> 1, ..Requests::default() }
+    pub fn new(entropy: u64) -> LeaderRequests {
+        LeaderRequests { last: entropy >> 1, ..LeaderRequests::default() }
     }
 
     /// Whether there is room for another request.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.open.len() < REQUESTS_MAX
     }
 
@@ -117,22 +119,22 @@ impl Requests {
     }
 
     /// A number for a request whose answer does not matter.
-    pub fn number(&mut self) -> RequestId {
+    pub fn next_id(&mut self) -> RequestId {
         self.last += 1;
         RequestId(self.last)
     }
 
     /// Sends such a request, once.
-    pub fn tell(&mut self, me: Address, body: LeaderRequest, out: &mut Vec<Effect>) {
-        out.push(send(me, self.number(), body, None, false));
+    pub fn send_untracked(&mut self, me: CoreAddress, body: LeaderRequest, out: &mut Vec<Effect>) {
+        out.push(send(me, self.next_id(), body, None, false));
     }
 
-    /// Sends a request. The caller must check `has_room`.
-    pub fn ask(
+    /// Sends a request. The caller must check `has_capacity`.
+    pub fn submit(
         &mut self,
-        me: Address,
+        me: CoreAddress,
         now: Now,
-        purpose: Purpose,
+        purpose: LeaderCallPurpose,
         body: LeaderRequest,
         out: &mut Vec<Effect>,
     ) -> RequestId {
@@ -142,27 +144,29 @@ impl Requests {
     }
 
     /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
-    pub fn defer(&mut self, now: Now, purpose: Purpose, body: LeaderRequest) -> RequestId {
-        let (request, asked_us) = (self.number(), now.mono_us);
-        self.open
-            .insert(request, Box::new(Open { purpose, body, by: None, asked_us, sent_us: asked_us, is_sent: false }));
+    pub fn defer(&mut self, now: Now, purpose: LeaderCallPurpose, body: LeaderRequest) -> RequestId {
+        let (request, opened_us) = (self.next_id(), now.mono_us);
+        self.open.insert(
+            request,
+            Box::new(LeaderCall { purpose, body, author: None, opened_us, sent_us: opened_us, is_sent: false }),
+        );
         request
     }
 
     /// Names the author of a request that was not sent yet.
-    pub fn sign(&mut self, request: RequestId, by: Author) {
-        self.open.get_mut(&request).expect("the caller has just opened it").by = Some(Box::new(by));
+    pub fn set_author(&mut self, request: RequestId, author: Author) {
+        self.open.get_mut(&request).expect("the caller has just opened it").author = Some(Box::new(author));
     }
 
     /// Sends a request alone, unless it was sent before.
-    pub fn send_deferred(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+    pub fn send_deferred(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         if let Some(open) = self.open.get_mut(&request).filter(|open| !open.is_sent) {
             open.send(me, now, request, out);
         }
     }
 
     /// Sends a request again, if it has had no answer for `REQUEST_RETRY_US`.
-    pub fn repeat(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+    pub fn retransmit(&mut self, me: CoreAddress, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         if let Some(open) = self.open.get_mut(&request).filter(|open| open.is_overdue(now)) {
             open.send(me, now, request, out);
         }
@@ -191,8 +195,8 @@ impl Requests {
     }
 
     /// What an answered request was for, what it asked, and when; `None` if it was answered before or given up.
-    pub fn take(&mut self, request: RequestId) -> Option<(Purpose, LeaderRequest, u64)> {
-        self.open.remove(&request).map(|open| (open.purpose, open.body, open.asked_us))
+    pub fn take(&mut self, request: RequestId) -> Option<(LeaderCallPurpose, LeaderRequest, u64)> {
+        self.open.remove(&request).map(|open| (open.purpose, open.body, open.opened_us))
     }
 
     /// The answer does not matter any more.
@@ -202,57 +206,63 @@ impl Requests {
 
     /// Forgets the requests of a client that disconnected.
     pub fn forget_client(&mut self, gone: ConnId) {
-        self.open.retain(|_, open| !matches!(open.purpose, Purpose::Client { conn, .. } if conn == gone));
+        self.open.retain(|_, open| !matches!(open.purpose, LeaderCallPurpose::Client { conn, .. } if conn == gone));
     }
 
     /// Repeats requests that wait too long, except those for images. Removes and returns the clients' requests that are
     /// past their deadline.
-    pub fn on_tick(&mut self, me: Address, now: Now, out: &mut Vec<Effect>) -> Vec<(ConnId, RequestId)> {
-        let mut late = Vec::new();
+    pub fn on_tick(&mut self, me: CoreAddress, now: Now, out: &mut Vec<Effect>) -> Vec<(ConnId, RequestId)> {
+        let mut timed_out = Vec::new();
         self.open.retain(|_, open| match open.purpose {
-            Purpose::Client { conn, request } if now.mono_us >= open.asked_us + REQUEST_DEADLINE_US => {
-                late.push((conn, request));
+            LeaderCallPurpose::Client { conn, request } if now.mono_us >= open.opened_us + REQUEST_DEADLINE_US => {
+                timed_out.push((conn, request));
                 false
             }
             _ => true,
         });
         let mut sessions = 0;
         for (&request, open) in &mut self.open {
-            let may_repeat = match (open.purpose, &open.body) {
-                (Purpose::Image(_), _) => false,
+            let may_retransmit = match (open.purpose, &open.body) {
+                (LeaderCallPurpose::Image(_), _) => false,
                 (_, LeaderRequest::OpenSession { .. } | LeaderRequest::EndSession { .. }) => {
                     sessions += 1;
                     sessions <= FRONT_SESSIONS || Mutant::AllSessionsRepeat.is_planted()
                 }
                 _ => true,
             };
-            if may_repeat && open.is_overdue(now) {
+            if may_retransmit && open.is_overdue(now) {
                 open.send(me, now, request, out);
             }
         }
-        late
+        timed_out
     }
 
     /// The leader changed: sends again what the old one may have lost. What waits for a batch stays there.
-    pub fn on_leader(&mut self, me: Address, now: Now, out: &mut Vec<Effect>) {
+    pub fn on_leader_change(&mut self, me: CoreAddress, now: Now, out: &mut Vec<Effect>) {
         for (&request, open) in self.open.iter_mut().filter(|(_, open)| open.is_sent) {
             open.send(me, now, request, out);
         }
     }
 }
 
-fn send(me: Address, request: RequestId, body: LeaderRequest, by: Option<Box<Author>>, is_repeat: bool) -> Effect {
-    let to = Address { node: me.node, core: CoreId(0) };
-    let message = PeerMessage::Request { origin: me, request, hops: REQUEST_HOPS, is_repeat, body, by };
+fn send(
+    me: CoreAddress,
+    request: RequestId,
+    body: LeaderRequest,
+    author: Option<Box<Author>>,
+    is_repeat: bool,
+) -> Effect {
+    let to = CoreAddress { node: me.node, core: CoreId(0) };
+    let message = PeerMessage::Request { origin: me, request, hops: REQUEST_HOPS, is_repeat, body, by: author };
     Effect::Send { to, lane: Lane::Control, message, body: None }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Purpose, Requests};
+    use super::{LeaderCallPurpose, LeaderRequests};
     use crate::seam::io::{ConnId, Now};
     use crate::seam::limits::{REQUEST_DEADLINE_US, REQUEST_RETRY_US};
-    use proto::ids::{Address, RequestId};
+    use proto::ids::{CoreAddress, RequestId};
     use proto::peer::LeaderRequest;
 
     fn at(mono_us: u64) -> Now {
@@ -261,23 +271,24 @@ mod tests {
 
     #[test]
     fn a_lost_request_is_repeated_until_it_is_answered() {
-        let (mut requests, mut out, me) = (Requests::default(), Vec::new(), Address::default());
-        requests.ask(me, at(0), Purpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
+        let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
+        requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut out);
         assert_eq!(out.len(), 1);
         assert!(requests.on_tick(me, at(REQUEST_RETRY_US - 1), &mut out).is_empty() && out.len() == 1);
         requests.on_tick(me, at(REQUEST_RETRY_US), &mut out);
         assert_eq!(out.len(), 2);
-        requests.on_leader(me, at(REQUEST_RETRY_US + 1), &mut out);
+        requests.on_leader_change(me, at(REQUEST_RETRY_US + 1), &mut out);
         assert_eq!(out.len(), 3);
-        assert_eq!(requests.take(RequestId(1)).map(|(purpose, ..)| purpose), Some(Purpose::Ack));
+        assert_eq!(requests.take(RequestId(1)).map(|(purpose, ..)| purpose), Some(LeaderCallPurpose::Ack));
         assert_eq!(requests.take(RequestId(1)), None, "an answer counts once");
     }
 
     #[test]
     fn an_answer_to_a_request_from_before_the_restart_is_ignored() {
-        let (mut before, mut after, me) = (Requests::new(7 << 40), Requests::new(9 << 40), Address::default());
+        let (mut before, mut after, me) =
+            (LeaderRequests::new(7 << 40), LeaderRequests::new(9 << 40), CoreAddress::default());
         for requests in [&mut before, &mut after] {
-            requests.ask(me, at(0), Purpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut Vec::new());
+            requests.submit(me, at(0), LeaderCallPurpose::Ack, LeaderRequest::Ack { upto: vec![] }, &mut Vec::new());
         }
         let answered = *before.open.keys().next().expect("asked above");
         assert_eq!(after.take(answered), None);
@@ -285,9 +296,9 @@ mod tests {
 
     #[test]
     fn a_clients_request_ends_at_its_deadline() {
-        let (mut requests, mut out, me) = (Requests::default(), Vec::new(), Address::default());
-        let purpose = Purpose::Client { conn: ConnId(4), request: RequestId(9) };
-        requests.ask(me, at(0), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
+        let (mut requests, mut out, me) = (LeaderRequests::default(), Vec::new(), CoreAddress::default());
+        let purpose = LeaderCallPurpose::Client { conn: ConnId(4), request: RequestId(9) };
+        requests.submit(me, at(0), purpose, LeaderRequest::Probe { payload: vec![] }, &mut out);
         assert_eq!(requests.on_tick(me, at(REQUEST_DEADLINE_US), &mut out), [(ConnId(4), RequestId(9))]);
         assert_eq!(requests.take(RequestId(1)), None);
     }

@@ -8,9 +8,10 @@ pub(crate) fn usable_bytes(free_bytes: u64) -> u64 {
 }
 
 /// `cores`: the room of each, and the part of it that lies in its own files.
-pub(crate) fn of_node(cores: impl Iterator<Item = (u64, u64)> + Clone) -> u64 {
+pub(crate) fn node_available_bytes(cores: impl Iterator<Item = (u64, u64)> + Clone) -> u64 {
     let all: u64 = cores.clone().map(|(_, free_bytes)| usable_bytes(free_bytes)).sum();
-    let with_others = |(room_bytes, free_bytes): (u64, u64)| room_bytes.saturating_add(all - usable_bytes(free_bytes));
+    let with_others =
+        |(available_bytes, free_bytes): (u64, u64)| available_bytes.saturating_add(all - usable_bytes(free_bytes));
     cores.map(with_others).max().unwrap_or(0)
 }
 
@@ -22,8 +23,8 @@ mod tests {
 
     #[test]
     fn filesystem_counts_once_and_the_files_of_all_cores_count() {
-        assert_eq!(of_node([(7, 7)].into_iter()), 7);
-        assert_eq!(of_node([(140 * MIB, 40 * MIB), (110 * MIB, 10 * MIB)].into_iter()), 150 * MIB);
-        assert_eq!(of_node([(MIB - 1, MIB - 1); 32].into_iter()), MIB - 1, "the node is full");
+        assert_eq!(node_available_bytes([(7, 7)].into_iter()), 7);
+        assert_eq!(node_available_bytes([(140 * MIB, 40 * MIB), (110 * MIB, 10 * MIB)].into_iter()), 150 * MIB);
+        assert_eq!(node_available_bytes([(MIB - 1, MIB - 1); 32].into_iter()), MIB - 1, "the node is full");
     }
 }

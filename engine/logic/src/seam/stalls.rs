@@ -1,60 +1,60 @@
 //! Notices work that makes no progress, whatever the cause.
 //!
-//! A stage looks at its work every `REPORT_US`, and names what waits for the cluster while all nodes that it needs are up. What is
+//! A stage looks at its work every `REPORT_INTERVAL_US`, and names what waits for the cluster while all nodes that it needs are up. What is
 //! named again and again at the same progress is stalled. Entries outlast retries and connections. Time is counted in looks, so a
 //! pause of the process proves nothing.
 
 use std::collections::BTreeMap;
 
-use crate::seam::limits::{STALL_FORGOTTEN_LOOKS, STALL_LOOKS, STALLS_MAX};
+use crate::seam::limits::{STALL_CHECKS, STALL_EXPIRY_CHECKS, STALLS_MAX};
 
 /// A watchdog that reports work whose progress does not change.
 #[derive(Debug)]
-pub(crate) struct Stalls<K> {
-    waits: BTreeMap<K, Wait>,
-    look: u64,
+pub(crate) struct StallDetector<K> {
+    watches: BTreeMap<K, StallWatch>,
+    check: u64,
 }
 
 #[derive(Debug)]
-struct Wait {
+struct StallWatch {
     progress: u64, // the most so far
-    first_look: u64,
-    last_look: u64,
+    first_check: u64,
+    last_check: u64,
 }
 
-impl<K> Default for Stalls<K> {
-    fn default() -> Stalls<K> {
-        Stalls { waits: BTreeMap::new(), look: 0 }
+impl<K> Default for StallDetector<K> {
+    fn default() -> StallDetector<K> {
+        StallDetector { watches: BTreeMap::new(), check: 0 }
     }
 }
 
-impl<K: Ord> Stalls<K> {
+impl<K: Ord> StallDetector<K> {
     /// Another look begins.
-    pub fn next_look(&mut self) {
-        self.look += 1;
-        self.waits.retain(|_, wait| self.look <= wait.last_look + STALL_FORGOTTEN_LOOKS);
+    pub fn begin_check(&mut self) {
+        self.check += 1;
+        self.watches.retain(|_, watch| self.check <= watch.last_check + STALL_EXPIRY_CHECKS);
     }
 
     /// This waits now, and has come so far.
-    pub fn note(&mut self, key: K, progress: u64) {
-        let new = Wait { progress, first_look: self.look, last_look: self.look };
-        let has_room = self.waits.len() < STALLS_MAX;
-        match self.waits.get_mut(&key) {
-            Some(wait) if progress <= wait.progress => wait.last_look = self.look,
-            Some(wait) => *wait = new,
-            None if has_room => drop(self.waits.insert(key, new)),
+    pub fn observe(&mut self, key: K, progress: u64) {
+        let new = StallWatch { progress, first_check: self.check, last_check: self.check };
+        let has_capacity = self.watches.len() < STALLS_MAX;
+        match self.watches.get_mut(&key) {
+            Some(watch) if progress <= watch.progress => watch.last_check = self.check,
+            Some(watch) => *watch = new,
+            None if has_capacity => drop(self.watches.insert(key, new)),
             None => {}
         }
     }
 
     /// This has made progress, or is done.
-    pub fn end(&mut self, key: &K) {
-        self.waits.remove(key);
+    pub fn clear(&mut self, key: &K) {
+        self.watches.remove(key);
     }
 
     /// The same for all that have come further than they had.
-    pub fn end_if(&mut self, is_further: impl Fn(&K, u64) -> bool) {
-        self.waits.retain(|key, wait| !is_further(key, wait.progress));
+    pub fn clear_if(&mut self, is_further: impl Fn(&K, u64) -> bool) {
+        self.watches.retain(|key, watch| !is_further(key, watch.progress));
     }
 
     /// How many are stalled.
@@ -64,7 +64,10 @@ impl<K: Ord> Stalls<K> {
 
     /// Which.
     pub fn stalled(&self) -> impl Iterator<Item = &K> {
-        self.waits.iter().filter(|(_, wait)| wait.last_look >= wait.first_look + STALL_LOOKS).map(|(key, _)| key)
+        self.watches
+            .iter()
+            .filter(|(_, watch)| watch.last_check >= watch.first_check + STALL_CHECKS)
+            .map(|(key, _)| key)
     }
 }
 
@@ -73,30 +76,30 @@ mod tests {
     use super::*;
 
     /// Each look has the progress of one piece of work, if that waits.
-    fn after(looks: impl IntoIterator<Item = Option<u64>>) -> Stalls<()> {
-        let mut stalls = Stalls::default();
+    fn after(looks: impl IntoIterator<Item = Option<u64>>) -> StallDetector<()> {
+        let mut stalls = StallDetector::default();
         for progress in looks {
-            stalls.next_look();
-            progress.into_iter().for_each(|progress| stalls.note((), progress));
+            stalls.begin_check();
+            progress.into_iter().for_each(|progress| stalls.observe((), progress));
         }
         stalls
     }
 
     #[test]
     fn work_is_stalled_when_it_stands_still_also_between_retries() {
-        assert_eq!(after((0..STALL_LOOKS).map(|_| Some(5))).count(), 0);
-        assert_eq!(after((0..=STALL_LOOKS).map(|_| Some(5))).count(), 1);
-        assert_eq!(after((0..=STALL_LOOKS).map(|look| (look % 4 == 0).then_some(5))).count(), 1);
-        assert_eq!(after((0..=STALL_LOOKS + 2).map(|look| Some(look % 2))).count(), 1, "it goes back and forth");
+        assert_eq!(after((0..STALL_CHECKS).map(|_| Some(5))).count(), 0);
+        assert_eq!(after((0..=STALL_CHECKS).map(|_| Some(5))).count(), 1);
+        assert_eq!(after((0..=STALL_CHECKS).map(|check| (check % 4 == 0).then_some(5))).count(), 1);
+        assert_eq!(after((0..=STALL_CHECKS + 2).map(|check| Some(check % 2))).count(), 1, "it goes back and forth");
     }
 
     #[test]
     fn slow_finished_and_abandoned_work_is_not() {
-        assert_eq!(after((0..200).map(|look| Some(look / STALL_LOOKS))).count(), 0);
-        let stalled = || (0..=STALL_LOOKS).map(|_| Some(0));
-        assert_eq!(after(stalled().chain((0..=STALL_FORGOTTEN_LOOKS).map(|_| None))).count(), 0);
+        assert_eq!(after((0..200).map(|check| Some(check / STALL_CHECKS))).count(), 0);
+        let stalled = || (0..=STALL_CHECKS).map(|_| Some(0));
+        assert_eq!(after(stalled().chain((0..=STALL_EXPIRY_CHECKS).map(|_| None))).count(), 0);
         let mut stalls = after(stalled());
-        stalls.end(&());
+        stalls.clear(&());
         assert_eq!(stalls.count(), 0);
     }
 }

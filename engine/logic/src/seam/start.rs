@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use proto::ids::{Address, LogIndex, NodeId};
+use proto::ids::{CoreAddress, LogIndex, NodeId};
 use proto::versions::Version;
 
-pub use crate::seam::io::ChunkFileStart;
-use crate::seam::io::{DiskError, DriveId, Room, SegmentId, SnapshotFile};
+pub use crate::seam::io::ChunkFileIndex;
+use crate::seam::io::{DiskError, DriveId, FilesystemSpace, SegmentId, SnapshotFile};
 
 /// An initial member as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct InitialMember {
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
     /// This shard.
-    pub address: Address,
+    pub address: CoreAddress,
     /// Cores of this node.
     pub cores: u16,
     /// Seeds for election timeouts, nonces and first numbers, new at each start. From the system's entropy, or from the
@@ -59,41 +59,41 @@ pub struct ShardConfig {
     /// Most image bytes per second that this node fetches for new copies and repairs; 0 for no cap.
     pub copy_bytes_per_second: u64,
     /// How this node gets a cluster if it has none.
-    pub beginning: Beginning,
+    pub start_mode: StartMode,
     /// The version of the program: `Version::OWN`. Only the simulator runs others.
     pub version: Version,
 }
 
 /// How a node without a cluster gets one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Beginning {
+pub enum StartMode {
     /// The initial members form it, once all of them are there.
-    Forms,
+    Bootstrap,
     /// It was a member and lost its data directory: the leader admits it again, unless that directory has last copies.
-    Rejoins,
+    Rejoin,
     /// The same, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce
     /// continues.
-    AsksToRejoin,
+    RequestRejoin,
     /// It rejoins although that may give up last copies.
-    RejoinsAnyway,
+    ForceRejoin,
     /// It is new: the leader admits it to a cluster that exists.
-    Joins,
+    Join,
 }
 
 /// What is on disk when the process starts.
 #[derive(Debug)]
-pub struct ShardStart<'a> {
+pub struct ShardOnDisk<'a> {
     /// The chunk files of this core: their ids, and their header sector and slot table as read.
-    pub files: Vec<ChunkFileStart>,
+    pub files: Vec<ChunkFileIndex>,
     /// Room for new chunk files.
-    pub room: Room,
+    pub free_space: FilesystemSpace,
     /// Files of the consensus group, on core 0; `None` on every other core.
-    pub group: Option<GroupStart<'a>>,
+    pub group: Option<GroupOnDisk<'a>>,
 }
 
 /// A directory for chunk files as found.
 #[derive(Clone, Debug)]
-pub struct DriveStart {
+pub struct DriveInfo {
     /// Which one.
     pub drive: DriveId,
     /// What the node's status calls it.
@@ -101,12 +101,12 @@ pub struct DriveStart {
     /// What `--forget-drive` calls it; empty for the data directory.
     pub id: String,
     /// Room for new chunk files in it.
-    pub room: Room,
+    pub free_space: FilesystemSpace,
 }
 
 /// The files of the consensus group as found.
 #[derive(Debug)]
-pub struct GroupStart<'a> {
+pub struct GroupOnDisk<'a> {
     /// Content of the identity file, if there is one.
     pub identity: Option<Vec<u8>>,
     /// The two copies of term and vote; `None` if the file does not exist.
@@ -146,19 +146,19 @@ impl PageSource for BTreeMap<SnapshotFile, Vec<u8>> {
 
 /// Why a node refuses to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StartError {
+pub struct ShardStartError {
     /// What is wrong, with facts and the remedy.
     pub text: String,
     /// Whether the node lost its log or its votes, so that rejoining (`ShardConfig::rejoin`) is a remedy.
     pub is_amnesia: bool,
 }
 
-impl StartError {
-    pub(crate) fn new(text: impl ToString) -> StartError {
-        StartError { text: text.to_string(), is_amnesia: false }
+impl ShardStartError {
+    pub(crate) fn new(text: impl ToString) -> ShardStartError {
+        ShardStartError { text: text.to_string(), is_amnesia: false }
     }
 
-    pub(crate) fn amnesia(text: impl ToString) -> StartError {
-        StartError { text: text.to_string(), is_amnesia: true }
+    pub(crate) fn amnesia(text: impl ToString) -> ShardStartError {
+        ShardStartError { text: text.to_string(), is_amnesia: true }
     }
 }

@@ -9,20 +9,20 @@ use std::sync::Arc;
 
 use crate::seam::limits::PAGE_ROWS_MAX;
 use crate::seam::mutant::sized;
-use crate::seam::page::Page;
+use crate::seam::page::PackedPage;
 
 /// Rows of `N` columns, of which the first `K` are the key.
 #[derive(Clone, Default)]
-pub struct Table<const K: usize, const N: usize> {
+pub struct PackedTable<const K: usize, const N: usize> {
     // No page is empty. The last key of the page before < its key here <= its first key.
-    pages: BTreeMap<[u64; K], Arc<Page<N>>>,
+    pages: BTreeMap<[u64; K], Arc<PackedPage<N>>>,
     rows: u64,
     stamp: u64,        // the last one that a page got
-    stored_stamp: u64, // the same at the last `note_stored`
+    stored_stamp: u64, // the same at the last `mark_stored`
     changed_rows: u64,
 }
 
-impl<const K: usize, const N: usize> Table<K, N> {
+impl<const K: usize, const N: usize> PackedTable<K, N> {
     pub fn len(&self) -> u64 {
         self.rows
     }
@@ -59,7 +59,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
             *steps_left = steps_left.saturating_sub(1);
             *steps_left == 0 || fits(low, top)
         };
-        let in_page = |(_, page): (_, &Arc<Page<N>>)| {
+        let in_page = |(_, page): (_, &Arc<PackedPage<N>>)| {
             let (low, top) = page.bounds();
             if !stops_at(low, top) {
                 return None;
@@ -89,12 +89,12 @@ impl<const K: usize, const N: usize> Table<K, N> {
             };
             self.pages.insert([0; K], first);
         }
-        let (fence, page) = self.page_to_change(key);
+        let (fence, page) = self.page_mut(key);
         match page.find(key) {
             Ok(at) => {
-                let former = page.row(at);
+                let previous = page.row(at);
                 page.set(at, &row);
-                return Some(former);
+                return Some(previous);
             }
             Err(at) if page.len() < rows_max() => page.insert(at, &row),
             Err(at) => {
@@ -112,11 +112,11 @@ impl<const K: usize, const N: usize> Table<K, N> {
     }
 
     /// Changes the other columns of a row that exists.
-    pub fn change(&mut self, key: [u64; K], change: impl FnOnce(&mut [u64; N])) {
-        let (_, page) = self.page_to_change(key);
+    pub fn update(&mut self, key: [u64; K], update: impl FnOnce(&mut [u64; N])) {
+        let (_, page) = self.page_mut(key);
         let at = page.find(key).expect("the caller found it");
         let mut row = page.row(at);
-        change(&mut row);
+        update(&mut row);
         page.set(at, &row);
     }
 
@@ -130,7 +130,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
             self.pages.remove(&fence);
             return Some(row);
         }
-        self.page_to_change(key).1.remove(at);
+        self.page_mut(key).1.remove(at);
         if left <= rows_max() / 4 {
             self.merge(fence);
         }
@@ -138,18 +138,18 @@ impl<const K: usize, const N: usize> Table<K, N> {
     }
 
     /// `changed_rows` counts from here.
-    pub fn note_stored(&mut self) {
+    pub fn mark_stored(&mut self) {
         self.stored_stamp = self.stamp;
         self.changed_rows = 0;
     }
 
-    /// At most so many rows are in pages that have changed since the last `note_stored`.
+    /// At most so many rows are in pages that have changed since the last `mark_stored`.
     pub fn changed_rows(&self) -> u64 {
         self.changed_rows.min(self.rows)
     }
 
     /// Removes the first page.
-    pub fn take_page(&mut self) -> Option<Arc<Page<N>>> {
+    pub fn take_page(&mut self) -> Option<Arc<PackedPage<N>>> {
         let (_, page) = self.pages.pop_first()?;
         self.rows -= page.len() as u64;
         Some(page)
@@ -157,9 +157,9 @@ impl<const K: usize, const N: usize> Table<K, N> {
 
     /// Appends a page as it was stored, and returns its stamp and rows. `None` if it is none, or its keys do not ascend.
     pub fn push_page(&mut self, bytes: &[u8]) -> Option<(u64, Vec<[u64; N]>)> {
-        let mut page = Page::decode(bytes)?;
+        let mut page = PackedPage::decode(bytes)?;
         let rows = page.unpack();
-        rows.iter().for_each(|row| page.note(row));
+        rows.iter().for_each(|row| page.update_maxima(row));
         let last = self.pages.last_key_value().map(|(_, last)| last.row::<K>(last.len() - 1));
         if !last.into_iter().chain(rows.iter().map(key_of)).is_sorted_by(|one, next| one < next) {
             return None;
@@ -176,7 +176,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
         self.pages.range(..=key).next_back().map(|(fence, _)| *fence)
     }
 
-    fn page_to_change(&mut self, key: [u64; K]) -> ([u64; K], &mut Page<N>) {
+    fn page_mut(&mut self, key: [u64; K]) -> ([u64; K], &mut PackedPage<N>) {
         let (fence, page) = self.pages.range_mut(..=key).next_back().expect("the caller found it");
         if page.stamp <= self.stored_stamp {
             self.changed_rows += page.len() as u64;
@@ -189,7 +189,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
 
     fn put(&mut self, fence: [u64; K], rows: &[[u64; N]]) {
         self.stamp += 1;
-        self.pages.insert(fence, Arc::new(Page::pack(rows, self.stamp)));
+        self.pages.insert(fence, Arc::new(PackedPage::pack(rows, self.stamp)));
     }
 
     /// Joins a small page with a neighbour that has room for it.
@@ -207,7 +207,7 @@ impl<const K: usize, const N: usize> Table<K, N> {
     }
 }
 
-impl<const K: usize, const N: usize> fmt::Debug for Table<K, N> {
+impl<const K: usize, const N: usize> fmt::Debug for PackedTable<K, N> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.from([0; K])).finish()
     }
@@ -230,7 +230,7 @@ mod tests {
 
     /// Grows and shrinks a table beside a map.
     fn compare(steps: u64) {
-        let mut table = Table::<2, 4>::default();
+        let mut table = PackedTable::<2, 4>::default();
         let mut map = BTreeMap::new();
         let mut earlier = (table.clone(), map.clone());
         for step in 0..steps {
@@ -249,7 +249,7 @@ mod tests {
                 let expected = map.range(key..).filter(|(found, _)| **found <= last).map(|(_, row)| *row);
                 assert!(table.range(key, last).rev().eq(expected.rev()));
                 let (mut frozen, then) = std::mem::replace(&mut earlier, (table.clone(), map.clone()));
-                let mut loaded = Table::<2, 4>::default();
+                let mut loaded = PackedTable::<2, 4>::default();
                 while let Some(page) = frozen.take_page() {
                     loaded.push_page(&page.encode()).unwrap();
                     assert!(loaded.push_page(&page.encode()).is_none(), "keys ascend");
@@ -268,14 +268,14 @@ mod tests {
     #[test]
     fn queue_keeps_its_rows_whatever_its_length() {
         for length in [1, 2, 100, 250, 256, 1500] {
-            let mut table = Table::<1, 2>::default();
+            let mut table = PackedTable::<1, 2>::default();
             for key in 0..5000u64 {
                 table.insert([key, key * key]);
                 if let Some(oldest) = key.checked_sub(length) {
                     assert_eq!(table.remove([oldest]), Some([oldest, oldest * oldest]));
                 }
             }
-            let mut loaded = Table::<1, 2>::default();
+            let mut loaded = PackedTable::<1, 2>::default();
             while let Some(page) = table.take_page() {
                 loaded.push_page(&page.encode()).unwrap();
             }
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn scattered_survivors_share_pages() {
-        let mut table = Table::<1, 1>::default();
+        let mut table = PackedTable::<1, 1>::default();
         (0..50_000).for_each(|key| _ = table.insert([key]));
         (0..50_000).filter(|key| key % 50 != 0).for_each(|key| _ = table.remove([key]));
         assert!(table.pages.len() <= 4, "{}", table.pages.len());
@@ -293,14 +293,14 @@ mod tests {
 
     #[test]
     fn page_with_fewer_columns_is_filled_with_zeros_and_no_bytes_cause_a_panic() {
-        let bytes = Page::pack(&[[1, 700], [2, 5]], 0).encode();
-        assert_eq!(Table::<1, 3>::default().push_page(&bytes).unwrap().1, [[1, 700, 0], [2, 5, 0]]);
-        assert!(Table::<1, 1>::default().push_page(&bytes).is_none());
+        let bytes = PackedPage::pack(&[[1, 700], [2, 5]], 0).encode();
+        assert_eq!(PackedTable::<1, 3>::default().push_page(&bytes).unwrap().1, [[1, 700, 0], [2, 5, 0]]);
+        assert!(PackedTable::<1, 1>::default().push_page(&bytes).is_none());
         for at in 0..bytes.len() {
-            assert!(Table::<1, 2>::default().push_page(&bytes[..at]).is_none());
+            assert!(PackedTable::<1, 2>::default().push_page(&bytes[..at]).is_none());
             let mut changed = bytes.clone();
             changed[at] = 0xff;
-            Table::<1, 2>::default().push_page(&changed);
+            PackedTable::<1, 2>::default().push_page(&changed);
         }
     }
 }

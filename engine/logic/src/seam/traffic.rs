@@ -7,7 +7,7 @@ use proto::ids::NodeId;
 
 /// Bytes that have passed sockets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Carried {
+pub struct NetworkBytes {
     /// From clients and nodes.
     pub received: u64,
     /// The part of it that came from nodes.
@@ -18,26 +18,26 @@ pub struct Carried {
 
 /// What happened since the last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct CoreTraffic {
     /// The bytes.
-    pub carried: Carried,
+    pub bytes: NetworkBytes,
     /// The nodes to or from which images went for storing.
     pub active: BTreeSet<NodeId>,
     /// The nodes with which they queued up.
     pub queued: BTreeSet<NodeId>,
 }
 
-impl AddAssign for Carried {
-    fn add_assign(&mut self, other: Carried) {
+impl AddAssign for NetworkBytes {
+    fn add_assign(&mut self, other: NetworkBytes) {
         self.received += other.received;
         self.from_nodes += other.from_nodes;
         self.sent += other.sent;
     }
 }
 
-impl AddAssign for Traffic {
-    fn add_assign(&mut self, other: Traffic) {
-        self.carried += other.carried;
+impl AddAssign for CoreTraffic {
+    fn add_assign(&mut self, other: CoreTraffic) {
+        self.bytes += other.bytes;
         self.active.extend(other.active);
         self.queued.extend(other.queued);
     }

@@ -15,11 +15,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use link::{Accepted, sleep};
+use link::{AcceptedConnection, sleep};
 
 use logic::seam::io::Input;
-use logic::seam::limits::REPORT_US;
-use logic::seam::traffic::Carried;
+use logic::seam::limits::REPORT_INTERVAL_US;
+use logic::seam::traffic::NetworkBytes;
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
 
@@ -27,39 +27,39 @@ use crate::core::Core;
 
 /// Who takes the connections that ask for it.
 #[derive(Clone)]
-pub struct Guests {
+pub struct Handover {
     /// What such a connection says in its hello.
-    pub mark: &'static [u8],
+    pub magic: &'static [u8],
     /// Gets each socket, which is non-blocking. It runs on a core, so it must not block.
     pub take: Arc<dyn Fn(TcpStream) + Send + Sync>,
     /// What the taker has received and sent since the last call, on all its sockets. They share this node's port.
     pub traffic: fn() -> (u64, u64),
 }
 
-/// Keeps the logic told of `Guests::traffic`.
-pub(crate) async fn tell_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
+/// Keeps the logic told of `Handover::traffic`.
+pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
     loop {
-        sleep(Duration::from_micros(REPORT_US / 2)).await;
+        sleep(Duration::from_micros(REPORT_INTERVAL_US / 2)).await;
         let (received, sent) = traffic();
         if received + sent > 0 {
-            core.inputs.push(Input::Carried(Carried { received, from_nodes: 0, sent }));
+            core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes: 0, sent }));
         }
     }
 }
 
-impl Guests {
+impl Handover {
     /// Whether a new connection asks to be handed over.
-    pub(crate) fn are_meant_by(&self, accepted: &Accepted) -> bool {
+    pub(crate) fn is_requested_by(&self, accepted: &AcceptedConnection) -> bool {
         let hello = decode_client_request(&accepted.header, &accepted.meta);
         !accepted.is_secure()
-            && matches!(hello, Ok(ClientRequest::Hello { credentials, .. }) if credentials == self.mark)
+            && matches!(hello, Ok(ClientRequest::Hello { credentials, .. }) if credentials == self.magic)
     }
 
     /// Confirms that, and hands it over.
-    pub(crate) fn admit(&self, accepted: Accepted) {
+    pub(crate) fn hand_over(&self, accepted: AcceptedConnection) {
         let Some(mut socket) = accepted.into_plain() else { return };
         // The socket is empty, so this fails only if the guest is gone.
-        if socket.write_all(self.mark).is_ok() {
+        if socket.write_all(self.magic).is_ok() {
             (self.take)(socket);
         }
     }

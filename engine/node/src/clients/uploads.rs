@@ -12,71 +12,71 @@
 use std::cell::Cell;
 
 use disk::{ChunkBuffer, Permit};
-use link::{BufferSource, Outbox, within};
+use link::{BufferSource, SendQueue, with_timeout};
 
 use logic::seam::io::{Caller, ConnId};
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
-use proto::frame::{FrameHeader, Kept};
+use proto::frame::{BodyPrefix, FrameHeader};
 use proto::ids::ImageId;
 
 use crate::core::Core;
-use crate::core::shares::Share;
-use crate::core::slow_chunks::{Slow, State};
-use crate::limits::TAKE_OVER;
+use crate::core::shares::ClientShare;
+use crate::core::slow_chunks::{SlowChunk, SlowChunkState};
+use crate::limits::TAKE_OVER_TIMEOUT;
 
 /// A buffer that counts as part of a share until its bytes are on disk.
-pub(crate) struct SharedBuffer {
+pub(crate) struct ClientBuffer {
     pub(crate) chunk: ChunkBuffer,
     pub(crate) share: Option<Permit>,
 }
 
-impl AsMut<[u8]> for SharedBuffer {
+impl AsMut<[u8]> for ClientBuffer {
     fn as_mut(&mut self) -> &mut [u8] {
         self.chunk.bytes_mut()
     }
 }
 
 /// The buffers of one connection. While its client's share is used up, only that client's connections wait.
-pub(crate) struct Upload<'a> {
+pub(crate) struct UploadBuffers<'a> {
     core: &'a Core,
     conn: ConnId,
     caller: Caller,
-    share: Option<Share>,
-    outbox: &'a Outbox,
+    share: Option<ClientShare>,
+    send_queue: &'a SendQueue,
     is_slow: Cell<bool>,           // its chunk is `Arriving`
     offered: Cell<Option<ConnId>>, // the client was told of the chunk of that connection
 }
 
-impl<'a> Upload<'a> {
+impl<'a> UploadBuffers<'a> {
     pub(crate) fn new(
         core: &'a Core,
         (conn, caller): (ConnId, Caller),
-        share: Option<Share>,
-        outbox: &'a Outbox,
-    ) -> Upload<'a> {
-        Upload { core, conn, caller, share, outbox, is_slow: Cell::new(false), offered: Cell::new(None) }
+        share: Option<ClientShare>,
+        send_queue: &'a SendQueue,
+    ) -> UploadBuffers<'a> {
+        UploadBuffers { core, conn, caller, share, send_queue, is_slow: Cell::new(false), offered: Cell::new(None) }
     }
 
     /// A body is complete. If it was slow, waits until it has room in the share and in the pool again.
-    pub(crate) async fn on_complete(&self, buffer: &mut SharedBuffer) {
+    pub(crate) async fn on_complete(&self, buffer: &mut ClientBuffer) {
         if self.is_slow.get() {
             buffer.share = self.take_share(buffer.chunk.blocks()).await;
-            self.core.pools.of_clients().readmit(&mut buffer.chunk).await;
+            self.core.pools.for_clients().readmit(&mut buffer.chunk).await;
             self.end_slow();
         }
     }
 
     /// The client continues an image: tells it what has arrived of one of its chunks, if anything.
-    pub(crate) async fn offer(&self, image: ImageId) {
-        if let Some(kept) = self.take_over(image).await {
-            self.core.replies.offer(self.outbox, kept);
+    pub(crate) async fn offer_prefix(&self, image: ImageId) {
+        if let Some(prefix) = self.take_over(image).await {
+            self.core.replies.offer_prefix(self.send_queue, prefix);
         }
     }
 
     /// The connection that brought the chunk may seem open, since a line can die without a word. It is ended.
-    async fn take_over(&self, image: ImageId) -> Option<Kept> {
-        let slow = &self.core.slow;
+    async fn take_over(&self, image: ImageId) -> Option<BodyPrefix> {
+        let slow = &self.core.slow_chunks;
         let conn = {
             let chunks = slow.chunks.borrow();
             if self.offered.get().and_then(|conn| chunks.get(&conn)).is_some_and(|other| other.image != image) {
@@ -84,22 +84,22 @@ impl<'a> Upload<'a> {
             }
             let found = chunks.iter().filter(|(_, slow)| (slow.caller, slow.image) == (self.caller, image));
             let (&conn, found) = found.max_by_key(|(conn, _)| **conn)?;
-            if let State::Arriving(outbox) = &found.state {
-                outbox.abort();
+            if let SlowChunkState::Arriving(send_queue) = &found.state {
+                send_queue.abort();
             }
             conn
         };
         let settled = || match slow.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
-            Some(State::Arriving(_)) => None,
-            Some(State::Cut { kept, since_us, .. }) => {
+            Some(SlowChunkState::Arriving(_)) => None,
+            Some(SlowChunkState::Interrupted { prefix, since_us, .. }) => {
                 *since_us = self.core.clock.now().mono_us;
-                Some(Some(*kept))
+                Some(Some(*prefix))
             }
             None => Some(None),
         };
-        let kept = within(TAKE_OVER, slow.changed.until(settled)).await??;
+        let prefix = with_timeout(TAKE_OVER_TIMEOUT, slow.changed.until(settled)).await??;
         self.offered.set(Some(conn));
-        Some(kept)
+        Some(prefix)
     }
 
     async fn take_share(&self, blocks: u32) -> Option<Permit> {
@@ -107,59 +107,59 @@ impl<'a> Upload<'a> {
     }
 
     fn begin_slow(&self, image: ImageId) {
-        let slow = Slow { caller: self.caller, image, state: State::Arriving(self.outbox.clone()) };
-        self.core.slow.chunks.borrow_mut().insert(self.conn, slow);
+        let slow = SlowChunk { caller: self.caller, image, state: SlowChunkState::Arriving(self.send_queue.clone()) };
+        self.core.slow_chunks.chunks.borrow_mut().insert(self.conn, slow);
         self.is_slow.set(true);
     }
 
     fn end_slow(&self) {
         if self.is_slow.take() {
-            self.core.slow.chunks.borrow_mut().remove(&self.conn);
-            self.core.slow.changed.notify();
+            self.core.slow_chunks.chunks.borrow_mut().remove(&self.conn);
+            self.core.slow_chunks.changed.notify();
         }
     }
 }
 
-impl BufferSource for Upload<'_> {
-    type Buffer = SharedBuffer;
+impl BufferSource for UploadBuffers<'_> {
+    type Buffer = ClientBuffer;
 
-    async fn take(&self, payload_bytes: usize) -> SharedBuffer {
-        let share = self.take_share(disk::blocks_of(payload_bytes)).await;
-        SharedBuffer { chunk: self.core.pools.of_clients().take(payload_bytes).await, share }
+    async fn take(&self, payload_bytes: usize) -> ClientBuffer {
+        let share = self.take_share(disk::blocks_for(payload_bytes)).await;
+        ClientBuffer { chunk: self.core.pools.for_clients().take(payload_bytes).await, share }
     }
 
-    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut SharedBuffer) {
+    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer) {
         if let Ok(ClientRequest::Chunk(head)) = decode_client_request(header, meta)
             && !self.is_slow.get()
-            && self.core.slow.make_room(self.caller)
+            && self.core.slow_chunks.reserve(self.caller)
         {
             self.begin_slow(head.image);
             drop((buffer.share.take(), buffer.chunk.take_permit()));
         }
     }
 
-    fn on_cut(&self, kept: Kept, SharedBuffer { chunk, .. }: SharedBuffer) {
-        let slow = &self.core.slow;
+    fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
+        let slow = &self.core.slow_chunks;
         if let Some(own) = slow.chunks.borrow_mut().get_mut(&self.conn) {
-            own.state = State::Cut { kept, chunk, since_us: self.core.clock.now().mono_us };
+            own.state = SlowChunkState::Interrupted { prefix, chunk, since_us: self.core.clock.now().mono_us };
         }
         self.is_slow.set(false);
         slow.changed.notify();
     }
 
-    fn take_kept(&self, omitted: Kept) -> Option<SharedBuffer> {
-        let found = self.core.slow.chunks.borrow_mut().remove(&self.offered.take()?)?;
+    fn take_partial(&self, omitted: BodyPrefix) -> Option<ClientBuffer> {
+        let found = self.core.slow_chunks.chunks.borrow_mut().remove(&self.offered.take()?)?;
         match found.state {
-            State::Cut { kept, chunk, .. } if kept == omitted => {
+            SlowChunkState::Interrupted { prefix, chunk, .. } if prefix == omitted => {
                 self.begin_slow(found.image);
-                Some(SharedBuffer { chunk, share: None })
+                Some(ClientBuffer { chunk, share: None })
             }
             _ => None,
         }
     }
 }
 
-impl Drop for Upload<'_> {
+impl Drop for UploadBuffers<'_> {
     fn drop(&mut self) {
         self.end_slow();
     }

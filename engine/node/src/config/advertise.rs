@@ -11,7 +11,7 @@ use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRE
 use crate::limits::NEIGHBOURS_RESOLVED_MAX;
 
 /// One of the two ports of a node.
-struct Port<'a> {
+struct ListenPort<'a> {
     /// Its name in the configuration.
     key: &'static str,
     listens: &'a str,
@@ -24,10 +24,10 @@ impl NodeConfig {
     pub fn members_or_self(&self) -> Vec<MemberConfig> {
         let others = self.members.iter().filter(|member| member.node != self.node).map(|member| MemberConfig {
             node: member.node,
-            client: of_other(&member.client),
-            peer: of_other(&member.peer),
+            client: dialable(&member.client),
+            peer: dialable(&member.peer),
         });
-        let mut members: Vec<MemberConfig> = others.chain([own(self)]).collect();
+        let mut members: Vec<MemberConfig> = others.chain([own_member(self)]).collect();
         members.sort_by_key(|member| member.node);
         members
     }
@@ -39,13 +39,13 @@ impl NodeConfig {
 }
 
 /// This node as the cluster is to record it. Neither address is a wildcard. May wait for the resolver.
-fn own(config: &NodeConfig) -> MemberConfig {
+fn own_member(config: &NodeConfig) -> MemberConfig {
     let [client, peer] = ports(config).map(|port| port.reached_at(config));
     MemberConfig { node: config.node, client, peer }
 }
 
 /// The address of another node. Whoever dials a wildcard reaches its own machine, so that is what it means.
-fn of_other(address: &str) -> String {
+fn dialable(address: &str) -> String {
     wildcard(address).map_or_else(|| address.to_owned(), |any| SocketAddr::new(loopback(any), any.port()).to_string())
 }
 
@@ -55,21 +55,21 @@ pub(crate) fn seen_from(asked: &str, address: &str) -> String {
     let is_local = |socket: &SocketAddr| socket.ip().is_loopback() || socket.ip().is_unspecified();
     match address.parse().ok().filter(is_local) {
         Some(socket) if loopback_of(asked).is_none() => format!("{}:{}", host_of(asked), socket.port()),
-        _ => of_other(address),
+        _ => dialable(address),
     }
 }
 
-fn ports(config: &NodeConfig) -> [Port<'_>; 2] {
+fn ports(config: &NodeConfig) -> [ListenPort<'_>; 2] {
     let entry = config.members.iter().find(|member| member.node == config.node);
     let client = ("client", &config.client, &config.advertise_client, entry.map(|entry| &entry.client));
     let peer = ("peer", &config.peer, &config.advertise_peer, entry.map(|entry| &entry.peer));
     [client, peer].map(|(key, listens, advertised, listed)| {
         let named = if advertised.is_empty() { listed.unwrap_or(listens) } else { advertised };
-        Port { key, listens, named }
+        ListenPort { key, listens, named }
     })
 }
 
-impl Port<'_> {
+impl ListenPort<'_> {
     fn reached_at(&self, config: &NodeConfig) -> String {
         let Some(named) = wildcard(self.named) else { return self.named.to_owned() };
         match wildcard(self.listens) {
@@ -79,7 +79,7 @@ impl Port<'_> {
     }
 
     fn warning(&self, config: &NodeConfig) -> Option<String> {
-        let (Port { key, listens, named }, reached_at) = (self, self.reached_at(config));
+        let (ListenPort { key, listens, named }, reached_at) = (self, self.reached_at(config));
         if wildcard(named).is_some() && wildcard(listens).is_some() {
             return Some(format!(
                 "{key} = {listens} stands for all addresses of this machine, so others are told to reach it at {reached_at}. If they \
@@ -125,7 +125,7 @@ fn machine_address(config: &NodeConfig, any: SocketAddr) -> IpAddr {
 fn neighbours(config: &NodeConfig) -> impl Iterator<Item = SocketAddr> {
     let others = config.members.iter().filter(|member| member.node != config.node).map(|member| &member.peer);
     let named = Some(&config.join).into_iter().filter(|join| !join.is_empty()).chain(others);
-    named.take(NEIGHBOURS_RESOLVED_MAX).flat_map(|address| resolve(&of_other(address)).unwrap_or_default())
+    named.take(NEIGHBOURS_RESOLVED_MAX).flat_map(|address| resolve(&dialable(address)).unwrap_or_default())
 }
 
 /// An address on each route of the kernel's table, the default route first.
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn setting_goes_before_the_list_of_members_and_that_before_the_listener() {
         let check = |listens, listed, advertised, expected: &str| {
-            assert_eq!(own(&config(listens, listed, advertised, "127.0.0.1:9")).peer, expected);
+            assert_eq!(own_member(&config(listens, listed, advertised, "127.0.0.1:9")).peer, expected);
         };
         check("0.0.0.0:1", "listed:2", "advertised:3", "advertised:3");
         check("0.0.0.0:1", "listed:2", "", "listed:2");

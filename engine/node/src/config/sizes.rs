@@ -1,9 +1,9 @@
 //! The sizes of a node that follow from its machine, unless they are set.
 
 use disk::DataDirView;
-use disk::capacity::Capacity;
+use disk::capacity::MachineResources;
 
-use super::{CONNECTIONS_MAX_BOUND, ConfigError, NodeConfig, value, within};
+use super::{CONNECTIONS_MAX_BOUND, ConfigError, NodeConfig, check_range, invalid_value};
 use crate::limits::CORE_BUFFER_BYTES;
 
 /// The gateway of a node may use one in so many bytes of the machine's memory.
@@ -16,7 +16,7 @@ const STATED_BYTES_MAX: u64 = 1 << 50;
 
 /// What a node with a configuration uses on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sizes {
+pub struct NodeSizes {
     /// CPUs that the process may use, or that are stated.
     pub machine_cpus: usize,
     /// The same of memory.
@@ -33,8 +33,8 @@ pub struct Sizes {
 
 impl NodeConfig {
     /// What the process may use, with the CPUs and memory that are stated. Blocking.
-    pub fn capacity(&self) -> Capacity {
-        Capacity::of_process(&self.data).stated(self.machine_cpus.into(), self.machine_memory_bytes)
+    pub fn resources(&self) -> MachineResources {
+        MachineResources::detect(&self.data).with_overrides(self.machine_cpus.into(), self.machine_memory_bytes)
     }
 
     /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one gets one for each of
@@ -46,27 +46,27 @@ impl NodeConfig {
         if let Ok(dir) = DataDirView::open(&self.data) {
             return dir.cores();
         }
-        match self.own_cpus().len() {
-            0 => self.capacity().cores(self.core_bytes()),
+        match self.pinned_cpus().len() {
+            0 => self.resources().cores(self.core_bytes()),
             named => named as u16,
         }
     }
 
     /// The sizes of this node with so many cores. Blocking.
-    pub fn sizes(&self, cores: u16) -> Sizes {
-        let capacity = self.capacity();
-        let gateway_bytes = if self.has_gateway() { self.gateway_bytes(&capacity) } else { 0 };
-        Sizes {
-            machine_cpus: capacity.cpus(),
-            machine_memory_bytes: capacity.memory_bytes(),
+    pub fn sizes(&self, cores: u16) -> NodeSizes {
+        let resources = self.resources();
+        let gateway_bytes = if self.has_gateway() { self.gateway_bytes(&resources) } else { 0 };
+        NodeSizes {
+            machine_cpus: resources.cpus(),
+            machine_memory_bytes: resources.memory_bytes(),
             cores,
             core_bytes: self.core_bytes(),
             memory_bytes: match self.memory_bytes {
-                0 => capacity.state_bytes(u64::from(cores) * self.core_bytes() + gateway_bytes),
+                0 => resources.state_bytes(u64::from(cores) * self.core_bytes() + gateway_bytes),
                 bytes => bytes,
             },
             connections_max: match self.connections_max {
-                0 => capacity.clients(cores),
+                0 => resources.clients(cores),
                 count => count,
             },
         }
@@ -78,14 +78,14 @@ impl NodeConfig {
     }
 
     /// The memory that is set aside for the node's gateway.
-    pub fn gateway_bytes(&self, capacity: &Capacity) -> u64 {
-        (capacity.memory_bytes() / GATEWAY_MEMORY_DIVISOR).max(self.http_memory_bytes)
+    pub fn gateway_bytes(&self, resources: &MachineResources) -> u64 {
+        (resources.memory_bytes() / GATEWAY_MEMORY_DIVISOR).max(self.http_memory_bytes)
     }
 
     /// Checks the settings that a gateway without a node has, too.
     pub fn check_gateway_sizes(&self) -> Result<(), ConfigError> {
-        within("http_threads", self.http_threads.into(), 0, HTTP_THREADS_MAX)?;
-        within("http_connections_max", self.http_connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())?;
+        check_range("http_threads", self.http_threads.into(), 0, HTTP_THREADS_MAX)?;
+        check_range("http_connections_max", self.http_connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())?;
         check_memory("http_memory_bytes", self.http_memory_bytes, HTTP_MEMORY_BYTES_MIN)?;
         check_memory("machine_memory_bytes", self.machine_memory_bytes, MACHINE_MEMORY_BYTES_MIN)
     }
@@ -99,7 +99,7 @@ fn check_memory(key: &'static str, bytes: u64, bytes_min: u64) -> Result<(), Con
     if (1..bytes_min).contains(&bytes) {
         let rule =
             format!("must be at least {}M, or 0 to follow the machine; a plain number counts bytes", bytes_min >> 20);
-        return Err(value(key, bytes, &rule));
+        return Err(invalid_value(key, bytes, &rule));
     }
-    within(key, bytes, 0, STATED_BYTES_MAX)
+    check_range(key, bytes, 0, STATED_BYTES_MAX)
 }

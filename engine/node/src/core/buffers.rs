@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
-use disk::{ChunkBuffer, Lender, Lent, Permit};
+use disk::{ChunkBuffer, Lender, LentBuffer, Permit};
 use link::CreditGuard;
 
 use logic::seam::io::{Body, BufId};
@@ -22,21 +22,21 @@ use logic::seam::io::{Body, BufId};
 /// The buffers of one core.
 #[derive(Default)]
 pub(crate) struct Buffers {
-    table: Rc<Table>,
+    table: Rc<BufferTable>,
     lender: Lender<BufferUse>,
 }
 
 #[derive(Default)]
-struct Table {
-    entries: RefCell<HashMap<BufId, Entry, BuildHasherDefault<Spread>>>,
+struct BufferTable {
+    entries: RefCell<HashMap<BufId, BufferEntry, BuildHasherDefault<BufIdHasher>>>,
     next: Cell<u64>,
 }
 
 /// Hashes the number of a buffer. Nobody outside chooses those, so one multiplication is enough.
 #[derive(Default)]
-struct Spread(u64);
+struct BufIdHasher(u64);
 
-impl Hasher for Spread {
+impl Hasher for BufIdHasher {
     fn write(&mut self, bytes: &[u8]) {
         bytes.iter().for_each(|&byte| self.write_u64(byte.into()));
     }
@@ -50,20 +50,20 @@ impl Hasher for Spread {
     }
 }
 
-struct Entry {
+struct BufferEntry {
     chunk: Rc<ChunkBuffer>,
     length: u32,
     crc64: u64,
-    holds: u32,                           // of logic
-    uses: u32,                            // by operations; holds + uses > 0
-    transits: u32,                        // those of the uses that its sender waits for
-    is_kept: bool,                        // written to disk, or cached
-    dues: Option<(Dues, Option<Permit>)>, // with its room in the pool
+    holds: u32,                                            // of logic
+    uses: u32,                                             // by operations; holds + uses > 0
+    transits: u32,                                         // those of the uses that its sender waits for
+    is_kept: bool,                                         // written to disk, or cached
+    sender_credit: Option<(SenderCredit, Option<Permit>)>, // with its room in the pool
 }
 
 /// What the sender of some bytes gets back once they are on disk.
 #[derive(Default)]
-pub(crate) struct Dues {
+pub(crate) struct SenderCredit {
     /// Of its connection.
     pub(crate) credit: Option<CreditGuard>,
     /// Of all its connections.
@@ -71,15 +71,15 @@ pub(crate) struct Dues {
     pub(crate) share: Option<Permit>,
 }
 
-impl From<Option<CreditGuard>> for Dues {
-    fn from(credit: Option<CreditGuard>) -> Dues {
-        Dues { credit, share: None }
+impl From<Option<CreditGuard>> for SenderCredit {
+    fn from(credit: Option<CreditGuard>) -> SenderCredit {
+        SenderCredit { credit, share: None }
     }
 }
 
 /// What an operation does with a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum BufferPurpose {
     /// Writes it to disk.
     Store,
     /// Sends it to a holder.
@@ -89,7 +89,7 @@ pub(crate) enum Use {
 }
 
 /// A buffer with its header, payload and padding in place.
-pub(crate) struct Filled {
+pub(crate) struct FilledBuffer {
     pub(crate) chunk: ChunkBuffer,
     /// Payload bytes.
     pub(crate) length: u32,
@@ -116,21 +116,21 @@ impl Buffers {
     }
 
     /// Adds a filled buffer. Logic gets one hold on it, with the body that is returned.
-    pub(crate) fn add(&self, filled: Filled, dues: impl Into<Dues>) -> Body {
-        let Filled { mut chunk, length, crc32, crc64 } = filled;
+    pub(crate) fn add(&self, filled: FilledBuffer, sender_credit: impl Into<SenderCredit>) -> Body {
+        let FilledBuffer { mut chunk, length, crc32, crc64 } = filled;
         let buf = BufId(self.table.next.get() + 1);
         self.table.next.set(buf.0);
         trace(buf, &chunk, "held");
         let looks_sealed = chunk.payload(length as usize).starts_with(proto::seals::MAGIC);
-        let (dues, chunk) = (Some((dues.into(), chunk.take_permit())), Rc::new(chunk));
-        let entry = Entry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, dues };
+        let (sender_credit, chunk) = (Some((sender_credit.into(), chunk.take_permit())), Rc::new(chunk));
+        let entry = BufferEntry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, sender_credit };
         let before = self.table.entries.borrow_mut().insert(buf, entry);
         assert!(before.is_none(), "{buf:?} was added twice");
         Body { buf, length, crc32, crc64, looks_sealed }
     }
 
     /// Adds a hold of logic, for a body that logic sends to its own core.
-    pub(crate) fn again(&self, body: Body) -> Body {
+    pub(crate) fn add_hold(&self, body: Body) -> Body {
         let (length, crc64) = self.table.with(body.buf, |entry| {
             entry.holds += 1;
             (entry.length, entry.crc64)
@@ -153,19 +153,19 @@ impl Buffers {
     }
 
     /// Keeps the buffer for an operation, until the value is dropped.
-    pub(crate) fn use_for(&self, buf: BufId, purpose: Use) -> BufferUse {
-        let transits = u32::from(purpose != Use::Serve);
+    pub(crate) fn use_for(&self, buf: BufId, purpose: BufferPurpose) -> BufferUse {
+        let transits = u32::from(purpose != BufferPurpose::Serve);
         let (chunk, length) = self.table.with(buf, |entry| {
             entry.uses += 1;
             entry.transits += transits;
             (entry.chunk.clone(), entry.length)
         });
-        trace(buf, &chunk, if purpose == Use::Store { "stored" } else { "sent" });
+        trace(buf, &chunk, if purpose == BufferPurpose::Store { "stored" } else { "sent" });
         BufferUse { table: self.table.clone(), buf, chunk, length, transits }
     }
 
     /// Lends the buffer to another core. It is in use until that core has room for it.
-    pub(crate) fn lend(&self, buf: BufId, purpose: Use) -> Lent {
+    pub(crate) fn lend(&self, buf: BufId, purpose: BufferPurpose) -> LentBuffer {
         let used = self.use_for(buf, purpose);
         self.lender.lend(used.chunk.clone(), used)
     }
@@ -182,24 +182,26 @@ impl Buffers {
             bytes: entries.values().map(|entry| u64::from(entry.length)).sum(),
             with_credit: entries
                 .values()
-                .filter(|entry| entry.dues.as_ref().is_some_and(|(dues, _)| dues.credit.is_some()))
+                .filter(|entry| {
+                    entry.sender_credit.as_ref().is_some_and(|(sender_credit, _)| sender_credit.credit.is_some())
+                })
                 .count(),
         }
     }
 }
 
-impl Table {
+impl BufferTable {
     /// Changes an entry, then frees what is no longer needed. Credit and buffer are dropped after the borrow has ended,
     /// since their `Drop` wakes tasks.
-    fn with<T>(&self, buf: BufId, change: impl FnOnce(&mut Entry) -> T) -> T {
+    fn with<T>(&self, buf: BufId, change: impl FnOnce(&mut BufferEntry) -> T) -> T {
         let mut entries = self.entries.borrow_mut();
         let entry = entries.get_mut(&buf).expect("logic names only buffers that it holds");
         let value = change(entry);
         let has_arrived = (entry.is_kept || entry.holds == 0) && entry.transits == 0;
-        let dues = if has_arrived { entry.dues.take() } else { None };
+        let sender_credit = if has_arrived { entry.sender_credit.take() } else { None };
         let freed = if entry.holds == 0 && entry.uses == 0 { entries.remove(&buf) } else { None };
         drop(entries);
-        drop(dues);
+        drop(sender_credit);
         drop(freed);
         value
     }
@@ -212,7 +214,7 @@ fn trace(buf: BufId, chunk: &ChunkBuffer, step: &'static str) {
 
 /// A buffer in use by an operation.
 pub(crate) struct BufferUse {
-    table: Rc<Table>,
+    table: Rc<BufferTable>,
     buf: BufId,
     chunk: Rc<ChunkBuffer>,
     length: u32,
@@ -259,7 +261,7 @@ mod tests {
 
     use logic::seam::io::Body;
 
-    use super::{BufferCounts, Buffers, Filled, Use};
+    use super::{BufferCounts, BufferPurpose, Buffers, FilledBuffer};
 
     const WINDOW: u64 = 8 << 20;
 
@@ -268,17 +270,17 @@ mod tests {
             .unwrap();
     }
 
-    fn filled(pool: &BufferPool, length: u32) -> Filled {
-        Filled { chunk: pool.try_take(length as usize).unwrap(), length, crc32: 7, crc64: 9 }
+    fn filled(pool: &BufferPool, length: u32) -> FilledBuffer {
+        FilledBuffer { chunk: pool.try_take(length as usize).unwrap(), length, crc32: 7, crc64: 9 }
     }
 
     #[test]
     fn buffer_lives_until_logic_and_every_operation_let_go() {
         on_executor(|pool, meter, buffers| {
             let body = buffers.add(filled(&pool, 1000), Some(meter.on_body(1000).unwrap()));
-            let sending = buffers.use_for(body.buf, Use::Forward);
-            let again = buffers.again(Body { length: 1000, crc32: 7, crc64: 0, ..body });
-            assert_eq!(again, body, "sending to the own core keeps buffer and checksums");
+            let sending = buffers.use_for(body.buf, BufferPurpose::Forward);
+            let add_hold = buffers.add_hold(Body { length: 1000, crc32: 7, crc64: 0, ..body });
+            assert_eq!(add_hold, body, "sending to the own core keeps buffer and checksums");
             buffers.release(body.buf);
             buffers.release(body.buf);
             assert_eq!(buffers.counts(), BufferCounts { buffers: 1, bytes: 1000, with_credit: 1 });
@@ -293,7 +295,8 @@ mod tests {
     fn cached_buffer_gives_its_credit_back_when_stored_and_unused() {
         on_executor(|pool, meter, buffers| {
             let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
-            let (writing, sending) = (buffers.use_for(buf, Use::Store), buffers.use_for(buf, Use::Forward));
+            let (writing, sending) =
+                (buffers.use_for(buf, BufferPurpose::Store), buffers.use_for(buf, BufferPurpose::Forward));
             writing.set_stored();
             drop(writing);
             assert_eq!(meter.held(), 5, "still on its way to the next holder");
@@ -306,11 +309,11 @@ mod tests {
     }
 
     #[test]
-    fn cache_and_slow_receiver_keep_neither_credit_nor_room() {
+    fn cache_and_slow_receiver_keep_neither_credit_nor_pool_capacity() {
         on_executor(|pool, meter, buffers| {
             for end_transit in [Buffers::set_kept, Buffers::release] {
                 let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
-                let _serving = buffers.use_for(buf, Use::Serve);
+                let _serving = buffers.use_for(buf, BufferPurpose::Serve);
                 assert_eq!((meter.held(), pool.used_bytes()), (5, 4096));
                 end_transit(&buffers, buf);
                 assert_eq!((meter.held(), pool.used_bytes()), (0, 0));
@@ -319,10 +322,10 @@ mod tests {
     }
 
     #[test]
-    fn lent_buffer_keeps_its_credit_until_the_other_core_has_room() {
+    fn lent_buffer_keeps_its_credit_until_the_other_core_admits_it() {
         on_executor(|pool, meter, buffers| {
             let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
-            let lent = buffers.lend(buf, Use::Forward);
+            let lent = buffers.lend(buf, BufferPurpose::Forward);
             buffers.release(buf);
             buffers.collect_loans();
             assert_eq!((meter.held(), pool.used_bytes()), (5, 4096));

@@ -14,13 +14,13 @@ use logic::seam::io::Now;
 
 /// Gives each step its time: monotonic microseconds since the clock was made, and the wall clock.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct CoreClock {
     start: Instant,
 }
 
-impl Clock {
-    pub(crate) fn start() -> Clock {
-        Clock { start: Instant::now() }
+impl CoreClock {
+    pub(crate) fn start() -> CoreClock {
+        CoreClock { start: Instant::now() }
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -38,17 +38,17 @@ fn micros(time: Duration) -> u64 {
 ///
 /// The kernel keeps this timer. While one of glommio's is set, each sleep of the executor costs two more system calls.
 #[derive(Debug)]
-pub(crate) struct Ticks {
+pub(crate) struct Ticker {
     timer: PollableFd<OwnedFd>,
 }
 
-impl Ticks {
-    pub(crate) fn start(every: Duration) -> io::Result<Ticks> {
+impl Ticker {
+    pub(crate) fn start(every: Duration) -> io::Result<Ticker> {
         assert!(!every.is_zero(), "ticks need an interval");
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?;
         let every = Timespec::try_from(every).map_err(io::Error::other)?;
         timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: every, it_value: every })?;
-        Ok(Ticks { timer: PollableFd::new(timer)? })
+        Ok(Ticker { timer: PollableFd::new(timer)? })
     }
 
     /// Waits for the next tick.
@@ -69,13 +69,13 @@ impl Ticks {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Clock, Ticks};
+    use super::{CoreClock, Ticker};
 
     #[test]
     fn core_that_was_paused_gets_one_tick() {
         executor::run("ticks", async {
             let every = Duration::from_millis(2);
-            let ticks = Ticks::start(every).unwrap();
+            let ticks = Ticker::start(every).unwrap();
             std::thread::sleep(20 * every); // The pause.
             let resumed = Instant::now();
             for _ in 0..5 {
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn time_never_runs_backwards() {
-        let clock = Clock::start();
+        let clock = CoreClock::start();
         let first = clock.now();
         let second = clock.now();
         assert!(first.mono_us <= second.mono_us);

@@ -7,22 +7,22 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use proto::client::Target;
+use proto::client::CoreSelector;
 use proto::ids::CoreId;
 use proto::ring::{first_serving_core, serving_core};
 
 /// Connections of a name that share its core before any other core gets one.
-const TOGETHER: u32 = 2;
+const OWN_CORE_CONNECTIONS: u32 = 2;
 
 /// For each name that has connections, how many each core has. It is locked only when one comes, goes or names another
 /// receiver.
-type Counts = Mutex<HashMap<String, Vec<u32>>>;
+type ConnectionsByName = Mutex<HashMap<String, Vec<u32>>>;
 
 /// On core 0.
-pub(crate) struct Dealer {
+pub(crate) struct CoreBalancer {
     cores: u16,
     next: Cell<u16>, // serves the next client that names nothing
-    counts: Arc<Counts>,
+    counts: Arc<ConnectionsByName>,
 }
 
 /// The core of one connection, where it counts until this is dropped.
@@ -30,27 +30,27 @@ pub(crate) struct Assignment {
     pub(crate) core: CoreId,
     cores: u16,
     name: Option<String>,
-    counts: Arc<Counts>,
+    counts: Arc<ConnectionsByName>,
 }
 
-impl Dealer {
-    pub(crate) fn new(cores: u16) -> Dealer {
-        Dealer { cores, next: Cell::new(0), counts: Arc::default() }
+impl CoreBalancer {
+    pub(crate) fn new(cores: u16) -> CoreBalancer {
+        CoreBalancer { cores, next: Cell::new(0), counts: Arc::default() }
     }
 
-    pub(crate) fn assign(&self, target: &Target) -> Assignment {
+    pub(crate) fn assign(&self, target: &CoreSelector) -> Assignment {
         let core = match target {
-            Target::Client(name) => self.core_for(name),
-            Target::Core(wanted) if wanted.0 < self.cores => *wanted,
+            CoreSelector::Client(name) => self.core_for(name),
+            CoreSelector::Core(wanted) if wanted.0 < self.cores => *wanted,
             // If the wanted core does not exist, `Welcome` tells the client which one it reached.
-            Target::Core(_) | Target::Any => {
+            CoreSelector::Core(_) | CoreSelector::Any => {
                 let next = self.next.get().max(first_serving_core(self.cores).0);
                 self.next.set((next + 1) % self.cores);
                 CoreId(next)
             }
         };
         let mut assignment = Assignment { core, cores: self.cores, name: None, counts: self.counts.clone() };
-        if let Target::Client(name) = target {
+        if let CoreSelector::Client(name) = target {
             assignment.count_for(name);
         }
         assignment
@@ -59,7 +59,7 @@ impl Dealer {
     fn core_for(&self, name: &str) -> CoreId {
         let own = serving_core(name, self.cores);
         match lock(&self.counts).get(name) {
-            Some(counts) if counts[usize::from(own.0)] >= TOGETHER => {
+            Some(counts) if counts[usize::from(own.0)] >= OWN_CORE_CONNECTIONS => {
                 // Beginning after its own core, so that names do not all prefer the same ones.
                 let all = (own.0 + 1..self.cores).chain(first_serving_core(self.cores).0..=own.0);
                 all.min_by_key(|core| counts[usize::from(*core)]).map_or(own, CoreId)
@@ -71,7 +71,7 @@ impl Dealer {
 
 impl Assignment {
     /// A sender asks where `name` is served. If that happens to be this core, it stays.
-    pub(crate) fn on_find(&mut self, name: &str) {
+    pub(crate) fn on_locate(&mut self, name: &str) {
         self.uncount();
         if serving_core(name, self.cores) == self.core {
             self.count_for(name);
@@ -101,7 +101,7 @@ impl Drop for Assignment {
     }
 }
 
-fn lock(counts: &Counts) -> MutexGuard<'_, HashMap<String, Vec<u32>>> {
+fn lock(counts: &ConnectionsByName) -> MutexGuard<'_, HashMap<String, Vec<u32>>> {
     counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -109,36 +109,36 @@ fn lock(counts: &Counts) -> MutexGuard<'_, HashMap<String, Vec<u32>>> {
 mod tests {
     use super::*;
 
-    fn connect(dealer: &Dealer, count: usize) -> Vec<Assignment> {
-        (0..count).map(|_| dealer.assign(&Target::Client("archive".to_owned()))).collect()
+    fn connect(balancer: &CoreBalancer, count: usize) -> Vec<Assignment> {
+        (0..count).map(|_| balancer.assign(&CoreSelector::Client("archive".to_owned()))).collect()
     }
 
     #[test]
     fn two_connections_share_the_core_of_their_name_and_many_use_all_data_cores_evenly() {
         for (cores, expected) in [(1, &[42][..]), (2, &[21, 21]), (4, &[0, 14, 14, 14]), (8, &[0, 6, 6, 6, 6, 6, 6, 6])]
         {
-            let dealer = Dealer::new(cores);
-            let mut all = connect(&dealer, 42);
+            let balancer = CoreBalancer::new(cores);
+            let mut all = connect(&balancer, 42);
             assert_eq!([all[0].core, all[1].core], [serving_core("archive", cores); 2]);
             all.drain(..9);
-            all.extend(connect(&dealer, 9));
-            assert_eq!(lock(&dealer.counts)["archive"], expected);
+            all.extend(connect(&balancer, 9));
+            assert_eq!(lock(&balancer.counts)["archive"], expected);
             drop(all);
-            assert!(lock(&dealer.counts).is_empty());
+            assert!(lock(&balancer.counts).is_empty());
         }
     }
 
     #[test]
     fn client_that_names_a_core_gets_it_and_counts_once_it_finds_its_receiver_there() {
-        let dealer = Dealer::new(8);
+        let balancer = CoreBalancer::new(8);
         let own = serving_core("archive", 8);
         let mut staying = Vec::new();
         for _ in 0..5 {
-            let mut assignment = dealer.assign(&Target::Core(own));
+            let mut assignment = balancer.assign(&CoreSelector::Core(own));
             assert_eq!(assignment.core, own);
-            assignment.on_find("archive");
+            assignment.on_locate("archive");
             staying.push(assignment);
         }
-        assert!(connect(&dealer, 30).iter().all(|assignment| assignment.core != own));
+        assert!(connect(&balancer, 30).iter().all(|assignment| assignment.core != own));
     }
 }

@@ -4,18 +4,18 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use logic::seam::discards;
-use proto::discards::{Discard, Discards};
+use proto::discards::{DiscardReason, Discards};
 
 /// Clones share the counts.
 #[derive(Clone, Default)]
-pub(crate) struct Discarded(Rc<Cell<Discards>>);
+pub(crate) struct DiscardCounter(Rc<Cell<Discards>>);
 
-impl Discarded {
-    pub(crate) fn count(&self, reason: Discard) {
+impl DiscardCounter {
+    pub(crate) fn count(&self, reason: DiscardReason) {
         self.count_many(reason, 1);
     }
 
-    pub(crate) fn count_many(&self, reason: Discard, messages: usize) {
+    pub(crate) fn count_many(&self, reason: DiscardReason, messages: usize) {
         let mut all = self.0.get();
         discards::count(&mut all, reason, messages as u64);
         self.0.set(all);

@@ -9,14 +9,14 @@ use logic::seam::io::Ticket;
 use logic::seam::limits::TICK_US;
 
 use crate::core::buffers::BufferUse;
-use crate::core::reads::Reads;
+use crate::core::reads::ReadWatchdog;
 use crate::limits::DRIVE_HANGS_US;
 
 /// One drive, as one core uses it.
 #[derive(Default)]
-pub(crate) struct Drive {
-    pub(crate) writing: Activity,
-    pub(crate) reads: RefCell<Reads>,
+pub(crate) struct CoreDrive {
+    pub(crate) writing: WriteActivity,
+    pub(crate) reads: RefCell<ReadWatchdog>,
     /// The writes that logic waits for. Their buffers keep their senders' credit.
     pub(crate) writes: RefCell<BTreeMap<Ticket, Vec<BufferUse>>>,
     /// Whether logic has heard that the drive is retired.
@@ -27,18 +27,18 @@ pub(crate) struct Drive {
 
 /// Writes of all kinds. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
 #[derive(Default)]
-pub(crate) struct Activity {
+pub(crate) struct WriteActivity {
     under_way: Cell<u32>,
     silent_us: Cell<u64>,
 }
 
 /// An operation, which ends when this is dropped.
-pub(crate) struct Operation<'a>(&'a Activity);
+pub(crate) struct WriteActivityGuard<'a>(&'a WriteActivity);
 
-impl Activity {
-    pub(crate) fn begin(&self) -> Operation<'_> {
+impl WriteActivity {
+    pub(crate) fn begin(&self) -> WriteActivityGuard<'_> {
         self.under_way.update(|count| count + 1);
-        Operation(self)
+        WriteActivityGuard(self)
     }
 
     pub(crate) fn on_tick(&self) {
@@ -52,7 +52,7 @@ impl Activity {
     }
 }
 
-impl Drop for Operation<'_> {
+impl Drop for WriteActivityGuard<'_> {
     fn drop(&mut self) {
         self.0.under_way.update(|count| count - 1);
         self.0.silent_us.set(0);

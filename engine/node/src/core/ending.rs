@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_lite::future::BoxedLocal;
-use link::guarded;
+use link::catch_panic;
 use proto::ids::CoreId;
 
 use crate::error::NodeError;
@@ -11,30 +11,30 @@ use crate::stop::StopHandle;
 
 /// Shared by all cores. Every core checks it at least once a tick.
 #[derive(Clone, Debug)]
-pub(crate) struct Ending {
-    asked: StopHandle, // by the owner of the node
-    ours: StopHandle,  // by one of its cores
+pub(crate) struct NodeShutdown {
+    requested: StopHandle, // by the owner of the node
+    begun: StopHandle,     // by one of its cores
     failure: Arc<Mutex<Option<NodeError>>>,
 }
 
-impl Ending {
-    pub(crate) fn new(asked: StopHandle) -> Ending {
-        Ending { asked, ours: StopHandle::new(), failure: Arc::default() }
+impl NodeShutdown {
+    pub(crate) fn new(requested: StopHandle) -> NodeShutdown {
+        NodeShutdown { requested, begun: StopHandle::new(), failure: Arc::default() }
     }
 
     /// Whether the node must end now.
     pub(crate) fn is_due(&self) -> bool {
-        self.ours.is_stopped()
+        self.begun.is_stopped()
     }
 
     /// Whether its owner wants it to end. Core 0 ends it, so that a leader can hand leadership over.
-    pub(crate) fn is_asked(&self) -> bool {
-        self.asked.is_stopped()
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requested.is_stopped()
     }
 
     /// Ends the node without a failure.
-    pub(crate) fn end(&self) {
-        self.ours.stop();
+    pub(crate) fn begin(&self) {
+        self.begun.stop();
     }
 
     /// Ends the node because of a failure. Only the first failure is reported: later ones are mostly its consequences.
@@ -43,14 +43,14 @@ impl Ending {
         tracing::error!(%error, "the node ends");
         failure.get_or_insert(error);
         drop(failure);
-        self.ours.stop();
+        self.begun.stop();
     }
 
     /// Runs something on a core that others wait for. A panic in it ends the node.
     ///
     /// The future is boxed, since each layer around it would otherwise hold a copy, and be compiled for each caller.
-    pub(crate) async fn unless_it_panics(self, core: CoreId, what: &'static str, future: BoxedLocal<()>) {
-        if guarded(what, future).await.is_none() {
+    pub(crate) async fn fail_on_panic(self, core: CoreId, what: &'static str, future: BoxedLocal<()>) {
+        if catch_panic(what, future).await.is_none() {
             let text = format!("a panic in {what}: see the log above; start the node again");
             self.fail(NodeError::Fatal { core: core.0, text });
         }
@@ -67,7 +67,7 @@ impl Ending {
 mod tests {
     use proto::ids::CoreId;
 
-    use super::Ending;
+    use super::NodeShutdown;
     use crate::error::NodeError;
     use crate::stop::StopHandle;
 
@@ -77,38 +77,38 @@ mod tests {
 
     #[test]
     fn first_failure_ends_the_node_and_is_reported() {
-        let ending = Ending::new(StopHandle::new());
-        let other_core = ending.clone();
-        assert!(!ending.is_due());
+        let shutdown = NodeShutdown::new(StopHandle::new());
+        let other_core = shutdown.clone();
+        assert!(!shutdown.is_due());
         other_core.fail(fatal(1));
-        ending.fail(fatal(2));
-        assert!(ending.is_due());
-        assert!(matches!(ending.take_failure(), Some(NodeError::Fatal { core: 1, .. })));
+        shutdown.fail(fatal(2));
+        assert!(shutdown.is_due());
+        assert!(matches!(shutdown.take_failure(), Some(NodeError::Fatal { core: 1, .. })));
     }
 
     #[test]
     fn panic_of_one_task_ends_the_whole_node() {
-        let ending = Ending::new(StopHandle::new());
-        let of_core = ending.clone();
+        let shutdown = NodeShutdown::new(StopHandle::new());
+        let of_core = shutdown.clone();
         executor::run("ending", async move {
-            of_core.clone().unless_it_panics(CoreId(3), "good work", Box::pin(async {})).await;
+            of_core.clone().fail_on_panic(CoreId(3), "good work", Box::pin(async {})).await;
             assert!(!of_core.is_due());
-            of_core.unless_it_panics(CoreId(3), "bad work", Box::pin(async { panic!("for the test") })).await;
+            of_core.fail_on_panic(CoreId(3), "bad work", Box::pin(async { panic!("for the test") })).await;
         })
         .unwrap();
-        assert!(ending.is_due());
-        let failure = ending.take_failure().unwrap();
+        assert!(shutdown.is_due());
+        let failure = shutdown.take_failure().unwrap();
         assert!(failure.to_string().contains("core 3 ended the node: a panic in bad work"), "{failure}");
     }
 
     #[test]
     fn node_ends_on_request_without_a_failure() {
         let stop = StopHandle::new();
-        let ending = Ending::new(stop.clone());
+        let shutdown = NodeShutdown::new(stop.clone());
         stop.stop();
-        assert!(ending.is_asked() && !ending.is_due());
-        ending.end();
-        assert!(ending.is_due());
-        assert!(ending.take_failure().is_none());
+        assert!(shutdown.is_requested() && !shutdown.is_due());
+        shutdown.begin();
+        assert!(shutdown.is_due());
+        assert!(shutdown.take_failure().is_none());
     }
 }

@@ -1,27 +1,27 @@
 //! The queue of inputs for a shard, in order of arrival.
 //!
-//! While it is full, readers of connections wait (`push_when_room`). Completions, ticks and notes of other cores do not
+//! While it is full, readers of connections wait (`push_bounded`). Completions, ticks and notes of other cores do not
 //! wait (`push`): they must not be lost, and those who requested them limit their number.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use link::Event;
+use link::Notify;
 use logic::seam::io::Input;
 
 use crate::limits::QUEUED_INPUTS_MAX;
 
 /// The inputs of one core.
 #[derive(Default)]
-pub(crate) struct Inputs {
+pub(crate) struct InputQueue {
     queue: RefCell<VecDeque<Input>>,
-    filled: Event,
-    room: Event,
+    filled: Notify,
+    drained: Notify,
 }
 
-impl Inputs {
-    pub(crate) fn new() -> Inputs {
-        Inputs::default()
+impl InputQueue {
+    pub(crate) fn new() -> InputQueue {
+        InputQueue::default()
     }
 
     /// Appends at once.
@@ -31,9 +31,9 @@ impl Inputs {
     }
 
     /// Appends when there is room.
-    pub(crate) async fn push_when_room(&self, input: Input) {
+    pub(crate) async fn push_bounded(&self, input: Input) {
         if self.len() >= QUEUED_INPUTS_MAX {
-            self.room.until(|| (self.len() < QUEUED_INPUTS_MAX).then_some(())).await;
+            self.drained.until(|| (self.len() < QUEUED_INPUTS_MAX).then_some(())).await;
         }
         self.push(input);
     }
@@ -55,7 +55,7 @@ impl Inputs {
             }
         }
         if self.len() < QUEUED_INPUTS_MAX {
-            self.room.notify();
+            self.drained.notify();
         }
     }
 
@@ -76,7 +76,7 @@ mod tests {
 
     use logic::seam::io::{ConnId, Input};
 
-    use super::Inputs;
+    use super::InputQueue;
     use crate::limits::QUEUED_INPUTS_MAX;
 
     fn closed(number: u64) -> Input {
@@ -84,15 +84,15 @@ mod tests {
     }
 
     #[test]
-    fn reader_waits_for_room_and_completions_do_not() {
+    fn reader_waits_while_the_queue_is_full_and_completions_do_not() {
         executor::run("inputs", async {
-            let inputs = Rc::new(Inputs::new());
+            let inputs = Rc::new(InputQueue::new());
             for number in 0..QUEUED_INPUTS_MAX as u64 {
-                inputs.push_when_room(closed(number)).await;
+                inputs.push_bounded(closed(number)).await;
             }
             let reader = {
                 let inputs = inputs.clone();
-                glommio::spawn_local(async move { inputs.push_when_room(closed(u64::MAX)).await })
+                glommio::spawn_local(async move { inputs.push_bounded(closed(u64::MAX)).await })
             };
             inputs.push(Input::Tick);
             glommio::executor().yield_now().await;
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn sleeping_loop_wakes_for_an_input() {
         executor::run("inputs", async {
-            let inputs = Rc::new(Inputs::new());
+            let inputs = Rc::new(InputQueue::new());
             let waiter = {
                 let inputs = inputs.clone();
                 glommio::spawn_local(async move {

@@ -9,27 +9,27 @@ use logic::seam::io::DriveId;
 
 /// Clones share the counts.
 #[derive(Clone, Debug)]
-pub(crate) struct NewFiles(Arc<BTreeMap<DriveId, AtomicU64>>);
+pub(crate) struct FileCreations(Arc<BTreeMap<DriveId, AtomicU64>>);
 
 /// A file that is being created, until this is dropped.
-pub(crate) struct NewFile<'a> {
+pub(crate) struct FileCreation<'a> {
     /// Files that were begun earlier, and may not have taken their space yet.
     pub(crate) earlier: u64,
     under_way: &'a AtomicU64,
 }
 
-impl NewFiles {
-    pub(crate) fn new(drives: impl IntoIterator<Item = DriveId>) -> NewFiles {
-        NewFiles(Arc::new(drives.into_iter().map(|drive| (drive, AtomicU64::new(0))).collect()))
+impl FileCreations {
+    pub(crate) fn new(drives: impl IntoIterator<Item = DriveId>) -> FileCreations {
+        FileCreations(Arc::new(drives.into_iter().map(|drive| (drive, AtomicU64::new(0))).collect()))
     }
 
-    pub(crate) fn begin(&self, drive: DriveId) -> NewFile<'_> {
+    pub(crate) fn begin(&self, drive: DriveId) -> FileCreation<'_> {
         let under_way = &self.0[&drive];
-        NewFile { earlier: under_way.fetch_add(1, Ordering::AcqRel), under_way }
+        FileCreation { earlier: under_way.fetch_add(1, Ordering::AcqRel), under_way }
     }
 }
 
-impl Drop for NewFile<'_> {
+impl Drop for FileCreation<'_> {
     fn drop(&mut self) {
         self.under_way.fetch_sub(1, Ordering::AcqRel);
     }

@@ -3,35 +3,35 @@
 //! Each origin has its own bound, so that bytes of one kind never wait for room that another kind takes: chunks from
 //! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit ends (`buffers`).
 
-use disk::{BufferPool, ChunkBuffer, Lent};
+use disk::{BufferPool, ChunkBuffer, LentBuffer};
 use link::{BufferSource, ReceivedBody};
 
 use proto::frame::FrameHeader;
 use proto::peer::Lane;
 
-use crate::core::buffers::Filled;
+use crate::core::buffers::FilledBuffer;
 use crate::limits::{CLIENT_BUFFER_BYTES, LANE_BUFFER_BYTES};
 
 /// The pools of one core.
-pub(crate) struct Pools {
+pub(crate) struct BufferPools {
     client: BufferPool,
-    store: Source,
-    fetch: Source,
+    store: LanePool,
+    fetch: LanePool,
     read: BufferPool,
 }
 
 /// A pool as connections see it: while it is used up, nothing is read from them.
 #[derive(Clone)]
-pub(crate) struct Source(BufferPool);
+pub(crate) struct LanePool(BufferPool);
 
-impl Source {
+impl LanePool {
     /// Waits for room for a buffer of another core.
-    pub(crate) async fn borrow(&self, lent: Lent) -> ChunkBuffer {
+    pub(crate) async fn borrow(&self, lent: LentBuffer) -> ChunkBuffer {
         self.0.borrow(lent).await
     }
 }
 
-impl BufferSource for Source {
+impl BufferSource for LanePool {
     type Buffer = ChunkBuffer;
 
     async fn take(&self, payload_bytes: usize) -> ChunkBuffer {
@@ -44,10 +44,10 @@ impl BufferSource for Source {
     }
 }
 
-impl Pools {
-    pub(crate) fn new() -> Pools {
-        let lane = || Source(BufferPool::new(LANE_BUFFER_BYTES));
-        Pools {
+impl BufferPools {
+    pub(crate) fn new() -> BufferPools {
+        let lane = || LanePool(BufferPool::new(LANE_BUFFER_BYTES));
+        BufferPools {
             client: BufferPool::new(CLIENT_BUFFER_BYTES),
             store: lane(),
             fetch: lane(),
@@ -56,13 +56,13 @@ impl Pools {
     }
 
     /// For bytes that clients send.
-    pub(crate) fn of_clients(&self) -> &BufferPool {
+    pub(crate) fn for_clients(&self) -> &BufferPool {
         &self.client
     }
 
     /// For bytes that arrive from another core. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
     /// a holder.
-    pub(crate) fn of_lane(&self, lane: Lane) -> &Source {
+    pub(crate) fn for_lane(&self, lane: Lane) -> &LanePool {
         match lane {
             Lane::Control | Lane::Store => &self.store,
             Lane::Fetch => &self.fetch,
@@ -70,13 +70,13 @@ impl Pools {
     }
 
     /// For bytes that are read from the disk. Logic requests the reads and limits them.
-    pub(crate) fn of_reads(&self) -> &BufferPool {
+    pub(crate) fn for_reads(&self) -> &BufferPool {
         &self.read
     }
 }
 
 /// Converts a received body for the table of buffers.
-pub(crate) fn filled(body: ReceivedBody<ChunkBuffer>) -> (Filled, Option<link::CreditGuard>) {
+pub(crate) fn filled(body: ReceivedBody<ChunkBuffer>) -> (FilledBuffer, Option<link::CreditGuard>) {
     let ReceivedBody { buffer, length, crc32, crc64, credit } = body;
-    (Filled { chunk: buffer, length, crc32, crc64 }, credit)
+    (FilledBuffer { chunk: buffer, length, crc32, crc64 }, credit)
 }

@@ -3,21 +3,21 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use link::Event;
+use link::Notify;
 
 /// Items in order of arrival. Those who fill the queue must limit its length.
-pub(crate) struct Queue<T> {
+pub(crate) struct TaskQueue<T> {
     items: RefCell<VecDeque<T>>,
-    filled: Event,
+    filled: Notify,
 }
 
-impl<T> Default for Queue<T> {
-    fn default() -> Queue<T> {
-        Queue { items: RefCell::default(), filled: Event::new() }
+impl<T> Default for TaskQueue<T> {
+    fn default() -> TaskQueue<T> {
+        TaskQueue { items: RefCell::default(), filled: Notify::new() }
     }
 }
 
-impl<T> Queue<T> {
+impl<T> TaskQueue<T> {
     /// Appends at once.
     pub(crate) fn push(&self, item: T) {
         self.items.borrow_mut().push_back(item);

@@ -10,27 +10,27 @@ use proto::condition::{FAULTS_MAX, FailedDrive};
 
 /// Shared by all cores. Only faults take its lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReadFaults(Arc<Mutex<BTreeMap<DriveId, Files>>>);
+pub(crate) struct ReadFaults(Arc<Mutex<BTreeMap<DriveId, FaultyFiles>>>);
 
 #[derive(Debug, Default)]
-struct Files {
-    late: Vec<PathBuf>, // one for each `Late`
+struct FaultyFiles {
+    late: Vec<PathBuf>, // one for each `LateRead`
     forbidden: BTreeSet<PathBuf>,
     failed: Option<PathBuf>, // the last one; logic knows whether the drive still fails
 }
 
 /// A read counts as late until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Late {
+pub(crate) struct LateRead {
     faults: ReadFaults,
     drive: DriveId,
     file: PathBuf,
 }
 
 impl ReadFaults {
-    pub(crate) fn note_late(&self, drive: DriveId, file: PathBuf) -> Late {
+    pub(crate) fn note_late(&self, drive: DriveId, file: PathBuf) -> LateRead {
         self.lock().entry(drive).or_default().late.push(file.clone());
-        Late { faults: self.clone(), drive, file }
+        LateRead { faults: self.clone(), drive, file }
     }
 
     /// The file counts as forbidden until `forget_forbidden`.
@@ -56,7 +56,7 @@ impl ReadFaults {
 
     /// See `MachineFaults::failed_reads`.
     pub(crate) fn describe(&self, dir: &DataDirView) -> Vec<FailedDrive> {
-        let describe = |(&drive, files): (&DriveId, &Files)| {
+        let describe = |(&drive, files): (&DriveId, &FaultyFiles)| {
             let file = files.late.first().or(files.forbidden.first()).or(files.failed.as_ref())?;
             let mut failed = FailedDrive::default();
             failed.path = dir.drive_path(drive).display().to_string();
@@ -69,12 +69,12 @@ impl ReadFaults {
         self.lock().iter().filter_map(describe).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<DriveId, Files>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<DriveId, FaultyFiles>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Late {
+impl Drop for LateRead {
     fn drop(&mut self) {
         let mut drives = self.faults.lock();
         let late = &mut drives.entry(self.drive).or_default().late;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use logic::seam::io::{Extent, SegmentId, SnapshotFile, Ticket};
 use logic::seam::limits::TICK_US;
 
-use crate::core::read_faults::Late;
+use crate::core::read_faults::LateRead;
 use crate::limits::{DRIVE_HANGS_US, LATE_READS_MAX};
 
 /// An `Effect::ChunkRead`.
@@ -25,7 +25,7 @@ pub(crate) struct ChunkRead {
 
 /// What is read with one request.
 #[derive(Clone, Debug)]
-pub(crate) enum Subject {
+pub(crate) enum ReadTarget {
     /// Neighbours in one file.
     Chunks(Vec<ChunkRead>),
     Log {
@@ -43,69 +43,69 @@ pub(crate) enum Subject {
 pub(crate) struct ReadId(u64);
 
 #[derive(Default)]
-pub(crate) struct Reads {
+pub(crate) struct ReadWatchdog {
     next: ReadId,
-    awaited: BTreeMap<ReadId, Awaited>,
-    late: BTreeMap<ReadId, (Subject, Late)>,
+    awaited: BTreeMap<ReadId, PendingRead>,
+    late: BTreeMap<ReadId, (ReadTarget, LateRead)>,
     earliest_ended: Option<ReadId>, // since the last tick
     is_silent: bool,                // none has ended since one became late
 }
 
-struct Awaited {
-    subject: Subject,
+struct PendingRead {
+    target: ReadTarget,
     silent_us: u64,
 }
 
-impl Subject {
-    fn overlaps(&self, other: &Subject) -> bool {
+impl ReadTarget {
+    fn overlaps(&self, other: &ReadTarget) -> bool {
         match (self, other) {
-            (Subject::Chunks(ours), Subject::Chunks(theirs)) => {
+            (ReadTarget::Chunks(ours), ReadTarget::Chunks(theirs)) => {
                 ours.iter().any(|our| theirs.iter().any(|their| our.extent == their.extent))
             }
-            (Subject::Log { segment, .. }, Subject::Log { segment: other, .. }) => segment == other,
-            (Subject::Snapshot { file, .. }, Subject::Snapshot { file: other, .. }) => file == other,
-            (Subject::Chunks(_) | Subject::Log { .. } | Subject::Snapshot { .. }, _) => false,
+            (ReadTarget::Log { segment, .. }, ReadTarget::Log { segment: other, .. }) => segment == other,
+            (ReadTarget::Snapshot { file, .. }, ReadTarget::Snapshot { file: other, .. }) => file == other,
+            (ReadTarget::Chunks(_) | ReadTarget::Log { .. } | ReadTarget::Snapshot { .. }, _) => false,
         }
     }
 }
 
-impl Reads {
+impl ReadWatchdog {
     /// Returns the subject if it must fail at once: it would most likely hang, too, and keep another buffer.
-    pub(crate) fn begin(&mut self, subject: Subject) -> Result<ReadId, Subject> {
+    pub(crate) fn begin(&mut self, target: ReadTarget) -> Result<ReadId, ReadTarget> {
         // One read at a time finds out whether a silent drive still reads elsewhere.
         let is_on_trial = self.is_silent && !self.awaited.is_empty();
         if is_on_trial
             || self.late.len() >= LATE_READS_MAX
-            || self.late.values().any(|(late, _)| late.overlaps(&subject))
+            || self.late.values().any(|(late, _)| late.overlaps(&target))
         {
-            return Err(subject);
+            return Err(target);
         }
         let id = self.next;
         self.next.0 += 1;
-        self.awaited.insert(id, Awaited { subject, silent_us: 0 });
+        self.awaited.insert(id, PendingRead { target, silent_us: 0 });
         Ok(id)
     }
 
     /// Returns the subject, unless the read was late.
-    pub(crate) fn end(&mut self, id: ReadId) -> Option<Subject> {
+    pub(crate) fn end(&mut self, id: ReadId) -> Option<ReadTarget> {
         self.is_silent = false;
         self.earliest_ended = Some(self.earliest_ended.map_or(id, |earliest| earliest.min(id)));
         self.late.remove(&id);
-        self.awaited.remove(&id).map(|awaited| awaited.subject)
+        self.awaited.remove(&id).map(|awaited| awaited.target)
     }
 
     /// Calls `on_late` for each read that has become late, and keeps what that returns until the read ends.
-    pub(crate) fn on_tick(&mut self, mut on_late: impl FnMut(&Subject) -> Late) {
+    pub(crate) fn on_tick(&mut self, mut on_late: impl FnMut(&ReadTarget) -> LateRead) {
         let earliest_ended = self.earliest_ended.take();
-        let is_late = |id: &ReadId, read: &mut Awaited| {
+        let is_late = |id: &ReadId, read: &mut PendingRead| {
             let has_moved_up = earliest_ended.is_some_and(|ended| ended < *id);
             read.silent_us = if has_moved_up { 0 } else { read.silent_us + TICK_US };
             read.silent_us >= DRIVE_HANGS_US
         };
-        for (id, Awaited { subject, .. }) in self.awaited.extract_if(.., is_late) {
+        for (id, PendingRead { target, .. }) in self.awaited.extract_if(.., is_late) {
             self.is_silent = true;
-            let late = on_late(&subject);
-            self.late.insert(id, (subject, late));
+            let late = on_late(&target);
+            self.late.insert(id, (target, late));
         }
     }
 }
@@ -118,15 +118,15 @@ mod tests {
     use super::*;
     use crate::core::read_faults::ReadFaults;
 
-    const PATIENCE_TICKS: u64 = DRIVE_HANGS_US / TICK_US;
+    const TIMEOUT_TICKS: u64 = DRIVE_HANGS_US / TICK_US;
 
-    fn chunk(block: u32) -> Subject {
+    fn chunk(block: u32) -> ReadTarget {
         let extent = Extent { file: FileId(1), block, blocks: 1 };
-        Subject::Chunks(vec![ChunkRead { ticket: Ticket(block.into()), extent, length: 1 }])
+        ReadTarget::Chunks(vec![ChunkRead { ticket: Ticket(block.into()), extent, length: 1 }])
     }
 
     /// Returns how many reads have become late.
-    fn pass(reads: &mut Reads, ticks: u64) -> usize {
+    fn pass(reads: &mut ReadWatchdog, ticks: u64) -> usize {
         let faults = ReadFaults::default();
         let mut count = 0;
         for _ in 0..ticks {
@@ -140,20 +140,20 @@ mod tests {
 
     #[test]
     fn long_queue_on_a_slow_drive_is_waited_for() {
-        let mut reads = Reads::default();
+        let mut reads = ReadWatchdog::default();
         let queue = Vec::from_iter((0..5).map(|block| reads.begin(chunk(block)).unwrap()));
         for id in queue {
-            assert_eq!(pass(&mut reads, PATIENCE_TICKS - 1), 0);
+            assert_eq!(pass(&mut reads, TIMEOUT_TICKS - 1), 0);
             assert!(reads.end(id).is_some());
         }
     }
 
     #[test]
     fn read_that_others_overtake_is_late_once_and_only_its_chunk_is_avoided() {
-        let mut reads = Reads::default();
+        let mut reads = ReadWatchdog::default();
         let stuck = reads.begin(chunk(0)).unwrap();
         let mut late = 0;
-        for _ in 0..3 * PATIENCE_TICKS {
+        for _ in 0..3 * TIMEOUT_TICKS {
             let other = reads.begin(chunk(1)).unwrap();
             assert!(reads.end(other).is_some());
             late += pass(&mut reads, 1);
@@ -166,12 +166,12 @@ mod tests {
 
     #[test]
     fn silent_drive_gets_one_read_at_a_time_and_then_none_until_it_answers() {
-        let mut reads = Reads::default();
+        let mut reads = ReadWatchdog::default();
         let mut stuck = Vec::new();
         for block in 0..LATE_READS_MAX as u32 {
             stuck.push(reads.begin(chunk(block)).unwrap());
             assert!(block == 0 || reads.begin(chunk(100)).is_err());
-            assert_eq!(pass(&mut reads, PATIENCE_TICKS), 1);
+            assert_eq!(pass(&mut reads, TIMEOUT_TICKS), 1);
         }
         assert!(reads.begin(chunk(100)).is_err());
         assert!(stuck.into_iter().all(|id| reads.end(id).is_none()));

@@ -5,14 +5,14 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use client::session::LinkInput;
+use client::session::ConnectionInput;
 use link::OutBody;
 
 use logic::seam::io::ConnId;
 use proto::client::ClientReply;
-use proto::links::Relay;
+use proto::links::RelayTask;
 
-use crate::core::queue::Queue;
+use crate::core::queue::TaskQueue;
 
 /// Connections of clients are numbered from 1 on, those of relays from here.
 const FIRST_CONN: u64 = 1 << 63;
@@ -22,64 +22,64 @@ static NEXT_CONN: AtomicU64 = AtomicU64::new(FIRST_CONN);
 
 /// The relays of one core.
 #[derive(Default)]
-pub(crate) struct Relays {
-    running: RefCell<Vec<(Relay, Rc<Endpoint>)>>,
-    open: RefCell<HashMap<ConnId, Rc<Endpoint>>>,
+pub(crate) struct RelayRegistry {
+    running: RefCell<Vec<(RelayTask, Rc<RelayMailbox>)>>,
+    open: RefCell<HashMap<ConnId, Rc<RelayMailbox>>>,
 }
 
 /// What a relay hears, in order. Credit and windows bound it.
 #[derive(Default)]
-pub(crate) struct Endpoint {
-    pub(crate) heard: Queue<Heard>,
-    pub(crate) is_over: Cell<bool>,
+pub(crate) struct RelayMailbox {
+    pub(crate) messages: TaskQueue<RelayMessage>,
+    pub(crate) is_stopped: Cell<bool>,
 }
 
-pub(crate) enum Heard {
+pub(crate) enum RelayMessage {
     Home(ConnId, ClientReply, Option<OutBody>),
     HomeClosed(ConnId),
-    Link(LinkInput),
-    Over,
+    Remote(ConnectionInput),
+    Stop,
 }
 
-impl Relays {
+impl RelayRegistry {
     /// Ends those that are not wanted any more, and returns those that are to be started.
-    pub(crate) fn change(&self, wanted: Vec<Relay>) -> Vec<(Relay, Rc<Endpoint>)> {
+    pub(crate) fn change(&self, wanted: Vec<RelayTask>) -> Vec<(RelayTask, Rc<RelayMailbox>)> {
         let mut running = self.running.borrow_mut();
-        running.retain(|(relay, endpoint)| {
+        running.retain(|(relay, mailbox)| {
             let is_wanted = wanted.contains(relay);
             if !is_wanted {
-                endpoint.is_over.set(true);
-                endpoint.heard.push(Heard::Over);
+                mailbox.is_stopped.set(true);
+                mailbox.messages.push(RelayMessage::Stop);
             }
             is_wanted
         });
-        let is_new = |relay: &Relay| !running.iter().any(|(known, _)| known == relay);
+        let is_new = |relay: &RelayTask| !running.iter().any(|(known, _)| known == relay);
         let new: Vec<_> = wanted.into_iter().filter(is_new).map(|relay| (relay, Rc::default())).collect();
         running.extend(new.iter().cloned());
         new
     }
 
     /// Whether the connection is a relay's.
-    pub(crate) fn has(conn: ConnId) -> bool {
+    pub(crate) fn is_relay(conn: ConnId) -> bool {
         conn.0 >= FIRST_CONN
     }
 
     /// `Effect::ClientSend` to a relay. Returns whether its connection is open.
-    pub(crate) fn tell(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
+    pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
         let open = self.open.borrow();
-        open.get(&conn).map(|endpoint| endpoint.heard.push(Heard::Home(conn, reply, body))).is_some()
+        open.get(&conn).map(|mailbox| mailbox.messages.push(RelayMessage::Home(conn, reply, body))).is_some()
     }
 
-    pub(crate) fn open(&self, endpoint: &Rc<Endpoint>) -> ConnId {
+    pub(crate) fn open(&self, mailbox: &Rc<RelayMailbox>) -> ConnId {
         let conn = ConnId(NEXT_CONN.fetch_add(1, Ordering::Relaxed));
-        self.open.borrow_mut().insert(conn, endpoint.clone());
+        self.open.borrow_mut().insert(conn, mailbox.clone());
         conn
     }
 
     /// Whether it was open. If so, its relay hears that it closed.
     pub(crate) fn close(&self, conn: ConnId) -> bool {
-        let endpoint = self.open.borrow_mut().remove(&conn);
-        endpoint.inspect(|endpoint| endpoint.heard.push(Heard::HomeClosed(conn))).is_some()
+        let mailbox = self.open.borrow_mut().remove(&conn);
+        mailbox.inspect(|mailbox| mailbox.messages.push(RelayMessage::HomeClosed(conn))).is_some()
     }
 }
 
@@ -89,8 +89,8 @@ mod tests {
 
     #[test]
     fn relays_of_different_cores_never_share_a_connection() {
-        let conns = [Relays::default(), Relays::default()].map(|core| core.open(&Rc::default()));
+        let conns = [RelayRegistry::default(), RelayRegistry::default()].map(|core| core.open(&Rc::default()));
         assert_ne!(conns[0], conns[1]);
-        assert!(conns.into_iter().all(Relays::has));
+        assert!(conns.into_iter().all(RelayRegistry::is_relay));
     }
 }

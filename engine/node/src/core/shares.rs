@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use disk::Budget;
+use disk::FairSemaphore;
 
 use logic::seam::io::Caller;
 use logic::seam::view::KeyTerms;
@@ -20,16 +20,16 @@ pub(crate) struct ConnectionCounts {
 }
 
 /// The shares of one core, as long as their clients are connected.
-pub(crate) struct Shares {
+pub(crate) struct ClientShares {
     connections: ConnectionCounts,
     blocks: u64,
-    known: RefCell<HashMap<KeyId, Weak<Budget>>>,
-    terms: RefCell<Arc<KeyTerms>>,
+    known: RefCell<HashMap<KeyId, Weak<FairSemaphore>>>,
+    restrictions: RefCell<Arc<KeyTerms>>,
 }
 
 /// That of one connection, which counts until this is dropped.
-pub(crate) struct Share {
-    pub(crate) memory: Rc<Budget>,
+pub(crate) struct ClientShare {
+    pub(crate) memory: Rc<FairSemaphore>,
     key: KeyId,
     connections: ConnectionCounts,
 }
@@ -43,9 +43,9 @@ impl ConnectionCounts {
     fn add(&self, key: KeyId) -> bool {
         let mut counts = self.lock();
         let count = counts.entry(key).or_default();
-        let has_room = *count < self.client_max.max(1);
-        *count += usize::from(has_room);
-        has_room
+        let is_allowed = *count < self.client_max.max(1);
+        *count += usize::from(is_allowed);
+        is_allowed
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<KeyId, usize>> {
@@ -54,7 +54,7 @@ impl ConnectionCounts {
     }
 }
 
-impl Drop for Share {
+impl Drop for ClientShare {
     fn drop(&mut self) {
         let mut counts = self.connections.lock();
         if let Some(count @ 2..) = counts.remove(&self.key) {
@@ -63,37 +63,37 @@ impl Drop for Share {
     }
 }
 
-impl Shares {
+impl ClientShares {
     /// Each client may have so many blocks of memory.
-    pub(crate) fn new(connections: ConnectionCounts, blocks: u64) -> Shares {
-        Shares { connections, blocks, known: RefCell::default(), terms: RefCell::default() }
+    pub(crate) fn new(connections: ConnectionCounts, blocks: u64) -> ClientShares {
+        ClientShares { connections, blocks, known: RefCell::default(), restrictions: RefCell::default() }
     }
 
     /// A derived key has no share of its own, since a client can make many.
-    pub(crate) fn on_terms(&self, terms: Arc<KeyTerms>) {
-        self.terms.replace(terms);
+    pub(crate) fn on_restrictions(&self, restrictions: Arc<KeyTerms>) {
+        self.restrictions.replace(restrictions);
     }
 
     /// The share of a new connection, or why there is none.
-    pub(crate) fn take(&self, caller: Caller) -> Result<Option<Share>, String> {
+    pub(crate) fn take(&self, caller: Caller) -> Result<Option<ClientShare>, String> {
         let (Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key)) = caller else { return Ok(None) };
-        let key = self.terms.borrow().get(&key).and_then(|terms| terms.parent).unwrap_or(key);
+        let key = self.restrictions.borrow().get(&key).and_then(|restrictions| restrictions.parent).unwrap_or(key);
         if !self.connections.add(key) {
             return Err(format!(
                 "more than {} connections of one client; close some, or raise client_percent on the nodes",
                 self.connections.client_max.max(1)
             ));
         }
-        Ok(Some(Share { memory: self.memory_of(key), key, connections: self.connections.clone() }))
+        Ok(Some(ClientShare { memory: self.memory_of(key), key, connections: self.connections.clone() }))
     }
 
-    fn memory_of(&self, key: KeyId) -> Rc<Budget> {
+    fn memory_of(&self, key: KeyId) -> Rc<FairSemaphore> {
         let mut known = self.known.borrow_mut();
         if let Some(memory) = known.get(&key).and_then(Weak::upgrade) {
             return memory;
         }
         known.retain(|_, memory| memory.strong_count() > 0);
-        let memory = Rc::new(Budget::new(self.blocks));
+        let memory = Rc::new(FairSemaphore::new(self.blocks));
         known.insert(key, Rc::downgrade(&memory));
         memory
     }
@@ -105,15 +105,16 @@ mod tests {
 
     #[test]
     fn one_client_has_so_many_connections_and_others_do_not_notice() {
-        let shares = Shares::new(ConnectionCounts::new(2), 9);
+        let shares = ClientShares::new(ConnectionCounts::new(2), 9);
         let (one, other) = (Caller::Client(KeyId([1; 32])), Caller::Client(KeyId([2; 32])));
         let held: Vec<_> = (0..2).map(|_| shares.take(one)).collect();
         assert!(held.iter().all(Result::is_ok));
         assert!(shares.take(one).is_err_and(|why| why.starts_with("more than 2 connections")));
         assert!(shares.take(other).is_ok_and(|share| share.is_some()));
         assert!(shares.take(Caller::Anyone).is_ok_and(|share| share.is_none()));
-        let derived = proto::terms::Terms { key: KeyId([3; 32]), parent: Some(KeyId([1; 32])), ..Default::default() };
-        shares.on_terms(Arc::new([(derived.key, derived)].into()));
+        let derived =
+            proto::terms::KeyRestrictions { key: KeyId([3; 32]), parent: Some(KeyId([1; 32])), ..Default::default() };
+        shares.on_restrictions(Arc::new([(derived.key, derived)].into()));
         assert!(shares.take(Caller::Client(derived.key)).is_err());
         drop(held);
         assert!(shares.take(one).is_ok());
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn connections_count_for_the_node_on_whichever_cores_they_are() {
         let connections = ConnectionCounts::new(4);
-        let cores = [(); 4].map(|()| Shares::new(connections.clone(), 9));
+        let cores = [(); 4].map(|()| ClientShares::new(connections.clone(), 9));
         let caller = Caller::Client(KeyId([1; 32]));
         let held: Vec<_> = [0, 0, 0, 1].map(|core| cores[core].take(caller)).into();
         assert!(held.iter().all(Result::is_ok));

@@ -4,37 +4,37 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use disk::ChunkBuffer;
-use link::{Event, Outbox};
+use link::{Notify, SendQueue};
 
 use logic::seam::io::{Caller, ConnId};
-use proto::frame::Kept;
+use proto::frame::BodyPrefix;
 use proto::ids::ImageId;
 
-use crate::limits::{CUT_CHUNK_US, SLOW_CHUNKS_MAX};
+use crate::limits::{PARTIAL_CHUNK_US, SLOW_CHUNKS_MAX};
 
 /// The slow chunks of one core: at most one for each connection, open or not.
 pub(crate) struct SlowChunks {
-    pub(crate) chunks: RefCell<HashMap<ConnId, Slow>>,
+    pub(crate) chunks: RefCell<HashMap<ConnId, SlowChunk>>,
     client_max: usize, // of one key
-    pub(crate) changed: Event,
+    pub(crate) changed: Notify,
 }
 
-pub(crate) struct Slow {
+pub(crate) struct SlowChunk {
     pub(crate) caller: Caller,
     pub(crate) image: ImageId,
-    pub(crate) state: State,
+    pub(crate) state: SlowChunkState,
 }
 
-pub(crate) enum State {
-    Arriving(Outbox),
-    Cut { kept: Kept, chunk: ChunkBuffer, since_us: u64 },
+pub(crate) enum SlowChunkState {
+    Arriving(SendQueue),
+    Interrupted { prefix: BodyPrefix, chunk: ChunkBuffer, since_us: u64 },
 }
 
-impl Slow {
-    fn cut_us(&self) -> Option<u64> {
+impl SlowChunk {
+    fn interrupted_us(&self) -> Option<u64> {
         match self.state {
-            State::Arriving(_) => None,
-            State::Cut { since_us, .. } => Some(since_us),
+            SlowChunkState::Arriving(_) => None,
+            SlowChunkState::Interrupted { since_us, .. } => Some(since_us),
         }
     }
 }
@@ -43,16 +43,18 @@ impl SlowChunks {
     /// One key may have so many percent of the room.
     pub(crate) fn new(client_percent: u8) -> SlowChunks {
         let client_max = SLOW_CHUNKS_MAX * usize::from(client_percent) / 100;
-        SlowChunks { chunks: RefCell::default(), client_max, changed: Event::new() }
+        SlowChunks { chunks: RefCell::default(), client_max, changed: Notify::new() }
     }
 
     /// Drops what nobody has continued.
     pub(crate) fn expire(&self, now_us: u64) {
-        self.chunks.borrow_mut().retain(|_, slow| slow.cut_us().is_none_or(|cut_us| now_us < cut_us + CUT_CHUNK_US));
+        self.chunks.borrow_mut().retain(|_, slow| {
+            slow.interrupted_us().is_none_or(|interrupted_us| now_us < interrupted_us + PARTIAL_CHUNK_US)
+        });
     }
 
     /// Whether there is room for one more chunk of `caller`, if need be that of the oldest one that was cut off.
-    pub(crate) fn make_room(&self, caller: Caller) -> bool {
+    pub(crate) fn reserve(&self, caller: Caller) -> bool {
         let mut chunks = self.chunks.borrow_mut();
         let own = chunks.values().filter(|slow| slow.caller == caller).count();
         let is_over = caller != Caller::Anyone && own >= self.client_max;
@@ -60,7 +62,7 @@ impl SlowChunks {
             return true;
         }
         let others = chunks.iter().filter(|(_, slow)| !is_over || slow.caller == caller);
-        let oldest = others.filter_map(|(conn, slow)| Some((slow.cut_us()?, *conn))).min();
+        let oldest = others.filter_map(|(conn, slow)| Some((slow.interrupted_us()?, *conn))).min();
         oldest.is_some_and(|(_, conn)| chunks.remove(&conn).is_some())
     }
 }

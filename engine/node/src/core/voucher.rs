@@ -15,12 +15,12 @@ const MAGIC: &[u8; 4] = b"pass";
 
 /// The word of a member about who has connected to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Voucher {
+pub(crate) struct ForwardedIdentity {
     pub(crate) node: NodeId,
     pub(crate) caller: Caller,
 }
 
-impl Voucher {
+impl ForwardedIdentity {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (kind, KeyId(key)) = match self.caller {
             Caller::Anyone => (0, KeyId([0; 32])),
@@ -31,12 +31,12 @@ impl Voucher {
         [&MAGIC[..], &self.node.0.to_le_bytes(), &[kind], &key].concat()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Voucher> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ForwardedIdentity> {
         let (node, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (kind, key) = rest.split_first()?;
         let key = KeyId(key.try_into().ok()?);
         let callers = [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)];
-        Some(Voucher { node: NodeId(u64::from_le_bytes(*node)), caller: *callers.get(usize::from(*kind))? })
+        Some(ForwardedIdentity { node: NodeId(u64::from_le_bytes(*node)), caller: *callers.get(usize::from(*kind))? })
     }
 }
 
@@ -45,16 +45,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voucher_is_read_back_and_nothing_else_is_one() {
+    fn forwarded_identity_is_read_back_and_nothing_else_is_one() {
         let key = KeyId([7; 32]);
         for caller in [Caller::Anyone, Caller::Client(key), Caller::Administrator(key), Caller::Node(key)] {
-            let voucher = Voucher { node: NodeId(3), caller };
-            let mut bytes = voucher.encode();
-            assert_eq!(Voucher::decode(&bytes), Some(voucher));
-            assert!((0..bytes.len()).all(|end| Voucher::decode(&bytes[..end]).is_none()));
-            assert_eq!(Voucher::decode(&[&bytes[..], &[0]].concat()), None);
+            let forwarded = ForwardedIdentity { node: NodeId(3), caller };
+            let mut bytes = forwarded.encode();
+            assert_eq!(ForwardedIdentity::decode(&bytes), Some(forwarded));
+            assert!((0..bytes.len()).all(|end| ForwardedIdentity::decode(&bytes[..end]).is_none()));
+            assert_eq!(ForwardedIdentity::decode(&[&bytes[..], &[0]].concat()), None);
             bytes[12] = 4;
-            assert_eq!(Voucher::decode(&bytes), None);
+            assert_eq!(ForwardedIdentity::decode(&bytes), None);
         }
     }
 }

@@ -7,25 +7,25 @@
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 
-use link::{Event, OutBody};
+use link::{Notify, OutBody};
 
-use proto::discards::Discard;
-use proto::ids::{Address, NodeId};
+use proto::discards::DiscardReason;
+use proto::ids::{CoreAddress, NodeId};
 use proto::peer::{Lane, PeerMessage};
 
-use crate::core::discards::Discarded;
-use crate::limits::{WAITING_BYTES_MAX, WAITING_MESSAGES_MAX};
+use crate::core::discards::DiscardCounter;
+use crate::limits::{OVERFLOW_BYTES_MAX, OVERFLOW_MESSAGES_MAX};
 
 /// Identifies a connection.
-pub(crate) type LinkKey = (Address, Lane);
+pub(crate) type ConnectionKey = (CoreAddress, Lane);
 
 /// A message that waits.
-pub(crate) struct Held {
+pub(crate) struct OverflowMessage {
     pub(crate) message: PeerMessage,
     pub(crate) body: Option<OutBody>,
 }
 
-impl Held {
+impl OverflowMessage {
     fn bytes(&self) -> u64 {
         self.body.as_ref().map_or(0, |body| u64::from(body.length()))
     }
@@ -33,55 +33,59 @@ impl Held {
 
 /// The waiting messages for all connections of one core.
 #[derive(Default)]
-pub(crate) struct Waiting {
-    queues: RefCell<HashMap<LinkKey, Queue>>, // none of them empty
-    roomy: RefCell<VecDeque<LinkKey>>,
-    changed: Event,
-    discarded: Discarded,
+pub(crate) struct OverflowQueues {
+    queues: RefCell<HashMap<ConnectionKey, OverflowQueue>>, // none of them empty
+    writable: RefCell<VecDeque<ConnectionKey>>,
+    changed: Notify,
+    discarded: DiscardCounter,
 }
 
 #[derive(Default)]
-struct Queue {
-    messages: VecDeque<Held>,
+struct OverflowQueue {
+    messages: VecDeque<OverflowMessage>,
     bytes: u64,
 }
 
-impl Waiting {
-    pub(crate) fn new(discarded: Discarded) -> Waiting {
-        Waiting { discarded, ..Waiting::default() }
+impl OverflowQueues {
+    pub(crate) fn new(discarded: DiscardCounter) -> OverflowQueues {
+        OverflowQueues { discarded, ..OverflowQueues::default() }
     }
 
     /// Whether a message waits for that connection. If so, later messages must wait, too.
-    pub(crate) fn is_waiting(&self, connection: LinkKey) -> bool {
+    pub(crate) fn is_waiting(&self, connection: ConnectionKey) -> bool {
         self.queues.borrow().contains_key(&connection)
     }
 
     /// Queues a message, or drops it if too many wait already.
-    pub(crate) fn hold(&self, connection: LinkKey, held: Held) {
+    pub(crate) fn push(&self, connection: ConnectionKey, queued: OverflowMessage) {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.entry(connection).or_default();
-        if queue.messages.len() >= WAITING_MESSAGES_MAX || queue.bytes >= WAITING_BYTES_MAX {
-            return self.discarded.count(Discard::QueueFull);
+        if queue.messages.len() >= OVERFLOW_MESSAGES_MAX || queue.bytes >= OVERFLOW_BYTES_MAX {
+            return self.discarded.count(DiscardReason::QueueFull);
         }
-        queue.bytes += held.bytes();
-        queue.messages.push_back(held);
+        queue.bytes += queued.bytes();
+        queue.messages.push_back(queued);
     }
 
     /// The connection has room again.
-    pub(crate) fn on_room(&self, connection: LinkKey) {
-        self.roomy.borrow_mut().push_back(connection);
+    pub(crate) fn on_writable(&self, connection: ConnectionKey) {
+        self.writable.borrow_mut().push_back(connection);
         self.changed.notify();
     }
 
     /// Waits for a connection to have room again.
-    pub(crate) async fn roomy(&self) -> LinkKey {
-        self.changed.until(|| self.roomy.borrow_mut().pop_front()).await
+    pub(crate) async fn next_writable(&self) -> ConnectionKey {
+        self.changed.until(|| self.writable.borrow_mut().pop_front()).await
     }
 
     /// Passes the messages that wait for a connection to `send`, in order, until `send` returns one.
-    pub(crate) fn release(&self, connection: LinkKey, mut send: impl FnMut(Held) -> Option<Held>) {
-        while let Some(held) = self.pop(connection) {
-            if let Some(refused) = send(held) {
+    pub(crate) fn release(
+        &self,
+        connection: ConnectionKey,
+        mut send: impl FnMut(OverflowMessage) -> Option<OverflowMessage>,
+    ) {
+        while let Some(queued) = self.pop(connection) {
+            if let Some(refused) = send(queued) {
                 let mut queues = self.queues.borrow_mut();
                 let queue = queues.entry(connection).or_default();
                 queue.bytes += refused.bytes();
@@ -91,23 +95,23 @@ impl Waiting {
         }
     }
 
-    fn pop(&self, connection: LinkKey) -> Option<Held> {
+    fn pop(&self, connection: ConnectionKey) -> Option<OverflowMessage> {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.get_mut(&connection)?;
-        let held = queue.messages.pop_front().expect("a queue is never empty");
-        queue.bytes -= held.bytes();
+        let queued = queue.messages.pop_front().expect("a queue is never empty");
+        queue.bytes -= queued.bytes();
         if queue.messages.is_empty() {
             assert_eq!(queue.bytes, 0, "an empty queue has no bytes");
             queues.remove(&connection);
         }
-        Some(held)
+        Some(queued)
     }
 
     /// Drops the messages that wait for a node that cannot be reached.
     pub(crate) fn forget(&self, node: NodeId) {
-        let gone: Vec<Queue> = {
+        let gone: Vec<OverflowQueue> = {
             let mut queues = self.queues.borrow_mut();
-            let connections: Vec<LinkKey> = queues.keys().copied().filter(|(to, _)| to.node == node).collect();
+            let connections: Vec<ConnectionKey> = queues.keys().copied().filter(|(to, _)| to.node == node).collect();
             connections.iter().filter_map(|connection| queues.remove(connection)).collect()
         };
         // Dropped after the borrow has ended, since freed buffers wake tasks that wait for memory.
@@ -119,52 +123,54 @@ impl Waiting {
         self.discard(self.queues.take().into_values());
     }
 
-    fn discard(&self, queues: impl IntoIterator<Item = Queue>) {
-        queues.into_iter().for_each(|queue| self.discarded.count_many(Discard::Unreachable, queue.messages.len()));
+    fn discard(&self, queues: impl IntoIterator<Item = OverflowQueue>) {
+        queues
+            .into_iter()
+            .for_each(|queue| self.discarded.count_many(DiscardReason::Unreachable, queue.messages.len()));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::discards::Discard;
-    use proto::ids::{Address, CoreId, Fingerprint, ImageId, NodeId, Sequence};
+    use proto::discards::DiscardReason;
+    use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, NodeId, Sequence};
     use proto::peer::{Lane, PeerMessage};
 
-    use super::{Held, Waiting};
-    use crate::limits::WAITING_MESSAGES_MAX;
+    use super::{OverflowMessage, OverflowQueues};
+    use crate::limits::OVERFLOW_MESSAGES_MAX;
 
-    fn connection(node: u64) -> (Address, Lane) {
-        (Address { node: NodeId(node), core: CoreId(0) }, Lane::Fetch)
+    fn connection(node: u64) -> (CoreAddress, Lane) {
+        (CoreAddress { node: NodeId(node), core: CoreId(0) }, Lane::Fetch)
     }
 
-    fn numbered(number: u64) -> Held {
+    fn numbered(number: u64) -> OverflowMessage {
         let image = ImageId { sequence: Sequence(number), ..ImageId::default() };
-        Held { message: PeerMessage::StoreAsk { image, fingerprint: Fingerprint::default() }, body: None }
+        OverflowMessage { message: PeerMessage::StoreQuery { image, fingerprint: Fingerprint::default() }, body: None }
     }
 
-    fn number(held: &Held) -> u64 {
-        match &held.message {
-            PeerMessage::StoreAsk { image, .. } => image.sequence.0,
+    fn number(queued: &OverflowMessage) -> u64 {
+        match &queued.message {
+            PeerMessage::StoreQuery { image, .. } => image.sequence.0,
             other => unreachable!("{other:?}"),
         }
     }
 
     #[test]
     fn messages_are_sent_in_order_and_a_refused_one_stays_first() {
-        let waiting = Waiting::default();
+        let waiting = OverflowQueues::default();
         assert!(!waiting.is_waiting(connection(2)));
-        (1..=5).for_each(|number| waiting.hold(connection(2), numbered(number)));
+        (1..=5).for_each(|number| waiting.push(connection(2), numbered(number)));
         let mut sent = Vec::new();
-        waiting.release(connection(2), |held| {
-            if number(&held) == 3 {
-                return Some(held);
+        waiting.release(connection(2), |queued| {
+            if number(&queued) == 3 {
+                return Some(queued);
             }
-            sent.push(number(&held));
+            sent.push(number(&queued));
             None
         });
         assert!(waiting.is_waiting(connection(2)));
-        waiting.release(connection(2), |held| {
-            sent.push(number(&held));
+        waiting.release(connection(2), |queued| {
+            sent.push(number(&queued));
             None
         });
         assert_eq!(sent, [1, 2, 3, 4, 5]);
@@ -173,12 +179,12 @@ mod tests {
 
     #[test]
     fn waiting_messages_are_bounded_and_dropped_with_their_node() {
-        let waiting = Waiting::default();
-        (0..=WAITING_MESSAGES_MAX as u64).for_each(|number| waiting.hold(connection(2), numbered(number)));
-        waiting.hold(connection(3), numbered(0));
-        assert_eq!(waiting.discarded.all().of(Discard::QueueFull), 1, "each connection has a bound of its own");
+        let waiting = OverflowQueues::default();
+        (0..=OVERFLOW_MESSAGES_MAX as u64).for_each(|number| waiting.push(connection(2), numbered(number)));
+        waiting.push(connection(3), numbered(0));
+        assert_eq!(waiting.discarded.all().get(DiscardReason::QueueFull), 1, "each connection has a bound of its own");
         waiting.forget(NodeId(2));
-        assert_eq!(waiting.discarded.all().of(Discard::Unreachable), WAITING_MESSAGES_MAX as u64);
+        assert_eq!(waiting.discarded.all().get(DiscardReason::Unreachable), OVERFLOW_MESSAGES_MAX as u64);
         assert!(!waiting.is_waiting(connection(2)) && waiting.is_waiting(connection(3)));
     }
 }

@@ -5,21 +5,21 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
-use disk::{ChunkFiles, DataDirView, DirError, LogFiles, Repair, drives};
+use disk::{ChunkFiles, DataDirView, DirError, FileRepair, LogFiles, drives};
 
-use logic::group::consensus::Outlook;
+use logic::group::consensus::RecoveryPlan;
 use logic::group::forecast;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
-use crate::recovery::found::GroupFound;
+use crate::recovery::found::GroupRecoveryFiles;
 
 /// What a start on this directory will do, with a configuration that matches it.
 #[derive(Debug)]
-pub struct Forecast {
+pub struct DirForecast {
     /// Whether it starts, and what it does with the log.
-    pub outlook: Outlook,
+    pub plan: RecoveryPlan,
     /// The repairs that it makes first.
-    pub repairs: Vec<Repair>,
+    pub repairs: Vec<FileRepair>,
     /// The number of damaged slots in each chunk file. Their chunks are fetched from other holders.
     pub damaged_slots: Vec<(PathBuf, usize)>,
     /// Snapshots that it will not use because they are damaged.
@@ -32,47 +32,48 @@ pub struct Forecast {
 
 /// Examines the directory of a stopped node, or a copy. `Err`: it is not a data directory, or this process cannot read
 /// it. Blocking.
-pub fn forecast(path: &Path) -> Result<Forecast, DirError> {
+pub fn forecast(path: &Path) -> Result<DirForecast, DirError> {
     let dir = match DataDirView::open(path) {
         Ok(dir) => dir,
-        Err(error) => return Forecast::of_unopened(error),
+        Err(error) => return DirForecast::from_open_error(error),
     };
-    let mut forecast = Forecast::of_log(&dir, None);
+    let mut forecast = DirForecast::from_log(&dir, None);
     for core in (0..dir.cores()).map(CoreId) {
         ChunkFiles::inspect(&dir, core).for_each(|file| forecast.add_chunk_file(&dir, core, &file));
     }
     Ok(forecast)
 }
 
-impl Forecast {
+impl DirForecast {
     /// For a directory that could not be opened. Returns the error if that says nothing about a start.
-    pub fn of_unopened(error: DirError) -> Result<Forecast, DirError> {
+    pub fn from_open_error(error: DirError) -> Result<DirForecast, DirError> {
         match error {
             DirError::Missing { .. } | DirError::Foreign { .. } | DirError::System { .. } => Err(error),
-            _ => Ok(Forecast::of(Outlook::Refuses(error.to_string()))),
+            _ => Ok(DirForecast::new(RecoveryPlan::Refuse(error.to_string()))),
         }
     }
 
     /// Judges all but the chunk files. If the node runs, `settle` is the time that its current flush gets. Blocking.
     #[must_use]
-    pub fn of_log(dir: &DataDirView, settle: Option<Duration>) -> Forecast {
-        let found = settle.map_or_else(|| GroupFound::inspect(dir), |settle| GroupFound::capture(dir, settle));
+    pub fn from_log(dir: &DataDirView, settle: Option<Duration>) -> DirForecast {
+        let found =
+            settle.map_or_else(|| GroupRecoveryFiles::inspect(dir), |settle| GroupRecoveryFiles::capture(dir, settle));
         let mut forecast = match found {
             Ok(found) => {
                 let (judged, expected) = forecast::forecast(dir.node(), dir.cores(), &found.start());
-                Forecast {
+                DirForecast {
                     repairs: found.repairs().to_vec(),
                     unusable_snapshots: judged.unusable_snapshots,
                     log: Some(found.log),
-                    expected: (!matches!(judged.outlook, Outlook::Refuses(_))).then_some(expected),
-                    ..Forecast::of(judged.outlook)
+                    expected: (!matches!(judged.plan, RecoveryPlan::Refuse(_))).then_some(expected),
+                    ..DirForecast::new(judged.plan)
                 }
             }
-            Err(error) => Forecast::of(Outlook::Refuses(error.to_string())),
+            Err(error) => DirForecast::new(RecoveryPlan::Refuse(error.to_string())),
         };
         // A start meets these first.
         if let Err(error) = drives::check_listed(dir).and_then(|()| Ok(dir.check_parts()?)) {
-            forecast.outlook = Outlook::Refuses(error.to_string());
+            forecast.plan = RecoveryPlan::Refuse(error.to_string());
         }
         forecast
     }
@@ -87,14 +88,14 @@ impl Forecast {
                 }
             }
             // A node starts without the files that a drive fails to read.
-            Err(error) if error.is_device_fault() || matches!(self.outlook, Outlook::Refuses(_)) => {}
-            Err(error) => self.outlook = Outlook::Refuses(error.to_string()),
+            Err(error) if error.is_device_fault() || matches!(self.plan, RecoveryPlan::Refuse(_)) => {}
+            Err(error) => self.plan = RecoveryPlan::Refuse(error.to_string()),
         }
     }
 
-    fn of(outlook: Outlook) -> Forecast {
-        Forecast {
-            outlook,
+    fn new(plan: RecoveryPlan) -> DirForecast {
+        DirForecast {
+            plan,
             repairs: Vec::new(),
             damaged_slots: Vec::new(),
             unusable_snapshots: Vec::new(),

@@ -7,12 +7,12 @@ use std::time::Duration;
 use disk::error::is_device_fault;
 use disk::log_files::LogOpenError;
 use disk::small_files::{self, VoteSector};
-use disk::{DataDir, DataDirView, LogFiles, Repair, SnapshotMaps};
+use disk::{DataDir, DataDirView, FileRepair, LogFiles, SnapshotMaps};
 
-use logic::group::consensus::Outlook;
+use logic::group::consensus::RecoveryPlan;
 use logic::group::forecast::forecast;
-use logic::group::membership::identity::Identity;
-use logic::seam::start::GroupStart;
+use logic::group::membership::identity::NodeIdentity;
+use logic::seam::start::GroupOnDisk;
 
 use crate::error::NodeError;
 
@@ -21,36 +21,36 @@ const DEVICE_FAILS: &str = "the file may be intact, and was not changed. Check t
     disk is lost, start the node on a new one with --rejoin; without other nodes, `helio salvage` saves the images that can be read";
 
 /// What core 0 reads in addition to its chunk files.
-pub(crate) struct GroupFound {
+pub(crate) struct GroupRecoveryFiles {
     pub(crate) log: LogFiles,
     pub(crate) snapshots: SnapshotMaps,
     identity: Option<Vec<u8>>,
     vote: Option<[VoteSector; 2]>,
 }
 
-impl GroupFound {
+impl GroupRecoveryFiles {
     /// Reads the files, and makes durable what it read. Blocking.
-    pub(crate) fn open(dir: &DataDir) -> Result<GroupFound, NodeError> {
-        GroupFound::read(dir.view(), LogFiles::open(dir), SnapshotMaps::open(dir))
+    pub(crate) fn open(dir: &DataDir) -> Result<GroupRecoveryFiles, NodeError> {
+        GroupRecoveryFiles::read(dir.view(), LogFiles::open(dir), SnapshotMaps::open(dir))
     }
 
     /// Like `open`, but changes nothing. Blocking.
-    pub(crate) fn inspect(dir: &DataDirView) -> Result<GroupFound, NodeError> {
-        GroupFound::read(dir, LogFiles::inspect(dir), SnapshotMaps::inspect(dir))
+    pub(crate) fn inspect(dir: &DataDirView) -> Result<GroupRecoveryFiles, NodeError> {
+        GroupRecoveryFiles::read(dir, LogFiles::inspect(dir), SnapshotMaps::inspect(dir))
     }
 
     /// Like `inspect`, while the node runs. See `LogFiles::capture`.
-    pub(crate) fn capture(dir: &DataDirView, settle: Duration) -> Result<GroupFound, NodeError> {
+    pub(crate) fn capture(dir: &DataDirView, settle: Duration) -> Result<GroupRecoveryFiles, NodeError> {
         // First, so that the log reaches up to them.
         let snapshots = SnapshotMaps::inspect(dir);
-        GroupFound::read(dir, LogFiles::capture(dir, settle), snapshots)
+        GroupRecoveryFiles::read(dir, LogFiles::capture(dir, settle), snapshots)
     }
 
     fn read(
         dir: &DataDirView,
         log: Result<LogFiles, LogOpenError>,
         snapshots: io::Result<SnapshotMaps>,
-    ) -> Result<GroupFound, NodeError> {
+    ) -> Result<GroupRecoveryFiles, NodeError> {
         let log = log.map_err(|error| NodeError::Data {
             text: if is_device_fault(&error.error) { format!("{error}; {DEVICE_FAILS}") } else { error.to_string() },
         })?;
@@ -62,17 +62,17 @@ impl GroupFound {
             ),
         })?;
         let path = dir.identity_path();
-        let identity = small_files::read_identity(dir).map_err(unread(path.clone()))?;
+        let identity = small_files::read_identity(dir).map_err(read_error(path.clone()))?;
         if let Some(bytes) = &identity {
             check_identity(dir, &path, bytes)?;
         }
-        let vote = small_files::read_vote(dir).map_err(unread(dir.vote_path()))?;
-        let found = GroupFound { log, snapshots, identity, vote };
+        let vote = small_files::read_vote(dir).map_err(read_error(dir.vote_path()))?;
+        let found = GroupRecoveryFiles { log, snapshots, identity, vote };
         // Healing would cut off the log that continues the snapshot.
         if let Some(index) = found.snapshots.unreadable()
             && matches!(
-                forecast(dir.node(), dir.cores(), &found.start()).0.outlook,
-                Outlook::Heals(..) | Outlook::Refuses(_)
+                forecast(dir.node(), dir.cores(), &found.start()).0.plan,
+                RecoveryPlan::RepairFromPeers(..) | RecoveryPlan::Refuse(_)
             )
         {
             let path = dir.snapshot_path(index);
@@ -84,8 +84,8 @@ impl GroupFound {
     }
 
     /// The files, as logic receives them.
-    pub(crate) fn start(&self) -> GroupStart<'_> {
-        GroupStart {
+    pub(crate) fn start(&self) -> GroupOnDisk<'_> {
+        GroupOnDisk {
             identity: self.identity.clone(),
             vote: self.vote.clone(),
             segments: self.log.segments(),
@@ -96,12 +96,12 @@ impl GroupFound {
     }
 
     /// The repairs that are needed.
-    pub(crate) fn repairs(&self) -> &[Repair] {
+    pub(crate) fn repairs(&self) -> &[FileRepair] {
         self.log.repairs()
     }
 }
 
-fn unread(path: PathBuf) -> impl FnOnce(io::Error) -> NodeError {
+fn read_error(path: PathBuf) -> impl FnOnce(io::Error) -> NodeError {
     move |error| {
         let remedy =
             if is_device_fault(&error) { DEVICE_FAILS } else { "correct its permissions, or restore it as it was" };
@@ -111,7 +111,7 @@ fn unread(path: PathBuf) -> impl FnOnce(io::Error) -> NodeError {
 
 /// The marker is text without a checksum, so the identity is more reliable.
 fn check_identity(dir: &DataDirView, path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    let identity = Identity::decode(bytes).map_err(|error| NodeError::Recovery {
+    let identity = NodeIdentity::decode(bytes).map_err(|error| NodeError::Recovery {
         text: format!(
             "{}: {error}; restore this file as it was. If that is impossible, start the node with --rejoin to add it \
              to the cluster again. The other nodes continue without it as long as a majority runs",

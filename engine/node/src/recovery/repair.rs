@@ -4,22 +4,22 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use disk::drives::{self, Wanted};
+use disk::drives::{self, DriveOptions};
 use disk::log_device::FlushMethod;
 use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, SmallFiles};
-use logic::group::mending::Mending;
+use logic::group::mending::OfflineRepair;
 use logic::seam::io::{Effect, Input, LogFile};
-use logic::seam::start::StartError;
+use logic::seam::start::ShardStartError;
 use proto::ids::CoreId;
 
 use crate::config::SEGMENT_BYTES_DEFAULT;
 use crate::error::NodeError;
-use crate::recovery::found::GroupFound;
+use crate::recovery::found::GroupRecoveryFiles;
 
 /// Describes what a start would change in the files of `path`, in order. Changes nothing. Fails if a process uses them,
 /// or if the start would refuse. Blocking.
 pub fn plan(path: &Path) -> Result<Vec<String>, NodeError> {
-    plan_for(&DataDirView::open(path).map_err(NodeError::of_dir)?)
+    plan_for(&DataDirView::open(path).map_err(NodeError::from_dir)?)
 }
 
 /// The same with the drives where `view` has them.
@@ -27,10 +27,10 @@ pub fn plan_for(view: &DataDirView) -> Result<Vec<String>, NodeError> {
     let path = view.path();
     // A copy of a data directory lists the drives of the original.
     if let Some(error) = view.drives().find_map(|(_, drive)| DataDir::in_use(drive)) {
-        return Err(NodeError::of_dir(error));
+        return Err(NodeError::from_dir(error));
     }
-    view.check_parts().map_err(NodeError::of_dir)?;
-    drives::check_listed(view).map_err(NodeError::of_drive)?;
+    view.check_parts().map_err(NodeError::from_dir)?;
+    drives::check_listed(view).map_err(NodeError::from_drive)?;
     let unfinished = view.unfinished().map_err(|error| failed(path, "list its files", &error))?;
     let mut steps: Vec<String> =
         unfinished.iter().map(|path| format!("removes {}, which was never finished", path.display())).collect();
@@ -39,16 +39,16 @@ pub fn plan_for(view: &DataDirView) -> Result<Vec<String>, NodeError> {
             steps.extend(file.map_err(unusable)?.repairs.iter().map(|repair| format!("repairs {repair}")));
         }
     }
-    let found = GroupFound::inspect(view)?;
-    let mut mending = mending(view, &found)?;
+    let found = GroupRecoveryFiles::inspect(view)?;
+    let mut repairs = log_repair(view, &found)?;
     steps.extend(found.repairs().iter().map(|repair| format!("repairs {repair}")));
     let mut is_ring_there = !found.log.rounds().is_empty();
-    while let Some(change) = mending.take_next() {
+    while let Some(change) = repairs.take_next() {
         if matches!(change, Effect::LogFlush { .. }) && !std::mem::replace(&mut is_ring_there, true) {
             steps.push("creates the ring of round identifiers again".to_owned());
         }
-        steps.push(words(&change));
-        mending.done(completion(&change));
+        steps.push(describe(&change));
+        repairs.on_durable(completion(&change));
     }
     Ok(steps)
 }
@@ -59,36 +59,36 @@ pub fn repair(path: &Path) -> Result<Vec<String>, NodeError> {
     if steps.is_empty() {
         return Ok(steps);
     }
-    let view = DataDirView::open(path).map_err(NodeError::of_dir)?;
-    let mut dir = DataDir::open(path, view.node(), view.cores(), false).map_err(NodeError::of_dir)?;
-    dir.attach(listed(&view.drive_paths())).map_err(NodeError::of_drive)?;
+    let view = DataDirView::open(path).map_err(NodeError::from_dir)?;
+    let mut dir = DataDir::open(path, view.node(), view.cores(), false).map_err(NodeError::from_dir)?;
+    dir.attach(listed(&view.drive_paths())).map_err(NodeError::from_drive)?;
     disk::machine::raise_memlock();
-    executor::run("repair", carry_out(&dir)).map_err(|error| NodeError::Machine { text: error.to_string() })??;
+    executor::run("repair", apply(&dir)).map_err(|error| NodeError::Machine { text: error.to_string() })??;
     Ok(steps)
 }
 
-async fn carry_out(dir: &DataDir) -> Result<(), NodeError> {
+async fn apply(dir: &DataDir) -> Result<(), NodeError> {
     let path = dir.view().path();
     // Everything is judged before anything is changed.
-    let found = GroupFound::open(dir)?;
-    let mut mending = mending(dir.view(), &found)?;
+    let found = GroupRecoveryFiles::open(dir)?;
+    let mut repairs = log_repair(dir.view(), &found)?;
     for core in cores(dir.view()) {
         for file in ChunkFiles::load(dir, core).map_err(unusable)? {
             let file = file.map_err(unusable)?;
             if !file.repairs.is_empty() {
-                ChunkFiles::mend(dir, core, &file.start).map_err(unusable)?;
+                ChunkFiles::repair(dir, core, &file.start).map_err(unusable)?;
             }
         }
     }
-    let broke = |error| failed(path, "write to its log or vote", &error);
-    let device = LogDevice::start(FlushMethod::Direct, found.log, SEGMENT_BYTES_DEFAULT).await.map_err(broke)?;
+    let write_failed = |error| failed(path, "write to its log or vote", &error);
+    let device = LogDevice::start(FlushMethod::Direct, found.log, SEGMENT_BYTES_DEFAULT).await.map_err(write_failed)?;
     let small = SmallFiles::new(dir);
-    while let Some(change) = mending.take_next() {
+    while let Some(change) = repairs.take_next() {
         let completion = completion(&change);
-        write(&device, &small, change).await.map_err(broke)?;
-        mending.done(completion);
+        write(&device, &small, change).await.map_err(write_failed)?;
+        repairs.on_durable(completion);
     }
-    device.close().await.map_err(broke)
+    device.close().await.map_err(write_failed)
 }
 
 async fn write(device: &LogDevice, small: &SmallFiles, change: Effect) -> io::Result<()> {
@@ -99,16 +99,16 @@ async fn write(device: &LogDevice, small: &SmallFiles, change: Effect) -> io::Re
     }
 }
 
-fn listed(paths: &[PathBuf]) -> Wanted<'_> {
-    Wanted { paths, forget: &[], rejoins: false, accept: &[] }
+fn listed(paths: &[PathBuf]) -> DriveOptions<'_> {
+    DriveOptions { paths, forget: &[], rejoins: false, accept: &[] }
 }
 
 fn cores(dir: &DataDirView) -> impl Iterator<Item = CoreId> {
     (0..dir.cores()).map(CoreId)
 }
 
-fn mending(dir: &DataDirView, found: &GroupFound) -> Result<Mending, NodeError> {
-    Mending::new(dir.node(), dir.cores(), &found.start()).map_err(|error| refused(dir.path(), &error))
+fn log_repair(dir: &DataDirView, found: &GroupRecoveryFiles) -> Result<OfflineRepair, NodeError> {
+    OfflineRepair::new(dir.node(), dir.cores(), &found.start()).map_err(|error| refused(dir.path(), &error))
 }
 
 fn completion(change: &Effect) -> Input {
@@ -119,15 +119,15 @@ fn completion(change: &Effect) -> Input {
     }
 }
 
-fn words(change: &Effect) -> String {
+fn describe(change: &Effect) -> String {
     match change {
         Effect::VoteWrite { .. } => {
             "writes both copies of term and vote again, with a note of what the log lost".to_owned()
         }
         Effect::LogFlush { drop_from, writes, .. } => {
             let bytes = |is_ring| -> usize {
-                let of = writes.iter().filter(|write| (write.file == LogFile::Rounds) == is_ring);
-                of.map(|write| write.bytes.len()).sum()
+                let matching = writes.iter().filter(|write| (write.file == LogFile::Rounds) == is_ring);
+                matching.map(|write| write.bytes.len()).sum()
             };
             let removed =
                 drop_from.map_or(String::new(), |first| format!("removes the segments from {} on, ", first.0));
@@ -145,7 +145,7 @@ fn unusable(error: disk::chunk_files::ChunkOpenError) -> NodeError {
     NodeError::Data { text: error.to_string() }
 }
 
-fn refused(path: &Path, error: &StartError) -> NodeError {
+fn refused(path: &Path, error: &ShardStartError) -> NodeError {
     NodeError::Recovery { text: format!("{}: {}", path.display(), error.text) }
 }
 

@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use logic::seam::io::Effect;
-use proto::discards::Discard;
+use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 
-use crate::core::buffers::Use;
+use crate::core::buffers::BufferPurpose;
 use crate::core::reads::ChunkRead;
-use crate::core::relays::Relays;
+use crate::core::relays::RelayRegistry;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::error::NodeError;
 use crate::peers::route;
@@ -18,7 +18,7 @@ use crate::storage::{self, drives};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
-pub(crate) fn carry_out(core: &Rc<Core>, effects: &mut Vec<Effect>) {
+pub(crate) fn execute(core: &Rc<Core>, effects: &mut Vec<Effect>) {
     let fatal = effects.iter().find_map(|effect| match effect {
         Effect::Fatal { text } => Some(text.clone()),
         _ => None,
@@ -26,50 +26,50 @@ pub(crate) fn carry_out(core: &Rc<Core>, effects: &mut Vec<Effect>) {
     if let Some(text) = fatal {
         core.fail(text);
     }
-    if core.ending.is_due() {
+    if core.shutdown.is_due() {
         effects.clear();
         return;
     }
     let mut reads = Vec::new();
     for effect in effects.drain(..) {
-        carry_out_one(core, effect, &mut reads);
+        execute_one(core, effect, &mut reads);
     }
     storage::reads::chunks(core, &reads);
 }
 
 /// Reads of chunks are only gathered, since neighbours share a request.
-fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
+fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
-            let body = body.map(|body| route::out_body(core, body, Use::Serve));
-            let is_queued = if Relays::has(conn) {
-                core.relays.tell(conn, message, body)
+            let body = body.map(|body| route::out_body(core, body, BufferPurpose::Serve));
+            let is_queued = if RelayRegistry::is_relay(conn) {
+                core.relays.send(conn, message, body)
             } else {
                 core.replies.send(conn, message, body)
             };
             if !is_queued {
-                core.discarded.count(Discard::ClientGone);
+                core.discarded.count(DiscardReason::ClientGone);
             }
         }
-        Effect::ClientClose { conn } if Relays::has(conn) => relaying::close(core, conn),
+        Effect::ClientClose { conn } if RelayRegistry::is_relay(conn) => relaying::close(core, conn),
         Effect::ClientClose { conn } => core.replies.close(conn),
-        Effect::ClientRest { conn } => core.replies.rest(conn),
+        Effect::ThrottleClient { conn } => core.replies.throttle(conn),
         Effect::Relays { relays } => relaying::run(core, relays),
         Effect::Send { to, lane, message, body } => route::send(core, to, lane, message, body),
-        Effect::Tell { core: to, note } => route::tell(core, to, note),
+        Effect::Notify { core: to, note } => route::send_note(core, to, note),
         Effect::Release { buf } => core.buffers.release(buf),
         Effect::Cached { buf } => core.buffers.set_kept(buf),
-        Effect::HangUp { node } => {
-            core.waiting.forget(node);
-            core.peers.hang_up(node);
+        Effect::AbortTransfers { node } => {
+            core.overflow.forget(node);
+            core.peers.close_data_lanes(node);
         }
         // Bytes that wait for room go to the new connections.
-        Effect::Renew { node } => core.peers.renew(node),
+        Effect::Reconnect { node } => core.peers.close_if_dead(node),
         Effect::SmallPackets { node, is_small } => {
-            core.waiting.forget(node);
+            core.overflow.forget(node);
             core.peers.set_small_packets(node, is_small);
         }
-        Effect::TestPackets { node } => core.peers.test_packets(node),
+        Effect::TestPackets { node } => core.peers.probe_mtu(node),
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
         Effect::Overwrite { extents, reserve_bytes } => storage::overwrite(core, extents, reserve_bytes),
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
@@ -102,34 +102,34 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::IdentityWrite { ticket, bytes } => {
             core.group_files().small_writes.push(SmallWrite::Identity(ticket, bytes))
         }
-        Effect::Terms { terms } => core.shares.on_terms(terms),
+        Effect::KeyTerms { terms } => core.shares.on_restrictions(terms),
         // Core 0 knows them from the start, and connections may come before the first view.
         Effect::Revoked { keys } if core.me.core == CoreId(0) => {
-            tell_others(core, || MeshItem::Revoked(keys.clone()));
+            broadcast(core, || MeshItem::Revoked(keys.clone()));
             core.set_revoked(keys);
         }
         Effect::Revoked { .. } => {}
         Effect::ClusterKnown { cluster, incarnation } => {
             core.set_cluster(cluster, incarnation);
-            tell_others(core, || MeshItem::Cluster(cluster, incarnation));
+            broadcast(core, || MeshItem::Cluster(cluster, incarnation));
         }
         Effect::PeerAddress { node, address } => {
             core.set_peer_address(node, &address);
             let address: Arc<str> = address.into();
-            tell_others(core, || MeshItem::PeerAddress(node, address.clone()));
+            broadcast(core, || MeshItem::PeerAddress(node, address.clone()));
         }
         Effect::End { text, .. } => {
             tracing::info!("{text}");
-            core.ending.end();
+            core.shutdown.begin();
         }
-        Effect::NotAdmitted { text } => core.ending.fail(NodeError::Recovery { text }),
+        Effect::NotAdmitted { text } => core.shutdown.fail(NodeError::Recovery { text }),
         Effect::Fatal { text } => unreachable!("found above: {text}"),
     }
 }
 
 /// Tells the other cores what core 0 learned about the cluster, since their connections need it, too.
-fn tell_others(core: &Core, item: impl Fn() -> MeshItem) {
+fn broadcast(core: &Core, item: impl Fn() -> MeshItem) {
     if core.me.core == CoreId(0) {
-        (1..core.cores).for_each(|other| core.hand(CoreId(other), item()));
+        (1..core.cores).for_each(|other| core.send_to_core(CoreId(other), item()));
     }
 }

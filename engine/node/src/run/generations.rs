@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 use disk::{DataDir, generations};
 use logic::seam::io::DriveId;
 
-use crate::core::hanging::Writes;
+use crate::core::hanging::WriteWatchdog;
 use crate::error::NodeError;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A drive that hangs holds the end of the node up for this long.
-const END_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A thread for each drive, since one may hang. Dropping this advances them a last time.
-pub(super) struct Generations {
+pub(super) struct GenerationThreads {
     running: Vec<Sender<()>>,
     ended: Receiver<()>,
 }
 
-impl Generations {
-    pub(super) fn start(dir: &Arc<DataDir>, writes: &Writes) -> Result<Generations, NodeError> {
+impl GenerationThreads {
+    pub(super) fn start(dir: &Arc<DataDir>, writes: &WriteWatchdog) -> Result<GenerationThreads, NodeError> {
         let (alive, ended) = mpsc::channel();
-        let mut generations = Generations { running: Vec::new(), ended };
+        let mut generations = GenerationThreads { running: Vec::new(), ended };
         let spawned = dir.view().drives().try_for_each(|(drive, _)| {
             let (running, stop) = mpsc::channel();
             generations.running.push(running);
@@ -41,15 +41,15 @@ impl Generations {
     }
 }
 
-impl Drop for Generations {
+impl Drop for GenerationThreads {
     fn drop(&mut self) {
         self.running.clear();
-        _ = self.ended.recv_timeout(END_PATIENCE);
+        _ = self.ended.recv_timeout(STOP_TIMEOUT);
     }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "the directory is unlocked before the thread reports its end")]
-fn keep_advancing(dir: Arc<DataDir>, drive: DriveId, writes: &Writes, stop: &Receiver<()>) {
+fn keep_advancing(dir: Arc<DataDir>, drive: DriveId, writes: &WriteWatchdog, stop: &Receiver<()>) {
     // The first time makes up for what a process that was killed wrote last.
     let mut advanced: Option<Instant> = None;
     let mut is_last = false;

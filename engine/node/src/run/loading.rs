@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use link::{Bound, IncomingLink, Keys, breathe, sleep};
+use link::{BoundPort, IncomingPeer, TlsKeys, sleep, yield_to_io};
 use proto::error::Refusal;
 use proto::peer::{PeerHello, PeerWelcome};
 
@@ -15,18 +15,18 @@ use crate::limits::CANCEL_TURNS;
 
 /// Until then, connections wait for core 0.
 const SHORT_START: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CONNECTIONS_MAX: usize = 256;
 
 /// Answers until it is dropped.
-pub(super) struct Loading {
+pub(super) struct LoadingResponder {
     done: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Loading {
+impl LoadingResponder {
     /// `None` without a descriptor or a thread. The start then goes on in silence.
-    pub(super) fn begin(port: &Bound, keys: Option<Keys>) -> Option<Loading> {
+    pub(super) fn begin(port: &BoundPort, keys: Option<TlsKeys>) -> Option<LoadingResponder> {
         let port = port.try_clone().ok()?;
         let (done, is_done) = channel();
         let thread = thread::Builder::new().name("loading".to_owned()).spawn(move || {
@@ -37,11 +37,11 @@ impl Loading {
                 }
             }
         });
-        Some(Loading { done, thread: Some(thread.ok()?) })
+        Some(LoadingResponder { done, thread: Some(thread.ok()?) })
     }
 }
 
-impl Drop for Loading {
+impl Drop for LoadingResponder {
     fn drop(&mut self) {
         // Both fail only if the thread has ended.
         _ = self.done.send(());
@@ -49,22 +49,22 @@ impl Drop for Loading {
     }
 }
 
-async fn answer(port: Bound, keys: Option<Keys>, is_done: Receiver<()>) {
+async fn answer(port: BoundPort, keys: Option<TlsKeys>, is_done: Receiver<()>) {
     let Ok(listener) = port.adopt(CONNECTIONS_MAX, keys) else { return };
     let refusing = listener.run(|accepted| async {
         let text = "this node is still reading its data directory".to_owned();
-        _ = IncomingLink::welcome(accepted, |_: &PeerHello| PeerWelcome::Refused { refusal: Refusal::NotReady, text })
+        _ = IncomingPeer::welcome(accepted, |_: &PeerHello| PeerWelcome::Refused { refusal: Refusal::NotReady, text })
             .await;
     });
     let loading = async {
         while is_done.try_recv() == Err(TryRecvError::Empty) {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     or(refusing, loading).await;
     listener.stop().await;
     drop(listener);
     for _ in 0..CANCEL_TURNS {
-        breathe().await;
+        yield_to_io().await;
     }
 }

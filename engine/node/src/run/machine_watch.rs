@@ -17,7 +17,7 @@ use crate::limits::SPACE_INTERVAL_US;
 
 /// Tells logic of every change, for the status. `key` is the node's key file.
 pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
-    let mut told = MachineFaults::default();
+    let mut reported = MachineFaults::default();
     // The node makes these some time after its first start, and never removes them.
     let mut lasting = BTreeSet::new();
     let small = [core.dir.marker_path(), core.dir.identity_path(), core.dir.vote_path()];
@@ -26,17 +26,17 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     loop {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
         core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
-        let own = changing(&core);
+        let own = log_and_snapshot_paths(&core);
         let paths: Vec<PathBuf> = own.iter().chain(&small).cloned().collect();
-        if !is_original && core.view().contact && !core.view().is_unsettled {
+        if !is_original && core.view().has_leader && !core.view().is_unsettled {
             let dir = core.dir.clone();
-            executor::blocking(move || last_start::note_original(&dir)).await;
+            executor::blocking(move || last_start::record_original(&dir)).await;
             is_original = true;
         }
         let faults = core.read_faults.clone();
         let (mut absent, lacks_descriptors) = executor::blocking(move || {
             check_permissions(&faults, &own);
-            (absent_of(paths), lacks_descriptors())
+            (missing_paths(paths), lacks_descriptors())
         })
         .await;
         let name = |drive: &DriveId| format!("inodes on the filesystem of {}", core.dir.drive_path(*drive).display());
@@ -45,24 +45,24 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
         shortages.extend(lacks_descriptors.then(|| "file descriptors".to_owned()));
         lasting.extend(small.iter().filter(|path| !absent.contains(*path)).cloned());
         // The node itself may have removed some meanwhile.
-        let needed = changing(&core);
+        let needed = log_and_snapshot_paths(&core);
         absent.retain(|path| needed.contains(path) || lasting.contains(path));
         let missing_files = absent.iter().take(FAULTS_MAX).map(|path| path.display().to_string()).collect();
         let faults = MachineFaults { shortages, missing_files, failed_reads: core.read_faults.describe(&core.dir) };
-        if let Some(path) = faults.missing_files.iter().find(|path| !told.missing_files.contains(path)) {
+        if let Some(path) = faults.missing_files.iter().find(|path| !reported.missing_files.contains(path)) {
             tracing::error!(
                 "{path}: was deleted, and the next start needs it: see `helio status` before you stop this node"
             );
         }
-        if faults != told {
-            told = faults.clone();
+        if faults != reported {
+            reported = faults.clone();
             core.inputs.push(Input::MachineFaults(faults));
         }
     }
 }
 
 /// The files of the log and the snapshots.
-fn changing(core: &Core) -> BTreeSet<PathBuf> {
+fn log_and_snapshot_paths(core: &Core) -> BTreeSet<PathBuf> {
     let files = core.group_files();
     files.log.paths().into_iter().chain(files.snapshot_paths.borrow().iter().cloned()).collect()
 }
@@ -78,7 +78,7 @@ fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
 }
 
 /// Blocking.
-fn absent_of(paths: Vec<PathBuf>) -> BTreeSet<PathBuf> {
+fn missing_paths(paths: Vec<PathBuf>) -> BTreeSet<PathBuf> {
     paths.into_iter().filter(|path| matches!(path.try_exists(), Ok(false))).collect()
 }
 

@@ -4,15 +4,15 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use logic::seam::io::{Body, Input};
-use proto::discards::Discard;
+use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 use proto::peer::Lane;
 
 use crate::clients;
-use crate::core::buffers::Filled;
-use crate::core::parcels::Parcel;
+use crate::core::buffers::FilledBuffer;
+use crate::core::parcels::CoreMessage;
 use crate::core::{Core, MeshItem};
-use crate::limits::WAITING_MESSAGES_MAX;
+use crate::limits::OVERFLOW_MESSAGES_MAX;
 use crate::peers::{self, route};
 use crate::setup::join;
 
@@ -20,50 +20,50 @@ use crate::setup::join;
 pub(crate) async fn receive(core: Rc<Core>) {
     let mut items = VecDeque::new();
     loop {
-        core.endpoint.receive(&mut items).await;
+        core.mesh.receive(&mut items).await;
         for (from, item) in items.drain(..) {
-            take(&core, from, item).await;
+            on_item(&core, from, item).await;
         }
     }
 }
 
 /// Passes the parcels of a lane to logic, each as soon as there is room for its bytes.
-pub(crate) async fn unpack(core: Rc<Core>, lane: Lane) {
+pub(crate) async fn deliver_lane(core: Rc<Core>, lane: Lane) {
     loop {
-        let Parcel { from, message, body, .. } = *core.parcels.of_lane(lane).next().await;
+        let CoreMessage { from, message, body, .. } = *core.core_messages.for_lane(lane).next().await;
         let body = match body {
             Some((lent, Body { length, crc32, crc64, .. })) => {
-                let chunk = core.pools.of_lane(lane).borrow(lent).await;
-                Some(core.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
+                let chunk = core.pools.for_lane(lane).borrow(lent).await;
+                Some(core.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None))
             }
             None => None,
         };
-        core.inputs.push_when_room(route::from_own_node(&core, from, message, body)).await;
+        core.inputs.push_bounded(route::from_own_node(&core, from, message, body)).await;
     }
 }
 
-async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
+async fn on_item(core: &Rc<Core>, from: CoreId, item: MeshItem) {
     match item {
         MeshItem::Note(note) => {
             core.on_note(&note);
-            core.inputs.push_when_room(Input::Core { from, note }).await;
+            core.inputs.push_bounded(Input::Core { from, note }).await;
         }
         MeshItem::Peer(message) => {
             let input = route::from_own_node(core, from, message, None);
-            core.inputs.push_when_room(input).await;
+            core.inputs.push_bounded(input).await;
         }
-        MeshItem::Parcel(parcel) => {
-            let waiting = core.parcels.of_lane(parcel.lane);
-            if waiting.len() < WAITING_MESSAGES_MAX * usize::from(core.cores) {
-                waiting.push(parcel);
+        MeshItem::Data(message) => {
+            let waiting = core.core_messages.for_lane(message.lane);
+            if waiting.len() < OVERFLOW_MESSAGES_MAX * usize::from(core.cores) {
+                waiting.push(message);
             } else {
-                core.discarded.count(Discard::QueueFull);
+                core.discarded.count(DiscardReason::QueueFull);
             }
         }
         MeshItem::Client(client) => core.connections.spawn("client", clients::serve(core.clone(), *client)),
         MeshItem::Connection(accepted) => core.connections.spawn("link", peers::serve(core.clone(), *accepted)),
         MeshItem::Revoked(keys) => core.set_revoked(keys),
-        MeshItem::Seek(address) => core.attend("seek", join::seek(core.clone(), address)),
+        MeshItem::Discover(address) => core.spawn_background("seek", join::discover(core.clone(), address)),
         MeshItem::Cluster(cluster, incarnation) => core.set_cluster(cluster, incarnation),
         MeshItem::PeerAddress(node, address) => core.set_peer_address(node, &address),
     }

@@ -16,58 +16,58 @@ use proto::ids::{ClusterId, NodeId};
 use crate::core::Core;
 
 /// A start that takes no longer than this needs no message.
-const FIRST: Duration = Duration::from_secs(3);
+const FIRST_WARNING: Duration = Duration::from_secs(3);
 /// Time between two reminders.
-const AGAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The nodes to which core 0 had a connection when it last tried.
-pub(super) type Reached = Rc<RefCell<BTreeSet<NodeId>>>;
+pub(super) type ReachedNodes = Rc<RefCell<BTreeSet<NodeId>>>;
 
 /// On core 0: reports until the node waits for no other.
-pub(super) async fn tell(core: Rc<Core>, members: Vec<InitialMember>, reached: Reached, is_admitted: bool) {
+pub(super) async fn warn(core: Rc<Core>, members: Vec<InitialMember>, reached: ReachedNodes, is_admitted: bool) {
     let own = members.iter().find(|member| member.node == core.me.node).map_or("", |own| &own.peer_address);
-    zip(tell_missing(&core, &members, &reached, is_admitted), tell_unreached(&core, own, &reached)).await;
+    zip(warn_of_missing(&core, &members, &reached, is_admitted), warn_if_unreachable(&core, own, &reached)).await;
 }
 
 /// Nodes answer over connections of their own. So a node that reaches others and is never dialled has most likely given a wrong address.
-async fn tell_unreached(core: &Core, address: &str, reached: &Reached) {
-    let has_visitor = || core.members.borrow().has_visitor;
-    while !has_visitor() {
+async fn warn_if_unreachable(core: &Core, address: &str, reached: &ReachedNodes) {
+    let has_incoming_peer = || core.members.borrow().has_incoming_peer;
+    while !has_incoming_peer() {
         let other = reached.borrow().iter().copied().find(|node| *node != core.me.node);
-        sleep(FIRST).await;
-        if let Some(other) = other.filter(|_| !has_visitor()) {
+        sleep(FIRST_WARNING).await;
+        if let Some(other) = other.filter(|_| !has_incoming_peer()) {
             tracing::warn!(
                 "this node reaches {other}, but no node has connected to it: check that they can reach it at {address}. If they \
                  reach it at another address, set advertise_peer"
             );
-            sleep(AGAIN).await;
+            sleep(WARNING_INTERVAL).await;
         }
     }
 }
 
-async fn tell_missing(core: &Core, members: &[InitialMember], reached: &Reached, is_admitted: bool) {
-    let mut wait = FIRST;
+async fn warn_of_missing(core: &Core, members: &[InitialMember], reached: &ReachedNodes, is_admitted: bool) {
+    let mut wait = FIRST_WARNING;
     loop {
         sleep(wait).await;
-        let is_formed = core.belonging.get().cluster != ClusterId::UNKNOWN;
+        let is_formed = core.membership.get().cluster != ClusterId::UNKNOWN;
         let text = if is_admitted && !is_formed {
             Some(
                 "waiting for the leader to admit this node: if none answers, check that a majority of the voters run"
                     .to_owned(),
             )
         } else {
-            words(members, core.me.node, &reached.borrow(), is_formed)
+            waiting_text(members, core.me.node, &reached.borrow(), is_formed)
         };
         let Some(text) = text else { return };
         tracing::warn!("{text}");
-        wait = AGAIN;
+        wait = WARNING_INTERVAL;
     }
 }
 
 /// What the node waits for, if anything: before the cluster is formed, all initial members; after that, another voter.
 ///
 /// A follower has a connection only to its leader. So a connection to one other voter may be enough, but no connection never is.
-fn words(members: &[InitialMember], own: NodeId, reached: &BTreeSet<NodeId>, is_formed: bool) -> Option<String> {
+fn waiting_text(members: &[InitialMember], own: NodeId, reached: &BTreeSet<NodeId>, is_formed: bool) -> Option<String> {
     let voters = voters_of(&members.iter().map(|member| member.node).collect::<Vec<_>>());
     let others = || members.iter().filter(|member| member.node != own && (!is_formed || voters.contains(&member.node)));
     let missing: Vec<String> = others()
@@ -98,7 +98,7 @@ mod tests {
     use logic::seam::start::InitialMember;
     use proto::ids::NodeId;
 
-    use super::words;
+    use super::waiting_text;
 
     fn check(count: u64, reached: &[u64], is_formed: bool, expected: Option<&str>) {
         let member = |node| InitialMember {
@@ -108,7 +108,7 @@ mod tests {
         };
         let members: Vec<InitialMember> = (1..=count).map(member).collect();
         let reached: BTreeSet<NodeId> = reached.iter().copied().map(NodeId).collect();
-        let said = words(&members, NodeId(1), &reached, is_formed);
+        let said = waiting_text(&members, NodeId(1), &reached, is_formed);
         match (said.as_deref(), expected) {
             (None, None) => {}
             (Some(said), Some(part)) => assert!(said.contains(part), "{said}, expected {part}"),

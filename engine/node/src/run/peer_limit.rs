@@ -11,20 +11,20 @@ use proto::peer::Lane;
 use crate::core::Core;
 
 /// Time between two looks at the members.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Connections from peers get at least this part of the limit of open files (`disk::descriptors`).
-const FILES_A_CONNECTION: usize = 8;
+const FILES_PER_CONNECTION: usize = 8;
 
 /// On core 0: warns once.
 pub(super) async fn watch(core: Rc<Core>, peers_max: usize) {
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let view = core.view();
         let others = view.ring.members().iter().filter(|member| member.node != core.me.node);
         let their_cores: usize = others.map(|member| usize::from(member.cores)).sum();
         let needed = their_cores * usize::from(core.cores) * Lane::ALL.len();
         if needed > peers_max {
-            let files = (needed * FILES_A_CONNECTION).next_power_of_two();
+            let files = (needed * FILES_PER_CONNECTION).next_power_of_two();
             return tracing::warn!(
                 "the cores of the other nodes may open {needed} connections to this one, which accepts {peers_max}: raise the limit \
                  of open files with `ulimit -n {files}` or `LimitNOFILE={files}`"

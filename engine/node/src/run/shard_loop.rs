@@ -11,19 +11,19 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use link::{Traffic, breathe, sleep};
+use link::{SocketTraffic, sleep, yield_to_io};
 
 use logic::seam::io::{Effect, Input};
-use logic::seam::limits::{DISK_HANGS_US, TICK_US};
-use logic::seam::traffic::Carried;
+use logic::seam::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::seam::traffic::NetworkBytes;
 use logic::shard::Shard;
-use proto::discards::{Discard, Discards};
+use proto::discards::{DiscardReason, Discards};
 use proto::ids::CoreId;
 
 use crate::core::Core;
-use crate::core::clock::Ticks;
-use crate::limits::{CLOCK_INPUTS, HANG_LOOK, TURN_INPUTS_MAX, TURN_US};
-use crate::run::effects::carry_out;
+use crate::core::clock::Ticker;
+use crate::limits::{CLOCK_INPUTS, HANG_POLL_INTERVAL, TURN_INPUTS_MAX, TURN_US};
+use crate::run::effects::execute;
 use crate::storage::drives;
 
 /// Runs the shard until the node ends.
@@ -35,10 +35,10 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
             core.inputs.wait().await;
             busy_since_us = core.clock.now().mono_us;
         }
-        if core.ending.is_due() {
+        if core.shutdown.is_due() {
             return;
         }
-        if core.writes.hang() {
+        if core.writes.is_hung() {
             pause(core).await;
             busy_since_us = core.clock.now().mono_us;
             continue;
@@ -46,7 +46,7 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
         turn(core, shard, &mut taken, &mut effects, busy_since_us + TURN_US);
         let is_late = core.clock.now().mono_us >= busy_since_us + TURN_US;
         if is_late && !(taken.is_empty() && core.inputs.is_empty()) {
-            breathe().await;
+            yield_to_io().await;
             busy_since_us = core.clock.now().mono_us;
         }
     }
@@ -69,30 +69,30 @@ fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects
         // Effects are carried out after the whole batch, so that one flush covers all its inputs; but never later than
         // `end_us`.
         if taken.is_empty() || now.mono_us >= end_us {
-            carry_out(core, effects);
+            execute(core, effects);
         }
-        if now.mono_us >= end_us || core.ending.is_due() {
+        if now.mono_us >= end_us || core.shutdown.is_due() {
             break;
         }
     }
     shard.step(core.clock.now(), Input::Turn, effects);
-    carry_out(core, effects);
+    execute(core, effects);
 }
 
 /// Waits until the disk works again, or the node must end.
 async fn pause(core: &Core) {
-    let seconds = DISK_HANGS_US / 1_000_000;
-    let tells = core.me.core.0 == 0;
-    if tells {
+    let seconds = DISK_HANG_TIMEOUT_US / 1_000_000;
+    let logs = core.me.core.0 == 0;
+    if logs {
         tracing::error!(
             "the disk has finished no write for {seconds} s: this node pauses until it does, and others take its place. Check the disk \
              (`dmesg`)"
         );
     }
-    while core.writes.hang() && !core.ending.is_due() {
-        sleep(HANG_LOOK).await;
+    while core.writes.is_hung() && !core.shutdown.is_due() {
+        sleep(HANG_POLL_INTERVAL).await;
     }
-    if tells && !core.ending.is_due() {
+    if logs && !core.shutdown.is_due() {
         tracing::warn!("the disk works again, or is no longer used: this node goes on");
     }
 }
@@ -105,24 +105,24 @@ pub(crate) async fn tick(core: Rc<Core>) {
 }
 
 async fn send_ticks(core: &Core) -> io::Result<Infallible> {
-    let ticks = Ticks::start(Duration::from_micros(TICK_US))?;
-    let mut told = Discards::default();
+    let ticks = Ticker::start(Duration::from_micros(TICK_US))?;
+    let mut reported = Discards::default();
     loop {
         ticks.next().await?;
         let mut discards = core.discarded.all();
-        discards.add(Discard::Unreachable, core.peers.stats().dropped);
-        if std::mem::replace(&mut told, discards) != discards {
+        discards.add(DiscardReason::Unreachable, core.peers.stats().dropped);
+        if std::mem::replace(&mut reported, discards) != discards {
             core.inputs.push(Input::Discarded(discards));
         }
-        let Traffic { received, from_nodes, sent } = Traffic::take();
+        let SocketTraffic { received, from_nodes, sent } = SocketTraffic::take();
         if received + sent > 0 {
-            core.inputs.push(Input::Carried(Carried { received, from_nodes, sent }));
+            core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes, sent }));
         }
-        if core.me.core == CoreId(0) && core.ending.is_asked() {
+        if core.me.core == CoreId(0) && core.shutdown.is_requested() {
             core.inputs.push(Input::End);
         }
         core.inputs.push(Input::Tick);
-        core.slow.expire(core.clock.now().mono_us);
+        core.slow_chunks.expire(core.clock.now().mono_us);
         core.peers.close_stalled();
         drives::on_tick(core);
         core.ticked.notify();

@@ -13,14 +13,17 @@ use std::time::Duration;
 use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, LogDevice, PageFolder, SmallFiles, SnapshotFiles};
-use executor::OwnCpu;
-use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, sleep, within};
+use executor::PinnedCpu;
+use link::{
+    BoundPort, Listener, MeshEndpoint, PeerEvent, PeerIdentity, Peers, TaskSet, TlsKeys, sleep, with_timeout,
+    yield_to_io,
+};
 
-use logic::group::consensus::Outlook;
-use logic::group::forecast::Forecast;
-use logic::group::snapshot::Preloaded;
-use logic::seam::io::{Effect, Input, Now, Passing};
-use logic::seam::start::{Beginning, ShardConfig};
+use logic::group::consensus::RecoveryPlan;
+use logic::group::forecast::StartForecast;
+use logic::group::snapshot::LoadedSnapshot;
+use logic::seam::io::{Effect, Input, Now, PacketTestResult};
+use logic::seam::start::{ShardConfig, StartMode};
 use logic::shard::{RecoveredGroup, Shard};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
@@ -28,64 +31,64 @@ use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
 use proto::peer::Lane;
 
 use crate::clients;
-use crate::clients::guests::{Guests, tell_traffic};
+use crate::clients::guests::{Handover, report_traffic};
 use crate::core::buffers::Buffers;
-use crate::core::clock::Clock;
-use crate::core::dealer::Dealer;
-use crate::core::discards::Discarded;
-use crate::core::drives::Drive;
-use crate::core::ending::Ending;
-use crate::core::hanging::Writes;
-use crate::core::inputs::Inputs;
-use crate::core::new_files::NewFiles;
-use crate::core::parcels::Parcels;
-use crate::core::pools::Pools;
-use crate::core::queue::Queue;
+use crate::core::clock::CoreClock;
+use crate::core::dealer::CoreBalancer;
+use crate::core::discards::DiscardCounter;
+use crate::core::drives::CoreDrive;
+use crate::core::ending::NodeShutdown;
+use crate::core::hanging::WriteWatchdog;
+use crate::core::inputs::InputQueue;
+use crate::core::new_files::FileCreations;
+use crate::core::parcels::CoreMessageQueues;
+use crate::core::pools::BufferPools;
+use crate::core::queue::TaskQueue;
 use crate::core::read_faults::ReadFaults;
-use crate::core::relays::Relays;
-use crate::core::replies::Replies;
-use crate::core::shares::{ConnectionCounts, Shares};
+use crate::core::relays::RelayRegistry;
+use crate::core::replies::ClientReplies;
+use crate::core::shares::{ClientShares, ConnectionCounts};
 use crate::core::slow_chunks::SlowChunks;
-use crate::core::waiting::Waiting;
-use crate::core::{Belonging, Core, GroupFiles, MeshItem};
+use crate::core::waiting::OverflowQueues;
+use crate::core::{ClusterMembership, Core, GroupFiles, MeshItem};
 use crate::cpus;
 use crate::error::NodeError;
-use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END};
+use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, OPERATIONS_DRAIN_TIMEOUT, REPLY_DRAIN_TIMEOUT};
 use crate::peers::{self, route};
-use crate::recovery::found::GroupFound;
-use crate::run::effects::carry_out;
-use crate::run::loading::Loading;
-use crate::run::store::StoreFound;
+use crate::recovery::found::GroupRecoveryFiles;
+use crate::run::effects::execute;
+use crate::run::loading::LoadingResponder;
+use crate::run::store::StoreRecoveryFiles;
 use crate::run::{machine_watch, mesh, missing, peer_limit, shard_loop};
-use crate::setup::clones::Starting;
+use crate::setup::clones::CloneCheck;
 use crate::storage::{self, snapshots};
 
 /// The parameters of a core's thread.
 pub(crate) struct CoreStart {
     pub(crate) config: ShardConfig,
     /// If it is pinned: its CPU, and those for other threads.
-    pub(crate) cpus: Option<(OwnCpu, Vec<usize>)>,
+    pub(crate) cpus: Option<(PinnedCpu, Vec<usize>)>,
     /// The cluster that this node is to join, if it is known.
     pub(crate) cluster: ClusterId,
     pub(crate) dir: Arc<DataDir>,
     pub(crate) flush: FlushMethod,
-    pub(crate) clock: Clock,
-    pub(crate) writes: Writes,
-    pub(crate) new_files: NewFiles,
+    pub(crate) clock: CoreClock,
+    pub(crate) writes: WriteWatchdog,
+    pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
-    pub(crate) ending: Ending,
-    pub(crate) endpoint: MeshSeat<MeshItem>,
+    pub(crate) shutdown: NodeShutdown,
+    pub(crate) endpoint: MeshEndpoint<MeshItem>,
     /// A random number, drawn at the start of the process.
     pub(crate) start: u64,
     /// Only for core 0.
     pub(crate) listeners: Option<CoreListeners>,
-    pub(crate) keys: Option<Keys>,
+    pub(crate) keys: Option<TlsKeys>,
     pub(crate) key_file: Option<PathBuf>,
     pub(crate) connections: ConnectionCounts,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
     /// Why this node must not start if its log names other members, which its configuration need not do.
-    pub(crate) refusal_of_peers: Option<String>,
+    pub(crate) volatile_storage_error: Option<String>,
     /// Reports that this core has recovered, or why not.
     pub(crate) ready: Sender<Result<(), NodeError>>,
     /// Gets a message when all cores have recovered. Closes without one if a core has not.
@@ -94,10 +97,10 @@ pub(crate) struct CoreStart {
 
 /// What core 0 listens on.
 pub(crate) struct CoreListeners {
-    pub(crate) client: Bound,
-    pub(crate) peer: Bound,
+    pub(crate) client: BoundPort,
+    pub(crate) peer: BoundPort,
     /// Who shares the port for clients.
-    pub(crate) guests: Option<Guests>,
+    pub(crate) handover: Option<Handover>,
     /// By which its gateway knows this node: where it listens, and what it tells clients.
     pub(crate) own_addresses: Vec<String>,
     /// Maximum connections at a time.
@@ -118,136 +121,136 @@ pub(crate) async fn run_core(start: CoreStart) {
         writes,
         new_files,
         read_faults,
-        ending,
-        endpoint,
-        start,
+        shutdown,
+        endpoint: mesh,
+        start: boot_id,
         listeners,
         keys,
         key_file,
         connections,
         client_percent,
-        refusal_of_peers,
+        volatile_storage_error,
         ready,
         go,
     } = start;
     let me = config.address;
     let mut effects = Vec::new();
-    let pools = Pools::new();
-    let loading = listeners.as_ref().and_then(|listeners| Loading::begin(&listeners.peer, keys.clone()));
+    let pools = BufferPools::new();
+    let loading = listeners.as_ref().and_then(|listeners| LoadingResponder::begin(&listeners.peer, keys.clone()));
     let recovered = unpinned(cpus.as_ref(), recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
         Err(error) => return drop(ready.send(Err(error))),
     };
-    if let Some(((cluster, incarnation, members), listeners)) = shard.belonging().zip(listeners.as_ref()) {
-        if let Some(text) = refusal_of_peers.filter(|_| members.len() > 1) {
+    if let Some(((cluster, incarnation, members), listeners)) = shard.membership().zip(listeners.as_ref()) {
+        if let Some(text) = volatile_storage_error.filter(|_| members.len() > 1) {
             return drop(ready.send(Err(NodeError::Machine { text })));
         }
         let (keys, bound) = (keys.as_ref(), listeners.peer.address());
-        let starting = Starting { config: &config, keys, cluster, incarnation, members, bound };
+        let starting = CloneCheck { config: &config, keys, cluster, incarnation, members, bound };
         if let Err(error) = Box::pin(starting.check()).await {
             return drop(ready.send(Err(error)));
         }
     }
     // Blocking is fine here: nothing else runs on this executor yet.
-    let told = ready.send(Ok(()));
+    let sent = ready.send(Ok(()));
     // When all of these senders are dropped, the starting thread notices a core that panicked before it reported.
     drop(ready);
-    if told.is_err() || go.recv().is_err() {
+    if sent.is_err() || go.recv().is_err() {
         return;
     }
     drop(loading);
-    let inputs = Rc::new(Inputs::new());
-    let identity = PeerIdentity { source: me, cluster, incarnation: Incarnation::default(), start };
-    let discarded = Discarded::default();
-    let waiting = Rc::new(Waiting::new(discarded.clone()));
-    let reached = missing::Reached::default();
-    let peers = Peers::new(identity, keys.clone(), peer_events(inputs.clone(), waiting.clone(), reached.clone()));
+    let inputs = Rc::new(InputQueue::new());
+    let identity = PeerIdentity { source: me, cluster, incarnation: Incarnation::default(), boot_id };
+    let discarded = DiscardCounter::default();
+    let overflow = Rc::new(OverflowQueues::new(discarded.clone()));
+    let reached = missing::ReachedNodes::default();
+    let peers = Peers::new(identity, keys.clone(), peer_events(inputs.clone(), overflow.clone(), reached.clone()));
     let upload_bytes = CLIENT_BUFFER_BYTES * u64::from(client_percent) / 100;
-    let shares = Shares::new(connections, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
+    let shares = ClientShares::new(connections, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
     let core = Rc::new(Core {
         me,
         cores: config.cores,
         clock,
-        ticked: link::Event::new(),
+        ticked: link::Notify::new(),
         writes,
         new_files,
         read_faults,
         discarded,
-        ending,
+        shutdown,
         inputs,
         buffers: Buffers::new(),
         pools,
-        endpoint,
-        parcels: Parcels::default(),
-        replies: Replies::default(),
-        relays: Relays::default(),
-        dealer: Dealer::new(config.cores),
+        mesh,
+        core_messages: CoreMessageQueues::default(),
+        replies: ClientReplies::default(),
+        relays: RelayRegistry::default(),
+        balancer: CoreBalancer::new(config.cores),
         peers,
-        waiting,
+        overflow,
         members: RefCell::default(),
-        belonging: Cell::new(Belonging { cluster: ClusterId::UNKNOWN, incarnation: Incarnation::default() }),
-        belonging_changed: link::Event::new(),
+        membership: Cell::new(ClusterMembership { cluster: ClusterId::UNKNOWN, incarnation: Incarnation::default() }),
+        membership_changed: link::Notify::new(),
         refused: RefCell::default(),
         chunks: files.chunks,
         dir: dir.view().clone(),
-        drives: dir.view().drives().map(|(drive, _)| (drive, Drive::default())).collect(),
+        drives: dir.view().drives().map(|(drive, _)| (drive, CoreDrive::default())).collect(),
         bookmark: Cell::default(),
         group: files.group,
         revoked: RefCell::default(),
         shares,
-        slow: SlowChunks::new(client_percent),
+        slow_chunks: SlowChunks::new(client_percent),
         keys,
-        connections: Tasks::new(),
-        background: Tasks::new(),
-        operations: Tasks::new(),
+        connections: TaskSet::new(),
+        background: TaskSet::new(),
+        operations: TaskSet::new(),
     });
     for member in &config.members {
         core.set_peer_address(member.node, &member.peer_address);
     }
-    attend(&core, files.small);
+    spawn_background_tasks(&core, files.small);
     if cpus.is_some_and(|(own, _)| own.polls) {
-        core.attend("giving way", cpus::give_way());
+        core.spawn_background("giving way", cpus::yield_cpu());
     }
     if me.core == CoreId(0) {
-        core.attend("machine", machine_watch::watch(core.clone(), key_file));
-        core.attend(
+        core.spawn_background("machine", machine_watch::watch(core.clone(), key_file));
+        core.spawn_background(
             "missing",
-            missing::tell(core.clone(), config.members, reached, config.beginning != Beginning::Forms),
+            missing::warn(core.clone(), config.members, reached, config.start_mode != StartMode::Bootstrap),
         );
     }
     for input in files.store.hand_over(&core) {
         shard.step(clock.now(), input, &mut effects);
     }
     // First the cluster must be known: connections are judged by it.
-    carry_out(&core, &mut effects);
+    execute(&core, &mut effects);
     let listening = listeners.map(|listeners| listen(&core, listeners)).transpose();
     match listening {
         Ok(listening) => {
             shard_loop::run(&core, &mut shard).await;
-            end(&core, listening).await;
+            shut_down(&core, listening).await;
         }
         Err(error) => {
-            core.ending.fail(error);
-            end(&core, None).await;
+            core.shutdown.fail(error);
+            shut_down(&core, None).await;
         }
     }
 }
 
 /// Runs `work` on the CPUs for other threads, because the threads that it starts inherit them.
 async fn unpinned<T>(
-    cpus: Option<&(OwnCpu, Vec<usize>)>,
+    cpus: Option<&(PinnedCpu, Vec<usize>)>,
     work: impl Future<Output = Result<T, NodeError>>,
 ) -> Result<T, NodeError> {
     let Some((own, others)) = cpus else { return work.await };
-    cpus::confine(others).map_err(NodeError::of_cpus)?;
+    cpus::confine(others).map_err(NodeError::from_affinity)?;
     let done = work.await?;
-    cpus::confine(&[own.cpu]).map_err(NodeError::of_cpus)?;
+    cpus::confine(&[own.cpu]).map_err(NodeError::from_affinity)?;
     Ok(done)
 }
 
-struct Recovered {
-    store: StoreFound,
+struct RecoveredFiles {
+    store: StoreRecoveryFiles,
     chunks: ChunkFiles,
     group: Option<GroupFiles>,
     small: Option<SmallFiles>,
@@ -257,31 +260,31 @@ async fn recover(
     config: &ShardConfig,
     dir: &Arc<DataDir>,
     flush: FlushMethod,
-    clock: Clock,
-    pools: &Pools,
+    clock: CoreClock,
+    pools: &BufferPools,
     effects: &mut Vec<Effect>,
-) -> Result<(Shard, Recovered), NodeError> {
+) -> Result<(Shard, RecoveredFiles), NodeError> {
     let core = config.address.core;
     let now = clock.now();
     let (store, group) = thread::scope(|scope| {
         // Both take a second or more when a million images wait.
-        let store = scope.spawn(|| StoreFound::read(config, dir, now));
+        let store = scope.spawn(|| StoreRecoveryFiles::read(config, dir, now));
         let group = (core == CoreId(0)).then(|| open_group(config, dir, now, effects)).transpose();
         (store.join().unwrap_or_else(|panic| resume_unwind(panic)), group)
     });
     let (mut store, recovered_store) = store?;
     let (found, group) = group?.unzip();
-    let shard = Shard::of(config, recovered_store, group);
+    let shard = Shard::from_parts(config, recovered_store, group);
     // A start that is refused changes nothing, so the files are repaired only now.
-    let chunks = ChunkFiles::new(dir, core, pools.of_reads().clone());
+    let chunks = ChunkFiles::new(dir, core, pools.for_reads().clone());
     store.open(&chunks)?;
-    let repairs = store.repairs.iter().chain(found.iter().flat_map(GroupFound::repairs));
+    let repairs = store.repairs.iter().chain(found.iter().flat_map(GroupRecoveryFiles::repairs));
     repairs.for_each(|repair| tracing::warn!("repaired: {repair}"));
     // A new node reports its own state.
-    if let Some(forecast) = shard.forecast().filter(|forecast| forecast.outlook != Outlook::Begins) {
-        tell_outlook(&forecast);
+    if let Some(forecast) = shard.forecast().filter(|forecast| forecast.plan != RecoveryPlan::Bootstrap) {
+        log_recovery_plan(&forecast);
     }
-    let mut recovered = Recovered { store, chunks, group: None, small: None };
+    let mut recovered = RecoveredFiles { store, chunks, group: None, small: None };
     if let Some(found) = found {
         let device =
             LogDevice::start(flush, found.log, config.segment_bytes).await.map_err(|error| NodeError::Data {
@@ -289,9 +292,9 @@ async fn recover(
             })?;
         recovered.group = Some(GroupFiles {
             log: device,
-            small_writes: Queue::default(),
+            small_writes: TaskQueue::default(),
             snapshots: SnapshotFiles::new(dir),
-            snapshot_changes: Queue::default(),
+            snapshot_changes: TaskQueue::default(),
             snapshot_paths: RefCell::new(snapshots::paths_in(dir.view())),
         });
         recovered.small = Some(SmallFiles::new(dir));
@@ -305,12 +308,12 @@ fn open_group(
     dir: &DataDir,
     now: Now,
     effects: &mut Vec<Effect>,
-) -> Result<(GroupFound, RecoveredGroup), NodeError> {
+) -> Result<(GroupRecoveryFiles, RecoveredGroup), NodeError> {
     let (found, newest) = thread::scope(|scope| {
         // One waits for the disk, the other computes.
-        let found = scope.spawn(|| GroupFound::open(dir));
+        let found = scope.spawn(|| GroupRecoveryFiles::open(dir));
         let pages = PageFolder::list(&dir.view().snapshots_dir()).unwrap_or_default();
-        let newest = newest_in_parts(dir.view()).and_then(|parts| Preloaded::new(parts, &pages));
+        let newest = newest_in_parts(dir.view()).and_then(|parts| LoadedSnapshot::new(parts, &pages));
         (found.join().unwrap_or_else(|panic| resume_unwind(panic)), newest)
     });
     let found = found?;
@@ -320,41 +323,45 @@ fn open_group(
 }
 
 /// Uses the words of `helio log verify`.
-fn tell_outlook(Forecast { outlook, unusable_snapshots }: &Forecast) {
+fn log_recovery_plan(StartForecast { plan, unusable_snapshots }: &StartForecast) {
     let unusable_snapshots: Vec<u64> = unusable_snapshots.iter().map(|index| index.0).collect();
-    match outlook.evidence() {
-        Some(evidence) => tracing::info!(?unusable_snapshots, %evidence, "found {outlook}"),
-        None => tracing::info!(?unusable_snapshots, "found {outlook}"),
+    match plan.evidence() {
+        Some(evidence) => tracing::info!(?unusable_snapshots, %evidence, "found {plan}"),
+        None => tracing::info!(?unusable_snapshots, "found {plan}"),
     }
 }
 
 /// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our connections.
-fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reached) -> impl Fn(PeerEvent) {
+fn peer_events(
+    inputs: Rc<InputQueue>,
+    overflow: Rc<OverflowQueues>,
+    reached: missing::ReachedNodes,
+) -> impl Fn(PeerEvent) {
     let refused: RefCell<HashMap<NodeId, Refusal>> = RefCell::default();
     move |event| match event {
         PeerEvent::Connected { to, .. } => {
             refused.borrow_mut().remove(&to.node);
             reached.borrow_mut().insert(to.node);
         }
-        PeerEvent::Room { to, lane } => waiting.on_room((to, lane)),
-        PeerEvent::Pulse { lane: Lane::Fetch, .. } => {}
-        PeerEvent::Pulse { to, lane } => inputs.push(Input::PeerPulse { at: to, lane }),
+        PeerEvent::Writable { to, lane } => overflow.on_writable((to, lane)),
+        PeerEvent::Keepalive { lane: Lane::Fetch, .. } => {}
+        PeerEvent::Keepalive { to, lane } => inputs.push(Input::PeerKeepalive { at: to, lane }),
         PeerEvent::Stalled { node } => inputs.push(Input::PeerStalled { node }),
-        PeerEvent::PacketsTested { node, large_ones_pass } => {
-            let passing = match large_ones_pass {
-                Some(true) => Passing::All,
-                Some(false) => Passing::OnlySmall,
-                None => Passing::None,
+        PeerEvent::MtuProbed { node, large_ones_pass } => {
+            let result = match large_ones_pass {
+                Some(true) => PacketTestResult::All,
+                Some(false) => PacketTestResult::OnlySmall,
+                None => PacketTestResult::None,
             };
-            inputs.push(Input::PacketsTested { node, passing });
+            inputs.push(Input::PacketsTested { node, result });
         }
         PeerEvent::Unreachable { node } => {
-            waiting.forget(node);
+            overflow.forget(node);
             reached.borrow_mut().remove(&node);
             inputs.push(Input::PeerUnreachable { node });
         }
         PeerEvent::Refused { node, refusal, text } => {
-            waiting.forget(node);
+            overflow.forget(node);
             reached.borrow_mut().remove(&node);
             if refusal == Refusal::NotReady {
                 inputs.push(Input::PeerLoading { node });
@@ -367,18 +374,18 @@ fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reach
 }
 
 /// Starts the tasks that run as long as the core does.
-fn attend(core: &Rc<Core>, small: Option<SmallFiles>) {
-    core.attend("tick", shard_loop::tick(core.clone()));
-    core.attend("mesh", mesh::receive(core.clone()));
+fn spawn_background_tasks(core: &Rc<Core>, small: Option<SmallFiles>) {
+    core.spawn_background("tick", shard_loop::tick(core.clone()));
+    core.spawn_background("mesh", mesh::receive(core.clone()));
     for lane in [Lane::Store, Lane::Fetch] {
-        core.attend("parcels", mesh::unpack(core.clone(), lane));
+        core.spawn_background("parcels", mesh::deliver_lane(core.clone(), lane));
     }
-    core.attend("waiting", route::send_waiting(core.clone()));
-    core.drives.keys().for_each(|&drive| core.attend("space", storage::watch_space(core.clone(), drive)));
-    core.attend("bookmark", storage::write_bookmarks(core.clone()));
+    core.spawn_background("waiting", route::drain_overflow(core.clone()));
+    core.drives.keys().for_each(|&drive| core.spawn_background("space", storage::watch_space(core.clone(), drive)));
+    core.spawn_background("bookmark", storage::write_bookmarks(core.clone()));
     if let Some(small) = small {
-        core.attend("small files", storage::write_small_files(core.clone(), small));
-        core.attend("snapshots", snapshots::carry_out(core.clone()));
+        core.spawn_background("small files", storage::write_small_files(core.clone(), small));
+        core.spawn_background("snapshots", snapshots::apply_changes(core.clone()));
     }
 }
 
@@ -393,30 +400,33 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
-    if let Some(guests) = &listeners.guests {
-        core.attend("gateway meter", tell_traffic(core.clone(), guests.traffic));
-        core.attend("gateway listener", clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses));
+    if let Some(handover) = &listeners.handover {
+        core.spawn_background("gateway meter", report_traffic(core.clone(), handover.traffic));
+        core.spawn_background(
+            "gateway listener",
+            clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses),
+        );
     }
     let refusing = client.clone();
-    core.attend("refusal counter", clients::count_refusals(core.clone(), move || refusing.take_refusals()));
+    core.spawn_background("refusal counter", clients::count_refusals(core.clone(), move || refusing.take_refusals()));
     let (accepting, own) = (client.clone(), core.clone());
-    let guests = listeners.guests;
-    core.attend("client listener", async move {
-        accepting.run(move |accepted| clients::place(own.clone(), guests.clone(), accepted)).await;
+    let handover = listeners.handover;
+    core.spawn_background("client listener", async move {
+        accepting.run(move |accepted| clients::dispatch(own.clone(), handover.clone(), accepted)).await;
     });
     let (accepting, own) = (peer.clone(), core.clone());
-    core.attend("peer listener", async move {
-        accepting.run(move |accepted| peers::place(own.clone(), accepted)).await;
+    core.spawn_background("peer listener", async move {
+        accepting.run(move |accepted| peers::dispatch(own.clone(), accepted)).await;
     });
-    core.attend("peer limit", peer_limit::watch(core.clone(), listeners.peers_max));
+    core.spawn_background("peer limit", peer_limit::watch(core.clone(), listeners.peers_max));
     Ok(Listening { client, peer })
 }
 
 /// Ends everything of this core: no task, socket or file operation is left when it returns.
-async fn end(core: &Rc<Core>, listening: Option<Listening>) {
+async fn shut_down(core: &Rc<Core>, listening: Option<Listening>) {
     core.background.stop().await;
     core.replies.close_all();
-    within(FAREWELL, until(|| core.replies.count() == 0)).await;
+    with_timeout(REPLY_DRAIN_TIMEOUT, until(|| core.replies.count() == 0)).await;
     if let Some(listening) = listening {
         listening.client.stop().await;
         listening.peer.stop().await;
@@ -424,17 +434,17 @@ async fn end(core: &Rc<Core>, listening: Option<Listening>) {
     }
     core.connections.stop().await;
     core.peers.stop().await;
-    core.waiting.forget_all();
+    core.overflow.forget_all();
     // The kernel may still write what it has begun. The directory is released only after that.
-    within(OPERATIONS_END, until(|| core.operations.running() == 0)).await;
+    with_timeout(OPERATIONS_DRAIN_TIMEOUT, until(|| core.operations.running() == 0)).await;
     core.operations.stop().await;
     snapshots::close(core).await;
     // Blocking work may outlive the task that waited for it.
-    within(OPERATIONS_END, until(|| executor::blocking_under_way() == 0)).await;
+    with_timeout(OPERATIONS_DRAIN_TIMEOUT, until(|| executor::blocking_under_way() == 0)).await;
     // Each time the executor polls io_uring, some cancelled operations end. Until then the kernel keeps their sockets,
     // and dropping the io_uring instances would keep them for longer.
     for _ in 0..CANCEL_TURNS {
-        breathe().await;
+        yield_to_io().await;
     }
     tracing::debug!(core = core.me.core.0, buffers = ?core.buffers.counts(), "core ended");
 }

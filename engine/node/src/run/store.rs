@@ -10,11 +10,11 @@ use std::thread;
 use disk::chunk_files::{self, ChunkOpenError, FoundChunkFile};
 use disk::chunk_scan::ChunkScan;
 use disk::error::is_device_fault;
-use disk::{ChunkFiles, DataDir, DataDirView, Repair};
+use disk::{ChunkFiles, DataDir, DataDirView, FileRepair};
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{ChunkFileStart, DriveId, FileId, Input, Now, Room, Scanned};
-use logic::seam::start::{DriveStart, ShardConfig};
+use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId, FilesystemSpace, Input, Now};
+use logic::seam::start::{DriveInfo, ShardConfig};
 use logic::shard::RecoveredStore;
 
 use crate::core::Core;
@@ -24,11 +24,11 @@ use crate::storage::drives;
 
 /// The chunk files of a core as found.
 #[derive(Default)]
-pub(super) struct StoreFound {
-    pub(super) repairs: Vec<Repair>,
+pub(super) struct StoreRecoveryFiles {
+    pub(super) repairs: Vec<FileRepair>,
     scans: BTreeMap<DriveId, ChunkScan>,
     files: Vec<FileId>,        // those that were read
-    open: Vec<ChunkFileStart>, // whose tables are to be written
+    open: Vec<ChunkFileIndex>, // whose tables are to be written
     bookmark: Option<Vec<u8>>,
     loading: BTreeSet<DriveId>, // they have files that were not tried
 }
@@ -54,15 +54,16 @@ impl FirstFiles {
     }
 }
 
-impl StoreFound {
+impl StoreRecoveryFiles {
     /// Blocking.
     pub(super) fn read(
         config: &ShardConfig,
         dir: &Arc<DataDir>,
         now: Now,
-    ) -> Result<(StoreFound, RecoveredStore), NodeError> {
+    ) -> Result<(StoreRecoveryFiles, RecoveredStore), NodeError> {
         let core = config.address.core;
-        let mut found = StoreFound { bookmark: disk::bookmark::read(dir.view(), core), ..StoreFound::default() };
+        let mut found =
+            StoreRecoveryFiles { bookmark: disk::bookmark::read(dir.view(), core), ..StoreRecoveryFiles::default() };
         let drives = drive_starts(dir.view())?;
         let bytes_max = START_TABLE_BYTES / drives.len();
         let firsts: Vec<_> = thread::scope(|scope| {
@@ -71,7 +72,7 @@ impl StoreFound {
             threads.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
         });
         let mut starts = Vec::new();
-        for (DriveStart { drive, .. }, first) in drives.iter().zip(firsts) {
+        for (DriveInfo { drive, .. }, first) in drives.iter().zip(firsts) {
             let FirstFiles { scan, files, has_more } = first.map_err(refusal)?;
             found.scans.insert(*drive, scan);
             found.loading.extend(has_more.then_some(*drive));
@@ -88,10 +89,10 @@ impl StoreFound {
     /// Repairs the files, and makes them known.
     pub(super) fn open(&mut self, chunks: &ChunkFiles) -> Result<(), NodeError> {
         for found in std::mem::take(&mut self.open) {
-            self.scan(drive_of(found.file)).mend(&found).map_err(refusal)?;
+            self.scan(drive_of(found.file)).repair(&found).map_err(refusal)?;
         }
         self.files.drain(..).for_each(|file| chunks.add(file));
-        self.scans.values_mut().for_each(|scan| scan.take_stock(false));
+        self.scans.values_mut().for_each(|scan| scan.update_inventory(false));
         self.scan(DriveId(0)).write_error.take().map_or(Ok(()), |error| Err(refusal(error)))
     }
 
@@ -122,11 +123,11 @@ impl StoreFound {
             if let Some(error) = &scan.write_error {
                 drives::fail(core, drive, &error.to_string());
             }
-            let scanned = match scan.scanned() {
-                Scanned::Partly { last } if self.loading.contains(&drive) => Scanned::Loading { last },
+            let result = match scan.scanned() {
+                DriveScanResult::Partly { last } if self.loading.contains(&drive) => DriveScanResult::Loading { last },
                 scanned => scanned,
             };
-            inputs.push(Input::DriveScanned { drive, scanned });
+            inputs.push(Input::DriveScanned { drive, result });
             inputs.extend(core.writes.is_retired(drive).then_some(Input::DriveFailed { drive }));
             core.drives[&drive].scan.set(Some(scan));
         }
@@ -142,11 +143,11 @@ fn refusal(error: ChunkOpenError) -> NodeError {
     NodeError::Data { text: error.to_string() }
 }
 
-fn drive_starts(dir: &DataDirView) -> Result<Vec<DriveStart>, NodeError> {
+fn drive_starts(dir: &DataDirView) -> Result<Vec<DriveInfo>, NodeError> {
     let starts = dir.drives().map(|(drive, path)| {
-        let room = match chunk_files::room(path) {
-            Ok(room) => room,
-            Err(error) if is_device_fault(&error) => Room { free_bytes: 0 },
+        let space = match chunk_files::free_space(path) {
+            Ok(space) => space,
+            Err(error) if is_device_fault(&error) => FilesystemSpace { free_bytes: 0 },
             Err(error) => {
                 return Err(NodeError::Data {
                     text: format!("{}: free space cannot be read: {error}", path.display()),
@@ -154,7 +155,7 @@ fn drive_starts(dir: &DataDirView) -> Result<Vec<DriveStart>, NodeError> {
             }
         };
         let id = dir.drive_id(drive).unwrap_or_default().to_owned();
-        Ok(DriveStart { drive, path: path.display().to_string(), id, room })
+        Ok(DriveInfo { drive, path: path.display().to_string(), id, free_space: space })
     });
     starts.collect()
 }

@@ -10,7 +10,7 @@ use client::KeySource;
 use proto::ids::ClusterId;
 
 use crate::config::NodeConfig;
-use crate::core::ending::Ending;
+use crate::core::ending::NodeShutdown;
 use crate::error::NodeError;
 use crate::setup::beginning;
 
@@ -35,7 +35,7 @@ pub(crate) fn choose(config: &mut NodeConfig) {
 }
 
 /// Ends a node that tries to form a cluster which exists. Its next start chooses again.
-pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: Ending) {
+pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: NodeShutdown) {
     thread::spawn(move || {
         let mut found_at = None;
         while !ending.is_due() && !beginning::is_member(&config.data) {

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use disk::{DataDir, DataDirView, DirError, small_files};
-use logic::group::membership::identity::{Identity, IdentityState};
+use logic::group::membership::identity::{IdentityState, NodeIdentity};
 use proto::ids::CoreId;
 
 use crate::config::{ConfigError, NodeConfig};
@@ -44,8 +44,8 @@ pub(crate) fn was_started(data: &Path) -> bool {
     DataDirView::open(data).is_ok_and(|view| identity(&view).is_some())
 }
 
-fn identity(view: &DataDirView) -> Option<Identity> {
-    small_files::read_identity(view).ok().flatten().and_then(|bytes| Identity::decode(&bytes).ok())
+fn identity(view: &DataDirView) -> Option<NodeIdentity> {
+    small_files::read_identity(view).ok().flatten().and_then(|bytes| NodeIdentity::decode(&bytes).ok())
 }
 
 /// Checks that the configuration is enough for a new directory, and that this is no missing volume. Changes nothing.
@@ -75,7 +75,7 @@ pub(crate) fn check(config: &NodeConfig) -> Result<(), NodeError> {
 }
 
 /// Warns that a new node without other members forms its own cluster, since that may be a mistake.
-pub(crate) fn tell_alone(config: &NodeConfig) {
+pub(crate) fn warn_if_alone(config: &NodeConfig) {
     if config.members_or_self().len() == 1 {
         tracing::warn!(
             "this node forms a new cluster of its own: no other node will copy its images. To join others instead, stop \
@@ -86,7 +86,7 @@ pub(crate) fn tell_alone(config: &NodeConfig) {
 }
 
 /// Warns if root has made the data directory in the folder of another user, who is probably meant to run the node.
-pub(crate) fn tell_owner(data: &Path) {
+pub(crate) fn warn_if_owned_by_root(data: &Path) {
     let owner = |path: &Path| fs::metadata(path).map(|found| found.uid());
     if let (Ok(0), Some(Ok(user @ 1..))) = (owner(data), data.parent().map(owner)) {
         let data = data.display();

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use futures_lite::future::zip;
-use link::{DialError, Expected, Keys, within};
+use link::{DialError, ExpectedPeer, TlsKeys, with_timeout};
 use logic::seam::start::{InitialMember, ShardConfig};
-use proto::ids::{Address, ClusterId, CoreId, Incarnation};
+use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello};
 use proto::reasons::Reason;
@@ -18,14 +18,14 @@ use crate::error::NodeError;
 use crate::setup::join::status_at;
 
 /// A start waits this long for a machine that is silent.
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 /// Addresses of one name that are asked.
 const ADDRESSES_MAX: usize = 4;
 
 /// A node that has read its log, and has not spoken to any other yet.
-pub(crate) struct Starting<'a> {
+pub(crate) struct CloneCheck<'a> {
     pub(crate) config: &'a ShardConfig,
-    pub(crate) keys: Option<&'a Keys>,
+    pub(crate) keys: Option<&'a TlsKeys>,
     pub(crate) cluster: ClusterId,
     pub(crate) incarnation: Incarnation,
     /// As its log names them.
@@ -34,7 +34,7 @@ pub(crate) struct Starting<'a> {
     pub(crate) bound: SocketAddr,
 }
 
-impl Starting<'_> {
+impl CloneCheck<'_> {
     /// Fails if another process is this node: where the log or the configuration says, or where another member knows
     /// it.
     pub(crate) async fn check(&self) -> Result<(), NodeError> {
@@ -48,21 +48,22 @@ impl Starting<'_> {
             Ok(())
         };
         // The others may have moved since the copy was made.
-        let told = zip(self.probe_as_told(&self.members, &own), self.probe_as_told(&self.config.members, &own));
-        let (remembered, (recorded, configured)) = zip(remembered, told).await;
+        let via_members =
+            zip(self.probe_via_members(&self.members, &own), self.probe_via_members(&self.config.members, &own));
+        let (remembered, (recorded, configured)) = zip(remembered, via_members).await;
         remembered.and(recorded).and(configured)
     }
 
-    async fn probe_as_told(&self, members: &[InitialMember], tried: &BTreeSet<&str>) -> Result<(), NodeError> {
+    async fn probe_via_members(&self, members: &[InitialMember], tried: &BTreeSet<&str>) -> Result<(), NodeError> {
         let mut others = members.iter().filter(|member| member.node != self.config.address.node);
         let (first, second) = (others.next(), others.next());
-        let (first, second) = zip(self.probe_as_told_by(first, tried), self.probe_as_told_by(second, tried)).await;
+        let (first, second) = zip(self.probe_via_member(first, tried), self.probe_via_member(second, tried)).await;
         first.and(second)
     }
 
-    async fn probe_as_told_by(&self, other: Option<&InitialMember>, tried: &BTreeSet<&str>) -> Result<(), NodeError> {
+    async fn probe_via_member(&self, other: Option<&InitialMember>, tried: &BTreeSet<&str>) -> Result<(), NodeError> {
         let Some(other) = other else { return Ok(()) };
-        let status = within(PATIENCE, status_at(self.keys, &other.client_address, self.cluster)).await.flatten();
+        let status = with_timeout(TIMEOUT, status_at(self.keys, &other.client_address, self.cluster)).await.flatten();
         match status.as_ref().and_then(|status| status.ring.member(self.config.address.node)) {
             Some(known) if !tried.contains(known.peer_address.as_str()) => self.probe(&known.peer_address).await,
             _ => Ok(()),
@@ -71,10 +72,10 @@ impl Starting<'_> {
 
     async fn probe(&self, address: &str) -> Result<(), NodeError> {
         let name = address.to_owned();
-        let resolved = within(PATIENCE, executor::blocking(move || resolve(&name).unwrap_or_default())).await;
+        let resolved = with_timeout(TIMEOUT, executor::blocking(move || resolve(&name).unwrap_or_default())).await;
         let others = resolved.into_iter().flatten().filter(|found| !leads_here(*found, self.bound));
         for other in others.take(ADDRESSES_MAX) {
-            if within(PATIENCE, self.is_original_at(other)).await == Some(true) {
+            if with_timeout(TIMEOUT, self.is_original_at(other)).await == Some(true) {
                 let text = format!(
                     "node {} of this cluster already runs at {address}, so this is a clone, which would displace it. \
                      To move the node, stop that process first. To test with a copy, see docs/backups.md",
@@ -87,7 +88,7 @@ impl Starting<'_> {
     }
 
     async fn is_original_at(&self, address: SocketAddr) -> bool {
-        let me = Address { node: self.config.address.node, core: CoreId(0) };
+        let me = CoreAddress { node: self.config.address.node, core: CoreId(0) };
         let hello = PeerHello {
             version_min: PROTOCOL_VERSION_MIN,
             version_max: PROTOCOL_VERSION_MAX,
@@ -96,11 +97,11 @@ impl Starting<'_> {
             target: me,
             incarnation: self.incarnation,
             lane: Lane::Control,
-            start: 0,
+            boot_id: 0,
             address: String::new(),
         };
-        let expected = self.keys.map(|keys| Expected::node(keys, me.node));
-        match link::refusal_of(&address.to_string(), &hello, expected.as_ref()).await {
+        let expected = self.keys.map(|keys| ExpectedPeer::node(keys, me.node));
+        match link::probe_hello(&address.to_string(), &hello, expected.as_ref()).await {
             Some(DialError::Refused { text, .. }) => Reason::SameNode(me.node).is_in(&text),
             Some(_) => false,
             // Versions before 10 welcome their own id, and do not tell their incarnation.

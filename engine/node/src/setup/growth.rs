@@ -8,7 +8,7 @@
 
 use disk::{DataDir, DataDirView, DirError, small_files};
 
-use logic::group::membership::identity::{Identity, IdentityState};
+use logic::group::membership::identity::{IdentityState, NodeIdentity};
 
 use crate::config::NodeConfig;
 use crate::error::NodeError;
@@ -19,13 +19,13 @@ pub(crate) fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError
         Ok(view) if can_grow(&view, cores) => view.cores(),
         _ => cores,
     };
-    let mut dir = DataDir::open(&config.data, config.node_id(), present, true).map_err(NodeError::of_dir)?;
-    dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
+    let mut dir = DataDir::open(&config.data, config.node_id(), present, true).map_err(NodeError::from_dir)?;
+    dir.attach(config.drive_options()).map_err(NodeError::from_drive)?;
     if present < cores {
-        dir.grow(cores).map_err(NodeError::of_dir)?;
+        dir.grow(cores).map_err(NodeError::from_dir)?;
         tracing::warn!("the data directory has grown from {present} cores to {cores}, and cannot go back");
     }
-    update_identity(&dir).map_err(NodeError::of_dir)?;
+    update_identity(&dir).map_err(NodeError::from_dir)?;
     Ok(dir)
 }
 
@@ -37,13 +37,13 @@ pub(crate) fn can_grow(view: &DataDirView, cores: u16) -> bool {
 fn update_identity(dir: &DataDir) -> Result<(), DirError> {
     let cores = dir.view().cores();
     match member_in(dir.view()) {
-        Some(identity) if identity.cores < cores => dir.replace_identity(&Identity { cores, ..identity }.encode()),
+        Some(identity) if identity.cores < cores => dir.replace_identity(&NodeIdentity { cores, ..identity }.encode()),
         _ => Ok(()),
     }
 }
 
 /// `None` also if the identity is damaged or another node's. The start then says so.
-fn member_in(view: &DataDirView) -> Option<Identity> {
-    let identity = Identity::decode(&small_files::read_identity(view).ok()??).ok()?;
+fn member_in(view: &DataDirView) -> Option<NodeIdentity> {
+    let identity = NodeIdentity::decode(&small_files::read_identity(view).ok()??).ok()?;
     (identity.node == view.node() && matches!(identity.state, IdentityState::Member(_))).then_some(identity)
 }

@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::KeySource;
-use link::{Expected, Keys, MeshSeat, connect, sleep, within};
-use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
+use link::{ExpectedPeer, MeshEndpoint, TlsKeys, connect, sleep, with_timeout};
+use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -17,13 +17,13 @@ use crate::clients::asking;
 use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT, advertise};
 use crate::core::{Core, MeshItem};
 use crate::error::NodeError;
-use crate::limits::{SEEK_INTERVAL, SEEK_PATIENCE};
+use crate::limits::{DISCOVERY_INTERVAL, DISCOVERY_TIMEOUT};
 use crate::setup::beginning;
 use crate::stop::StopHandle;
 
 /// How long the cluster may take to answer. A service manager starts the node again after that.
-const PATIENCE: Duration = Duration::from_secs(30);
-const TIMEOUT: Duration = Duration::from_secs(3);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Takes free ports where others have the usual ones: the cluster is told which.
@@ -39,10 +39,10 @@ pub(crate) fn find_ports(config: &mut NodeConfig) {
 pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result<(), NodeError> {
     let address = config.join.clone();
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     let was_started = config.rejoin || beginning::was_started(&config.data);
     loop {
-        let error = match client::status_of(&address, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT) {
+        let error = match client::status_of(&address, key.as_ref(), ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
             // A node that was started before may have joined without hearing of it.
             Ok(status) if status.ring.member(config.node_id()).is_some() && !was_started => {
                 let text = format!(
@@ -80,23 +80,24 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
     }
 }
 
-/// Has core 0 `seek` once it runs, if the configuration names a node to ask.
-pub(crate) fn seek_later(config: &NodeConfig, endpoint: &MeshSeat<MeshItem>) {
+/// Has core 0 `discover` once it runs, if the configuration names a node to ask.
+pub(crate) fn schedule_discovery(config: &NodeConfig, endpoint: &MeshEndpoint<MeshItem>) {
     if !config.join.is_empty() {
         // Cannot fail: nothing was sent yet.
-        let _ = endpoint.send(CoreId(0), MeshItem::Seek(config.join.clone()));
+        let _ = endpoint.send(CoreId(0), MeshItem::Discover(config.join.clone()));
     }
 }
 
 /// On core 0: while this node has no leader, learns from the node at `address` where the members are.
-pub(crate) async fn seek(core: Rc<Core>, address: String) {
+pub(crate) async fn discover(core: Rc<Core>, address: String) {
     loop {
-        sleep(SEEK_INTERVAL).await;
-        let (view, cluster) = (core.view(), core.belonging.get().cluster);
-        if view.contact || cluster == ClusterId::UNKNOWN {
+        sleep(DISCOVERY_INTERVAL).await;
+        let (view, cluster) = (core.view(), core.membership.get().cluster);
+        if view.has_leader || cluster == ClusterId::UNKNOWN {
             continue;
         }
-        let Some(status) = within(SEEK_PATIENCE, status_at(core.keys.as_ref(), &address, cluster)).await.flatten()
+        let Some(status) =
+            with_timeout(DISCOVERY_TIMEOUT, status_at(core.keys.as_ref(), &address, cluster)).await.flatten()
         else {
             continue;
         };
@@ -111,13 +112,13 @@ pub(crate) async fn seek(core: Rc<Core>, address: String) {
     }
 }
 
-pub(super) async fn status_at(keys: Option<&Keys>, address: &str, cluster: ClusterId) -> Option<Box<NodeStatus>> {
-    let expected = keys.map(|keys| Expected::any_node(keys.pair().client));
-    let connection = connect(address, SEEK_PATIENCE, expected.as_ref()).await.ok()?;
+pub(super) async fn status_at(keys: Option<&TlsKeys>, address: &str, cluster: ClusterId) -> Option<Box<NodeStatus>> {
+    let expected = keys.map(|keys| ExpectedPeer::any_node(keys.configs().client));
+    let connection = connect(address, DISCOVERY_TIMEOUT, expected.as_ref()).await.ok()?;
     let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
     let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
     let hello =
-        ClientRequest::Hello { version_min, version_max, cluster, target: Target::Any, credentials: Vec::new() };
+        ClientRequest::Hello { version_min, version_max, cluster, target: CoreSelector::Any, credentials: Vec::new() };
     asking::ask(&connection, &mut reader, &hello).await.ok()?;
     match asking::ask(&connection, &mut reader, &ClientRequest::Status { request: RequestId(1) }).await {
         Ok(ClientReply::Status { status, .. }) => Some(status),

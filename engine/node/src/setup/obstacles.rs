@@ -3,9 +3,9 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use disk::machine::{self, Finding, Severity};
+use disk::machine::{self, MachineIssue, Severity};
 use disk::{DataDir, DataDirView, DirError, drives};
-use link::{Bound, ListenError};
+use link::{BoundPort, ListenError};
 
 use crate::config::{NodeConfig, resolve};
 use crate::cpus;
@@ -14,44 +14,44 @@ use crate::keys::KeyFile;
 use crate::setup::{beginning, growth, join, volumes};
 
 /// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
-pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
+pub fn preflight(config: &NodeConfig) -> Vec<MachineIssue> {
     let mut findings = Vec::new();
-    findings.extend(of_directory(config));
-    findings.extend(drives::check(&config.data, config.node_id(), config.wanted_drives()).err().map(refusal));
-    findings.extend(of_key(config));
-    findings.extend(of_addresses(config));
+    findings.extend(check_directory(config));
+    findings.extend(drives::check(&config.data, config.node_id(), config.drive_options()).err().map(refusal));
+    findings.extend(check_key(config));
+    findings.extend(check_addresses(config));
     findings.extend(config.address_warnings().into_iter().map(warning));
     findings
 }
 
 /// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same. Blocking.
-pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
-    let capacity = config.capacity();
+pub fn check_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<MachineIssue> {
+    let capacity = config.resources();
     let sizes = config.sizes(cores);
     let is_made = DataDirView::open(&config.data).is_ok();
     let has_peers = config.members.len() > 1 || !config.join.is_empty();
     let mut findings = Vec::new();
     if has_peers || config.key_file().is_some() {
-        findings.extend(of_volatile_storage(config));
+        findings.extend(check_volatile_storage(config));
     }
-    findings.extend(match &config.own_cpus()[..] {
+    findings.extend(match &config.pinned_cpus()[..] {
         [] if config.cores == 0 && !is_made => capacity.check_limits(sizes.core_bytes),
         [] => machine::check_cpus(cores, capacity.cpus(), is_made),
         named => cpus::check(named, config.poll),
     });
-    findings.extend(of_growth(config, cores));
+    findings.extend(check_growth(config, cores));
     findings.extend(capacity.check_memory(cores, sizes.core_bytes));
     findings.extend(machine::check(&config.data, cores, bytes, sizes.connections_max));
     if has_peers {
         findings.extend(capacity.check_peers(cores, sizes.connections_max));
     }
-    findings.extend(of_drives(config));
-    findings.extend([&config.data].into_iter().chain(&config.drives).filter_map(|path| of_network(path)));
+    findings.extend(check_drives(config));
+    findings.extend([&config.data].into_iter().chain(&config.drives).filter_map(|path| check_network_filesystem(path)));
     findings
 }
 
 /// Refuses storage that vanishes. Only a lone node without a key passes for a trial, and is spared this check.
-pub fn of_volatile_storage(config: &NodeConfig) -> Option<Finding> {
+pub fn check_volatile_storage(config: &NodeConfig) -> Option<MachineIssue> {
     if config.volatile_data || std::env::var_os("HELIO_VOLATILE_DATA").is_some_and(|value| value == "1") {
         return None;
     }
@@ -64,7 +64,7 @@ pub fn of_volatile_storage(config: &NodeConfig) -> Option<Finding> {
     )))
 }
 
-fn of_network(path: &Path) -> Option<Finding> {
+fn check_network_filesystem(path: &Path) -> Option<MachineIssue> {
     let kind = volumes::network_filesystem(path)?;
     Some(warning(format!(
         "{}: is on a network filesystem ({kind}), so the node stalls with its server, a sync may not reach a disk, and \
@@ -74,22 +74,22 @@ fn of_network(path: &Path) -> Option<Finding> {
 }
 
 /// Adding cores cannot be undone. So a limit that may keep them from starting is more than a warning then.
-fn of_growth(config: &NodeConfig, cores: u16) -> Option<Finding> {
+fn check_growth(config: &NodeConfig, cores: u16) -> Option<MachineIssue> {
     let view = DataDirView::open(&config.data).ok()?;
     if config.rejoin || !growth::can_grow(&view, cores) {
         return None;
     }
-    let memory = || config.capacity().check_memory(cores, config.sizes(cores).core_bytes);
+    let memory = || config.resources().check_memory(cores, config.sizes(cores).core_bytes);
     let shortage = machine::check_memlock(cores).or_else(memory)?;
     Some(refusal(format!("no cores are added, and `cores = {}` still starts: {}", view.cores(), shortage.text)))
 }
 
 /// Checks the filesystems of the further drives.
-fn of_drives(config: &NodeConfig) -> Vec<Finding> {
+fn check_drives(config: &NodeConfig) -> Vec<MachineIssue> {
     let device = |path: &Path| path.ancestors().find_map(|above| above.metadata().ok()).map(|found| found.dev());
     let (mut findings, mut seen) = (Vec::new(), vec![config.data.clone()]);
     for path in config.drives.iter().filter_map(|path| std::path::absolute(path).ok()) {
-        if let Some(error) = drives::fault_of(&config.data, &path) {
+        if let Some(error) = drives::device_fault(&config.data, &path) {
             findings.push(warning(format!(
                 "{}: the drive fails, so the node uses its other drives: {error}. Check the disk (`dmesg`), and that it is mounted for \
                  writing (for a systemd service: `ReadWritePaths=`)",
@@ -116,7 +116,7 @@ fn of_drives(config: &NodeConfig) -> Vec<Finding> {
 }
 
 /// What a start with `cores` does to a directory that has another number.
-pub fn of_other_cores(view: &DataDirView, cores: u16) -> Finding {
+pub fn check_core_change(view: &DataDirView, cores: u16) -> MachineIssue {
     let found = view.cores();
     if !growth::can_grow(view, cores) {
         return refusal(DirError::OtherCores { path: view.path().to_owned(), found, cores });
@@ -127,7 +127,7 @@ pub fn of_other_cores(view: &DataDirView, cores: u16) -> Finding {
     ))
 }
 
-fn of_directory(config: &NodeConfig) -> Option<Finding> {
+fn check_directory(config: &NodeConfig) -> Option<MachineIssue> {
     if let Ok(view) = DataDirView::open(&config.data) {
         let (path, cores) = (config.data.clone(), config.cores_or_default());
         if view.node() != config.node_id() {
@@ -137,7 +137,7 @@ fn of_directory(config: &NodeConfig) -> Option<Finding> {
             return Some(refusal(error));
         }
         if view.cores() != cores {
-            return Some(of_other_cores(&view, cores));
+            return Some(check_core_change(&view, cores));
         }
     }
     if !beginning::is_new(&config.data) {
@@ -155,7 +155,7 @@ fn of_directory(config: &NodeConfig) -> Option<Finding> {
     }
 }
 
-fn of_key(config: &NodeConfig) -> Option<Finding> {
+fn check_key(config: &NodeConfig) -> Option<MachineIssue> {
     if let Some(path) = config.key_file() {
         return KeyFile::open(config.node_id(), path).err().map(refusal);
     }
@@ -166,7 +166,7 @@ fn of_key(config: &NodeConfig) -> Option<Finding> {
     })
 }
 
-fn of_addresses(config: &NodeConfig) -> Vec<Finding> {
+fn check_addresses(config: &NodeConfig) -> Vec<MachineIssue> {
     let is_running = DataDir::in_use(&config.data).is_some();
     let mut config = config.clone();
     if !config.join.is_empty() {
@@ -174,7 +174,7 @@ fn of_addresses(config: &NodeConfig) -> Vec<Finding> {
     }
     let mut findings = Vec::new();
     for (role, address) in [("clients", &config.client), ("peers", &config.peer)] {
-        let text = match resolve(address).map(|found| found.first().map(|socket| Bound::bind(*socket))) {
+        let text = match resolve(address).map(|found| found.first().map(|socket| BoundPort::bind(*socket))) {
             Ok(Some(Ok(_))) => continue,
             // By the node itself.
             Ok(Some(Err(ListenError::PortTaken { .. }))) if is_running => continue,
@@ -187,10 +187,10 @@ fn of_addresses(config: &NodeConfig) -> Vec<Finding> {
     findings
 }
 
-fn refusal(text: impl ToString) -> Finding {
-    Finding { severity: Severity::Refusal, text: text.to_string() }
+fn refusal(text: impl ToString) -> MachineIssue {
+    MachineIssue { severity: Severity::Refusal, text: text.to_string() }
 }
 
-fn warning(text: impl ToString) -> Finding {
-    Finding { severity: Severity::Warning, text: text.to_string() }
+fn warning(text: impl ToString) -> MachineIssue {
+    MachineIssue { severity: Severity::Warning, text: text.to_string() }
 }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use client::KeySource;
-use disk::drives::Wanted;
+use disk::drives::DriveOptions;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
-use logic::group::forecast::{Rejoin, held_images, rejoin};
+use logic::group::forecast::{RejoinPlan, forecast_rejoin, held_images};
 use logic::group::membership::bootstrap::voters_of;
-use logic::seam::start::GroupStart;
+use logic::seam::start::GroupOnDisk;
 use proto::ids::{CoreId, NodeId};
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 
 use crate::config::NodeConfig;
 use crate::error::NodeError;
@@ -22,7 +22,7 @@ use crate::stop::StopHandle;
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The operator hears this often what the start waits for.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// In the data directory. Every release tolerates a name that begins like this.
 const SCRATCH: &str = "before-rejoin-request";
 
@@ -41,32 +41,32 @@ pub(crate) fn open(
         return Err(NodeError::Data { text: text.to_owned() });
     }
     let (mut dir, missing) =
-        DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::of_dir)?;
-    let (judged, held) = match missing {
-        Some(missing) => (Rejoin::SetsAside(missing.to_string()), Vec::new()),
-        None => judge(&dir)?,
+        DataDir::open_incomplete(&config.data, config.node_id(), cores).map_err(NodeError::from_dir)?;
+    let (verdict, held) = match missing {
+        Some(missing) => (RejoinPlan::SetsAside(missing.to_string()), Vec::new()),
+        None => examine(&dir)?,
     };
     let data = config.data.display();
-    let is_usable = matches!(judged, Rejoin::Usable | Rejoin::Admitted(_));
-    let why = match judged {
+    let is_usable = matches!(verdict, RejoinPlan::Usable | RejoinPlan::Admitted(_));
+    let why = match verdict {
         // There may be chunk files, and nothing else.
-        Rejoin::Asks => (!dir.view().identity_path().exists()).then(|| "the identity file is missing".to_owned()),
-        Rejoin::SetsAside(why) => Some(why),
-        Rejoin::Admitted(incarnation) if last_start::had_rejoin(dir.view()) => {
+        RejoinPlan::Asks => (!dir.view().identity_path().exists()).then(|| "the identity file is missing".to_owned()),
+        RejoinPlan::SetsAside(why) => Some(why),
+        RejoinPlan::Admitted(incarnation) if last_start::had_rejoin(dir.view()) => {
             tracing::warn!(
                 %incarnation,
                 "already rejoined with this directory: --rejoin has no effect, leave it out. If the directory came \
                  from a snapshot since, stop the node, delete its file LOCK, and start it with --rejoin again"
             );
-            dir.attach(Wanted { rejoins: false, ..config.wanted_drives() }).map_err(NodeError::of_drive)?;
+            dir.attach(DriveOptions { rejoins: false, ..config.drive_options() }).map_err(NodeError::from_drive)?;
             return Ok(Some(dir));
         }
-        Rejoin::Usable | Rejoin::Admitted(_) => Some("it may come from a backup or a snapshot".to_owned()),
-        Rejoin::Refuses(text) => return Err(NodeError::Recovery { text: format!("{data}: --rejoin: {text}") }),
+        RejoinPlan::Usable | RejoinPlan::Admitted(_) => Some("it may come from a backup or a snapshot".to_owned()),
+        RejoinPlan::Refuses(text) => return Err(NodeError::Recovery { text: format!("{data}: --rejoin: {text}") }),
     };
     let may_have_copies = is_usable || why.is_some() && has_chunk_files(dir.view(), config);
     if !config.lose && (may_have_copies || config.auto_join) {
-        check_what_the_leader_cannot(config, &held, stop)?;
+        check_forgotten_images(config, &held, stop)?;
     }
     let has_drives = why.is_some() && config.drives.iter().any(|drive| disk::drives::is_drive(drive));
     if !config.lose && (may_have_copies || has_drives) && !stop.is_stopped() {
@@ -81,7 +81,7 @@ pub(crate) fn open(
              directory for `helio cluster take-back`"
         );
     }
-    dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
+    dir.attach(config.drive_options()).map_err(NodeError::from_drive)?;
     why.map_or(Ok(()), |why| set_aside(&dir, &why))?;
     Ok(Some(dir))
 }
@@ -101,16 +101,16 @@ fn with_scratch(config: &NodeConfig, work: impl FnOnce(DataDir) -> Result<(), No
         _ => Ok(()),
     };
     remove()?;
-    let done = DataDir::open(&path, config.node_id(), 1, true).map_err(NodeError::of_dir).and_then(work);
+    let done = DataDir::open(&path, config.node_id(), 1, true).map_err(NodeError::from_dir).and_then(work);
     done.and(remove())
 }
 
 /// No leader knows those of `held` that the cluster has lost by going back.
 /// Waits until another node has a leader, or this one is stopped.
-fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopHandle) -> Result<(), NodeError> {
+fn check_forgotten_images(config: &NodeConfig, held: &[TimelinePosition], stop: &StopHandle) -> Result<(), NodeError> {
     let refusal = |text: String| NodeError::Recovery { text: format!("{}: {text}", config.data.display()) };
     let others = config.members.iter().filter(|member| member.node != config.node);
-    let mut told = Instant::now();
+    let mut last_warned = Instant::now();
     for other in others.cycle().take_while(|_| !stop.is_stopped()) {
         match forgotten_by(&other.client, config, held) {
             Some(images @ 1..) => {
@@ -121,9 +121,9 @@ fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopH
                 )));
             }
             Some(0) => break,
-            None if told.elapsed() < TELL_EVERY => {}
+            None if last_warned.elapsed() < WARNING_INTERVAL => {}
             None => {
-                told = Instant::now();
+                last_warned = Instant::now();
                 tracing::warn!(
                     "--rejoin: waiting for another node with a leader to say whether this one has last copies: start a \
                      majority of the voters without --rejoin, and check their client addresses. If all nodes came from \
@@ -137,7 +137,7 @@ fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopH
 }
 
 /// How many of `held` the cluster has lost. `None` unless that node answers and has a leader.
-fn forgotten_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<usize> {
+fn forgotten_by(address: &str, config: &NodeConfig, held: &[TimelinePosition]) -> Option<usize> {
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     let status = client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?.status;
     if [NodeId(0), config.node_id()].contains(&status.leader) {
@@ -148,21 +148,21 @@ fn forgotten_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<usi
 }
 
 fn set_aside(dir: &DataDir, why: &str) -> Result<(), NodeError> {
-    if let Some(folder) = dir.set_aside().map_err(NodeError::of_dir)? {
+    if let Some(folder) = dir.set_aside().map_err(NodeError::from_dir)? {
         tracing::warn!(folder = %folder.display(), "set aside the old data directory and began a new one: {why}");
     }
     Ok(())
 }
 
 /// Also returns the records of the images that the directory has.
-fn judge(dir: &DataDir) -> Result<(Rejoin, Vec<Past>), NodeError> {
+fn examine(dir: &DataDir) -> Result<(RejoinPlan, Vec<TimelinePosition>), NodeError> {
     let view = dir.view();
     let unread = |error: &dyn std::error::Error| NodeError::Data {
         text: format!("{}: cannot be read: {error}; correct its permissions", view.path().display()),
     };
     let log = LogFiles::inspect(view).map_err(|error| unread(&error))?;
     let snapshots = SnapshotMaps::inspect(view).map_err(|error| unread(&error))?;
-    let start = GroupStart {
+    let start = GroupOnDisk {
         identity: small_files::read_identity(view).map_err(|error| unread(&error))?,
         vote: small_files::read_vote(view).map_err(|error| unread(&error))?,
         segments: log.segments(),
@@ -170,5 +170,5 @@ fn judge(dir: &DataDir) -> Result<(Rejoin, Vec<Past>), NodeError> {
         snapshots: snapshots.contents(),
         pages: &snapshots.pages,
     };
-    Ok((rejoin(&start), held_images(start)))
+    Ok((forecast_rejoin(&start), held_images(start)))
 }

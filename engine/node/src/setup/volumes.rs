@@ -24,7 +24,7 @@ pub enum MountState {
 }
 
 /// A line of `/proc/self/mountinfo`.
-struct Mount<'a> {
+struct MountEntry<'a> {
     device: &'a [u8],
     root: PathBuf, // the folder of that filesystem which is at `point`
     point: PathBuf,
@@ -61,7 +61,7 @@ fn network_kind(path: &Path, mounts: &[u8]) -> Option<&'static str> {
     NETWORK_FILESYSTEMS.split(' ').find(|known| known.as_bytes() == kind)
 }
 
-fn mount_state(folder: &Path, mounts: &[Mount<'_>], is_unplugged: fn(&Mount<'_>) -> bool) -> MountState {
+fn mount_state(folder: &Path, mounts: &[MountEntry<'_>], is_unplugged: fn(&MountEntry<'_>) -> bool) -> MountState {
     // An automount point only promises a filesystem.
     match mounts.iter().rfind(|mount| mount.point == folder && mount.kind != b"autofs") {
         None => MountState::Bare,
@@ -72,7 +72,7 @@ fn mount_state(folder: &Path, mounts: &[Mount<'_>], is_unplugged: fn(&Mount<'_>)
 
 /// A disk that comes back gets another name and number while its former filesystem is mounted. A container may hide
 /// the devices, but not from both places.
-fn is_unplugged(mount: &Mount<'_>) -> bool {
+fn is_unplugged(mount: &MountEntry<'_>) -> bool {
     let device = String::from_utf8_lossy(mount.device);
     let is_absent = |path: &Path| matches!(path.try_exists(), Ok(false));
     let devices = Path::new("/sys/dev/block");
@@ -111,18 +111,18 @@ fn unmounted(data: &Path, table: &[u8], mounts: &[u8]) -> Option<PathBuf> {
 }
 
 /// Whether a mount shows only the folder that is below it, as `ReadWritePaths=` makes of a bare mount point.
-fn is_own_folder(point: &Path, mounts: &[Mount<'_>]) -> bool {
+fn is_own_folder(point: &Path, mounts: &[MountEntry<'_>]) -> bool {
     point.parent().is_some_and(|parent| place(point, point, mounts) == place(point, parent, mounts))
 }
 
 /// The device and the path on it where `data` lies, by the mounts at and above `upto`.
-fn place<'a>(data: &Path, upto: &Path, mounts: &[Mount<'a>]) -> Option<(&'a [u8], PathBuf)> {
+fn place<'a>(data: &Path, upto: &Path, mounts: &[MountEntry<'a>]) -> Option<(&'a [u8], PathBuf)> {
     let mount = deepest(upto, mounts)?;
     Some((mount.device, mount.root.join(data.strip_prefix(&mount.point).ok()?)))
 }
 
 /// Of several mounts on one folder, the last one hides the others.
-fn deepest<'m, 'a>(path: &Path, mounts: &'m [Mount<'a>]) -> Option<&'m Mount<'a>> {
+fn deepest<'m, 'a>(path: &Path, mounts: &'m [MountEntry<'a>]) -> Option<&'m MountEntry<'a>> {
     let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
     above.max_by_key(|mount| mount.point.components().count())
 }
@@ -133,11 +133,11 @@ fn read_mounts() -> Vec<u8> {
 }
 
 /// A line is `ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS... - TYPE SOURCE OPTIONS`.
-fn parse_mounts(mounts: &[u8]) -> Vec<Mount<'_>> {
+fn parse_mounts(mounts: &[u8]) -> Vec<MountEntry<'_>> {
     Vec::from_iter(lines(mounts).filter_map(|fields| {
         let [_, _, device, root, point, ref rest @ ..] = fields[..] else { return None };
         let [_, kind, source, ..] = rest[rest.iter().position(|field| *field == b"-")?..] else { return None };
-        Some(Mount { device, root: unescaped(root), point: unescaped(point), kind, source: unescaped(source) })
+        Some(MountEntry { device, root: unescaped(root), point: unescaped(point), kind, source: unescaped(source) })
     }))
 }
 
@@ -196,7 +196,7 @@ mod tests {
     use std::os::unix::ffi::OsStrExt;
     use std::path::Path;
 
-    use super::{Mount, MountState, mount_state, network_kind, parse_mounts, resolved, unmounted};
+    use super::{MountEntry, MountState, mount_state, network_kind, parse_mounts, resolved, unmounted};
 
     /// `mounts` has those beside the root filesystem.
     #[track_caller]
@@ -245,7 +245,7 @@ mod tests {
             b"30 22 0:40 / /auto rw shared:3 - autofs systemd-1 rw\n31 22 8:16 / /dead rw - xfs /dev/sdb rw\n\
             32 22 8:16 / /again rw - xfs /dev/sdb rw\n33 32 8:32 / /again rw shared:4 master:1 - xfs /dev/sdc rw",
         );
-        let is_unplugged = |mount: &Mount<'_>| mount.source == Path::new("/dev/sdb");
+        let is_unplugged = |mount: &MountEntry<'_>| mount.source == Path::new("/dev/sdb");
         let states =
             ["/auto", "/dead", "/dead/node", "/again"].map(|at| mount_state(at.as_ref(), &mounts, is_unplugged));
         assert_eq!(states, [MountState::Bare, MountState::Unplugged, MountState::Bare, MountState::Mounted]);

@@ -9,13 +9,13 @@ use std::thread;
 use disk::chunk_files::ChunkOpenError;
 use disk::chunk_scan::ChunkScan;
 
-use logic::seam::io::{ChunkFileStart, DriveId, FileId, Input, Scanned};
+use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId, Input};
 use logic::seam::limits::TICK_US;
 
 use crate::core::Core;
 use crate::core::buffers::BufferUse;
-use crate::core::read_faults::Late;
-use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANGS_US, SCAN_REST};
+use crate::core::read_faults::LateRead;
+use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANGS_US, SCAN_PAUSE};
 use crate::storage::reads;
 
 /// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
@@ -32,10 +32,10 @@ pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
              node when it works again. To replace it, keep it in place until `helio status` advises --forget-drive {id}"
         );
     }
-    tell_retired(core, drive);
+    report_retired(core, drive);
 }
 
-fn tell_retired(core: &Core, id: DriveId) {
+fn report_retired(core: &Core, id: DriveId) {
     let drive = &core.drives[&id];
     if !drive.is_retired.replace(true) {
         drive.writes.take().values().flatten().for_each(BufferUse::set_stored);
@@ -46,7 +46,7 @@ fn tell_retired(core: &Core, id: DriveId) {
 /// Notices reads that never end, and further drives that hang or that another core has retired.
 pub(crate) fn on_tick(core: &Core) {
     // While the data directory hangs, the whole node pauses, and the cause is no single read or further drive.
-    let is_paused = core.writes.hang_on_data();
+    let is_paused = core.writes.is_data_dir_hung();
     if !is_paused {
         core.drives.keys().for_each(|&id| reads::on_tick(core, id));
     }
@@ -55,7 +55,7 @@ pub(crate) fn on_tick(core: &Core) {
             drive.writing.on_tick();
         }
         if core.writes.is_retired(id) {
-            tell_retired(core, id);
+            report_retired(core, id);
         } else if drive.writing.hangs() && core.writes.silent_us(id) >= DRIVE_HANGS_US {
             // One core's wait alone proves nothing: the drive may be busy with the others.
             fail(core, id, &format!("it has finished no write for {} s", DRIVE_HANGS_US / 1_000_000));
@@ -64,25 +64,25 @@ pub(crate) fn on_tick(core: &Core) {
 }
 
 /// What the thread of a scan reports.
-enum Step {
-    Found(Vec<ChunkFileStart>),
+enum ScanEvent {
+    Found(Vec<ChunkFileIndex>),
     WriteFailed(String),
     Done(Box<ChunkScan>),
 }
 
 /// Notices a scan that stays at one file.
 #[derive(Default)]
-struct Progress {
+struct ScanWatchdog {
     /// Where its thread is; `NO_FILE` while it lists them.
     file: Arc<AtomicU64>,
     seen: u64,
     silent_us: u64,
-    late: Option<Late>,
+    late: Option<LateRead>,
 }
 
 const NO_FILE: u64 = u64::MAX;
 
-impl Progress {
+impl ScanWatchdog {
     fn on_tick(&mut self, core: &Core, drive: DriveId) {
         let file = self.file.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.seen, file) != file {
@@ -103,41 +103,41 @@ pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
     let mut scan = core.drives[&drive].scan.take().expect("logic asks for one scan at a time");
     scan.read_error = None;
     let is_retired = core.writes.is_retired(drive);
-    let (steps, reported) = mpsc::sync_channel(SCAN_BATCHES_AHEAD);
-    let mut progress = Progress { file: Arc::new(AtomicU64::new(NO_FILE)), ..Progress::default() };
+    let (events, reported) = mpsc::sync_channel(SCAN_BATCHES_AHEAD);
+    let mut progress = ScanWatchdog { file: Arc::new(AtomicU64::new(NO_FILE)), ..ScanWatchdog::default() };
     let file = progress.file.clone();
     let spawned = thread::Builder::new().name("drive-scan".to_owned()).spawn(move || {
-        if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &steps, &file) {
+        if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &events, &file) {
             tracing::error!("{error}");
         }
         // Nobody listens if the node has ended.
-        let _ = steps.send(Step::Done(Box::new(scan)));
+        let _ = events.send(ScanEvent::Done(Box::new(scan)));
     });
     if let Err(error) = spawned {
         return core
             .fail(format!("cannot start a thread: {error}; raise the limit of processes, then start the node again"));
     }
     let own = core.clone();
-    core.attend("drive scan", async move {
+    core.spawn_background("drive scan", async move {
         let mut next = || match reported.try_recv() {
             Err(TryRecvError::Empty) => {
                 progress.on_tick(&own, drive);
                 None
             }
-            step => Some(step),
+            event => Some(event),
         };
         loop {
             match own.ticked.until(&mut next).await.expect("the thread reports its end") {
-                Step::Found(batch) => {
+                ScanEvent::Found(batch) => {
                     for found in batch {
                         own.chunks.add(found.file);
                         own.inputs.push(Input::FileFound(found));
                     }
                     // Logic takes them in before the next ones come, and the core does its other work in between.
-                    link::sleep(SCAN_REST).await;
+                    link::sleep(SCAN_PAUSE).await;
                 }
-                Step::WriteFailed(why) => fail(&own, drive, &why),
-                Step::Done(scan) => return end_scan(&own, drive, *scan),
+                ScanEvent::WriteFailed(why) => fail(&own, drive, &why),
+                ScanEvent::Done(scan) => return end_scan(&own, drive, *scan),
             }
         }
     });
@@ -147,13 +147,13 @@ fn end_scan(core: &Core, drive: DriveId, scan: ChunkScan) {
     if let Some(error) = &scan.write_error {
         fail(core, drive, &error.to_string());
     }
-    let scanned = scan.scanned();
+    let result = scan.scanned();
     note_read_error(core, drive, &scan);
-    if scanned == Scanned::All {
+    if result == DriveScanResult::All {
         tracing::info!(core = core.me.core.0, drive = %core.dir.drive_path(drive).display(), "all chunk files were read");
     }
     core.drives[&drive].scan.set(Some(scan));
-    core.inputs.push(Input::DriveScanned { drive, scanned });
+    core.inputs.push(Input::DriveScanned { drive, result });
 }
 
 /// Lets the status name the last file that a scan could not read.
@@ -170,13 +170,13 @@ fn read_files(
     scan: &mut ChunkScan,
     skips_errors: bool,
     is_retired: bool,
-    steps: &SyncSender<Step>,
+    events: &SyncSender<ScanEvent>,
     progress: &AtomicU64,
 ) -> Result<(), ChunkOpenError> {
     let mut result = Ok(());
     let mut batch = Vec::new();
     let files = scan.unread()?;
-    scan.take_stock(skips_errors);
+    scan.update_inventory(skips_errors);
     for file in files {
         progress.store(file.0, Ordering::Relaxed);
         let found = scan.read(file, skips_errors).unwrap_or_else(|error| {
@@ -186,26 +186,26 @@ fn read_files(
         let Some(found) = found else { continue };
         if found.is_open
             && !is_retired
-            && let Err(error) = scan.mend(&found.start)
+            && let Err(error) = scan.repair(&found.start)
         {
             scan.write_error = Some(error);
         }
         found.repairs.iter().for_each(|repair| tracing::warn!("repaired: {repair}"));
         // First, so that logic never writes to this file.
-        let failure = scan.write_error.as_ref().map(|error| Step::WriteFailed(error.to_string()));
+        let failure = scan.write_error.as_ref().map(|error| ScanEvent::WriteFailed(error.to_string()));
         batch.push(found.start);
         let is_full = batch.iter().map(weight).sum::<usize>() >= SCAN_BATCH_BYTES;
-        let full = is_full.then(|| Step::Found(std::mem::take(&mut batch)));
-        if failure.into_iter().chain(full).any(|step| steps.send(step).is_err()) {
+        let full = is_full.then(|| ScanEvent::Found(std::mem::take(&mut batch)));
+        if failure.into_iter().chain(full).any(|event| events.send(event).is_err()) {
             break;
         }
     }
     // Nobody listens if the node has ended.
-    let _ = steps.send(Step::Found(batch));
+    let _ = events.send(ScanEvent::Found(batch));
     result
 }
 
 /// The work of reading a file, as bytes of a table. Opening it counts, too.
-pub(crate) fn weight(found: &ChunkFileStart) -> usize {
+pub(crate) fn weight(found: &ChunkFileIndex) -> usize {
     found.table.len() + (32 << 10)
 }

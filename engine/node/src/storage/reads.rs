@@ -5,33 +5,33 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use disk::ChunkBuffer;
-use link::breathe;
+use link::yield_to_io;
 
 use logic::image::store::layout::drive_of;
 use logic::seam::io::{DiskError, DriveId, Extent, Input, SegmentId, SnapshotFile, Ticket};
 use logic::seam::limits::SMALL_CHUNK_BLOCKS;
-use proto::checksum::Sums;
+use proto::checksum::ChunkChecksums;
 
 use crate::core::Core;
-use crate::core::buffers::Filled;
-use crate::core::reads::{ChunkRead, ReadId, Subject};
+use crate::core::buffers::FilledBuffer;
+use crate::core::reads::{ChunkRead, ReadId, ReadTarget};
 use crate::limits::{DRIVE_HANGS_US, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
 
 /// Reads chunks. Small ones that follow each other on disk share a request.
 pub(crate) fn chunks(core: &Rc<Core>, reads: &[ChunkRead]) {
     for run in runs(reads) {
         let drive = drive_of(run[0].extent.file);
-        let Some(id) = begin(core, drive, Subject::Chunks(run.to_vec())) else { continue };
+        let Some(id) = begin(core, drive, ReadTarget::Chunks(run.to_vec())) else { continue };
         let extents: Vec<Extent> = run.iter().map(|read| read.extent).collect();
         let own = core.clone();
-        core.operate("chunk read", async move {
+        core.spawn_operation("chunk read", async move {
             let results = own.chunks.read_run(&extents).await;
-            let Some(Subject::Chunks(run)) = end(&own, drive, id) else { return };
+            let Some(ReadTarget::Chunks(run)) = end(&own, drive, id) else { return };
             for (ChunkRead { ticket, extent, length }, read) in run.into_iter().zip(results) {
                 let result = match read {
                     Ok(chunk) => {
-                        let (crc32, crc64) = sums(&chunk, length).await;
-                        Ok(own.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
+                        let (crc32, crc64) = checksums(&chunk, length).await;
+                        Ok(own.buffers.add(FilledBuffer { chunk, length, crc32, crc64 }, None))
                     }
                     Err(error) => {
                         note_error(&own, extent, error);
@@ -46,9 +46,9 @@ pub(crate) fn chunks(core: &Rc<Core>, reads: &[ChunkRead]) {
 
 /// `Effect::LogRead`.
 pub(crate) fn log(core: &Rc<Core>, ticket: Ticket, segment: SegmentId, offset: u32, length: u32) {
-    let Some(id) = begin(core, DriveId(0), Subject::Log { ticket, segment }) else { return };
+    let Some(id) = begin(core, DriveId(0), ReadTarget::Log { ticket, segment }) else { return };
     let own = core.clone();
-    core.operate("log read", async move {
+    core.spawn_operation("log read", async move {
         let result = own.group_files().log.read(segment, offset, length).await;
         if end(&own, DriveId(0), id).is_some() {
             own.inputs.push(Input::LogRead { ticket, result });
@@ -58,9 +58,9 @@ pub(crate) fn log(core: &Rc<Core>, ticket: Ticket, segment: SegmentId, offset: u
 
 /// `Effect::SnapshotRead`.
 pub(crate) fn snapshot(core: &Rc<Core>, ticket: Ticket, file: SnapshotFile, offset: u64, length: u32) {
-    let Some(id) = begin(core, DriveId(0), Subject::Snapshot { ticket, file }) else { return };
+    let Some(id) = begin(core, DriveId(0), ReadTarget::Snapshot { ticket, file }) else { return };
     let own = core.clone();
-    core.operate("snapshot read", async move {
+    core.spawn_operation("snapshot read", async move {
         let result = own.group_files().snapshots.read(file, offset, length).await;
         if end(&own, DriveId(0), id).is_some() {
             own.inputs.push(Input::SnapshotRead { ticket, result });
@@ -70,52 +70,52 @@ pub(crate) fn snapshot(core: &Rc<Core>, ticket: Ticket, file: SnapshotFile, offs
 
 /// Stops waiting for the reads of a drive that have become late.
 pub(super) fn on_tick(core: &Core, drive: DriveId) {
-    let mut has_complained = false;
-    core.drives[&drive].reads.borrow_mut().on_tick(|subject| {
-        let path = path_of(core, subject);
-        if !std::mem::replace(&mut has_complained, true) {
+    let mut has_logged = false;
+    core.drives[&drive].reads.borrow_mut().on_tick(|target| {
+        let path = path_of(core, target);
+        if !std::mem::replace(&mut has_logged, true) {
             tracing::error!(
                 path = %path.display(),
                 "a read has not ended for {} s; using other copies. Check the disk (`dmesg`)",
                 DRIVE_HANGS_US / 1_000_000
             );
         }
-        fail(core, subject);
+        fail(core, target);
         core.read_faults.note_late(drive, path)
     });
 }
 
 /// `None` if the read has failed at once.
-fn begin(core: &Core, drive: DriveId, subject: Subject) -> Option<ReadId> {
-    core.drives[&drive].reads.borrow_mut().begin(subject).inspect_err(|subject| fail(core, subject)).ok()
+fn begin(core: &Core, drive: DriveId, target: ReadTarget) -> Option<ReadId> {
+    core.drives[&drive].reads.borrow_mut().begin(target).inspect_err(|target| fail(core, target)).ok()
 }
 
 /// `None` if logic has had its answer.
-fn end(core: &Core, drive: DriveId, id: ReadId) -> Option<Subject> {
+fn end(core: &Core, drive: DriveId, id: ReadId) -> Option<ReadTarget> {
     core.drives[&drive].reads.borrow_mut().end(id)
 }
 
 /// Answers in the drive's place, with errors that never count as damage: a chunk is kept until it is read, but an
 /// unreadable part of the log or a snapshot would be replaced.
-fn fail(core: &Core, subject: &Subject) {
-    match *subject {
-        Subject::Chunks(ref run) => {
+fn fail(core: &Core, target: &ReadTarget) {
+    match *target {
+        ReadTarget::Chunks(ref run) => {
             for read in run {
                 core.inputs.push(Input::ChunkRead { ticket: read.ticket, result: Err(DiskError::Unreadable) });
             }
         }
-        Subject::Log { ticket, .. } => core.inputs.push(Input::LogRead { ticket, result: Err(DiskError::Refused) }),
-        Subject::Snapshot { ticket, .. } => {
+        ReadTarget::Log { ticket, .. } => core.inputs.push(Input::LogRead { ticket, result: Err(DiskError::Refused) }),
+        ReadTarget::Snapshot { ticket, .. } => {
             core.inputs.push(Input::SnapshotRead { ticket, result: Err(DiskError::Refused) });
         }
     }
 }
 
-fn path_of(core: &Core, subject: &Subject) -> PathBuf {
-    match *subject {
-        Subject::Chunks(ref run) => core.chunks.path(run[0].extent.file),
-        Subject::Log { segment, .. } => core.dir.segment_path(segment),
-        Subject::Snapshot { file, .. } => core.dir.snapshot_file_path(file),
+fn path_of(core: &Core, target: &ReadTarget) -> PathBuf {
+    match *target {
+        ReadTarget::Chunks(ref run) => core.chunks.path(run[0].extent.file),
+        ReadTarget::Log { segment, .. } => core.dir.segment_path(segment),
+        ReadTarget::Snapshot { file, .. } => core.dir.snapshot_file_path(file),
     }
 }
 
@@ -141,11 +141,11 @@ fn runs(reads: &[ChunkRead]) -> impl Iterator<Item = &[ChunkRead]> {
 }
 
 /// Computes both checksums of a payload in pieces, and lets other tasks run in between.
-async fn sums(chunk: &ChunkBuffer, length: u32) -> (u32, u64) {
-    let mut sums = Sums::new();
+async fn checksums(chunk: &ChunkBuffer, length: u32) -> (u32, u64) {
+    let mut sums = ChunkChecksums::new();
     for (number, piece) in chunk.payload(length as usize).chunks(SUM_PIECE_BYTES).enumerate() {
         if number > 0 {
-            breathe().await;
+            yield_to_io().await;
         }
         sums.update(piece);
     }

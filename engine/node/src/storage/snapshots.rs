@@ -12,7 +12,7 @@ use crate::core::{Core, SnapshotChange};
 use crate::storage::fatal;
 
 /// Carries out the changes, for as long as the core lives.
-pub(crate) async fn carry_out(core: Rc<Core>) {
+pub(crate) async fn apply_changes(core: Rc<Core>) {
     let files = &core.group_files().snapshots;
     let paths = &core.group_files().snapshot_paths;
     loop {

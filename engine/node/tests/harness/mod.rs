@@ -32,7 +32,7 @@ pub struct Problem(pub String);
 
 /// The shape of this run.
 pub fn shape() -> Shape {
-    Shape::of_run().unwrap()
+    Shape::from_environment().unwrap()
 }
 
 /// Prints each line of the log, and keeps those about unexpected discards.

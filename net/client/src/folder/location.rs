@@ -22,7 +22,7 @@ const LOGIN_MOUNTS: &str = "/run/user";
 
 /// Where a folder is, or would be if it were created. Without `/proc`, only links are seen, not mounts.
 #[derive(Clone, Debug)]
-pub struct Location {
+pub struct FolderLocation {
     pub(super) real: PathBuf,  // absolute, without links
     pub(super) mount: PathBuf, // the mount point: `real` or above it
     pub(super) inner: PathBuf, // from the root of the filesystem, which a bind mount does not show
@@ -30,9 +30,9 @@ pub struct Location {
     pub(super) volume: String, // "SCHEME VALUE", or empty if unknown; the scheme of a tmpfs names the boot
 }
 
-impl Location {
+impl FolderLocation {
     /// Where the path leads now.
-    pub fn of(path: &Path) -> io::Result<Location> {
+    pub fn from_path(path: &Path) -> io::Result<FolderLocation> {
         let path = Path::new(".").join(path);
         for above in path.ancestors() {
             let handle =
@@ -40,7 +40,7 @@ impl Location {
                     Err(Errno::NOENT | Errno::NOTDIR) => continue,
                     opened => File::from(opened?),
                 };
-            let mut location = Location::of_open(&handle, above)?;
+            let mut location = FolderLocation::from_handle(&handle, above)?;
             for missing in path.components().skip(above.components().count()) {
                 location.enter(missing);
             }
@@ -50,7 +50,7 @@ impl Location {
     }
 
     /// Whether both are the same place on the same filesystem, as far as the system can tell.
-    pub fn is_same(&self, other: &Location) -> bool {
+    pub fn is_same(&self, other: &FolderLocation) -> bool {
         if self.is_on_system() && other.is_on_system() {
             return self.real == other.real;
         }
@@ -63,9 +63,9 @@ impl Location {
     }
 
     /// Where the folder is that was opened under `path`.
-    pub(super) fn of_open(handle: &File, path: &Path) -> io::Result<Location> {
+    pub(super) fn from_handle(handle: &File, path: &Path) -> io::Result<FolderLocation> {
         let real = fs::read_link(format!("/proc/self/fd/{}", handle.as_raw_fd())).or_else(|_| path.canonicalize())?;
-        Ok(Location::in_mount_table(handle, &real).unwrap_or_else(|| Location {
+        Ok(FolderLocation::in_mount_table(handle, &real).unwrap_or_else(|| FolderLocation {
             inner: real.clone(),
             real,
             mount: "/".into(),
@@ -79,17 +79,17 @@ impl Location {
     }
 
     /// The location of the mount point, unless that is one of the system's.
-    pub(super) fn drive(&self) -> Option<Location> {
+    pub(super) fn drive(&self) -> Option<FolderLocation> {
         self.ancestors().last().filter(|_| !self.is_on_system())
     }
 
     /// This folder and those above it, without the mount point. Nothing is mounted on any of them.
-    pub(super) fn up_to_mount(&self) -> impl Iterator<Item = Location> {
+    pub(super) fn up_to_mount(&self) -> impl Iterator<Item = FolderLocation> {
         self.ancestors().filter(|above| above.real != above.mount)
     }
 
     /// Tells the user what has changed, and how to undo it.
-    pub(super) fn change_since(&self, was: &Location) -> String {
+    pub(super) fn change_since(&self, was: &FolderLocation) -> String {
         if self.real != was.real {
             let before = printable_path(&was.real);
             format!(
@@ -107,9 +107,9 @@ impl Location {
         SYSTEM_MOUNTS.map(Path::new).contains(&&*self.mount) || self.mount.parent() == Some(Path::new(LOGIN_MOUNTS))
     }
 
-    fn ancestors(&self) -> impl Iterator<Item = Location> {
+    fn ancestors(&self) -> impl Iterator<Item = FolderLocation> {
         let paths = self.real.ancestors().take_while(|real| real.starts_with(&self.mount)).zip(self.inner.ancestors());
-        paths.map(|(real, inner)| Location { real: real.to_owned(), inner: inner.to_owned(), ..self.clone() })
+        paths.map(|(real, inner)| FolderLocation { real: real.to_owned(), inner: inner.to_owned(), ..self.clone() })
     }
 
     fn enter(&mut self, part: Component<'_>) {
@@ -123,7 +123,7 @@ impl Location {
     }
 
     /// A line of the table is `ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS... - TYPE SOURCE OPTIONS`.
-    fn in_mount_table(handle: &File, real: &Path) -> Option<Location> {
+    fn in_mount_table(handle: &File, real: &Path) -> Option<FolderLocation> {
         let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", handle.as_raw_fd())).ok()?;
         let id = about.lines().find_map(|line| line.strip_prefix("mnt_id:"))?;
         let start = format!("{} ", id.trim());
@@ -138,11 +138,11 @@ impl Location {
         let source = PathBuf::from(fields.next()?);
         let volume = volume_of(&mount, &kind, &source).unwrap_or_default();
         let kind = if is_device(&source) { "disk".to_owned() } else { kind };
-        Some(Location { real: real.to_owned(), mount, inner, kind, volume })
+        Some(FolderLocation { real: real.to_owned(), mount, inner, kind, volume })
     }
 }
 
-impl fmt::Display for Location {
+impl fmt::Display for FolderLocation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.volume.split_once(' ').map_or("", |(_, value)| value);
         let filesystem = printable(format!("{} {name}", self.kind).trim()).into_owned();
@@ -195,13 +195,13 @@ fn uuid_of(device: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::Location;
+    use super::FolderLocation;
 
     /// "REAL MOUNT INNER KIND VOLUME"
-    fn location(text: &str) -> Location {
+    fn location(text: &str) -> FolderLocation {
         let mut words = text.splitn(5, ' ');
         let mut word = || words.next().unwrap_or_default();
-        Location {
+        FolderLocation {
             real: word().into(),
             mount: word().into(),
             inner: word().into(),

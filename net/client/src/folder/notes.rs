@@ -21,7 +21,7 @@ use std::time::SystemTime;
 
 use proto::checksum::crc64;
 
-use super::location::{Location, unescape};
+use super::location::{FolderLocation, unescape};
 
 const VERSION: &[u8] = b"heliograph folder 1\n";
 /// Four paths of the greatest length fit, with every byte escaped.
@@ -31,24 +31,27 @@ const NOTES_MAX: usize = 4096;
 
 /// What a note is about.
 #[derive(Clone, Copy)]
-pub(super) enum Subject {
+pub(super) enum LocationKind {
     Folder,
     Drive,
 }
 
 /// A note, which need not exist.
-pub(super) struct Note<'a> {
+pub(super) struct LocationFile<'a> {
     directory: &'a Path,
     file: PathBuf,
 }
 
-impl<'a> Note<'a> {
-    pub fn new(directory: &'a Path, subject: Subject, path: &Path) -> Note<'a> {
+impl<'a> LocationFile<'a> {
+    pub fn new(directory: &'a Path, subject: LocationKind, path: &Path) -> LocationFile<'a> {
         let ending = match subject {
-            Subject::Folder => "folder",
-            Subject::Drive => "drive",
+            LocationKind::Folder => "folder",
+            LocationKind::Drive => "drive",
         };
-        Note { directory, file: directory.join(format!("{:016x}.{ending}", crc64(path.as_os_str().as_bytes()))) }
+        LocationFile {
+            directory,
+            file: directory.join(format!("{:016x}.{ending}", crc64(path.as_os_str().as_bytes()))),
+        }
     }
 
     pub fn into_path(self) -> PathBuf {
@@ -56,7 +59,7 @@ impl<'a> Note<'a> {
     }
 
     /// `None` if there is no note, or if this user cannot enter the directory.
-    pub fn read(&self) -> io::Result<Option<Location>> {
+    pub fn read(&self) -> io::Result<Option<FolderLocation>> {
         let file = match File::open(&self.file) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(error) if error.kind() == ErrorKind::PermissionDenied && !self.file.exists() => return Ok(None),
@@ -68,7 +71,7 @@ impl<'a> Note<'a> {
     }
 
     /// On return the note is durable, and counts as just used.
-    pub fn write(&self, location: &Location) -> io::Result<()> {
+    pub fn write(&self, location: &FolderLocation) -> io::Result<()> {
         let bytes = encode(location);
         if self.read().is_ok_and(|known| known.is_some_and(|known| encode(&known) == bytes)) {
             // A note that is read-only still does its job.
@@ -99,7 +102,7 @@ impl<'a> Note<'a> {
     }
 }
 
-fn encode(Location { real, mount, inner, kind, volume }: &Location) -> Vec<u8> {
+fn encode(FolderLocation { real, mount, inner, kind, volume }: &FolderLocation) -> Vec<u8> {
     let fields = [
         ("real ", real.as_os_str()),
         ("mount ", mount.as_os_str()),
@@ -121,10 +124,10 @@ fn encode(Location { real, mount, inner, kind, volume }: &Location) -> Vec<u8> {
     bytes
 }
 
-fn decode(bytes: &[u8]) -> Option<Location> {
+fn decode(bytes: &[u8]) -> Option<FolderLocation> {
     let mut lines = bytes.strip_prefix(VERSION)?.strip_suffix(b"\n")?.split(|&byte| byte == b'\n');
     let mut field = |name: &str| lines.next()?.strip_prefix(name.as_bytes()).map(unescape);
-    Some(Location {
+    Some(FolderLocation {
         real: field("real ")?.into(),
         mount: field("mount ")?.into(),
         inner: field("inner ")?.into(),
@@ -140,12 +143,12 @@ mod tests {
     use std::os::unix::ffi::OsStrExt;
     use std::time::UNIX_EPOCH;
 
-    use super::{Location, NOTES_MAX, Note, Subject, decode, encode};
+    use super::{FolderLocation, LocationFile, LocationKind, NOTES_MAX, decode, encode};
 
     #[test]
     fn any_path_comes_back_and_no_cut_note_is_read() {
         let folder = tempfile::tempdir().unwrap();
-        let location = Location::of(&folder.path().join(OsStr::from_bytes(b"a b\n\\012\xff"))).unwrap();
+        let location = FolderLocation::from_path(&folder.path().join(OsStr::from_bytes(b"a b\n\\012\xff"))).unwrap();
         let bytes = encode(&location);
         assert_eq!(decode(&bytes).unwrap().real, location.real);
         assert!((0..bytes.len()).all(|length| decode(&bytes[..length]).is_none()));
@@ -159,7 +162,7 @@ mod tests {
         for name in ["7.folder", "7.drive"] {
             File::create(path.join(name)).unwrap().set_modified(UNIX_EPOCH).unwrap();
         }
-        Note::new(path, Subject::Folder, path).write(&Location::of(path).unwrap()).unwrap();
+        LocationFile::new(path, LocationKind::Folder, path).write(&FolderLocation::from_path(path).unwrap()).unwrap();
         assert!(!path.join("7.folder").exists());
         assert_eq!(fs::read_dir(path).unwrap().count(), NOTES_MAX + 1);
     }

@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::capacity::Memory;
+use proto::capacity::MemoryUsage;
 use proto::client::NodeStatus;
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Member;
 
 /// A node with less room counts as full.
-const ROOM_BYTES_MIN: u64 = 1 << 20;
+const FREE_BYTES_MIN: u64 = 1 << 20;
 /// Log entries by which a node may lag. The nodes of a busy cluster do not answer at the same moment.
 const BEHIND_MAX: u64 = 20_000;
 
 /// The answers of the nodes, and what only the asker can know.
 #[derive(Debug, Default)]
-pub struct Findings<'a> {
+pub struct Observations<'a> {
     /// A record was committed just now, so a majority runs even if the asker does not reach it.
     pub commits: bool,
     /// A node gave no status because it waits for the other initial members.
@@ -28,21 +28,21 @@ pub struct Findings<'a> {
     pub key_days: BTreeMap<NodeId, u64>,
     /// The same for the authority of the asker's key; negative once it has expired.
     pub authority_days: Option<i64>,
-    answers: BTreeMap<NodeId, (&'a NodeStatus, &'a Condition)>,
+    answers: BTreeMap<NodeId, (&'a NodeStatus, &'a NodeCondition)>,
     newest: Option<&'a NodeStatus>,
     stored: BTreeMap<NodeId, u64>,
     contradicted: BTreeMap<NodeId, Vec<NodeId>>, // by whom
 }
 
-impl<'a> Findings<'a> {
+impl<'a> Observations<'a> {
     /// Only the answers.
-    pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, &'a Condition)>) -> Findings<'a> {
-        let mut found = Findings::default();
+    pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, &'a NodeCondition)>) -> Observations<'a> {
+        let mut found = Observations::default();
         let mut clusters = BTreeSet::new();
         for (status, condition) in answers {
             clusters.insert(status.cluster);
             found.answers.insert(status.node, (status, condition));
-            for &other in &condition.contradicting {
+            for &other in &condition.diverged {
                 found.contradicted.entry(other).or_default().push(status.node);
             }
         }
@@ -66,13 +66,13 @@ impl<'a> Findings<'a> {
     }
 
     /// What that node says about the copies of all images.
-    pub(super) fn census(&self) -> Option<&'a Condition> {
+    pub(super) fn newest_condition(&self) -> Option<&'a NodeCondition> {
         self.condition(self.newest?.node)
     }
 
     /// The cluster's budget for memory and its use, if it has one.
-    pub fn memory(&self) -> Option<Memory> {
-        self.census()?.memory
+    pub fn memory(&self) -> Option<MemoryUsage> {
+        self.newest_condition()?.memory
     }
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {
@@ -83,7 +83,7 @@ impl<'a> Findings<'a> {
         self.answers.get(&node).map(|(status, _)| *status)
     }
 
-    pub(super) fn condition(&self, node: NodeId) -> Option<&'a Condition> {
+    pub(super) fn condition(&self, node: NodeId) -> Option<&'a NodeCondition> {
         self.answers.get(&node).map(|(_, condition)| *condition)
     }
 
@@ -100,7 +100,7 @@ impl<'a> Findings<'a> {
     }
 
     /// Members that get the copies which images lack.
-    pub(super) fn takers(&self) -> impl Iterator<Item = &'a Member> {
+    pub(super) fn storage_members(&self) -> impl Iterator<Item = &'a Member> {
         self.members().filter(|member| member.weight > 0 && !self.is_gone(member.node))
     }
 
@@ -140,7 +140,7 @@ impl<'a> Findings<'a> {
     /// fault.
     pub(super) fn repairs(&self, node: NodeId) -> u64 {
         let reads_all = self.condition(node).is_some_and(|condition| condition.reads_all == Some(true));
-        if reads_all && self.newest.is_some_and(|newest| newest.few_copies == 0) {
+        if reads_all && self.newest.is_some_and(|newest| newest.under_replicated == 0) {
             return 0;
         }
         let cores = self.status(node).into_iter().flat_map(|status| &status.cores);
@@ -152,7 +152,7 @@ impl<'a> Findings<'a> {
     }
 
     pub(super) fn is_full(&self, node: NodeId) -> bool {
-        self.status(node).is_some_and(|status| status.cores.iter().all(|core| core.room_bytes < ROOM_BYTES_MIN))
+        self.status(node).is_some_and(|status| status.cores.iter().all(|core| core.free_bytes < FREE_BYTES_MIN))
     }
 
     pub(super) fn is_log_full(&self, node: NodeId) -> bool {

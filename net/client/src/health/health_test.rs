@@ -2,16 +2,16 @@ use proto::client::{CoreStatus, RelayStatus};
 use proto::condition::FailedDrive;
 use proto::copies::HolderSet;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, RingEpoch};
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use proto::ring::{Member, Ring};
 
 use super::*;
 
-type Answer = (NodeStatus, Condition);
+type NodeAnswer = (NodeStatus, NodeCondition);
 
 /// Nodes 1, 2, ... with 7 images each. Letters describe them: `v` votes, `s` is silent, `d` is recorded as down, `g` as gone, `0` has
 /// no weight, `f` is full, `r` repairs, `h` heals, and `A` to `C` are zones.
-fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
+fn cluster(copies: u8, nodes: &str) -> Vec<NodeAnswer> {
     let described = || (1..).map(NodeId).zip(nodes.split(' '));
     let member = |(node, text): (NodeId, &str)| Member {
         voter: text.contains('v'),
@@ -21,7 +21,7 @@ fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
         ..Member::new(node)
     };
     let answer = |(node, text): (NodeId, &str)| {
-        let room_bytes = if text.contains('f') { 0 } else { 1 << 30 };
+        let free_bytes = if text.contains('f') { 0 } else { 1 << 30 };
         let status = NodeStatus {
             node,
             cluster: ClusterId(7),
@@ -29,14 +29,14 @@ fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
             leader: NodeId(1),
             applied: LogIndex(100_000),
             ring: Ring::new(RingEpoch(9), described().map(member).collect()),
-            cores: vec![CoreStatus { room_bytes, repairs: text.contains('r').into(), ..CoreStatus::default() }],
-            healing: text.contains('h'),
-            settings: Settings { copies: Some(copies), ..Settings::default() },
+            cores: vec![CoreStatus { free_bytes, repairs: text.contains('r').into(), ..CoreStatus::default() }],
+            is_repairing_log: text.contains('h'),
+            settings: ClusterSettings { copies: Some(copies), ..ClusterSettings::default() },
             stored: described().map(|(node, _)| (node, 7)).collect(),
             gone: described().filter(|(_, text)| text.contains('g')).map(|(node, _)| node).collect(),
             ..NodeStatus::default()
         };
-        let mut condition = Condition::default();
+        let mut condition = NodeCondition::default();
         condition.copies_min = copies - nodes.matches('d').count() as u8;
         if condition.copies_min == 1 {
             condition.sole_copies = vec![(NodeId(1), 7)];
@@ -47,27 +47,27 @@ fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
 }
 
 /// Changes the conditions of these nodes.
-fn with(mut answers: Vec<Answer>, nodes: &[u64], change: impl Fn(&mut Condition)) -> Vec<Answer> {
+fn with(mut answers: Vec<NodeAnswer>, nodes: &[u64], change: impl Fn(&mut NodeCondition)) -> Vec<NodeAnswer> {
     let chosen = answers.iter_mut().filter(|(status, _)| nodes.contains(&status.node.0));
     chosen.map(|(_, condition)| condition).for_each(change);
     answers
 }
 
-fn findings(answers: &[Answer]) -> Findings<'_> {
-    Findings::new(answers.iter().map(|(status, condition)| (status, condition)))
+fn findings(answers: &[NodeAnswer]) -> Observations<'_> {
+    Observations::new(answers.iter().map(|(status, condition)| (status, condition)))
 }
 
 /// `expected` has the state and the troubles, what is survived, and the nodes that may be stopped.
 #[track_caller]
-fn check(answers: &[Answer], expected: &str) {
-    let Health { state, troubles, survives, .. } = Health::of(answers);
+fn check(answers: &[NodeAnswer], expected: &str) {
+    let Health { state, troubles: issues, survives, .. } = Health::from_reports(answers);
     let mut text = state.word().to_owned();
-    for trouble in troubles {
-        text += &format!(" {}{}", trouble.kind(), trouble.node().map_or(String::new(), |node| format!(":{}", node.0)));
+    for issue in issues {
+        text += &format!(" {}{}", issue.kind(), issue.node().map_or(String::new(), |node| format!(":{}", node.0)));
     }
     text +=
         &format!(" | {}{} |", survives.nodes, survives.zone.map_or("", |zone| if zone { " zone" } else { " no zone" }));
-    for node in (1..9).filter(|&node| Obstacle::to_stopping(&findings(answers), NodeId(node)).is_empty()) {
+    for node in (1..9).filter(|&node| StopBlocker::for_stopping(&findings(answers), NodeId(node)).is_empty()) {
         text += &format!(" {node}");
     }
     assert_eq!(text, expected);
@@ -104,7 +104,7 @@ fn full_nodes_degrade_and_then_stop_the_cluster() {
 
 #[test]
 fn copies_and_votes_in_doubt_do_not_count() {
-    let second = |change: fn(&mut Condition)| with(cluster(2, "v v v"), &[2], change);
+    let second = |change: fn(&mut NodeCondition)| with(cluster(2, "v v v"), &[2], change);
     check(&cluster(2, "v vr v"), "degraded repairing:2 | 0 | 2");
     check(&cluster(3, "v vr v -"), "degraded repairing:2 | 1 | 1 2 3 4");
     check(&cluster(2, "v vh v -"), "degraded healing:2 | 0 | 2 4");
@@ -125,7 +125,7 @@ fn copies_whose_scrub_is_late_are_not_promised_but_their_node_may_restart() {
 }
 
 /// Five voters with two copies, whose images are on 1 and 2, and on 3 and 4. These cannot read all of theirs.
-fn in_pairs(nodes: &str, faulty: &[u64]) -> Vec<Answer> {
+fn in_pairs(nodes: &str, faulty: &[u64]) -> Vec<NodeAnswer> {
     let answers = with(cluster(2, nodes), &[1, 2, 3, 4, 5], |it| {
         it.holder_sets = Some([[1, 2], [3, 4]].map(|nodes| HolderSet::new(nodes.map(NodeId).into(), 7)).into());
         it.reads_all = Some(true);
@@ -148,7 +148,7 @@ fn new_copies_keep_no_node_and_a_late_scrub_only_those_that_share_its_images() {
 }
 
 #[test]
-fn copies_that_only_move_are_no_trouble() {
+fn copies_that_only_move_are_no_issue() {
     check(&in_pairs("v vr v v v", &[]), "healthy | 1 | 1 2 3 4 5");
 }
 
@@ -177,8 +177,8 @@ fn cut_counts_only_between_nodes_that_run() {
 #[test]
 fn smaller_side_of_a_contradiction_is_blamed() {
     for nodes in ["v v v", "v v vsd"] {
-        let answers = with(cluster(2, nodes), &[1, 2], |it| it.contradicting = vec![NodeId(3)]);
-        let answers = with(answers, &[3], |it| it.contradicting = vec![NodeId(1), NodeId(2)]);
+        let answers = with(cluster(2, nodes), &[1, 2], |it| it.diverged = vec![NodeId(3)]);
+        let answers = with(answers, &[3], |it| it.diverged = vec![NodeId(1), NodeId(2)]);
         check(&answers, "degraded contradicted:3 | 0 | 3");
     }
 }
@@ -201,16 +201,16 @@ fn nodes_that_were_not_asked_are_neither_blamed_nor_relied_on() {
     let answers = cluster(2, "vs vs vs - sd");
     let mut found = findings(&answers);
     found.is_partial = true;
-    let health = Health::judge(&found);
-    assert_eq!(health.troubles, [Trouble::Down { node: NodeId(5), images: 7 }]);
-    assert_eq!(health.survives, Survives::default());
+    let health = Health::from_observations(&found);
+    assert_eq!(health.troubles, [HealthIssue::Down { node: NodeId(5), images: 7 }]);
+    assert_eq!(health.survives, FaultTolerance::default());
 }
 
 #[test]
 fn long_numbers_are_grouped_and_long_lists_are_cut() {
     let counts = [1, 100, 1000, 123_456_789].map(|count| words::counted(count, "day"));
     assert_eq!(counts, ["1 day", "100 days", "1,000 days", "123,456,789 days"]);
-    assert!(words::named(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
+    assert!(words::node_list(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn lost_history_is_not_healthy() {
 }
 
 #[test]
-fn stall_is_a_trouble_unless_another_one_explains_it() {
+fn stall_is_an_issue_unless_another_one_explains_it() {
     let stalled = |nodes| with(cluster(2, nodes), &[2], |it| it.stalled_deliveries = 1);
     check(&stalled("v v v"), "degraded stalled:2 | 1 | 1 2 3");
     check(&stalled("v v vsd"), "degraded down:3 stalled:2 | 0 | 3");
@@ -231,7 +231,7 @@ fn link_whose_clusters_disagree_is_to_be_reset() {
     let remedy = |text: &str| {
         let mut answers = cluster(1, "v");
         answers[0].0.relays.push(RelayStatus { outbox: "@east/3".into(), text: text.into(), ..RelayStatus::default() });
-        Health::of(&answers).troubles[0].remedy()
+        Health::from_reports(&answers).troubles[0].remedy()
     };
     assert!(remedy("other bytes: see `helio link reset --help`").starts_with("run `helio link reset east "));
     assert!(!remedy("no space").contains("reset"));
@@ -240,7 +240,7 @@ fn link_whose_clusters_disagree_is_to_be_reset() {
 #[test]
 fn node_that_stalls_the_uploads_of_others_may_be_stopped_and_they_may_not() {
     let stall = |holders: &'static [u64]| {
-        move |it: &mut Condition| {
+        move |it: &mut NodeCondition| {
             (it.stalled_uploads, it.stalled_by) = (1, holders.iter().copied().map(NodeId).collect())
         }
     };
@@ -252,7 +252,10 @@ fn node_that_stalls_the_uploads_of_others_may_be_stopped_and_they_may_not() {
 fn node_that_catches_up_is_behind_whatever_its_old_state_says() {
     let answers = with(cluster(2, "v v v"), &[3], |it| it.is_catching_up = true);
     check(&answers, "degraded behind:3 | 0 | 3");
-    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it))), [true, true, false]);
+    assert_eq!(
+        Vec::from_iter(answers.iter().map(|(status, it)| is_ready_for_clients(status, it))),
+        [true, true, false]
+    );
 }
 
 #[test]
@@ -260,7 +263,10 @@ fn lost_large_packets_are_blamed_on_the_node_in_the_most_pairs() {
     let answers = with(cluster(2, "v v v"), &[2, 3], |it| it.small_packets = vec![NodeId(1)]);
     check(&answers, "degraded small_packets:1 | 1 | 1 2 3");
     let answers = with(answers, &[1], |it| it.small_packets = vec![NodeId(2), NodeId(3)]);
-    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it))), [false, true, true]);
+    assert_eq!(
+        Vec::from_iter(answers.iter().map(|(status, it)| is_ready_for_clients(status, it))),
+        [false, true, true]
+    );
 }
 
 #[test]

@@ -2,31 +2,31 @@
 
 use std::cmp::Reverse;
 
-use proto::condition::LATELY_SECONDS;
+use proto::condition::RECENT_REFUSALS_SECONDS;
 use proto::error::Refusal;
 
-use super::findings::Findings;
+use super::findings::Observations;
 use super::words::counted;
 
 /// The recent refusals for one reason, at all nodes that answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Refused {
+pub struct RefusalCount {
     /// Why.
     pub refusal: Refusal,
     /// How often. One attempt to send may be refused several times.
     pub times: u64,
 }
 
-impl Refused {
+impl RefusalCount {
     /// The most frequent first.
-    pub(super) fn all_of(found: &Findings<'_>) -> Vec<Refused> {
-        let mut all: Vec<Refused> = Vec::new();
+    pub(super) fn collect(found: &Observations<'_>) -> Vec<RefusalCount> {
+        let mut all: Vec<RefusalCount> = Vec::new();
         let conditions = found.statuses().filter_map(|status| found.condition(status.node));
-        for &(refusal, times) in conditions.flat_map(|condition| &condition.refused_lately) {
+        for &(refusal, times) in conditions.flat_map(|condition| &condition.recent_refusals) {
             match all.iter_mut().find(|known| known.refusal == refusal) {
                 Some(known) => known.times = known.times.saturating_add(times),
-                None => all.push(Refused { refusal, times }),
+                None => all.push(RefusalCount { refusal, times }),
             }
         }
         all.sort_by_key(|refused| (Reverse(refused.times), refused.refusal.code()));
@@ -36,7 +36,7 @@ impl Refused {
     /// What has happened, for people.
     pub fn reason(&self) -> String {
         let times = counted(self.times, "time");
-        format!("senders were refused {times} in the last {} minutes: {}", LATELY_SECONDS / 60, self.texts().0)
+        format!("senders were refused {times} in the last {} minutes: {}", RECENT_REFUSALS_SECONDS / 60, self.texts().0)
     }
 
     /// What to do.

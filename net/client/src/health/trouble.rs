@@ -1,15 +1,15 @@
 //! What can be wrong with a cluster, and how that is said.
 
-use proto::capacity::Memory;
+use proto::capacity::MemoryUsage;
 use proto::condition::FailedDrive;
 use proto::ids::NodeId;
 
-use super::words::{counted, named};
+use super::words::{counted, node_list};
 
 /// How a cluster is, the worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum State {
+pub enum HealthState {
     /// Every image has its copies, and no fault is known.
     Healthy,
     /// It accepts images, but something needs attention.
@@ -18,17 +18,17 @@ pub enum State {
     Stopped,
 }
 
-impl State {
+impl HealthState {
     /// Its name in JSON and in metrics.
     pub fn word(self) -> &'static str {
         ["healthy", "degraded", "stopped"][self as usize]
     }
 }
 
-/// The likely cause of `Trouble::Slow`.
+/// The likely cause of `HealthIssue::Slow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Slowness {
+pub enum SlowCause {
     /// Its disks, or pauses of its process.
     Machine,
     /// Its network port carries far less than it did, or than those of the others.
@@ -40,7 +40,7 @@ pub enum Slowness {
 /// One reason why a cluster is not healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Trouble {
+pub enum HealthIssue {
     /// No node answers.
     NoAnswer,
     /// The nodes wait for the other initial members.
@@ -193,13 +193,13 @@ pub enum Trouble {
     #[non_exhaustive]
     ImageMemory {
         /// The budget and its use.
-        memory: Memory,
+        memory: MemoryUsage,
     },
     /// The same for sessions and idempotency keys.
     #[non_exhaustive]
     KeyMemory {
         /// The budget and its use.
-        memory: Memory,
+        memory: MemoryUsage,
     },
     /// A node has no room for images.
     #[non_exhaustive]
@@ -225,7 +225,7 @@ pub enum Trouble {
     },
     /// A node recovers lost log entries, and does not vote meanwhile.
     #[non_exhaustive]
-    Healing {
+    RepairingLog {
         /// The node.
         node: NodeId,
     },
@@ -287,7 +287,7 @@ pub enum Trouble {
         /// The node.
         node: NodeId,
         /// Why.
-        cause: Slowness,
+        cause: SlowCause,
     },
     /// Large packets get lost between a node and others, which use small ones instead.
     #[non_exhaustive]
@@ -329,18 +329,18 @@ pub enum Trouble {
     },
 }
 
-impl Trouble {
+impl HealthIssue {
     /// What it makes of the cluster.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> HealthState {
         match self {
             Self::NoAnswer
             | Self::NotFormed
             | Self::MixedClusters
             | Self::NoMajority { .. }
             | Self::NoLeader
-            | Self::CannotStore { .. } => State::Stopped,
-            Self::ImageMemory { memory } if memory.image_percent() >= 100 => State::Stopped,
-            _ => State::Degraded,
+            | Self::CannotStore { .. } => HealthState::Stopped,
+            Self::ImageMemory { memory } if memory.image_percent() >= 100 => HealthState::Stopped,
+            _ => HealthState::Degraded,
         }
     }
 
@@ -375,7 +375,7 @@ impl Trouble {
             Self::Full { .. } => "full",
             Self::Unreadable { .. } => "unreadable",
             Self::Repairing { .. } => "repairing",
-            Self::Healing { .. } => "healing",
+            Self::RepairingLog { .. } => "healing",
             Self::LogCorrupt { .. } => "log_corrupt",
             Self::Behind { .. } => "behind",
             Self::FewCopies { .. } => "few_copies",
@@ -413,7 +413,7 @@ impl Trouble {
             | Self::Full { node }
             | Self::Unreadable { node, .. }
             | Self::Repairing { node, .. }
-            | Self::Healing { node }
+            | Self::RepairingLog { node }
             | Self::LogCorrupt { node }
             | Self::Behind { node }
             | Self::Slow { node, .. }
@@ -440,7 +440,7 @@ impl Trouble {
                 format!("an image needs {copies} copies, but only {} can store one", counted(*able as u64, "node"))
             }
             Self::Damaged { images } => format!("no node has the bytes of {} any more", some(images)),
-            Self::Contradicted { node, by } => format!("{node} has applied other log entries than {}", named(by)),
+            Self::Contradicted { node, by } => format!("{node} has applied other log entries than {}", node_list(by)),
             Self::Stranded { node, images } => {
                 format!("{node} cannot read {} that no other node can supply", some(images))
             }
@@ -468,7 +468,7 @@ impl Trouble {
             Self::Down { node, images } => format!("{node} is down{}", held(images)),
             Self::Silent { node, images } => format!("{node} does not answer{}", held(images)),
             Self::CountsAsDown { node } => format!("{node} runs, but counts as down"),
-            Self::Cut { node, unreached } => format!("{node} cannot reach {}", named(unreached)),
+            Self::Cut { node, unreached } => format!("{node} cannot reach {}", node_list(unreached)),
             Self::Stalled { node, uploads, deliveries, relays } => {
                 let stages = [(uploads, "uploads"), (deliveries, "deliveries"), (relays, "links")];
                 let stalled = stages.iter().filter(|(count, _)| **count > 0).map(|(_, stage)| *stage);
@@ -483,12 +483,12 @@ impl Trouble {
             Self::Full { node } => format!("{node} has no room for images"),
             Self::Unreadable { node, images } => format!("{node} cannot read {}", some(images)),
             Self::Repairing { node, images } => format!("{node} lacks the bytes of {}", some(images)),
-            Self::Healing { node } => format!("{node} is recovering log entries and cannot vote yet"),
+            Self::RepairingLog { node } => format!("{node} is recovering log entries and cannot vote yet"),
             Self::LogCorrupt { node } => format!("{node} has found corruption in its log"),
             Self::Behind { node } => format!("{node} has not caught up with the other nodes"),
             Self::FewCopies { images } => format!("too few nodes store {}", some(images)),
             Self::FewNodes { copies } => format!("images have fewer than {copies} copies, and no other node takes one"),
-            Self::NoZone { nodes } => format!("no zone is named for {}", named(nodes)),
+            Self::NoZone { nodes } => format!("no zone is named for {}", node_list(nodes)),
             Self::OneZoneStores { .. } => "each new image is stored in only one zone".into(),
             Self::CopiesInOneZone { images } => format!("all copies of {} are in one zone", some(images)),
             Self::VotersInOneZone { zone, inside, voters } => {
@@ -496,14 +496,14 @@ impl Trouble {
             }
             Self::Slow { node, cause } => {
                 let why = match cause {
-                    Slowness::Machine => "",
-                    Slowness::Port => " because its network port carries far less than expected",
-                    Slowness::Flapping => " because its network link keeps failing",
+                    SlowCause::Machine => "",
+                    SlowCause::Port => " because its network port carries far less than expected",
+                    SlowCause::Flapping => " because its network link keeps failing",
                 };
                 format!("{node} is much slower than the others{why}")
             }
             Self::SmallPackets { node, peers } => {
-                format!("large packets get lost between {node} and {}, so they use small ones", named(peers))
+                format!("large packets get lost between {node} and {}, so they use small ones", node_list(peers))
             }
             Self::LateScrub { node, .. } => format!("{node} checks its images too rarely"),
             Self::LinkFails { link, .. } => format!("images do not get to the cluster {link}"),
@@ -593,7 +593,7 @@ impl Trouble {
             Self::Full { .. } => "receive or drop images, add a node, or give it a larger disk",
             Self::Unreadable { .. } => "wait while it fetches them from other nodes, and check its drives",
             Self::Repairing { .. } => "wait while it looks for other copies, and stop no other node meanwhile",
-            Self::Healing { .. } => "keep the other nodes running, wait, and check its disk",
+            Self::RepairingLog { .. } => "keep the other nodes running, wait, and check its disk",
             Self::LogCorrupt { .. } => "it replaces that by itself as more images arrive; check its disk",
             Self::Behind { .. } => "wait; if that lasts, check its disk and the network to it",
             Self::FewCopies { .. } => "wait while the nodes copy them; if the number stays, give the nodes more room",
@@ -608,11 +608,11 @@ impl Trouble {
             Self::VotersInOneZone { .. } => {
                 "add nodes in other zones, or use three zones and `helio cluster set --voters 3`"
             }
-            Self::Slow { cause: Slowness::Machine, .. } => "check its disks and the load on its machine",
-            Self::Slow { cause: Slowness::Port, .. } => {
+            Self::Slow { cause: SlowCause::Machine, .. } => "check its disks and the load on its machine",
+            Self::Slow { cause: SlowCause::Port, .. } => {
                 "check the speed of its switch port (`ethtool`), its cable, and what else uses that port"
             }
-            Self::Slow { cause: Slowness::Flapping, .. } => "check its cable, its switch port and `dmesg`",
+            Self::Slow { cause: SlowCause::Flapping, .. } => "check its cable, its switch port and `dmesg`",
             Self::SmallPackets { .. } => "give their interfaces, and every switch port between them, the same MTU",
             Self::LateScrub { .. } => "raise its scrub_seconds",
             Self::LinkFails { link, needs_reset: true } => &format!(

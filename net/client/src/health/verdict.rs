@@ -8,8 +8,8 @@ use proto::links::link_of;
 use proto::reasons::Reason;
 use proto::ring::Member;
 
-use super::findings::Findings;
-use super::trouble::{Slowness, State, Trouble};
+use super::findings::Observations;
+use super::trouble::{HealthIssue, HealthState, SlowCause};
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
@@ -19,121 +19,128 @@ pub const AUTHORITY_DAYS: i64 = 180;
 const MEMORY_PERCENT: u64 = 80;
 
 /// All of them, the worst first. A cause comes before what follows from it.
-pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
-    let mut troubles = Vec::from_iter(stop(found));
+pub(super) fn issues(found: &Observations<'_>) -> Vec<HealthIssue> {
+    let mut issues = Vec::from_iter(stopping_issue(found));
     // One cluster's members say nothing about the nodes of another.
-    let Some(newest) = found.newest().filter(|_| !found.is_mixed) else { return troubles };
-    let damaged = newest.damaged + found.census().map_or(0, |census| census.damaged_retained);
-    troubles.extend((damaged > 0).then_some(Trouble::Damaged { images: damaged }));
-    troubles.extend(found.members().flat_map(|member| of_data(found, member)));
-    troubles.extend(found.members().filter_map(|member| absence(found, member)));
-    troubles.extend(found.members().flat_map(|member| of_running(found, member)));
+    let Some(newest) = found.newest().filter(|_| !found.is_mixed) else { return issues };
+    let damaged =
+        newest.damaged + found.newest_condition().map_or(0, |newest_condition| newest_condition.damaged_retained);
+    issues.extend((damaged > 0).then_some(HealthIssue::Damaged { images: damaged }));
+    issues.extend(found.members().flat_map(|member| data_issues(found, member)));
+    issues.extend(found.members().filter_map(|member| absence(found, member)));
+    issues.extend(found.members().flat_map(|member| runtime_issues(found, member)));
     // These say better why images wait.
-    let is_cause = |trouble: &Trouble| trouble.state() == State::Stopped || matches!(trouble, Trouble::Stranded { .. });
-    if !troubles.iter().any(is_cause) {
-        troubles.extend(found.members().filter_map(|member| stall(found, member)));
+    let is_cause =
+        |issue: &HealthIssue| issue.state() == HealthState::Stopped || matches!(issue, HealthIssue::Stranded { .. });
+    if !issues.iter().any(is_cause) {
+        issues.extend(found.members().filter_map(|member| stall(found, member)));
     }
-    let has_few = found.census().is_some_and(|census| usize::from(census.copies_min) < found.copies());
-    if newest.few_copies > 0 {
-        troubles.push(Trouble::FewCopies { images: newest.few_copies });
+    let has_few = found
+        .newest_condition()
+        .is_some_and(|newest_condition| usize::from(newest_condition.copies_min) < found.copies());
+    if newest.under_replicated > 0 {
+        issues.push(HealthIssue::FewCopies { images: newest.under_replicated });
     } else if has_few && found.members().all(|member| member.up) {
-        troubles.push(Trouble::FewNodes { copies: found.copies() });
+        issues.push(HealthIssue::FewNodes { copies: found.copies() });
     }
     if let Some(memory) = found.memory() {
-        troubles
-            .extend((MEMORY_PERCENT..100).contains(&memory.image_percent()).then_some(Trouble::ImageMemory { memory }));
-        troubles.extend((memory.key_percent() >= MEMORY_PERCENT).then_some(Trouble::KeyMemory { memory }));
+        issues.extend(
+            (MEMORY_PERCENT..100).contains(&memory.image_percent()).then_some(HealthIssue::ImageMemory { memory }),
+        );
+        issues.extend((memory.key_percent() >= MEMORY_PERCENT).then_some(HealthIssue::KeyMemory { memory }));
     }
-    troubles.extend(of_zones(found));
-    troubles.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
-    for trouble in small_packets(found) {
+    issues.extend(zone_issues(found));
+    issues.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
+    for issue in small_packets(found) {
         // Its answer to the status has large packets, too.
-        let is_effect = |other: &Trouble| matches!(other, Trouble::Silent { .. }) && other.node() == trouble.node();
-        troubles.insert(troubles.iter().position(is_effect).unwrap_or(troubles.len()), trouble);
+        let is_effect =
+            |other: &HealthIssue| matches!(other, HealthIssue::Silent { .. }) && other.node() == issue.node();
+        issues.insert(issues.iter().position(is_effect).unwrap_or(issues.len()), issue);
     }
     let late = found.statuses().filter(|status| status.scrub_seconds > 0);
-    troubles.extend(late.map(|status| Trouble::LateScrub { node: status.node, seconds: status.scrub_seconds }));
-    troubles.extend(failing_links(found));
+    issues.extend(late.map(|status| HealthIssue::LateScrub { node: status.node, seconds: status.scrub_seconds }));
+    issues.extend(failing_links(found));
     let key = found.key_days.iter().filter(|(_, days)| **days < KEY_DAYS).min_by_key(|(_, days)| **days);
-    troubles.extend(key.map(|(&node, &days)| Trouble::KeyExpires { node, days }));
+    issues.extend(key.map(|(&node, &days)| HealthIssue::KeyExpires { node, days }));
     let authority = found.authority_days.filter(|days| *days < AUTHORITY_DAYS);
-    troubles.extend(authority.map(|days| Trouble::AuthorityExpires { days: u64::try_from(days).ok() }));
-    troubles
+    issues.extend(authority.map(|days| HealthIssue::AuthorityExpires { days: u64::try_from(days).ok() }));
+    issues
 }
 
 /// Why no image is accepted.
-pub(super) fn stop(found: &Findings<'_>) -> Option<Trouble> {
+pub(super) fn stopping_issue(found: &Observations<'_>) -> Option<HealthIssue> {
     let voters = found.voters().count();
     // A node that the asker cannot reach may still serve the others, and one without a weight stores what no other can.
     let able = found.members().filter(|member| member.up && !found.is_full(member.node)).count();
     let copies = found.copies();
     if found.newest().is_none() && !found.is_forming {
-        Some(Trouble::NoAnswer)
+        Some(HealthIssue::NoAnswer)
     } else if found.is_mixed {
-        Some(Trouble::MixedClusters)
+        Some(HealthIssue::MixedClusters)
     } else if voters == 0 {
-        Some(Trouble::NotFormed)
+        Some(HealthIssue::NotFormed)
     } else if !found.has_majority() {
-        Some(Trouble::NoMajority { answered: found.voters().filter(|voter| found.runs(voter)).count(), voters })
+        Some(HealthIssue::NoMajority { answered: found.voters().filter(|voter| found.runs(voter)).count(), voters })
     } else if !found.has_leader() {
-        Some(Trouble::NoLeader)
+        Some(HealthIssue::NoLeader)
     } else if let Some(memory) = found.memory().filter(|memory| memory.image_percent() >= 100) {
-        Some(Trouble::ImageMemory { memory })
+        Some(HealthIssue::ImageMemory { memory })
     } else if found.statuses().any(|status| status.leader == status.node && found.is_log_full(status.node))
         && found.voters().all(|voter| !found.runs(voter) || found.is_log_full(voter.node))
     {
-        Some(Trouble::CannotStore { able: 0, copies })
+        Some(HealthIssue::CannotStore { able: 0, copies })
     } else {
-        (able < copies).then_some(Trouble::CannotStore { able, copies })
+        (able < copies).then_some(HealthIssue::CannotStore { able, copies })
     }
 }
 
 /// What threatens the data that a node has.
-fn of_data(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
+fn data_issues(found: &Observations<'_>, member: &Member) -> Vec<HealthIssue> {
     let node = member.node;
-    let mut troubles = Vec::new();
-    troubles.extend(found.contradicted_by(node).map(|by| Trouble::Contradicted { node, by: by.to_vec() }));
+    let mut issues = Vec::new();
+    issues.extend(found.contradicted_by(node).map(|by| HealthIssue::Contradicted { node, by: by.to_vec() }));
     if let Some(condition) = found.condition(node) {
         // Before the stranded images, whose remedy is drastic.
         let (forbidden, failed): (Vec<_>, Vec<_>) =
             condition.failed_drives.iter().partition(|drive| drive.is_forbidden && !drive.is_retired);
-        troubles.extend(forbidden.iter().map(|drive| Trouble::FileForbidden { node, path: drive.file.clone() }));
-        troubles.extend((condition.stranded > 0).then_some(Trouble::Stranded { node, images: condition.stranded }));
+        issues.extend(forbidden.iter().map(|drive| HealthIssue::FileForbidden { node, path: drive.file.clone() }));
+        issues.extend((condition.stranded > 0).then_some(HealthIssue::Stranded { node, images: condition.stranded }));
         for drive in failed {
-            troubles.push(if drive.is_incomplete && !drive.is_retired && !drive.is_late {
-                Trouble::FilesAbsent { node, path: drive.path.clone() }
+            issues.push(if drive.is_incomplete && !drive.is_retired && !drive.is_late {
+                HealthIssue::FilesAbsent { node, path: drive.path.clone() }
             } else {
-                Trouble::FailedDrive { node, drive: drive.clone(), images: found.repairs(node) }
+                HealthIssue::FailedDrive { node, drive: drive.clone(), images: found.repairs(node) }
             });
         }
         let paths = condition.missing_files.clone();
-        troubles.extend((!paths.is_empty()).then_some(Trouble::FilesDeleted { node, paths }));
-        troubles.extend(condition.shortages.iter().map(|what| Trouble::Shortage { node, what: what.clone() }));
+        issues.extend((!paths.is_empty()).then_some(HealthIssue::FilesDeleted { node, paths }));
+        issues.extend(condition.shortages.iter().map(|what| HealthIssue::Shortage { node, what: what.clone() }));
         // A shortage keeps the log from growing, too, and says better why.
-        troubles.extend((condition.is_log_full && condition.shortages.is_empty()).then_some(Trouble::LogFull { node }));
-        troubles.extend(condition.is_log_unreadable.then_some(Trouble::LogUnreadable { node }));
+        issues
+            .extend((condition.is_log_full && condition.shortages.is_empty()).then_some(HealthIssue::LogFull { node }));
+        issues.extend(condition.is_log_unreadable.then_some(HealthIssue::LogUnreadable { node }));
     }
-    troubles
+    issues
 }
 
-fn absence(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
+fn absence(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
     let node = member.node;
     let images = found.stored(node);
     if found.contradicted_by(node).is_some() {
         None // Starting it again would be the wrong remedy.
     } else if found.runs(member) {
-        (!member.up).then_some(Trouble::CountsAsDown { node })
+        (!member.up).then_some(HealthIssue::CountsAsDown { node })
     } else if found.is_gone(node) {
-        Some(Trouble::Gone { node })
+        Some(HealthIssue::Gone { node })
     } else if member.up || !found.has_majority() {
-        Some(Trouble::Silent { node, images })
+        Some(HealthIssue::Silent { node, images })
     } else {
-        Some(Trouble::Down { node, images })
+        Some(HealthIssue::Down { node, images })
     }
 }
 
 /// What keeps a node that answers from doing its part.
-fn of_running(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
+fn runtime_issues(found: &Observations<'_>, member: &Member) -> Vec<HealthIssue> {
     let node = member.node;
     let Some(status) = found.status(node) else { return Vec::new() };
     let condition = found.condition(node);
@@ -142,23 +149,23 @@ fn of_running(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
     let repairs = found.repairs(node);
     let unreached: Vec<_> = found.unreached(node).collect();
     let all = [
-        (!unreached.is_empty()).then_some(Trouble::Cut { node, unreached }),
-        found.is_full(node).then_some(Trouble::Full { node }),
-        (fetched > 0).then_some(Trouble::Unreadable { node, images: fetched }),
-        (repairs > unreadable).then_some(Trouble::Repairing { node, images: repairs }),
-        status.healing.then_some(Trouble::Healing { node }),
-        status.log_rotten.then_some(Trouble::LogCorrupt { node }),
-        found.is_behind(member).then_some(Trouble::Behind { node }),
+        (!unreached.is_empty()).then_some(HealthIssue::Cut { node, unreached }),
+        found.is_full(node).then_some(HealthIssue::Full { node }),
+        (fetched > 0).then_some(HealthIssue::Unreadable { node, images: fetched }),
+        (repairs > unreadable).then_some(HealthIssue::Repairing { node, images: repairs }),
+        status.is_repairing_log.then_some(HealthIssue::RepairingLog { node }),
+        status.is_log_corrupt.then_some(HealthIssue::LogCorrupt { node }),
+        found.is_behind(member).then_some(HealthIssue::Behind { node }),
     ];
     all.into_iter().flatten().collect()
 }
 
-fn stall(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
+fn stall(found: &Observations<'_>, member: &Member) -> Option<HealthIssue> {
     let condition = found.condition(member.node)?;
     let uploads = condition.stalled_uploads;
     let deliveries = condition.stalled_deliveries;
     let relays = condition.stalled_relays;
-    (uploads > 0 || deliveries > 0 || relays > 0).then_some(Trouble::Stalled {
+    (uploads > 0 || deliveries > 0 || relays > 0).then_some(HealthIssue::Stalled {
         node: member.node,
         uploads,
         deliveries,
@@ -166,17 +173,17 @@ fn stall(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
     })
 }
 
-fn slowness(found: &Findings<'_>, node: NodeId) -> Option<Trouble> {
+fn slowness(found: &Observations<'_>, node: NodeId) -> Option<HealthIssue> {
     let cause = match found.condition(node) {
-        Some(condition) if condition.is_flapping => Slowness::Flapping,
-        Some(condition) if condition.has_slow_port => Slowness::Port,
-        _ => Slowness::Machine,
+        Some(condition) if condition.is_flapping => SlowCause::Flapping,
+        Some(condition) if condition.has_slow_port => SlowCause::Port,
+        _ => SlowCause::Machine,
     };
-    found.status(node).map(|_| Trouble::Slow { node, cause })
+    found.status(node).map(|_| HealthIssue::Slow { node, cause })
 }
 
 /// Both ends of a pair report it. The node in the most pairs is the likely cause.
-fn small_packets(found: &Findings<'_>) -> Vec<Trouble> {
+fn small_packets(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut pairs: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
     for node in found.members().map(|member| member.node) {
         let peers = found.condition(node).into_iter().flat_map(|condition| &condition.small_packets);
@@ -185,42 +192,47 @@ fn small_packets(found: &Findings<'_>) -> Vec<Trouble> {
             pairs.entry(peer).or_default().insert(node);
         }
     }
-    let mut troubles = Vec::new();
+    let mut issues = Vec::new();
     while let Some(node) = pairs.iter().max_by_key(|(_, peers)| peers.len()).map(|(node, _)| *node) {
-        troubles.extend(pairs.remove(&node).map(|peers| Trouble::SmallPackets { node, peers: Vec::from_iter(peers) }));
+        issues
+            .extend(pairs.remove(&node).map(|peers| HealthIssue::SmallPackets { node, peers: Vec::from_iter(peers) }));
         pairs.retain(|_, peers| {
             peers.remove(&node);
             !peers.is_empty()
         });
     }
-    troubles
+    issues
 }
 
 /// Why the loss of a zone would not be survived, if several are named.
-pub(super) fn of_zones(found: &Findings<'_>) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
+pub(super) fn zone_issues(found: &Observations<'_>) -> Vec<HealthIssue> {
+    let mut issues = Vec::new();
     let zones = found.zones();
     if zones.len() < 2 {
-        return troubles;
+        return issues;
     }
     let nodes: Vec<_> = found.members().filter(|member| member.zone.is_empty()).map(|member| member.node).collect();
-    troubles.extend((!nodes.is_empty()).then_some(Trouble::NoZone { nodes }));
-    let storing: BTreeSet<&str> = found.takers().map(|member| member.zone.as_str()).collect();
+    issues.extend((!nodes.is_empty()).then_some(HealthIssue::NoZone { nodes }));
+    let storing: BTreeSet<&str> = found.storage_members().map(|member| member.zone.as_str()).collect();
     let copies = found.copies();
-    troubles.extend((copies < 2 || storing.len() < 2).then_some(Trouble::OneZoneStores { copies }));
-    let images = found.census().map_or(0, |census| census.in_one_zone);
-    troubles.extend((images > 0).then_some(Trouble::CopiesInOneZone { images }));
+    issues.extend((copies < 2 || storing.len() < 2).then_some(HealthIssue::OneZoneStores { copies }));
+    let images = found.newest_condition().map_or(0, |newest_condition| newest_condition.in_one_zone);
+    issues.extend((images > 0).then_some(HealthIssue::CopiesInOneZone { images }));
     let voting: Vec<&str> = found.voters().map(|voter| voter.zone.as_str()).collect();
     let voters = voting.len();
     for zone in zones {
         let inside = voting.iter().filter(|other| **other == zone).count();
-        troubles.extend((2 * inside >= voters).then(|| Trouble::VotersInOneZone { zone: zone.into(), inside, voters }));
+        issues.extend((2 * inside >= voters).then(|| HealthIssue::VotersInOneZone {
+            zone: zone.into(),
+            inside,
+            voters,
+        }));
     }
-    troubles
+    issues
 }
 
 /// Two nodes may send one outbox: the one that gets through counts.
-fn failing_links(found: &Findings<'_>) -> Vec<Trouble> {
+fn failing_links(found: &Observations<'_>) -> Vec<HealthIssue> {
     let mut relays: BTreeMap<&str, &RelayStatus> = BTreeMap::new();
     for relay in found.statuses().flat_map(|status| &status.relays) {
         let known = relays.entry(&relay.outbox).or_insert(relay);
@@ -234,5 +246,5 @@ fn failing_links(found: &Findings<'_>) -> Vec<Trouble> {
             *links.entry(link).or_default() |= Reason::LinkNeedsReset.is_in(&relay.text);
         }
     }
-    links.into_iter().map(|(link, needs_reset)| Trouble::LinkFails { link: link.to_owned(), needs_reset }).collect()
+    links.into_iter().map(|(link, needs_reset)| HealthIssue::LinkFails { link: link.to_owned(), needs_reset }).collect()
 }

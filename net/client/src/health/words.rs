@@ -13,7 +13,7 @@ pub(super) fn counted(count: u64, noun: &str) -> String {
 }
 
 /// "n1 n2".
-pub(super) fn named(nodes: &[NodeId]) -> String {
+pub(super) fn node_list(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().take(NAMES_MAX).map(NodeId::to_string).collect();
     match nodes.len() - names.len() {
         0 => names.join(" "),

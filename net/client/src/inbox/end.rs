@@ -14,7 +14,7 @@ use proto::ids::{InboxSeq, RequestId};
 use crate::limits::END_AGAIN_US;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum EndPhase {
     Unasked,
     Due { at: u64 },
     Asked,
@@ -24,39 +24,39 @@ enum Phase {
 
 /// Asks for the last place of an inbox, and tracks whether the receiver has reached it.
 #[derive(Debug)]
-pub(super) struct End {
-    phase: Phase,
+pub(super) struct EndQuery {
+    phase: EndPhase,
     request: u64, // the last one
 }
 
-impl End {
-    pub(super) fn new() -> End {
-        End { phase: Phase::Unasked, request: 0 }
+impl EndQuery {
+    pub(super) fn new() -> EndQuery {
+        EndQuery { phase: EndPhase::Unasked, request: 0 }
     }
 
     /// Asks for the end, unless that is already under way.
     pub(super) fn want(&mut self) {
-        if matches!(self.phase, Phase::Unasked | Phase::Reached) {
-            self.phase = Phase::Due { at: 0 };
+        if matches!(self.phase, EndPhase::Unasked | EndPhase::Reached) {
+            self.phase = EndPhase::Due { at: 0 };
         }
     }
 
     /// Images up to `done` are stored and acknowledged.
     pub(super) fn on_done(&mut self, done: InboxSeq) {
-        if matches!(self.phase, Phase::Known(last) if last <= done) {
-            self.phase = Phase::Reached;
+        if matches!(self.phase, EndPhase::Known(last) if last <= done) {
+            self.phase = EndPhase::Reached;
         }
     }
 
     /// Whether everything up to the end was stored and acknowledged.
     pub(super) fn is_reached(&self) -> bool {
-        self.phase == Phase::Reached
+        self.phase == EndPhase::Reached
     }
 
     /// When the home is to be asked, if at all.
     pub(super) fn wake_at(&self) -> Option<u64> {
         match self.phase {
-            Phase::Due { at } => Some(at),
+            EndPhase::Due { at } => Some(at),
             _ => None,
         }
     }
@@ -64,14 +64,14 @@ impl End {
     /// The question, if it is due. The inbox is open.
     pub(super) fn ask(&mut self, now_us: u64) -> Option<ClientRequest> {
         self.wake_at().filter(|at| now_us >= *at)?;
-        self.phase = Phase::Asked;
+        self.phase = EndPhase::Asked;
         self.request += 1;
         Some(ClientRequest::InboxEnd { request: RequestId(self.request) })
     }
 
     pub(super) fn on_answer(&mut self, request: RequestId, last: InboxSeq) {
         if self.is_asked(request) {
-            self.phase = Phase::Known(last);
+            self.phase = EndPhase::Known(last);
         }
     }
 
@@ -79,19 +79,19 @@ impl End {
     pub(super) fn on_refused(&mut self, now_us: u64, request: RequestId) -> bool {
         let is_mine = self.is_asked(request);
         if is_mine {
-            self.phase = Phase::Due { at: now_us + END_AGAIN_US };
+            self.phase = EndPhase::Due { at: now_us + END_AGAIN_US };
         }
         is_mine
     }
 
     /// The link is gone, and the question with it.
     pub(super) fn on_down(&mut self) {
-        if self.phase == Phase::Asked {
-            self.phase = Phase::Due { at: 0 };
+        if self.phase == EndPhase::Asked {
+            self.phase = EndPhase::Due { at: 0 };
         }
     }
 
     fn is_asked(&self, request: RequestId) -> bool {
-        self.phase == Phase::Asked && request.0 == self.request
+        self.phase == EndPhase::Asked && request.0 == self.request
     }
 }

@@ -2,13 +2,13 @@
 
 use proto::ids::InboxSeq;
 
-use super::script::Script;
+use super::script::InboxScript;
 use crate::inbox::InboxSession;
-use crate::scripted::{CHUNK, Links, client_of, compare, number, options};
+use crate::scripted::{CHUNK, ScriptedConnections, client_of, compare, number, options};
 use crate::session::Routing;
 
 /// Credit is left out: it has a test of its own.
-fn check(mut script: Script, lines: &str, expected: &str) {
+fn check(mut script: InboxScript, lines: &str, expected: &str) {
     script.run(lines);
     let text: Vec<&str> = script.text.lines().filter(|line| !line.starts_with("credit")).collect();
     compare(&text.join("\n"), expected);
@@ -17,7 +17,7 @@ fn check(mut script: Script, lines: &str, expected: &str) {
 #[test]
 fn image_is_given_out_stored_and_acknowledged() {
     check(
-        Script::new(),
+        InboxScript::new(),
         "0 start
          1 up 1
          2 opened 0
@@ -50,7 +50,7 @@ fn image_is_given_out_stored_and_acknowledged() {
 #[test]
 fn damaged_image_takes_its_place_without_bytes() {
     check(
-        Script::new(),
+        InboxScript::new(),
         "0 start
          1 up 1
          2 opened 0
@@ -77,7 +77,7 @@ fn damaged_image_takes_its_place_without_bytes() {
 
 #[test]
 fn acknowledgements_are_cumulative_and_batched() {
-    let mut script = Script::open();
+    let mut script = InboxScript::open();
     for seq in 1..=3 {
         script.run(&format!("10 head {seq}"));
         for part in 0..seq {
@@ -103,7 +103,7 @@ fn acknowledgements_are_cumulative_and_batched() {
 
 #[test]
 fn redelivered_image_that_is_stored_is_only_acknowledged_again() {
-    let mut script = Script::open();
+    let mut script = InboxScript::open();
     script.run(
         "5 head 1
          5 chunk 1 0
@@ -140,9 +140,9 @@ fn redelivered_image_that_is_stored_is_only_acknowledged_again() {
 }
 
 #[test]
-fn place_is_acknowledged_only_after_its_image_was_named_on_the_same_link() {
+fn place_is_acknowledged_only_after_its_image_was_named_on_the_same_connection() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          1 chunk 1 0
          2 drop
@@ -181,7 +181,7 @@ fn place_that_has_another_image_now_is_delivered_again() {
          12 chunk 2 1
          13 stored 2";
     check(
-        Script::open(),
+        InboxScript::open(),
         acknowledged,
         "! begin 1
          ! write 1 @0
@@ -205,7 +205,7 @@ fn place_that_has_another_image_now_is_delivered_again() {
     );
     // As long as the user has not stored the old image, `stored` would count for the new one.
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          1 chunk 1 0
          7 drop
@@ -233,7 +233,7 @@ fn place_that_has_another_image_now_is_delivered_again() {
 #[test]
 fn image_that_the_user_has_since_an_earlier_run_is_acknowledged_without_its_bytes() {
     check(
-        Script::new(),
+        InboxScript::new(),
         "0 start
          1 up 1
          2 opened 1
@@ -264,7 +264,7 @@ fn partly_received_image_resumes_where_it_stopped() {
     // The home starts over, or resumes where the receiver stopped.
     for again in ["6 chunk 2 0\n 6 chunk 2 1", "6 chunk 2 1"] {
         check(
-            Script::open(),
+            InboxScript::open(),
             &format!(
                 "1 head 1
                  1 chunk 1 0
@@ -293,7 +293,7 @@ fn partly_received_image_resumes_where_it_stopped() {
 #[test]
 fn wrong_bytes_never_finish() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          1 chunk 1 0
          2 stored 1
@@ -326,7 +326,7 @@ fn wrong_bytes_never_finish() {
 }
 
 #[test]
-fn gap_or_disorder_ends_the_link() {
+fn gap_or_disorder_ends_the_connection() {
     for (lines, given) in [
         ("1 head 2", ""),
         ("1 chunk 1 0", ""),
@@ -339,13 +339,13 @@ fn gap_or_disorder_ends_the_link() {
         ),
         ("1 head 1\n 1 chunk 1 0\n 2 head 1", "! begin 1\n! write 1 @0\n! finish 1"),
     ] {
-        check(Script::open(), lines, &format!("{given}\nclose\nconnect b for ME"));
+        check(InboxScript::open(), lines, &format!("{given}\nclose\nconnect b for ME"));
     }
 }
 
 #[test]
 fn receiver_follows_its_home() {
-    let mut script = Script::open();
+    let mut script = InboxScript::open();
     script.run("1 moved 2 1");
     let to = script.text.lines().last().unwrap().to_owned();
     let home = crate::scripted::ring(2, &[1]).home(&script.name).unwrap().clone();
@@ -369,7 +369,7 @@ fn first_connection_to_another_node_goes_on_to_the_home() {
     let name = client_of(2);
     let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
     check(
-        Script { session, links: Links::default(), name, text: String::new() },
+        InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() },
         "0 start
          1 up 1
          2 up 2
@@ -388,7 +388,7 @@ fn receiver_that_cannot_reach_its_home_stays_at_the_given_address() {
     let name = client_of(2);
     let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
     check(
-        Script { session, links: Links::default(), name, text: String::new() },
+        InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() },
         "0 start
          900 up 1
          2950 tick
@@ -420,7 +420,7 @@ fn receiver_that_cannot_reach_its_home_stays_at_the_given_address() {
 fn while_the_home_is_down_others_are_asked_until_the_ring_names_a_new_one() {
     let name = client_of(2);
     let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
-    let mut script = Script { session, links: Links::default(), name, text: String::new() };
+    let mut script = InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() };
     script.run("0 start\n 1 up 1\n 2 fail\n 3 up 1\n 4 moved 1");
     let mut now_ms = 5;
     // The home stays down for two seconds; nodes 1 and 3 do not know it yet.
@@ -463,7 +463,7 @@ fn while_the_home_is_down_others_are_asked_until_the_ring_names_a_new_one() {
 #[test]
 fn superseded_receiver_stops() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          2 failure Superseded
          3 tick
@@ -477,7 +477,7 @@ fn superseded_receiver_stops() {
 
 #[test]
 fn unknown_receiver_is_an_error_only_after_a_grace_period() {
-    let mut script = Script::new();
+    let mut script = InboxScript::new();
     script.run("0 start\n 0 up 1\n 1 unknown");
     assert!(!script.text.contains("failed"), "{}", script.text);
     let mut now_ms = 2;
@@ -498,7 +498,7 @@ fn unknown_receiver_is_an_error_only_after_a_grace_period() {
 #[test]
 fn other_inbox_under_the_name_is_an_error() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 drop
          2 up 1
          3 opened-other",
@@ -512,7 +512,7 @@ fn other_inbox_under_the_name_is_an_error() {
 #[test]
 fn images_that_another_receiver_acknowledged_are_skipped() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          1 chunk 1 0
          1 head 2
@@ -538,7 +538,7 @@ fn images_that_another_receiver_acknowledged_are_skipped() {
 #[test]
 fn image_that_the_shell_lost_is_delivered_again() {
     check(
-        Script::open(),
+        InboxScript::open(),
         "1 head 1
          1 chunk 1 0
          2 lost 1
@@ -563,11 +563,11 @@ fn image_that_the_shell_lost_is_delivered_again() {
 }
 
 #[test]
-fn credit_stays_ahead_and_bytes_beyond_it_end_the_link() {
-    let mut script = Script::open();
+fn credit_stays_ahead_and_bytes_beyond_it_end_the_connection() {
+    let mut script = InboxScript::open();
     script.run("1 head 1\n 1 chunk 1 0\n 2 stored 1\n 2 head 2\n 2 chunk 2 0\n 2 chunk 2 1\n 2 stored 2");
     assert!(script.text.contains("credit 10485760"), "raised by the step: {}", script.text);
-    let mut script = Script::open();
+    let mut script = InboxScript::open();
     for seq in 1..=11 {
         script.run(&format!("3 head {seq}"));
         for part in 0..seq {
@@ -583,7 +583,7 @@ fn credit_stays_ahead_and_bytes_beyond_it_end_the_link() {
 
 /// Plays the nodes until the inbox is open, and returns the milliseconds that this took. Only `home` opens it; `ring` gives the epoch that
 /// a node knows, and who is down in it.
-fn search(mut script: Script, home: u64, ring: impl Fn(u64) -> &'static str) -> u64 {
+fn search(mut script: InboxScript, home: u64, ring: impl Fn(u64) -> &'static str) -> u64 {
     let mut node = 0;
     for now_ms in 10..10_000 {
         let last: Vec<&str> = script.text.lines().last().unwrap().split(' ').collect();
@@ -603,7 +603,7 @@ fn search(mut script: Script, home: u64, ring: impl Fn(u64) -> &'static str) -> 
 
 #[test]
 fn receiver_leaves_a_home_that_is_cut_off_from_the_other_nodes() {
-    let mut script = Script::open();
+    let mut script = InboxScript::open();
     let home = crate::scripted::ring(2, &[1]).home(&script.name).unwrap().node.0;
     script.run("1 moved 1");
     assert!(search(script, home, |node| if node == 1 { "1" } else { "2 1" }) < 100);
@@ -614,7 +614,7 @@ fn receiver_finds_its_home_in_a_cluster_that_was_restored_to_an_older_ring() {
     // Only the ring has the address of node 3, which was down before the restore.
     let name = client_of(3);
     let session = InboxSession::new(options(&["a"], Routing::Home), &name, None).unwrap();
-    let mut script = Script { session, links: Links::default(), name, text: String::new() };
+    let mut script = InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() };
     script.run("0 start\n 1 up 1\n 2 up 3\n 3 moved 5 3");
     assert!(search(script, 3, |_| "1") < 3_000);
 }

@@ -9,8 +9,8 @@ use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
 
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
-use crate::scripted::{CHUNK, Links, bytes, client_of, number, options};
-use crate::session::{Action, BodyFacts, LinkInput, Routing};
+use crate::scripted::{CHUNK, ScriptedConnections, bytes, client_of, number, options};
+use crate::session::{BodyFacts, ConnectionInput, Routing, SessionAction};
 
 const INBOX: InboxId = InboxId(4);
 
@@ -34,24 +34,24 @@ fn head(seq: u64) -> ImageHead {
     }
 }
 
-pub(super) struct Script {
+pub(super) struct InboxScript {
     pub(super) session: InboxSession,
-    pub(super) links: Links,
+    pub(super) connections: ScriptedConnections,
     pub(super) name: String,
     pub(super) text: String,
 }
 
-impl Script {
+impl InboxScript {
     /// A receiver whose home is node 1, not yet started.
-    pub(super) fn new() -> Script {
+    pub(super) fn new() -> InboxScript {
         let name = client_of(1);
         let session = InboxSession::new(options(&["a", "b"], Routing::Home), &name, None).unwrap();
-        Script { session, links: Links::default(), name, text: String::new() }
+        InboxScript { session, connections: ScriptedConnections::default(), name, text: String::new() }
     }
 
     /// With the inbox open at its home and nothing acknowledged.
-    pub(super) fn open() -> Script {
-        let mut script = Script::new();
+    pub(super) fn open() -> InboxScript {
+        let mut script = InboxScript::new();
         script.run("0 start\n 0 up 1\n 0 opened 0");
         script.text.clear();
         script
@@ -68,7 +68,7 @@ impl Script {
             let mut actions = Vec::new();
             self.session.step(now_us, self.input(&words[1..]), &mut actions);
             for action in &actions {
-                let line = self.links.text(action).unwrap_or_else(|| event(action));
+                let line = self.connections.text(action).unwrap_or_else(|| event(action));
                 self.text.push_str(&line.replace(&self.name, "ME"));
                 self.text.push('\n');
             }
@@ -76,8 +76,8 @@ impl Script {
     }
 
     fn input(&self, words: &[&str]) -> InboxInput {
-        if let Some(input) = self.links.input(words) {
-            return InboxInput::Link(input);
+        if let Some(input) = self.connections.input(words) {
+            return InboxInput::Connection(input);
         }
         let mut body = None;
         let seq = |word: &str| InboxSeq(number(word));
@@ -85,7 +85,7 @@ impl Script {
             ["start"] => return InboxInput::Start,
             ["tick"] => return InboxInput::Tick,
             ["stored", word] => return InboxInput::Stored(seq(word)),
-            ["had", word] => return InboxInput::Had(seq(word)),
+            ["had", word] => return InboxInput::AlreadyStored(seq(word)),
             ["lost", word] => return InboxInput::Lost(seq(word)),
             ["ask"] => return InboxInput::AskCaughtUp,
             ["end", request, last] => ClientReply::InboxEnd { request: RequestId(number(request)), last: seq(last) },
@@ -114,12 +114,12 @@ impl Script {
             }
             other => panic!("{other:?}"),
         };
-        InboxInput::Link(LinkInput::Reply { link: self.links.link(), reply, body })
+        InboxInput::Connection(ConnectionInput::Reply { connection: self.connections.connection(), reply, body })
     }
 }
 
-fn event(action: &Action<InboxEvent>) -> String {
-    let Action::Event(event) = action else { unreachable!() };
+fn event(action: &SessionAction<InboxEvent>) -> String {
+    let SessionAction::Event(event) = action else { unreachable!() };
     match event {
         InboxEvent::Opened { inbox, acked_upto } => format!("! opened {inbox} acked {acked_upto}"),
         InboxEvent::Begin { head } => format!("! begin {}", head.seq),

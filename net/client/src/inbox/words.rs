@@ -3,7 +3,7 @@
 use proto::client::ImageHead;
 use proto::ids::{InboxId, InboxSeq};
 
-use crate::session::{LinkInput, SessionFailure};
+use crate::session::{ConnectionInput, SessionFailure};
 
 /// An input of a receiver session.
 #[derive(Clone, Debug, PartialEq)]
@@ -12,12 +12,12 @@ pub enum InboxInput {
     /// Begin: connect to the home and open the inbox.
     Start,
     /// About the connection.
-    Link(LinkInput),
+    Connection(ConnectionInput),
     /// The image of `InboxEvent::Finish` or `Damaged` is durable: it may be acknowledged.
     Stored(InboxSeq),
     /// The image of `InboxEvent::Begin` or `Damaged` has been durable since an earlier run: it may be acknowledged, and none of
     /// its bytes are needed.
-    Had(InboxSeq),
+    AlreadyStored(InboxSeq),
     /// The shell lost bytes of this image before they were durable: deliver it again. Ignored if the image is stored.
     Lost(InboxSeq),
     /// Finds out whether there is more: see `InboxSession::is_caught_up`, which is false until the answer.

@@ -3,7 +3,7 @@
 //! Clients begin at random addresses, so they load the nodes evenly. Each restart of a node moves its clients to the
 //! next one. If they stayed there, a rolling restart would gather them all at one node.
 
-use proto::guide::Guide;
+use proto::guide::HomeInfo;
 use proto::ids::NodeId;
 
 use crate::limits::{FAILBACK_FIRST_US, FAILBACK_US_MAX};
@@ -39,7 +39,7 @@ impl Failback {
     }
 
     /// Whether it is time for an attempt. None is made while the cluster says that the node is down.
-    pub(super) fn is_due(&self, now_us: u64, guide: &Guide) -> bool {
+    pub(super) fn is_due(&self, now_us: u64, guide: &HomeInfo) -> bool {
         let mut down = guide.contacts.iter().filter(|contact| !contact.up);
         self.due_us.is_some_and(|due_us| now_us >= due_us)
             && !down.any(|contact| Some(contact.node) == self.node || contact.address == self.address)

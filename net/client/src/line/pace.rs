@@ -1,13 +1,13 @@
 //! How long a line waits: briefly on a local network, so that a dead node is soon left, and longer the longer a round trip takes.
 
 use crate::limits::{
-    CONNECT_SLOW_EVERY, CONNECT_SLOW_US_MAX, PATIENCE_ADDED_US_MAX, PATIENCE_ROUND_TRIPS, SILENCE_FIRST_US,
-    SILENCE_FORGOTTEN_US, SILENCE_MAX_US,
+    CONNECT_SLOW_EVERY, CONNECT_SLOW_US_MAX, SILENCE_FIRST_US, SILENCE_FORGOTTEN_US, SILENCE_MAX_US,
+    TIMEOUT_ADDED_US_MAX, TIMEOUT_ROUND_TRIPS,
 };
 
 /// What is known about the line to the cluster.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct Timeouts {
     round_trip_us: u64, // of the last step of connecting, or of a faster ping since
     step_at: u64,       // when the present step of connecting began
     unanswered: u32,    // attempts to connect in a row
@@ -15,14 +15,14 @@ pub(super) struct Pace {
     silent_at: u64,     // when one was given up for that
 }
 
-impl Pace {
-    pub(super) fn new() -> Pace {
-        Pace { round_trip_us: 0, step_at: 0, unanswered: 0, silence_us: SILENCE_FIRST_US, silent_at: 0 }
+impl Timeouts {
+    pub(super) fn new() -> Timeouts {
+        Timeouts { round_trip_us: 0, step_at: 0, unanswered: 0, silence_us: SILENCE_FIRST_US, silent_at: 0 }
     }
 
     /// How long to wait on this line for what takes up to `local_us` on a local network.
-    pub(super) fn patience_us(&self, local_us: u64) -> u64 {
-        local_us + self.round_trip_us.saturating_mul(PATIENCE_ROUND_TRIPS).min(PATIENCE_ADDED_US_MAX)
+    pub(super) fn timeout_us(&self, local_us: u64) -> u64 {
+        local_us + self.round_trip_us.saturating_mul(TIMEOUT_ROUND_TRIPS).min(TIMEOUT_ADDED_US_MAX)
     }
 
     /// An attempt to connect begins. Returns when its first step is given up.
@@ -36,7 +36,7 @@ impl Pace {
     /// A step of connecting is done. Returns when the next one is given up.
     pub(super) fn on_step(&mut self, now_us: u64, local_us: u64) -> u64 {
         (self.round_trip_us, self.step_at) = (now_us.saturating_sub(self.step_at), now_us);
-        now_us + self.patience_us(local_us).min(CONNECT_SLOW_US_MAX)
+        now_us + self.timeout_us(local_us).min(CONNECT_SLOW_US_MAX)
     }
 
     pub(super) fn on_connected(&mut self, now_us: u64) {
@@ -60,7 +60,7 @@ impl Pace {
 
     /// How long a node may be silent after a ping.
     pub(super) fn silence_us(&self) -> u64 {
-        self.patience_us(self.silence_us)
+        self.timeout_us(self.silence_us)
     }
 
     /// A node was given up for its silence.

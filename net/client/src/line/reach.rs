@@ -18,10 +18,10 @@ const TRIAL_US: u64 = 250_000;
 /// After this long, named addresses get another try: the one that failed may have been down.
 const CONFINED_US: u64 = 600_000_000;
 /// A confined client tries a named address only once each given one has failed more than this much more often.
-const NAMED_HANDICAP: u32 = 2;
+const ADVERTISED_PENALTY: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum AdvertisedState {
     Untried,
     Confined { since_us: u64 },
     Open,
@@ -29,16 +29,16 @@ enum State {
 
 /// Tracks whether the nodes' advertised addresses are reachable from this client.
 #[derive(Debug)]
-pub(super) struct Reach {
+pub(super) struct Reachability {
     given: Vec<String>,
-    state: State,
+    state: AdvertisedState,
     dialled_at: u64,
     handshake_us: Option<u64>, // of the last connection
 }
 
-impl Reach {
-    pub(super) fn new(given: &[String]) -> Reach {
-        Reach { given: given.to_vec(), state: State::Untried, dialled_at: 0, handshake_us: None }
+impl Reachability {
+    pub(super) fn new(given: &[String]) -> Reachability {
+        Reachability { given: given.to_vec(), state: AdvertisedState::Untried, dialled_at: 0, handshake_us: None }
     }
 
     /// The addresses that came from the user.
@@ -47,7 +47,7 @@ impl Reach {
     }
 
     pub(super) fn is_confined(&self) -> bool {
-        matches!(self.state, State::Confined { .. })
+        matches!(self.state, AdvertisedState::Confined { .. })
     }
 
     /// Whether `address` is not worth leaving another node for.
@@ -56,21 +56,22 @@ impl Reach {
     }
 
     /// Whether a given address is not among those that have `failed`.
-    pub(super) fn has_way(&self, failed: &BTreeSet<String>) -> bool {
+    pub(super) fn has_working_address(&self, failed: &BTreeSet<String>) -> bool {
         self.given.iter().any(|address| !failed.contains(address))
     }
 
     /// If the client is confined: which of `all` addresses is next, by their failures in a row.
     pub(super) fn choose<'a>(&self, all: &'a [String], failures: impl Fn(&str) -> u32) -> Option<&'a String> {
-        let handicap = |address: &str| if self.is_given(address) { 0 } else { NAMED_HANDICAP };
+        let penalty = |address: &str| if self.is_given(address) { 0 } else { ADVERTISED_PENALTY };
         let all = self.is_confined().then_some(all)?;
-        all.iter().min_by_key(|address| failures(address).saturating_add(handicap(address)))
+        all.iter().min_by_key(|address| failures(address).saturating_add(penalty(address)))
     }
 
     /// An attempt to connect begins. Returns how long it is worth waiting for, as far as it concerns this file.
     pub(super) fn on_dial(&mut self, now_us: u64, address: &str, failed: &BTreeSet<String>) -> u64 {
         self.dialled_at = now_us;
-        let is_trial = self.state != State::Open && !self.is_given(address) && self.has_way(failed);
+        let is_trial =
+            self.state != AdvertisedState::Open && !self.is_given(address) && self.has_working_address(failed);
         self.handshake_us.filter(|_| is_trial).map_or(u64::MAX, |handshake_us| TRIAL_US + 2 * handshake_us)
     }
 
@@ -78,20 +79,20 @@ impl Reach {
     pub(super) fn on_answer(&mut self, now_us: u64, address: &str) {
         self.handshake_us = Some(now_us.saturating_sub(self.dialled_at));
         if !self.is_given(address) {
-            self.state = State::Open;
+            self.state = AdvertisedState::Open;
         }
     }
 
     /// No node of the cluster has answered at `address`.
     pub(super) fn on_failed(&mut self, address: &str) {
-        if self.state == State::Untried && self.handshake_us.is_some() && !self.is_given(address) {
-            self.state = State::Confined { since_us: self.dialled_at };
+        if self.state == AdvertisedState::Untried && self.handshake_us.is_some() && !self.is_given(address) {
+            self.state = AdvertisedState::Confined { since_us: self.dialled_at };
         }
     }
 
     /// Time passes.
     pub(super) fn advance(&mut self, now_us: u64) {
-        if matches!(self.state, State::Confined { since_us } if now_us >= since_us + CONFINED_US) {
+        if matches!(self.state, AdvertisedState::Confined { since_us } if now_us >= since_us + CONFINED_US) {
             self.release();
         }
     }
@@ -99,7 +100,7 @@ impl Reach {
     /// Gives the named addresses another try.
     pub(super) fn release(&mut self) {
         if self.is_confined() {
-            self.state = State::Untried;
+            self.state = AdvertisedState::Untried;
         }
     }
 

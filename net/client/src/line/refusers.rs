@@ -20,9 +20,9 @@ pub(crate) fn may_be_foreign(refusal: Refusal, text: &str) -> bool {
 
 /// The last answer of each such address.
 #[derive(Debug, Default)]
-pub(super) struct Refusers(BTreeMap<String, (Refusal, String)>);
+pub(super) struct HandshakeRefusals(BTreeMap<String, (Refusal, String)>);
 
-impl Refusers {
+impl HandshakeRefusals {
     pub(super) fn note(&mut self, address: &str, refusal: Refusal, text: String) {
         self.0.insert(address.to_owned(), (refusal, text));
     }

@@ -3,46 +3,46 @@
 use proto::client::{ClientReply, NodeStatus};
 use proto::ids::{InboxId, LogIndex, RequestId};
 
-use crate::request::{Question, RequestEvent, RequestInput, RequestSession};
-use crate::scripted::{CLUSTER, Links, compare, number, options, refusal};
-use crate::session::{Action, Key, LinkInput, Routing, SessionOptions};
+use crate::request::{RequestEvent, RequestInput, RequestSession, Rpc};
+use crate::scripted::{CLUSTER, ScriptedConnections, compare, number, options, refusal};
+use crate::session::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
 
 fn check(lines: &str, expected: &str) {
     check_with(RequestSession::new(options(&["a", "b"], Routing::Any)), lines, expected);
 }
 
 fn check_with(mut session: RequestSession, lines: &str, expected: &str) {
-    let (mut links, mut text) = (Links::default(), String::new());
+    let (mut connections, mut text) = (ScriptedConnections::default(), String::new());
     for line in lines.lines().map(str::trim) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let mut actions = Vec::new();
-        session.step(words[0].parse::<u64>().unwrap() * 1000, input(&links, &words[1..]), &mut actions);
+        session.step(words[0].parse::<u64>().unwrap() * 1000, input(&connections, &words[1..]), &mut actions);
         for action in &actions {
-            text.push_str(&links.text(action).unwrap_or_else(|| event(action)));
+            text.push_str(&connections.text(action).unwrap_or_else(|| event(action)));
             text.push('\n');
         }
     }
     compare(&text, expected);
 }
 
-fn input(links: &Links, words: &[&str]) -> RequestInput {
-    if let Some(input) = links.input(words) {
-        return RequestInput::Link(input);
+fn input(connections: &ScriptedConnections, words: &[&str]) -> RequestInput {
+    if let Some(input) = connections.input(words) {
+        return RequestInput::Connection(input);
     }
-    let ask = |key: &str, question| RequestInput::Ask { key: Key(number(key)), question };
+    let ask = |key: &str, rpc| RequestInput::Ask { key: RequestKey(number(key)), rpc };
     let reply = match words {
         ["start"] => return RequestInput::Start,
         ["tick"] => return RequestInput::Tick,
-        ["ask", key, "register", name] => return ask(key, Question::Register((*name).to_owned(), String::new())),
-        ["ask", key, "status"] => return ask(key, Question::Status),
-        ["ask", key, "probe", length] => return ask(key, Question::Probe(vec![0; number(length) as usize])),
+        ["ask", key, "register", name] => return ask(key, Rpc::Register((*name).to_owned(), String::new())),
+        ["ask", key, "status"] => return ask(key, Rpc::Status),
+        ["ask", key, "probe", length] => return ask(key, Rpc::Probe(vec![0; number(length) as usize])),
         ["registered", request] => ClientReply::Registered { request: RequestId(number(request)), inbox: InboxId(5) },
         ["status", request] => ClientReply::Status {
             request: RequestId(number(request)),
             status: Box::new(NodeStatus::default()),
             condition: None,
         },
-        ["done", request] => ClientReply::ProbeDone { request: RequestId(number(request)), index: LogIndex(8) },
+        ["done", request] => ClientReply::Done { request: RequestId(number(request)), index: LogIndex(8) },
         ["no", request, reason] => ClientReply::Failure {
             request: Some(RequestId(number(request))),
             refusal: refusal(reason),
@@ -50,11 +50,11 @@ fn input(links: &Links, words: &[&str]) -> RequestInput {
         },
         other => panic!("{other:?}"),
     };
-    RequestInput::Link(LinkInput::Reply { link: links.link(), reply, body: None })
+    RequestInput::Connection(ConnectionInput::Reply { connection: connections.connection(), reply, body: None })
 }
 
-fn event(action: &Action<RequestEvent>) -> String {
-    let Action::Event(event) = action else { unreachable!() };
+fn event(action: &SessionAction<RequestEvent>) -> String {
+    let SessionAction::Event(event) = action else { unreachable!() };
     match event {
         RequestEvent::Answered { key, answer } => {
             format!("! {} {}", key.0, format!("{answer:?}").split('(').next().unwrap())
@@ -84,7 +84,7 @@ fn node_that_does_not_answer_is_left_sooner_while_another_was_not_tried() {
 }
 
 #[test]
-fn questions_are_answered_in_any_order() {
+fn requests_are_answered_in_any_order() {
     check(
         "0 ask 1 register gallery
          0 start
@@ -107,7 +107,7 @@ fn questions_are_answered_in_any_order() {
 }
 
 #[test]
-fn question_is_repeated_after_a_lost_link_and_a_transient_refusal() {
+fn request_is_repeated_after_a_lost_connection_and_a_transient_refusal() {
     check(
         "0 start
          0 ask 1 register gallery
@@ -167,7 +167,7 @@ fn permanent_refusal_is_reported_at_once() {
 }
 
 #[test]
-fn question_is_given_up_at_its_deadline() {
+fn request_is_given_up_at_its_deadline() {
     check(
         "0 start
          0 ask 1 status
@@ -198,7 +198,7 @@ fn wrong_cluster_ends_the_session_when_no_other_node_is_left() {
 }
 
 #[test]
-fn stranger_beside_nodes_that_are_down_is_an_outage_until_it_has_all_addresses() {
+fn foreign_node_beside_nodes_that_are_down_is_an_outage_until_it_has_all_addresses() {
     let session = || RequestSession::new(SessionOptions { cluster: CLUSTER, ..options(&["a", "b"], Routing::Any) });
     for (refusal, failure) in [("WrongCluster", "WrongCluster"), ("NotPermitted", "Refused")] {
         let outage = format!("0 start\n 0 ask 1 status\n 1 refuse {refusal}\n 2 fail\n 100 tick");
@@ -217,7 +217,7 @@ fn stranger_beside_nodes_that_are_down_is_an_outage_until_it_has_all_addresses()
 }
 
 #[test]
-fn stranger_that_has_gone_counts_for_nothing() {
+fn foreign_node_that_has_gone_counts_for_nothing() {
     check_with(
         RequestSession::new(SessionOptions { cluster: CLUSTER, ..options(&["a", "b"], Routing::Any) }),
         "0 start
@@ -261,7 +261,7 @@ fn rebuilt_cluster_need_not_answer_where_the_former_one_named_nodes() {
 }
 
 #[test]
-fn worker_returns_to_its_first_node_between_questions() {
+fn worker_returns_to_its_first_node_between_requests() {
     let mut session = RequestSession::new(options(&["a", "b"], Routing::Home));
     session.fails_back = true;
     check_with(

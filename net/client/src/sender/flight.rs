@@ -13,14 +13,14 @@ use proto::description::Description;
 use proto::ids::ImageId;
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::sender::{ImageJob, Input, Keyed};
-use crate::session::Trouble;
+use crate::sender::{ImageJob, KeyedId, PoolInput};
+use crate::session::AddressError;
 
 const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
 
 /// What an image waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum SendStage {
     /// For a link, to begin again.
     Parked,
     /// For a moment, to begin again.
@@ -34,9 +34,9 @@ pub(super) enum Stage {
     Sending,
 }
 
-impl Stage {
-    fn may_become(self, next: Stage) -> bool {
-        use Stage::{Asking, Parked, Pausing, Sending};
+impl SendStage {
+    fn may_become(self, next: SendStage) -> bool {
+        use SendStage::{Asking, Parked, Pausing, Sending};
         matches!(
             (self, next),
             (Parked, Asking)
@@ -48,52 +48,52 @@ impl Stage {
 }
 
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlight {
     pub(super) job: ImageJob,
     pub(super) description: Description,
     pub(super) image: ImageId,
-    pub(super) keyed: Option<Keyed>,
-    pub(super) input: Option<Input>,
+    pub(super) keyed: Option<KeyedId>,
+    pub(super) input: Option<PoolInput>,
     pub(super) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
-    stage: Stage,
+    stage: SendStage,
     sent_end: u64,           // <= length; end of the bytes sent on this link
     durable_end: u64,        // <= length; as last told
     durable_best: u64,       // >= durable_end
     pub(super) sent_at: u64, // its last chunk, or else its first `Begin`
-    pub(super) news_at: u64,
+    pub(super) last_activity: u64,
     pub(super) progressed_at: u64,
     pub(super) refusals: u32, // in a row
-    pub(super) trouble: Option<Trouble>,
+    pub(super) last_error: Option<AddressError>,
 }
 
 /// What an answer or a report changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Moved {
+pub(super) enum ProgressChange {
     Nothing,
     Durable(u64),
     /// The reported position is past the end of the image.
     Impossible,
 }
 
-impl Flight {
+impl InFlight {
     /// An image whose first `Begin` is sent now, followed by its bytes.
-    pub(super) fn new(job: ImageJob, description: Description, image: ImageId, now_us: u64) -> Flight {
-        Flight {
+    pub(super) fn new(job: ImageJob, description: Description, image: ImageId, now_us: u64) -> InFlight {
+        InFlight {
             job,
             description,
             image,
             keyed: None,
             input: None,
             is_decided: false,
-            stage: Stage::Sending,
+            stage: SendStage::Sending,
             sent_end: 0,
             durable_end: 0,
             durable_best: 0,
             sent_at: now_us,
-            news_at: now_us,
+            last_activity: now_us,
             progressed_at: now_us,
             refusals: 0,
-            trouble: None,
+            last_error: None,
         }
     }
 
@@ -111,13 +111,13 @@ impl Flight {
         self.keyed.is_some_and(|keyed| !keyed.is_recall)
     }
 
-    pub(super) fn stage(&self) -> Stage {
+    pub(super) fn stage(&self) -> SendStage {
         self.stage
     }
 
     /// The next piece to send: offset and length.
     pub(super) fn next_chunk(&self) -> Option<(u64, u64)> {
-        if self.stage != Stage::Sending || self.sent_end == self.length() || self.passes() {
+        if self.stage != SendStage::Sending || self.sent_end == self.length() || self.passes() {
             return None;
         }
         Some((self.sent_end, (self.length() - self.sent_end).min(CHUNK)))
@@ -127,61 +127,61 @@ impl Flight {
         let (offset, length) = self.next_chunk().expect("the caller sent what next_chunk gave");
         self.sent_end = offset + length;
         self.sent_at = now_us;
-        self.news_at = now_us;
+        self.last_activity = now_us;
     }
 
-    pub(super) fn become_stage(&mut self, next: Stage, now_us: u64) {
+    pub(super) fn become_stage(&mut self, next: SendStage, now_us: u64) {
         assert!(self.stage.may_become(next), "{:?} becomes {next:?}", self.stage);
         self.stage = next;
-        self.news_at = now_us;
+        self.last_activity = now_us;
     }
 
-    pub(super) fn on_begin_answer(&mut self, now_us: u64, resume_from: u64) -> Moved {
+    pub(super) fn on_begin_answer(&mut self, now_us: u64, resume_from: u64) -> ProgressChange {
         if resume_from > self.length() {
-            return Moved::Impossible;
+            return ProgressChange::Impossible;
         }
         // Chunks begin at multiples of their size, so a partly durable chunk is sent again.
         let resume_from = if resume_from == self.length() { resume_from } else { resume_from - resume_from % CHUNK };
         match self.stage {
             // It answers a `Begin` from before the last refusal or lost link.
-            Stage::Parked | Stage::Pausing { .. } => return Moved::Nothing,
-            Stage::Asking => {
-                self.become_stage(Stage::Sending, now_us);
+            SendStage::Parked | SendStage::Pausing { .. } => return ProgressChange::Nothing,
+            SendStage::Asking => {
+                self.become_stage(SendStage::Sending, now_us);
                 self.sent_end = resume_from;
             }
-            Stage::Sending => self.sent_end = resume_from,
+            SendStage::Sending => self.sent_end = resume_from,
         }
         self.on_durable(now_us, resume_from)
     }
 
-    pub(super) fn on_progress(&mut self, now_us: u64, durable_end: u64) -> Moved {
+    pub(super) fn on_progress(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
         if durable_end > self.length() {
-            return Moved::Impossible;
+            return ProgressChange::Impossible;
         }
-        if self.stage == Stage::Sending && durable_end > self.sent_end {
+        if self.stage == SendStage::Sending && durable_end > self.sent_end {
             self.sent_end = if durable_end == self.length() { durable_end } else { durable_end - durable_end % CHUNK };
         }
         self.on_durable(now_us, durable_end)
     }
 
-    fn on_durable(&mut self, now_us: u64, durable_end: u64) -> Moved {
-        self.news_at = now_us;
+    fn on_durable(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
+        self.last_activity = now_us;
         if durable_end > self.durable_best {
             self.durable_best = durable_end;
             self.progressed_at = now_us;
             self.refusals = 0;
         }
         if durable_end == self.durable_end {
-            return Moved::Nothing;
+            return ProgressChange::Nothing;
         }
         self.durable_end = durable_end;
         assert!(self.durable_end <= self.durable_best && self.durable_best <= self.length());
-        Moved::Durable(durable_end)
+        ProgressChange::Durable(durable_end)
     }
 
     /// Whether bytes from `offset` on were sent and are under way, as far as this image knows.
     pub(super) fn has_sent(&self, offset: u64) -> bool {
-        self.stage == Stage::Sending && offset < self.sent_end
+        self.stage == SendStage::Sending && offset < self.sent_end
     }
 
     /// Whether this image has bytes left and waits for its turn to send them.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use proto::ids::RequestId;
 
-use crate::session::Key;
+use crate::session::RequestKey;
 
 /// A session that is to be opened.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Opening {
-    pub(super) key: Option<Key>, // none for the sender's own
+pub(super) struct SessionOpen {
+    pub(super) key: Option<RequestKey>, // none for the sender's own
     pub(super) secret: u128,
     pub(super) since: u64,
     pub(super) ask_at: u64, // when it is sent next, or was sent
@@ -17,14 +17,14 @@ pub(super) struct Opening {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Openings {
-    unasked: Vec<Opening>,
-    asked: BTreeMap<RequestId, Opening>, // on the present link
+pub(super) struct SessionOpens {
+    unasked: Vec<SessionOpen>,
+    asked: BTreeMap<RequestId, SessionOpen>, // on the present link
     request_last: u64,
     opened_at: u64,
 }
 
-impl Openings {
+impl SessionOpens {
     pub(super) fn count(&self) -> usize {
         self.unasked.len() + self.asked.len()
     }
@@ -38,23 +38,23 @@ impl Openings {
         self.asked.values().next().map(|opening| opening.ask_at)
     }
 
-    pub(super) fn add(&mut self, opening: Opening) {
+    pub(super) fn add(&mut self, opening: SessionOpen) {
         self.unasked.push(opening);
     }
 
     /// Sends those that are due, until `asked_max` are under way.
-    pub(super) fn ask(&mut self, now_us: u64, asked_max: usize, mut send: impl FnMut(RequestId, Opening)) {
-        let room = asked_max.saturating_sub(self.asked.len());
-        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us).take(room) {
+    pub(super) fn ask(&mut self, now_us: u64, asked_max: usize, mut send: impl FnMut(RequestId, SessionOpen)) {
+        let free_slots = asked_max.saturating_sub(self.asked.len());
+        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us).take(free_slots) {
             self.request_last += 1;
             let request = RequestId(self.request_last);
-            self.asked.insert(request, Opening { ask_at: now_us, ..opening });
+            self.asked.insert(request, SessionOpen { ask_at: now_us, ..opening });
             send(request, opening);
         }
     }
 
     /// A request was answered or refused.
-    pub(super) fn take(&mut self, request: RequestId) -> Option<Opening> {
+    pub(super) fn take(&mut self, request: RequestId) -> Option<SessionOpen> {
         self.asked.remove(&request)
     }
 
@@ -69,9 +69,9 @@ impl Openings {
     }
 
     /// Gives up those of idempotency keys for which `is_over` holds, given the time since which they have waited.
-    pub(super) fn take_late(&mut self, is_over: impl Fn(u64) -> bool) -> Vec<Key> {
+    pub(super) fn take_late(&mut self, is_over: impl Fn(u64) -> bool) -> Vec<RequestKey> {
         let opened_at = self.opened_at;
-        let is_late = |opening: &mut Opening| opening.key.is_some() && is_over(opening.since.max(opened_at));
+        let is_late = |opening: &mut SessionOpen| opening.key.is_some() && is_over(opening.since.max(opened_at));
         let asked = self.asked.extract_if(.., |_, opening| is_late(opening)).map(|(_, opening)| opening);
         asked.chain(self.unasked.extract_if(.., is_late)).filter_map(|opening| opening.key).collect()
     }

@@ -4,28 +4,28 @@ use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
 
-use crate::scripted::{Links, bytes, client_of, compare, number, options, refusal};
-use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
-use crate::session::{Action, Key, LinkInput, Routing, SessionOptions};
+use crate::scripted::{ScriptedConnections, bytes, client_of, compare, number, options, refusal};
+use crate::sender::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
+use crate::session::{ConnectionInput, RequestKey, Routing, SessionAction, SessionOptions};
 
 const SESSION: SessionId = SessionId(7);
 
-struct Script {
+struct SenderScript {
     session: SenderSession,
-    links: Links,
+    connections: ScriptedConnections,
     request: u64,
     text: String,
 }
 
-impl Script {
-    fn new(options: SessionOptions) -> Script {
+impl SenderScript {
+    fn new(options: SessionOptions) -> SenderScript {
         let session = SenderSession::new(options, "sender").unwrap();
-        Script { session, links: Links::default(), request: 0, text: String::new() }
+        SenderScript { session, connections: ScriptedConnections::default(), request: 0, text: String::new() }
     }
 
     /// With an open session at node 1.
-    fn open(routing: Routing) -> Script {
-        let mut script = Script::new(options(&["a", "b", "c"], routing));
+    fn open(routing: Routing) -> SenderScript {
+        let mut script = SenderScript::new(options(&["a", "b", "c"], routing));
         script.run("0 start\n 0 up 1\n 0 opened");
         script.text.clear();
         script
@@ -45,7 +45,7 @@ impl Script {
         self.session.step(now_us, input, &mut actions);
         self.session.check_invariants();
         for action in &actions {
-            let line = match self.links.text(action) {
+            let line = match self.connections.text(action) {
                 Some(line) => line,
                 None => self.event(action),
             };
@@ -57,11 +57,11 @@ impl Script {
         }
     }
 
-    fn event(&self, action: &Action<SenderEvent>) -> String {
-        let Action::Event(event) = action else { unreachable!() };
+    fn event(&self, action: &SessionAction<SenderEvent>) -> String {
+        let SessionAction::Event(event) = action else { unreachable!() };
         match event {
-            SenderEvent::SendChunk { link, image, offset, length, .. } => {
-                assert_eq!(*link, self.links.link());
+            SenderEvent::SendChunk { connection, image, offset, length, .. } => {
+                assert_eq!(*connection, self.connections.connection());
                 format!("chunk {image} @{} +{}", bytes(*offset), bytes(u64::from(*length)))
             }
             SenderEvent::SessionOpened { session } => format!("! session {session}"),
@@ -70,8 +70,8 @@ impl Script {
             SenderEvent::Progress { key, durable_end } => format!("! {} durable {}", key.0, bytes(*durable_end)),
             SenderEvent::Accepted { key, records, .. } => format!("! {} accepted at {}", key.0, records[0]),
             SenderEvent::Refused { key, refusal, .. } => format!("! {} refused {refusal:?}", key.0),
-            SenderEvent::GaveUp { key, begun, troubles } => {
-                let last = troubles.last().map(|t| t.refusal.map_or(t.text.clone(), |r| format!("{r:?}")));
+            SenderEvent::GaveUp { key, begun, last_errors } => {
+                let last = last_errors.last().map(|t| t.refusal.map_or(t.text.clone(), |r| format!("{r:?}")));
                 format!("! {} given up, begun {begun}, last {}", key.0, last.unwrap_or_default())
             }
             SenderEvent::Failed(failure) => {
@@ -82,8 +82,8 @@ impl Script {
     }
 
     fn input(&self, words: &[&str]) -> SenderInput {
-        if let Some(input) = self.links.input(words) {
-            return SenderInput::Link(input);
+        if let Some(input) = self.connections.input(words) {
+            return SenderInput::Connection(input);
         }
         let image = |word: &str| {
             word.parse().unwrap_or_else(|_| ImageId { session: SESSION, sequence: Sequence(number(word)) })
@@ -92,21 +92,21 @@ impl Script {
             ["start"] => return SenderInput::Start,
             ["tick"] => return SenderInput::Tick,
             ["withdraw", key, unsent] => {
-                return SenderInput::Withdraw { key: Key(number(key)), unsent: number(unsent) };
+                return SenderInput::Withdraw { key: RequestKey(number(key)), unsent: number(unsent) };
             }
             ["submit", key, length, receivers @ ..] => {
                 return SenderInput::Submit(ImageJob {
-                    key: Key(number(key)),
+                    key: RequestKey(number(key)),
                     receivers: receivers.iter().map(|&name| name.to_owned()).collect(),
                     fingerprint: Fingerprint { length: number(length), checksum: 1 },
                     name: "x.jpg".to_owned(),
                     seals: 0,
                 });
             }
-            ["key", key] => return SenderInput::OpenKey { key: Key(number(key)), secret: 9 },
+            ["key", key] => return SenderInput::OpenKey { key: RequestKey(number(key)), secret: 9 },
             [kind @ ("keyed" | "recall"), key, id] => {
                 let SenderInput::Submit(job) = self.input(&["submit", key, "9", "gallery"]) else { unreachable!() };
-                let keyed = Keyed { image: image(id), secret: 9, is_recall: *kind == "recall" };
+                let keyed = KeyedId { image: image(id), secret: 9, is_recall: *kind == "recall" };
                 return SenderInput::SubmitKeyed(job, Default::default(), keyed);
             }
             ["opened", next @ ..] => {
@@ -123,9 +123,7 @@ impl Script {
                 refusal: refusal(reason),
                 text: "no".to_owned(),
             },
-            ["answer", sequence, from] => {
-                ClientReply::BeginAnswer { image: image(sequence), resume_from: number(from) }
-            }
+            ["answer", sequence, from] => ClientReply::BeginReply { image: image(sequence), resume_from: number(from) },
             ["progress", sequence, end] => ClientReply::Progress { image: image(sequence), durable_end: number(end) },
             ["accepted", sequence] => ClientReply::Accepted {
                 image: image(sequence),
@@ -152,11 +150,11 @@ impl Script {
             }),
             other => panic!("{other:?}"),
         };
-        SenderInput::Link(LinkInput::Reply { link: self.links.link(), reply, body: None })
+        SenderInput::Connection(ConnectionInput::Reply { connection: self.connections.connection(), reply, body: None })
     }
 }
 
-fn check(mut script: Script, lines: &str, expected: &str) {
+fn check(mut script: SenderScript, lines: &str, expected: &str) {
     script.run(lines);
     compare(&script.text, expected);
 }
@@ -164,7 +162,7 @@ fn check(mut script: Script, lines: &str, expected: &str) {
 #[test]
 fn image_is_announced_and_sent_at_once_and_accepted() {
     check(
-        Script::new(options(&["a"], Routing::Any)),
+        SenderScript::new(options(&["a"], Routing::Any)),
         "0 submit 5 2500000 gallery
          0 start
          1 up 1
@@ -198,14 +196,18 @@ fn image_that_is_sent_again_under_a_key_gets_the_first_answer_or_a_new_one_if_it
          0 start
          1 up 1
          2 opened 3";
-    check(Script::new(repeated.clone()), &format!("{start}\n6 accepted 2"), &format!("{begun}\n! 5 accepted at 99"));
     check(
-        Script::new(repeated.clone()),
+        SenderScript::new(repeated.clone()),
+        &format!("{start}\n6 accepted 2"),
+        &format!("{begun}\n! 5 accepted at 99"),
+    );
+    check(
+        SenderScript::new(repeated.clone()),
         &format!("{start}\n6 refused 2 UnknownReceiver\n7 refused 3 UnknownReceiver"),
         &format!("{begun}\n! 5 is s7.3\nbegin s7.3 low 3 to gallery\nchunk s7.3 @0 +9\n! 5 refused UnknownReceiver"),
     );
     check(
-        Script::new(repeated),
+        SenderScript::new(repeated),
         &format!("{start}\n6 refused 2 DifferentBytes"),
         &format!("{begun}\n! 5 refused DifferentBytes"),
     );
@@ -214,7 +216,7 @@ fn image_that_is_sent_again_under_a_key_gets_the_first_answer_or_a_new_one_if_it
 #[test]
 fn image_with_a_key_names_the_one_before_it_and_is_announced_again_if_that_fails() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 keyed 1 s11.1
          1 recall 9 s19.1
          1 keyed 2 s12.1
@@ -246,7 +248,7 @@ fn image_with_a_key_names_the_one_before_it_and_is_announced_again_if_that_fails
 #[test]
 fn sender_waits_until_its_cluster_has_enabled_the_base_version() {
     check(
-        Script::new(options(&["a"], Routing::Any)),
+        SenderScript::new(options(&["a"], Routing::Any)),
         "0 start
          0 submit 1 9 gallery
          0 forming 1
@@ -267,7 +269,7 @@ fn sender_waits_until_its_cluster_has_enabled_the_base_version() {
 #[test]
 fn image_for_a_cluster_that_never_enables_the_base_version_is_given_up_unsent() {
     check(
-        Script::new(options(&["a"], Routing::Any)),
+        SenderScript::new(options(&["a"], Routing::Any)),
         "0 start
          0 submit 1 9 gallery
          0 forming 1
@@ -282,7 +284,7 @@ fn image_for_a_cluster_that_never_enables_the_base_version_is_given_up_unsent() 
 #[test]
 fn key_is_asked_for_until_it_is_opened_or_refused_and_the_sender_goes_on() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 key 1
          2 closed Busy
          300 tick
@@ -303,7 +305,7 @@ fn key_is_asked_for_until_it_is_opened_or_refused_and_the_sender_goes_on() {
 
 #[test]
 fn sender_whose_images_go_well_is_seldom_woken() {
-    let mut script = Script::open(Routing::Any);
+    let mut script = SenderScript::open(Routing::Any);
     script.run("1000 submit 1 9 gallery");
     assert!(script.session.wake_at() >= Some(1_200_000));
     script.run("1001 refused 1 Busy");
@@ -312,7 +314,7 @@ fn sender_whose_images_go_well_is_seldom_woken() {
 
 #[test]
 fn sender_that_serves_many_receivers_in_turn_stays_where_it_is() {
-    let mut script = Script::open(Routing::Home);
+    let mut script = SenderScript::open(Routing::Home);
     script.run("1 submit 1 9 gallery");
     assert_eq!(script.text, "find gallery\n");
     script.run("2 withdraw 1 0\n 3 submit 2 9 archive");
@@ -322,9 +324,9 @@ fn sender_that_serves_many_receivers_in_turn_stays_where_it_is() {
 }
 
 #[test]
-fn bytes_obey_the_credit_of_the_link() {
+fn bytes_obey_the_credit_of_the_connection() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 10M gallery
          2 credit 9M
          2 credit 1M
@@ -350,9 +352,9 @@ fn bytes_obey_the_credit_of_the_link() {
 }
 
 #[test]
-fn after_a_lost_link_every_image_resumes_where_the_cluster_says() {
+fn after_a_lost_connection_every_image_resumes_where_the_cluster_says() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 3M gallery
          1 submit 2 2M other
          2 drop
@@ -389,7 +391,7 @@ fn after_a_lost_link_every_image_resumes_where_the_cluster_says() {
 #[test]
 fn lower_answer_rewinds() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 2M gallery
          3 progress 1 1M
          4 answer 1 0
@@ -410,7 +412,7 @@ fn lower_answer_rewinds() {
 #[test]
 fn answer_skips_what_the_cluster_has() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 20M gallery
          2 answer 1 19M
          3 credit 30M",
@@ -430,9 +432,9 @@ fn answer_skips_what_the_cluster_has() {
 }
 
 #[test]
-fn answer_beyond_the_end_ends_the_link() {
+fn answer_beyond_the_end_ends_the_connection() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 5 gallery
          2 answer 1 6",
         "! 1 is s7.1
@@ -446,7 +448,7 @@ fn answer_beyond_the_end_ends_the_link() {
 #[test]
 fn low_water_is_the_lowest_unfinished_whatever_finishes_first() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 1 gallery
          1 submit 2 1 gallery
          1 submit 3 1 gallery
@@ -483,7 +485,7 @@ fn low_water_is_the_lowest_unfinished_whatever_finishes_first() {
 
 #[test]
 fn each_prompt_acceptance_lets_two_images_begin_and_a_late_one_none() {
-    let mut script = Script::open(Routing::Any);
+    let mut script = SenderScript::open(Routing::Any);
     (1..=20).for_each(|key| script.run(&format!("1 submit {key} 1 gallery")));
     let mut begun_after = |line| {
         script.run(line);
@@ -494,7 +496,7 @@ fn each_prompt_acceptance_lets_two_images_begin_and_a_late_one_none() {
 
 #[test]
 fn window_bounds_what_is_in_flight() {
-    let mut script = Script::open(Routing::Any);
+    let mut script = SenderScript::open(Routing::Any);
     script.session.ignore_queues();
     for key in 1..=SESSION_WINDOW + 10 {
         script.run(&format!("1 submit {key} 1 gallery"));
@@ -522,7 +524,7 @@ fn window_bounds_what_is_in_flight() {
 #[test]
 fn transient_refusal_is_followed_by_a_later_begin_of_the_same_image() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 2M gallery
          2 refused 1 Busy
          5 tick
@@ -544,7 +546,7 @@ fn transient_refusal_is_followed_by_a_later_begin_of_the_same_image() {
 #[test]
 fn node_that_keeps_refusing_is_left_for_another() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 1 gallery
          2 refused 1 NoLeader
          100 tick
@@ -570,7 +572,7 @@ fn node_that_keeps_refusing_is_left_for_another() {
 fn permanent_refusal_is_reported_at_once() {
     for reason in ["UnknownReceiver", "ImageTooLarge", "NoSpace", "AlreadyFinished", "OutOfWindow"] {
         check(
-            Script::open(Routing::Any),
+            SenderScript::open(Routing::Any),
             &format!("1 submit 1 1 gallery\n 2 refused 1 {reason}\n 900 tick"),
             &format!(
                 "! 1 is s7.1
@@ -586,7 +588,7 @@ fn permanent_refusal_is_reported_at_once() {
 fn image_that_no_cluster_accepts_is_refused_without_asking() {
     let many: Vec<String> = (0..=RECEIVERS_MAX).map(|i| format!("r{i}")).collect();
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         &format!(
             "1 submit 1 0 gallery
              1 submit 2 5
@@ -608,7 +610,7 @@ fn image_that_no_cluster_accepts_is_refused_without_asking() {
 #[test]
 fn unknown_session_ends_everything_and_no_image_gets_a_second_id() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 1 gallery
          1 submit 2 9M gallery
          1 submit 3 9M gallery
@@ -638,7 +640,7 @@ fn unknown_session_ends_everything_and_no_image_gets_a_second_id() {
 
 #[test]
 fn image_without_progress_is_given_up_with_the_last_reason() {
-    let mut script = Script::open(Routing::Fixed);
+    let mut script = SenderScript::open(Routing::Fixed);
     script.run("1 submit 1 1 gallery\n 2 refused 1 NoLeader");
     let mut now_ms = 3;
     while script.session.unfinished() > 0 {
@@ -666,7 +668,7 @@ fn image_without_progress_is_given_up_with_the_last_reason() {
 
 #[test]
 fn deadline_counts_from_the_last_progress_and_waiting_images_share_it() {
-    let mut script = Script::open(Routing::Any);
+    let mut script = SenderScript::open(Routing::Any);
     script.run("1 submit 1 60M gallery\n 1 submit 2 1M gallery");
     for second in 1..50 {
         script.run(&format!("{second}000 progress 1 {second}M\n {second}000 credit {}M", 8 + second));
@@ -683,7 +685,7 @@ fn deadline_counts_from_the_last_progress_and_waiting_images_share_it() {
 #[test]
 fn image_without_news_is_announced_again() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 1 gallery
          1900 pong
          3800 pong
@@ -704,7 +706,7 @@ fn image_without_news_is_announced_again() {
 #[test]
 fn silent_node_is_pinged_and_then_left() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1499 tick
          1500 tick
          1501 pong
@@ -723,7 +725,7 @@ fn silent_node_is_pinged_and_then_left() {
 #[test]
 fn silent_node_gets_more_time_after_another_was_left() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1500 tick
          2750 tick
          2750 tick
@@ -741,7 +743,7 @@ fn silent_node_gets_more_time_after_another_was_left() {
 
 #[test]
 fn nodes_are_tried_in_turn_with_growing_waits() {
-    let mut script = Script::new(options(&["a", "b"], Routing::Fixed));
+    let mut script = SenderScript::new(options(&["a", "b"], Routing::Fixed));
     script.run("0 start");
     let mut starts = vec![0];
     for now_ms in 1..10_000 {
@@ -760,7 +762,7 @@ fn nodes_are_tried_in_turn_with_growing_waits() {
 #[test]
 fn session_is_asked_for_again_until_it_opens() {
     check(
-        Script::new(options(&["a", "b"], Routing::Any)),
+        SenderScript::new(options(&["a", "b"], Routing::Any)),
         "0 start
          0 up 1
          1 closed NoLeader
@@ -777,7 +779,7 @@ fn session_is_asked_for_again_until_it_opens() {
          ! session s7",
     );
     check(
-        Script::new(options(&["a", "b"], Routing::Any)),
+        SenderScript::new(options(&["a", "b"], Routing::Any)),
         "0 start
          0 up 1
          1 closed NameInvalid",
@@ -790,7 +792,7 @@ fn session_is_asked_for_again_until_it_opens() {
 
 #[test]
 fn node_of_an_older_release_is_skipped_until_no_other_is_left() {
-    let script = || Script::new(options(&["a", "b"], Routing::Any));
+    let script = || SenderScript::new(options(&["a", "b"], Routing::Any));
     check(script(), "0 start\n 1 refuse VersionUnsupported", "connect a for any\n connect b for any");
     check(
         script(),
@@ -804,14 +806,14 @@ fn node_of_an_older_release_is_skipped_until_no_other_is_left() {
 #[test]
 fn wrong_cluster_is_an_error_when_no_other_node_is_left() {
     check(
-        Script::new(options(&["a", "b"], Routing::Any)),
+        SenderScript::new(options(&["a", "b"], Routing::Any)),
         "0 start\n 1 refuse WrongCluster\n 2 fail",
         "connect a for any
          connect b for any
          ! failed WrongCluster",
     );
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 drop
          2 refuse WrongCluster
          3 up 3",
@@ -824,7 +826,7 @@ fn wrong_cluster_is_an_error_when_no_other_node_is_left() {
 fn sender_goes_to_the_home_of_its_receiver_and_falls_back() {
     let receiver = client_of(3);
     check(
-        Script::open(Routing::Home),
+        SenderScript::open(Routing::Home),
         &format!(
             "1 submit 1 1 {receiver}
              1 found {receiver}
@@ -854,7 +856,7 @@ fn sender_goes_to_the_home_of_its_receiver_and_falls_back() {
 
 #[test]
 fn busy_sender_to_a_pool_returns_to_its_first_node_once_nothing_is_in_flight() {
-    let mut script = Script::open(Routing::Home);
+    let mut script = SenderScript::open(Routing::Home);
     script.run("1 submit 1 1 pool\n 1 stay 1 pool\n 2 drop\n 3 up 2\n 3 answer 1 1");
     assert!(script.text.contains("connect b for any"), "{}", script.text);
     script.text.clear();
@@ -887,7 +889,7 @@ fn busy_sender_to_a_pool_returns_to_its_first_node_once_nothing_is_in_flight() {
 
 #[test]
 fn sender_does_not_return_to_a_node_that_is_catching_up() {
-    let mut script = Script::open(Routing::Home);
+    let mut script = SenderScript::open(Routing::Home);
     script.run("1 submit 1 1 pool\n 1 stay 1 pool\n 2 drop\n 3 up 2\n 3 accepted 1\n 3 stay 2 pool\n 2500 pong");
     script.text.clear();
     check(
@@ -906,7 +908,7 @@ fn sender_does_not_return_to_a_node_that_is_catching_up() {
 #[test]
 fn busy_sender_returns_to_the_home_of_its_receiver() {
     let receiver = client_of(1);
-    let mut script = Script::open(Routing::Home);
+    let mut script = SenderScript::open(Routing::Home);
     script.run(&format!("1 submit 1 1 {receiver}\n 1 found {receiver}\n 2 drop\n 3 up 2\n 3 answer 1 1"));
     script.text.clear();
     check(
@@ -919,7 +921,7 @@ fn busy_sender_returns_to_the_home_of_its_receiver() {
 #[test]
 fn home_that_cannot_be_reached_is_not_tried_at_every_image() {
     let receiver = client_of(3);
-    let mut script = Script::open(Routing::Home);
+    let mut script = SenderScript::open(Routing::Home);
     for image in 1..=20 {
         script.run(&format!("{image}000 submit {image} 1 {receiver}"));
         if image == 1 {
@@ -939,7 +941,7 @@ fn home_that_cannot_be_reached_is_not_tried_at_every_image() {
 #[test]
 fn rotating_sender_changes_the_node_between_images() {
     check(
-        Script::open(Routing::Rotate),
+        SenderScript::open(Routing::Rotate),
         "1 submit 1 1 gallery
          1 submit 2 1 gallery
          2 accepted 1
@@ -965,7 +967,7 @@ fn rotating_sender_changes_the_node_between_images() {
 #[test]
 fn withdrawn_image_is_not_reported_again_and_its_credit_serves_the_next() {
     check(
-        Script::open(Routing::Any),
+        SenderScript::open(Routing::Any),
         "1 submit 1 9M gallery
          1 submit 2 9M gallery
          1 submit 3 1M gallery
@@ -992,8 +994,8 @@ fn withdrawn_image_is_not_reported_again_and_its_credit_serves_the_next() {
 }
 
 #[test]
-fn replies_on_an_older_link_are_ignored() {
-    let mut script = Script::open(Routing::Any);
+fn replies_on_an_older_connection_are_ignored() {
+    let mut script = SenderScript::open(Routing::Any);
     script.run("1 submit 1 1 gallery");
     let old = script.input(&["accepted", "1"]);
     script.run("2 drop\n 3 up 2");

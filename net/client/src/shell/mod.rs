@@ -21,7 +21,7 @@ pub use self::receiving::syncing::sync_all as sync_files;
 pub use self::receiving::{claim, directory_inbox, inbox, naming, store};
 pub use self::sending::{sender, source};
 #[doc(hidden)]
-pub use self::transport::affinity::Affinity;
+pub use self::transport::affinity::ClusterAffinity;
 #[doc(hidden)]
-pub use self::transport::own_node::OwnNode;
+pub use self::transport::own_node::InProcessNode;
 pub use self::transport::{connection, options};

@@ -8,32 +8,32 @@ use std::thread;
 use std::time::Duration;
 
 use futures_lite::future::block_on;
-use proto::batches::BATCH_MAX;
+use proto::batches::LEASE_BATCH_IMAGES_MAX;
 use proto::error::Refusal;
 
 use crate::error::ClientError;
 use crate::limits::BATCH_IMAGES_MAX;
-use crate::shell::receiving::acceptance::Acceptances;
+use crate::shell::receiving::acceptance::AcceptanceTimes;
 use crate::shell::receiving::inbox::ImageSink;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
-use crate::shell::receiving::record::Owner;
-use crate::shell::receiving::store::{Store, StoredFile};
+use crate::shell::receiving::record::DirectoryOwner;
+use crate::shell::receiving::store::{FileStore, StoredFile};
 use crate::shell::transport::options::Options;
-use crate::shell::worker::batches::{Piece, READ_AHEAD};
+use crate::shell::worker::batches::{ChunkResult, READ_AHEAD};
 use crate::shell::worker::{Ending, Job, Worker};
 use crate::worker::Goal;
 
 /// So much of a batch is made durable while the next part is written.
 const PART_BYTES: u64 = 8 << 20;
-const _: () = assert!(BATCH_MAX as usize <= BATCH_IMAGES_MAX);
+const _: () = assert!(LEASE_BATCH_IMAGES_MAX as usize <= BATCH_IMAGES_MAX);
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
 /// worker may get the image, too. This directory does not, under the same conditions as that of a `DirectoryInbox`.
 #[derive(Debug)]
 pub struct PoolDirectory {
     worker: Worker,
-    store: Store,
+    store: FileStore,
     unopened: u64,
     damaged: u64,
     is_in_doubt: bool, // an image that was stored here may not be done, and come again
@@ -43,9 +43,9 @@ impl PoolDirectory {
     /// Opens the pool and the directory, or creates that. A directory that belongs to another inbox is refused.
     pub fn open(options: Options, name: &str, directory: &Path, naming: Naming) -> Result<PoolDirectory, ClientError> {
         let mut worker = Worker::open(options.clone(), name)?;
-        let mut store = Store::open(directory, name, &options.seals)?;
+        let mut store = FileStore::open(directory, name, &options.seals)?;
         if let Some(owner) = store.owner().filter(|owner| owner.cluster != worker.place().0)
-            && options.leaves_a_choice()
+            && options.is_cluster_ambiguous()
         {
             let own = Options { cluster: owner.cluster, ..options };
             worker = Worker::open(own, name).map_err(|error| store.explain(error))?;
@@ -61,7 +61,7 @@ impl PoolDirectory {
                     found: format!("{name}, before it was registered anew"),
                 });
             }
-            _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
+            _ => store.bind(DirectoryOwner { cluster, inbox, receiver: name.to_owned() })?,
         }
         store.naming = naming;
         let is_in_doubt = store.inherited_upto().is_some();
@@ -136,7 +136,7 @@ impl PoolDirectory {
         if jobs.is_empty() {
             return Ok(Vec::new());
         }
-        self.store.acceptances = Acceptances::of_batch(jobs.iter().map(|job| (&job.head, job.accepted_ms())));
+        self.store.acceptances = AcceptanceTimes::from_batch(jobs.iter().map(|job| (&job.head, job.accepted_ms())));
         let mut done = Vec::new();
         let mut stored = Vec::new();
         let mut new = Vec::new();
@@ -171,17 +171,19 @@ impl PoolDirectory {
         let PoolDirectory { worker, store, .. } = self;
         thread::scope(|scope| {
             // An image is at least a piece and its end.
-            let (giver, pieces) = mpsc::sync_channel(2 * READ_AHEAD);
-            let read = move || block_on(worker.0.read_all(jobs, |piece| giver.send(piece).is_ok()));
+            let (piece_sender, pieces) = mpsc::sync_channel(2 * READ_AHEAD);
+            let read = move || block_on(worker.0.read_all(jobs, |piece| piece_sender.send(piece).is_ok()));
             thread::Builder::new().spawn_scoped(scope, read).map_err(ClientError::Resources)?;
             let mut rest = jobs;
             let mut unwritten = write_part(store, &mut rest, &pieces);
             while !rest.is_empty() && unwritten.is_none() {
-                let kept = store.take_batch().keep_beside(stored, || unwritten = write_part(store, &mut rest, &pieces));
+                let kept = store
+                    .take_batch()
+                    .commit_in_background(stored, || unwritten = write_part(store, &mut rest, &pieces));
                 kept.inspect_err(|_| store.discard())?;
             }
             if !store.places().is_empty() {
-                store.keep(stored)?;
+                store.commit(stored)?;
             }
             Ok(unwritten)
         })
@@ -191,7 +193,7 @@ impl PoolDirectory {
 type Unwritten<'a> = Option<(&'a Job, ClientError)>;
 
 /// Takes a part off `rest` and writes it, up to an image that fails.
-fn write_part<'a>(store: &mut Store, rest: &mut &[&'a Job], pieces: &Receiver<Piece>) -> Unwritten<'a> {
+fn write_part<'a>(store: &mut FileStore, rest: &mut &[&'a Job], pieces: &Receiver<ChunkResult>) -> Unwritten<'a> {
     let mut written = 0;
     while written < PART_BYTES {
         let job = *rest.split_off_first()?;
@@ -204,7 +206,7 @@ fn write_part<'a>(store: &mut Store, rest: &mut &[&'a Job], pieces: &Receiver<Pi
     None
 }
 
-fn write(store: &mut Store, job: &Job, pieces: &Receiver<Piece>) -> Result<(), ClientError> {
+fn write(store: &mut FileStore, job: &Job, pieces: &Receiver<ChunkResult>) -> Result<(), ClientError> {
     store.begin(&job.head)?;
     while let Some(piece) = pieces.recv().expect("the reader ends only after an error or the last image")? {
         store.write(&piece)?;

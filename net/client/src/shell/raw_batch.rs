@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_lite::future::block_on;
-use proto::batches::BATCH_MAX;
+use proto::batches::LEASE_BATCH_IMAGES_MAX;
 
 use crate::error::ClientError;
 use crate::shell::worker::{Ending, Fault, Job, Worker};
-use crate::worker::{Activity, Goal};
+use crate::worker::{Goal, JobActivity};
 
 /// Leased images of a pool. Sealed ones stay sealed. The leases are renewed until the batch ends, however long that takes.
 #[derive(Debug)]
@@ -32,8 +32,10 @@ impl<'a> RawBatch<'a> {
         images: usize,
         timeout: Duration,
     ) -> Result<Option<RawBatch<'a>>, ClientError> {
-        let jobs = block_on(worker.0.pursue(Goal::Take(Some(images.clamp(1, BATCH_MAX as usize) as u32), timeout)))?;
-        worker.0.on_activity(Activity::Waiting);
+        let jobs = block_on(
+            worker.0.pursue(Goal::Take(Some(images.clamp(1, LEASE_BATCH_IMAGES_MAX as usize) as u32), timeout)),
+        )?;
+        worker.0.on_activity(JobActivity::Waiting);
         Ok((!jobs.is_empty()).then_some(RawBatch { worker, jobs, read: 0, unread: None, rejected: Vec::new() }))
     }
 

@@ -23,29 +23,29 @@ use futures_lite::future::block_on;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxId};
 use proto::inboxes::InboxStatus;
-use proto::pools::{Back, InboxAction, reason_of};
-use proto::workers::{WORKER_NAME_BYTES_MAX, fault_of_name};
+use proto::pools::{GiveBackKind, InboxAction, truncate_reason};
+use proto::workers::{WORKER_NAME_BYTES_MAX, name_error};
 
 use self::background::SharedSession;
 pub use self::content_type::{TYPE_BYTES, content_type_of};
 pub use self::describing::{
-    Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, REMOVE_KEY,
+    DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, REMOVE_KEY, ResultChanges,
     description_of_result,
 };
 pub use self::outcome::{Outcome, Output};
-use self::retrying::Retrying;
-pub use self::shift::Shift;
+use self::retrying::RetryState;
+pub use self::shift::JobGuard;
 use crate::error::ClientError;
 use crate::limits::WORKER_DEADLINE;
 use crate::shell::administration::client::AsyncClient;
-use crate::shell::administration::reading::Pieces;
+use crate::shell::administration::reading::ChunkReader;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
 use crate::shell::transport::options::{Options, random_u64};
 use crate::shell::transport::runtime::Runtime;
-use crate::worker::job::Taken;
+use crate::worker::job::LeaseGrant;
 pub use crate::worker::job::{Ending, Fault, Job};
 pub use crate::worker::pace::Batching;
-use crate::worker::{Activity, End, Goal, Recovery, Request, Standing, WorkerSession};
+use crate::worker::{Goal, JobActivity, JobEnd, PoolRequest, RetryDecision, WorkerSession, WorkerStatus};
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
@@ -73,23 +73,23 @@ pub struct AsyncWorker {
     client: AsyncClient,
     pool: InboxStatus,
     session: SharedSession,
-    behind: VecDeque<Behind>,
-    results: Option<Results>,
-    retrying: Retrying,
+    deferred: VecDeque<DeferredJob>,
+    results: Option<ResultSender>,
+    retry: RetryState,
     warns_of_no_result: bool,
     reveals_details: bool,
 }
 
 /// A job that the session has deferred.
 #[derive(Debug)]
-struct Behind {
+struct DeferredJob {
     job: Job,
     outcome: Outcome,
     result: Option<PendingImage>,
 }
 
 #[derive(Debug)]
-struct Results {
+struct ResultSender {
     sender: AsyncSender,
     name: String,
     receivers: Vec<String>,
@@ -116,8 +116,8 @@ impl AsyncWorker {
 
     /// It runs the same function as `other`, in another task: they have one name, and slow down together.
     pub fn beside(self, other: &AsyncWorker) -> AsyncWorker {
-        let standing = other.session.step(|session, _| session.standing().clone());
-        self.session.step(|session, _| *session.standing() = standing);
+        let status = other.session.step(|session, _| session.status().clone());
+        self.session.step(|session, _| *session.status() = status);
         self
     }
 }
@@ -126,14 +126,14 @@ impl AsyncWorker {
 impl AsyncWorker {
     async fn on(runtime: Runtime, mut options: Options, name: &str) -> Result<AsyncWorker, ClientError> {
         options.idempotency_key = None;
-        options.spread();
-        let mut client = AsyncClient::of_worker(runtime, options.clone())?;
-        let mut retrying = Retrying::default();
+        options.rotate_nodes();
+        let mut client = AsyncClient::for_worker(runtime, options.clone())?;
+        let mut retry = RetryState::default();
         client.set_deadline(options.deadline.or(Some(WORKER_DEADLINE)));
         let pool = loop {
             match client.inbox(name).await {
                 Err(error @ ClientError::TimedOut { .. }) if options.deadline.is_none() => {
-                    retrying.wait(runtime, name, &error.to_string()).await
+                    retry.wait(runtime, name, &error.to_string()).await
                 }
                 pool => break pool?,
             }
@@ -149,18 +149,18 @@ impl AsyncWorker {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
-        let standing = Standing::named(default_name());
-        let mut session = WorkerSession::new(&pool.name, (options.cluster, pool.inbox), standing, random_u64());
+        let status = WorkerStatus::named(default_name());
+        let mut session = WorkerSession::new(&pool.name, (options.cluster, pool.inbox), status, random_u64());
         session.on_attempt_time(Duration::from_millis(pool.rules.attempt_ms()));
         Ok(AsyncWorker {
             runtime,
             session: SharedSession::start(runtime, &options, &pool, session)?,
-            behind: VecDeque::new(),
+            deferred: VecDeque::new(),
             options,
             client,
             pool,
             results: None,
-            retrying,
+            retry,
             warns_of_no_result: true,
             reveals_details: false,
         })
@@ -168,22 +168,22 @@ impl AsyncWorker {
 
     /// Its name in the reasons of failed attempts, instead of `HOST:PID`. Retries prefer workers of other names.
     pub fn with_name(self, name: &str) -> Result<Self, ClientError> {
-        if let Some(text) = fault_of_name(name) {
+        if let Some(text) = name_error(name) {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
-        self.session.step(|session, _| *session.standing() = Standing::named(name.to_owned()));
+        self.session.step(|session, _| *session.status() = WorkerStatus::named(name.to_owned()));
         Ok(self)
     }
 
     /// Once `stop` is set, `run` finishes its job and returns. A result that waits for its receiver is dropped, and costs no attempt.
     pub fn with_stop(mut self, stop: Arc<AtomicBool>) -> Self {
-        self.retrying.stop = stop;
+        self.retry.stop = stop;
         self
     }
 
     /// Taking and ending jobs outlasts an outage or a refused key, as in `run`, until the worker is stopped.
     pub fn with_endless_retries(mut self) -> Self {
-        self.retrying.is_endless = true;
+        self.retry.is_endless = true;
         self
     }
 
@@ -235,7 +235,7 @@ impl AsyncWorker {
         if let Some(ending) = &job.unread {
             return Ok(ending.clone());
         }
-        self.end(job, End::Done).await?;
+        self.end(job, JobEnd::Done).await?;
         Ok(Ending::Done)
     }
 
@@ -253,16 +253,16 @@ impl AsyncWorker {
 
     /// Gives the image back untouched. That counts as no attempt.
     pub async fn give_back(&mut self, job: &Job) -> Result<(), ClientError> {
-        self.end(job, End::Untouched).await
+        self.end(job, JobEnd::Untouched).await
     }
 
-    pub(super) fn on_activity(&self, activity: Activity) {
+    pub(super) fn on_activity(&self, activity: JobActivity) {
         self.session.step(|session, now| session.on_activity(now, activity));
     }
 
     /// The bytes of a job as the cluster has them.
-    pub(super) fn pieces(&mut self, job: &Job) -> Pieces<'_> {
-        Pieces::new(&mut self.client, &self.pool.name, job.head.seq, job.head.fingerprint)
+    pub(super) fn pieces(&mut self, job: &Job) -> ChunkReader<'_> {
+        ChunkReader::new(&mut self.client, &self.pool.name, job.head.seq, job.head.fingerprint)
             .with_whole(self.session.step(|session, _| session.take_bytes(job)))
     }
 
@@ -270,7 +270,7 @@ impl AsyncWorker {
     pub(super) async fn on_unread(&mut self, job: &Job, error: ClientError) -> Result<Ending, ClientError> {
         match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => {
-                self.end(job, End::Gone).await.map(|()| Ending::Superseded)
+                self.end(job, JobEnd::Gone).await.map(|()| Ending::Superseded)
             }
             ClientError::Refused { refusal: Refusal::Damaged, .. } | ClientError::Unopened { error: Some(_), .. } => {
                 self.fail(job, Fault::Failed(error.to_string())).await
@@ -279,7 +279,7 @@ impl AsyncWorker {
             ClientError::Unopened { .. } if self.pool.seal.is_empty() => {
                 self.fail(job, Fault::Failed(error.to_string())).await
             }
-            _ if self.retrying.bears(&error) => self.give_back(job).await.map(|()| Ending::Superseded),
+            _ if self.retry.tolerates(&error) => self.give_back(job).await.map(|()| Ending::Superseded),
             _ => self.give_back(job).await.and(Err(error)),
         }
     }
@@ -299,18 +299,18 @@ impl AsyncWorker {
 
     async fn report(&mut self, job: &Job, fault: Fault, instead: Option<&str>) -> Result<Ending, ClientError> {
         let (how, reason) = match &fault {
-            Fault::Failed(reason) => (Back::Retry, reason),
-            Fault::Rejected(reason) => (Back::Reject, reason),
+            Fault::Failed(reason) => (GiveBackKind::Retry, reason),
+            Fault::Rejected(reason) => (GiveBackKind::Reject, reason),
         };
-        self.end(job, End::Fault(how, reason_of(instead.unwrap_or(reason)))).await?;
+        self.end(job, JobEnd::Fault(how, truncate_reason(instead.unwrap_or(reason)))).await?;
         Ok(Ending::Fault(fault))
     }
 
-    async fn end(&mut self, job: &Job, end: End) -> Result<(), ClientError> {
+    async fn end(&mut self, job: &Job, end: JobEnd) -> Result<(), ClientError> {
         self.ask_all(self.session.step(|session, now| session.on_end(now, job, end))).await
     }
 
-    async fn ask_all(&mut self, requests: Vec<Request>) -> Result<(), ClientError> {
+    async fn ask_all(&mut self, requests: Vec<PoolRequest>) -> Result<(), ClientError> {
         for mut request in requests {
             match self.ask(&mut request).await {
                 Ok(taken @ Some(_)) => self.session.step(|session, now| session.on_answer(now, &request, taken)),
@@ -324,30 +324,30 @@ impl AsyncWorker {
     }
 
     /// `None` after a stop in an outage, which is no error: the image comes back when its lease runs out.
-    async fn ask(&mut self, request: &mut Request) -> Result<Option<Taken>, ClientError> {
-        let Request { action, worker, .. } = request;
+    async fn ask(&mut self, request: &mut PoolRequest) -> Result<Option<LeaseGrant>, ClientError> {
+        let PoolRequest { action, worker, .. } = request;
         if let InboxAction::Lease { wait_ms, .. } = action {
             *wait_ms = self.client.wait_ms(Duration::from_millis(u64::from(*wait_ms)));
         }
         loop {
-            if self.retrying.is_endless {
+            if self.retry.is_endless {
                 self.client.set_deadline(Some(WORKER_DEADLINE));
             }
-            worker.avoids_suspects = Shift::any_has_suspect();
+            worker.avoids_suspects = JobGuard::any_has_suspect();
             let changed = self.client.work(&self.pool.name, self.pool.inbox, action.clone(), *worker.clone()).await;
             self.client.set_deadline(self.options.deadline);
             let Err(error) = changed else {
-                self.retrying.on_success(&self.pool.name);
+                self.retry.on_success(&self.pool.name);
                 return changed.map(Some);
             };
-            match self.retrying.recovery(&error) {
-                Recovery::Repeat => self.retrying.wait(self.runtime, &self.pool.name, &error.to_string()).await,
-                Recovery::GiveUp => return Ok(None),
-                Recovery::Fail => return Err(error),
+            match self.retry.recovery(&error) {
+                RetryDecision::Repeat => self.retry.wait(self.runtime, &self.pool.name, &error.to_string()).await,
+                RetryDecision::GiveUp => return Ok(None),
+                RetryDecision::Fail => return Err(error),
             }
             // A session that has failed stays so.
             if let ClientError::Session(_) = error
-                && let Ok(client) = AsyncClient::of_worker(self.runtime, self.options.clone())
+                && let Ok(client) = AsyncClient::for_worker(self.runtime, self.options.clone())
             {
                 self.client = client;
             }

@@ -10,42 +10,42 @@ use super::{SidecarError, refusal};
 /// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*`
 /// for any text; case does not count. A sidecar must have each field that has no `*`, and at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fields(Vec<Field>);
+pub struct SidecarFields(Vec<FieldPattern>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Field {
+struct FieldPattern {
     typed: String,
     keys: [String; 2], // patterns for its own label, and for those nested in it
 }
 
-impl FromStr for Fields {
+impl FromStr for SidecarFields {
     type Err = SidecarError;
 
-    fn from_str(text: &str) -> Result<Fields, SidecarError> {
+    fn from_str(text: &str) -> Result<SidecarFields, SidecarError> {
         let field_of = |typed: &str| {
             if typed.is_empty() {
                 return Err(refusal("a field is empty: write them like verdict,lens.mm"));
             }
             let key = Vec::from_iter(typed.split('*').map(escaped)).join("*").to_ascii_lowercase();
-            Ok(Field { typed: typed.to_owned(), keys: [format!("{key}.*"), key] })
+            Ok(FieldPattern { typed: typed.to_owned(), keys: [format!("{key}.*"), key] })
         };
-        text.split(',').map(str::trim).map(field_of).collect::<Result<_, _>>().map(Fields)
+        text.split(',').map(str::trim).map(field_of).collect::<Result<_, _>>().map(SidecarFields)
     }
 }
 
-impl Fields {
+impl SidecarFields {
     pub(super) fn pick(&self, key: &str) -> bool {
         self.0.iter().any(|field| field.picks(key))
     }
 
     /// One that is needed, and has none of these keys.
     pub(super) fn missing(&self, keys: &[&str]) -> Option<&str> {
-        let is_missing = |field: &&Field| !field.typed.contains('*') && !keys.iter().any(|key| field.picks(key));
+        let is_missing = |field: &&FieldPattern| !field.typed.contains('*') && !keys.iter().any(|key| field.picks(key));
         self.0.iter().find(is_missing).map(|field| &*field.typed)
     }
 }
 
-impl Field {
+impl FieldPattern {
     fn picks(&self, key: &str) -> bool {
         let key = key.to_ascii_lowercase();
         self.keys.iter().any(|pattern| matches(pattern, &key))

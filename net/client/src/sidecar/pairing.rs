@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 const EXTENSIONS: [&str; 2] = ["json", "JSON"];
 
 /// The sidecar of `a.jpg`: `a.jpg.json`, or else `a.json`. That of `a.json` is `a.json.json`.
-pub fn find(picture: &Path) -> Option<PathBuf> {
-    let own = EXTENSIONS.map(|extension| picture.with_added_extension(extension));
-    let shared = EXTENSIONS.iter().filter(|_| !is_json(picture)).map(|extension| picture.with_extension(extension));
+pub fn find(image: &Path) -> Option<PathBuf> {
+    let own = EXTENSIONS.map(|extension| image.with_added_extension(extension));
+    let shared = EXTENSIONS.iter().filter(|_| !is_json(image)).map(|extension| image.with_extension(extension));
     own.into_iter().chain(shared).find(|path| path.is_file() && is_sidecar(path))
 }
 

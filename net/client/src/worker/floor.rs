@@ -4,53 +4,53 @@
 
 use std::time::Duration;
 
-use crate::limits::ALONE_MAX;
+use crate::limits::EXCLUSIVE_WAIT_MAX;
 
 /// All workers of a process share one. A call that returns `Err` is repeated after that time, or after any change.
 #[derive(Debug, Default)]
-pub struct Floor {
+pub struct ExclusiveLock {
     permits: usize,
     closed_until: Option<Duration>, // set while a permit has a suspect image
 }
 
 /// A worker has one from asking for an image until its job has ended.
 #[derive(Debug, Default)]
-pub struct Permit {
+pub struct JobPermit {
     has_suspect: bool,
     waits_until: Option<Duration>, // for the other permits to end
 }
 
-impl Floor {
-    pub(crate) const EMPTY: Floor = Floor { permits: 0, closed_until: None };
+impl ExclusiveLock {
+    pub(crate) const EMPTY: ExclusiveLock = ExclusiveLock { permits: 0, closed_until: None };
 
     /// Waits while another worker has a suspect image.
-    pub fn begin(&mut self, now: Duration) -> Result<Permit, Duration> {
+    pub fn begin(&mut self, now: Duration) -> Result<JobPermit, Duration> {
         if let Some(left) = self.closed_for(now) {
             return Err(left);
         }
         self.permits += 1;
-        Ok(Permit::default())
+        Ok(JobPermit::default())
     }
 
     /// Whether a job may run. A suspect image waits for the other jobs, and is refused beside another suspect one.
-    pub fn admit(&mut self, now: Duration, permit: &mut Permit, is_suspect: bool) -> Result<bool, Duration> {
+    pub fn admit(&mut self, now: Duration, permit: &mut JobPermit, is_suspect: bool) -> Result<bool, Duration> {
         let until = match permit.waits_until.take() {
             Some(until) => until,
             None if !is_suspect || self.has_suspect() => return Ok(!is_suspect),
-            None => now + ALONE_MAX,
+            None => now + EXCLUSIVE_WAIT_MAX,
         };
         permit.has_suspect = true;
         if self.permits > 1 && now < until {
             permit.waits_until = Some(until);
-            self.closed_until = Some(until + ALONE_MAX);
+            self.closed_until = Some(until + EXCLUSIVE_WAIT_MAX);
             return Err(until - now);
         }
-        self.closed_until = Some(now + ALONE_MAX);
+        self.closed_until = Some(now + EXCLUSIVE_WAIT_MAX);
         Ok(true)
     }
 
     /// Must be called once for each permit.
-    pub fn end(&mut self, permit: &Permit) {
+    pub fn end(&mut self, permit: &JobPermit) {
         self.permits -= 1;
         if permit.has_suspect {
             self.closed_until = None;

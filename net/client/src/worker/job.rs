@@ -1,13 +1,13 @@
 //! A leased image, and how its job can end.
 
-use proto::batches::{LeasedImage, Leases};
+use proto::batches::{BatchLeases, LeasedImage};
 use proto::client::ImageHead;
 use proto::ids::{ClusterId, InboxId, LogIndex};
 use proto::inboxes::WaitingImage;
-use proto::pools::{InboxAction, InboxChanged, Work};
-use proto::timelines::Witness;
+use proto::pools::{InboxAction, InboxChanged, WorkStatus};
+use proto::timelines::ImageProof;
 
-use crate::request::Answer;
+use crate::request::RpcReply;
 
 /// A leased image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,12 +17,12 @@ pub struct Job {
     pub head: ImageHead,
     /// 1 for the first attempt.
     pub attempt: u32,
-    /// It may have crashed its last worker: see `Shift`.
+    /// It may have crashed its last worker: see `JobGuard`.
     pub is_suspect: bool,
     accepted_ms: u64,
     pub(crate) lease: u64,
-    pub(crate) witness: Witness,
-    pub(crate) is_shared: bool, // see `Taken::is_shared`
+    pub(crate) proof: ImageProof,
+    pub(crate) is_shared: bool, // see `LeaseGrant::is_shared`
     pub(crate) pool: (ClusterId, InboxId),
     pub(crate) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
     pub(crate) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
@@ -69,7 +69,7 @@ pub enum Ending {
 /// What a worker's request has leased.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Taken {
+pub struct LeaseGrant {
     /// In the order of their leases.
     pub images: Vec<LeasedImage>,
     /// How long the leases last from now.
@@ -80,42 +80,42 @@ pub struct Taken {
     pub is_shared: bool,
 }
 
-impl Taken {
+impl LeaseGrant {
     /// `None` if that is no answer to a worker.
     #[doc(hidden)]
-    pub fn of(action: &InboxAction, answer: Answer) -> Option<Taken> {
+    pub fn from_reply(action: &InboxAction, answer: RpcReply) -> Option<LeaseGrant> {
         let lease = if let InboxAction::Lease { lease, .. } = *action { lease } else { 0 };
         match answer {
-            Answer::Leased(Leases { images, lease_ms, is_over }) => {
+            RpcReply::Leased(BatchLeases { images, lease_ms, is_over }) => {
                 let work = images.first().and_then(|first| first.image.work.as_ref());
                 let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
-                Some(Taken { images, lease_ms, is_over, is_shared })
+                Some(LeaseGrant { images, lease_ms, is_over, is_shared })
             }
-            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
+            RpcReply::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
                 let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
-                Some(Taken { images, lease_ms, is_over, is_shared: false })
+                Some(LeaseGrant { images, lease_ms, is_over, is_shared: false })
             }
             _ => None,
         }
     }
 }
 
-pub(super) fn jobs_of(pool: (ClusterId, InboxId), taken: Taken) -> Vec<Job> {
-    taken.images.into_iter().map(|leased| job_of(pool, leased, taken.is_shared)).collect()
+pub(super) fn jobs_of(pool: (ClusterId, InboxId), grant: LeaseGrant) -> Vec<Job> {
+    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.is_shared)).collect()
 }
 
 fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
-    let witness = Witness::of(&image);
+    let proof = ImageProof::from_image(&image);
     let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
     let (receivers, index) = (Vec::new(), LogIndex(0));
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
     Job {
         head,
-        is_suspect: work.as_ref().is_some_and(Work::is_suspect),
+        is_suspect: work.as_ref().is_some_and(WorkStatus::is_suspect),
         attempt: work.map_or(1, |work| work.attempts),
         accepted_ms,
         lease,
-        witness,
+        proof,
         is_shared,
         pool: (cluster, inbox),
         unread: None,

@@ -7,7 +7,7 @@ use crate::session::SessionFailure;
 
 /// What the program does about a request that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recovery {
+pub enum RetryDecision {
     /// Pause, and send the same request again.
     Repeat,
     /// Go on without an answer. The image comes back when its lease runs out.
@@ -16,9 +16,9 @@ pub enum Recovery {
     Fail,
 }
 
-impl Recovery {
+impl RetryDecision {
     /// Only a worker that `is_endless` outlasts outages.
-    pub fn of(error: &ClientError, is_endless: bool, is_stopped: bool) -> Recovery {
+    pub fn for_error(error: &ClientError, is_endless: bool, is_stopped: bool) -> RetryDecision {
         // A key file may be replaced after its key was revoked.
         let may_pass = matches!(
             error,
@@ -28,8 +28,8 @@ impl Recovery {
                 | ClientError::Session(SessionFailure::Refused { refusal: Refusal::NotPermitted, .. })
         );
         if !(is_endless && may_pass) {
-            return Recovery::Fail;
+            return RetryDecision::Fail;
         }
-        if is_stopped { Recovery::GiveUp } else { Recovery::Repeat }
+        if is_stopped { RetryDecision::GiveUp } else { RetryDecision::Repeat }
     }
 }

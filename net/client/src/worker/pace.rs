@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use proto::batches::BATCH_MAX;
+use proto::batches::LEASE_BATCH_IMAGES_MAX;
 
-use crate::limits::{HOARD_MAX, PREFETCH, PREFETCH_TIME, STORED_BATCH_TIME};
+use crate::limits::{PREFETCH, PREFETCH_HOLD_MAX, PREFETCH_TIME, STORED_BATCH_TIME};
 
 /// How images are gathered for a function that takes several.
 #[derive(Clone, Copy, Debug)]
@@ -34,24 +34,24 @@ impl Batching {
 
 /// It begins with one image, grows with each quick job, and shrinks at once after a slow one.
 #[derive(Debug)]
-pub(super) struct Pace {
-    pub most: u32,
+pub(super) struct PrefetchSizer {
+    pub images_max: u32,
     images: u32,
     stored: u32,
     job_time: Option<Duration>,    // a moving mean
     call: Option<(Duration, u32)>, // when the function got its jobs, and how many
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace { most: PREFETCH, images: 0, stored: 1, job_time: None, call: None }
+impl Default for PrefetchSizer {
+    fn default() -> PrefetchSizer {
+        PrefetchSizer { images_max: PREFETCH, images: 0, stored: 1, job_time: None, call: None }
     }
 }
 
-impl Pace {
+impl PrefetchSizer {
     /// How many to lease ahead; 0 if that does not pay.
     pub fn images(&self) -> u32 {
-        batch_of(self.images.min(self.most))
+        batch_of(self.images.min(self.images_max))
     }
 
     /// How many a folder leases at once.
@@ -69,14 +69,15 @@ impl Pace {
         let mean = self.job_time.filter(|_| time < PREFETCH_TIME).map_or(time, |mean| (mean * 7 + time) / 8);
         self.job_time = Some(mean);
         // A whole batch is fetched during a call, unless it would be given back meanwhile.
-        let next_call = if time * jobs < HOARD_MAX { jobs } else { 0 };
+        let next_call = if time * jobs < PREFETCH_HOLD_MAX { jobs } else { 0 };
         let images = next_call.max(PREFETCH_TIME.div_duration_f64(mean) as u32);
-        self.images = images.min(self.images + 3 * jobs).min(BATCH_MAX);
+        self.images = images.min(self.images + 3 * jobs).min(LEASE_BATCH_IMAGES_MAX);
     }
 
     pub fn on_stored(&mut self, now: Duration) {
         let Some((began, jobs)) = self.call.take() else { return };
-        self.stored = ((STORED_BATCH_TIME * jobs).div_duration_f64(now - began) as u32).clamp(1, BATCH_MAX);
+        self.stored =
+            ((STORED_BATCH_TIME * jobs).div_duration_f64(now - began) as u32).clamp(1, LEASE_BATCH_IMAGES_MAX);
     }
 
     pub fn on_failed(&mut self) {

@@ -11,10 +11,10 @@ struct Trace {
     session: WorkerSession,
     now: Duration,
     batch: u32,
-    sent: Vec<Request>,
+    sent: Vec<PoolRequest>,
 }
 
-fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> Taken {
+fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> LeaseGrant {
     let image = |lease| WaitingImage {
         seq: InboxSeq(lease),
         image: Default::default(),
@@ -27,7 +27,7 @@ fn taken(leases: impl IntoIterator<Item = u64>, lease_ms: u64) -> Taken {
         work: None,
     };
     let images = leases.into_iter().map(|lease| LeasedImage { lease, image: image(lease) }).collect();
-    Taken { images, lease_ms, is_over: false, is_shared: true }
+    LeaseGrant { images, lease_ms, is_over: false, is_shared: true }
 }
 
 impl Trace {
@@ -43,10 +43,10 @@ impl Trace {
                 self.now += Duration::from_millis(time_ms);
                 self.session.on_returned(self.now, &job);
             }),
-            ("done", []) => _ = self.session.on_end(self.now, &job, End::Done),
+            ("done", []) => _ = self.session.on_end(self.now, &job, JobEnd::Done),
             ("failed", &[count, attempt]) => (0..count).for_each(|_| {
                 job.attempt = attempt as u32;
-                self.session.on_end(self.now, &job, End::Fault(Back::Retry, String::new()));
+                self.session.on_end(self.now, &job, JobEnd::Fault(GiveBackKind::Retry, String::new()));
             }),
             ("rested", []) => {
                 let pause = self.time_until(|trace, now| trace.ask(now).is_some());
@@ -54,7 +54,7 @@ impl Trace {
             }
             ("waiting", &[images, time_ms]) => {
                 self.call(1, 0..=images);
-                self.sent = self.session.poll_keeper(self.now + Duration::from_millis(time_ms));
+                self.sent = self.session.poll_renewer(self.now + Duration::from_millis(time_ms));
                 self.session.take_ahead();
             }
             ("leased", &[lease_ms]) => {
@@ -63,7 +63,9 @@ impl Trace {
             }
             ("untouched", leases) => {
                 self.call(1, leases.iter().copied());
-                let Some(Action::Ask(sent)) = self.session.settle(Signals::default()) else { panic!("it keeps them") };
+                let Some(WorkerAction::Ask(sent)) = self.session.settle(Signals::default()) else {
+                    panic!("it keeps them")
+                };
                 self.sent = sent;
             }
             _ => panic!("unknown event {event} {numbers:?}"),
@@ -72,15 +74,17 @@ impl Trace {
 
     fn decision(&mut self, name: &str) -> String {
         let returned = self.sent.iter().filter_map(|request| match request.action {
-            InboxAction::GiveBack { lease, how: Back::Untouched, .. } => Some((lease, request.worker.batch)),
+            InboxAction::GiveBack { lease, how: GiveBackKind::Untouched, .. } => Some((lease, request.worker.batch)),
             _ => None,
         });
         match name {
             "ask" => self.ask(self.now).unwrap().worker.batch.to_string(),
-            "ahead" => self.session.pace.images().to_string(),
-            "failures" => self.session.standing.facts().failures.to_string(),
+            "ahead" => self.session.sizer.images().to_string(),
+            "failures" => self.session.status.facts().failures.to_string(),
             "pause" => self.time_until(|trace, now| trace.ask(now).is_some()).as_millis().to_string(),
-            "renew" => self.time_until(|trace, now| !trace.session.poll_keeper(now).is_empty()).as_millis().to_string(),
+            "renew" => {
+                self.time_until(|trace, now| !trace.session.poll_renewer(now).is_empty()).as_millis().to_string()
+            }
             "back" => returned.map(|(_, count)| count).sum::<u32>().to_string(),
             "requests" => Vec::from_iter(returned.map(|(first, count)| format!("{first}+{count}"))).join(","),
             _ => panic!("unknown decision {name}"),
@@ -90,14 +94,14 @@ impl Trace {
     /// The function gets the first `images` of these leases.
     fn call(&mut self, images: u64, leases: impl IntoIterator<Item = u64>) {
         self.session.pursue(self.now, Goal::Call(Batching::of(images as u32)));
-        self.session.add_ahead(self.now, jobs_of(self.session.pool, taken(leases, 0)), BATCH_MAX);
+        self.session.add_ahead(self.now, jobs_of(self.session.pool, taken(leases, 0)), LEASE_BATCH_IMAGES_MAX);
         self.session.on_fetched(&self.session.unfetched(), BTreeMap::new());
-        assert!(matches!(self.session.poll(self.now, Signals::default()), Action::Admit(_)));
+        assert!(matches!(self.session.poll(self.now, Signals::default()), WorkerAction::Admit(_)));
     }
 
-    fn ask(&mut self, now: Duration) -> Option<Request> {
+    fn ask(&mut self, now: Duration) -> Option<PoolRequest> {
         self.session.pursue(now, Goal::Call(Batching::of(self.batch)));
-        if let Action::Ask(mut sent) = self.session.poll(now, Signals::default()) { sent.pop() } else { None }
+        if let WorkerAction::Ask(mut sent) = self.session.poll(now, Signals::default()) { sent.pop() } else { None }
     }
 
     fn time_until(&mut self, is_due: fn(&mut Trace, Duration) -> bool) -> Duration {
@@ -120,10 +124,10 @@ fn session_follows_the_shared_traces() {
 
 #[test]
 fn broken_worker_takes_two_images_a_minute_however_many_jobs_it_has() {
-    let standing = Standing::default();
+    let status = WorkerStatus::default();
     for now in (0..3600).map(Duration::from_secs) {
-        let taken = (0..4).filter(|id| standing.may_take(*id, now)).count();
-        (0..taken).for_each(|_| standing.on_failed(1, now));
+        let taken = (0..4).filter(|id| status.may_take(*id, now)).count();
+        (0..taken).for_each(|_| status.on_failed(1, now));
     }
-    assert!((120..140).contains(&standing.facts().failures), "{standing:?}");
+    assert!((120..140).contains(&status.facts().failures), "{status:?}");
 }

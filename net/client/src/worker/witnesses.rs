@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 
 use proto::ids::InboxSeq;
 use proto::pools::InboxAction;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
 use super::job::Job;
 
 /// More than a worker has in hand, ahead and behind.
-const WITNESSES_MAX: usize = 2048;
+const PROOFS_MAX: usize = 2048;
 
 /// The digest at each place.
 #[derive(Debug, Default)]
-pub(super) struct Witnesses(BTreeMap<InboxSeq, u64>);
+pub(super) struct LeaseProofs(BTreeMap<InboxSeq, u64>);
 
-impl Witnesses {
+impl LeaseProofs {
     /// If a place was leased before with another image, its job may still be running. So the next attempt to finish
     /// that place fits neither, and the image is leased once more.
     pub fn note(&mut self, jobs: &[Job]) {
-        for &Job { witness: Witness { place, digest }, .. } in jobs {
+        for &Job { proof: ImageProof { place, digest }, .. } in jobs {
             let known = self.0.entry(place).or_insert(digest);
             if *known != digest {
                 *known = !digest;
             }
         }
         // The places furthest from the new ones go: a restored cluster counts from a lower one.
-        let newest = jobs.last().map_or(0, |job| job.witness.place.0);
-        while self.0.len() > WITNESSES_MAX {
+        let newest = jobs.last().map_or(0, |job| job.proof.place.0);
+        while self.0.len() > PROOFS_MAX {
             let ends = [self.0.first_key_value(), self.0.last_key_value()].into_iter().flatten();
             let furthest = ends.map(|(place, _)| *place).max_by_key(|place| place.0.abs_diff(newest));
             self.0.remove(&furthest.expect("it is not empty"));
@@ -35,18 +35,18 @@ impl Witnesses {
     }
 
     /// Those for the places that the action finishes.
-    pub fn of(&self, action: &InboxAction) -> Vec<Witness> {
+    pub fn for_action(&self, action: &InboxAction) -> Vec<ImageProof> {
         let places = match action {
             InboxAction::Done { places } => &places[..],
             InboxAction::Lease { done, .. } => std::slice::from_ref(done),
             _ => &[],
         };
-        places.iter().filter_map(|&place| Some(Witness { place, digest: *self.0.get(&place)? })).collect()
+        places.iter().filter_map(|&place| Some(ImageProof { place, digest: *self.0.get(&place)? })).collect()
     }
 
     /// The cluster has heard them.
-    pub fn forget(&mut self, witnesses: &[Witness]) {
-        for Witness { place, digest } in witnesses {
+    pub fn forget(&mut self, proofs: &[ImageProof]) {
+        for ImageProof { place, digest } in proofs {
             if self.0.get(place) == Some(digest) {
                 self.0.remove(place);
             }

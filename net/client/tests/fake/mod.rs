@@ -8,13 +8,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
 use proto::checksum::{crc32, crc64};
-use proto::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Target};
+use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector, ImageHead, NodeStatus};
 use proto::codec::{Encoder, decode_client_request, encode_client_reply};
 use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::ids::{
-    Address, ClusterId, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch, Sequence,
-    SessionId,
+    ClusterId, CoreAddress, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch,
+    Sequence, SessionId,
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, WaitingPage};
 use proto::limits::{CHUNK_BYTES_MAX, UPLOAD_CREDIT_BYTES};
@@ -25,7 +25,7 @@ pub const CLUSTER: ClusterId = ClusterId(0xfa4e);
 
 /// Faults to inject; each entry is used once.
 #[derive(Debug, Default)]
-pub struct Faults {
+pub struct FakeFaults {
     /// Cuts the connection after this many body bytes of an upload, in the middle of a chunk.
     pub cut_uploads: VecDeque<u64>,
     /// Cuts the connection after this many chunks of a delivery.
@@ -49,27 +49,27 @@ pub struct Faults {
 }
 
 #[derive(Debug)]
-struct Upload {
+struct FakeUpload {
     begin: Begin,
     bytes: Vec<u8>,
     accepted: Option<LogIndex>,
 }
 
 #[derive(Debug, Default)]
-struct InboxState {
+struct FakeInbox {
     images: Vec<(ImageHead, Arc<Vec<u8>>)>,
     acked: u64,
     reader: u64, // the newest connection that opened it
 }
 
 #[derive(Debug, Default)]
-struct State {
-    faults: Faults,
+struct FakeState {
+    faults: FakeFaults,
     index: u64,
     sessions: BTreeMap<SessionId, String>,
-    uploads: BTreeMap<ImageId, Upload>,
+    uploads: BTreeMap<ImageId, FakeUpload>,
     names: BTreeMap<String, InboxId>,
-    inboxes: BTreeMap<InboxId, InboxState>,
+    inboxes: BTreeMap<InboxId, FakeInbox>,
     ring: Ring,
     connections: Vec<(u64, TcpStream)>,
     connection_last: u64,
@@ -79,27 +79,27 @@ struct State {
     stopped: bool,
 }
 
-struct World {
-    state: Mutex<State>,
+struct FakeCluster {
+    state: Mutex<FakeState>,
     changed: Condvar,
 }
 
-impl World {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl FakeCluster {
+    fn lock(&self) -> MutexGuard<'_, FakeState> {
         self.state.lock().unwrap()
     }
 }
 
 /// The cluster; stops when dropped.
 pub struct Fake {
-    world: Arc<World>,
+    world: Arc<FakeCluster>,
     threads: Vec<JoinHandle<()>>,
     pub addresses: Vec<String>,
 }
 
 impl Fake {
     pub fn start(nodes: u64) -> Fake {
-        let world = Arc::new(World { state: Mutex::default(), changed: Condvar::new() });
+        let world = Arc::new(FakeCluster { state: Mutex::default(), changed: Condvar::new() });
         let listeners: Vec<TcpListener> = (0..nodes).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let addresses: Vec<String> = listeners.iter().map(|l| l.local_addr().unwrap().to_string()).collect();
         let mut fake = Fake { world: world.clone(), threads: Vec::new(), addresses };
@@ -121,7 +121,7 @@ impl Fake {
         Ring::new(RingEpoch(epoch), members.collect())
     }
 
-    pub fn faults(&self, change: impl FnOnce(&mut Faults)) {
+    pub fn faults(&self, change: impl FnOnce(&mut FakeFaults)) {
         change(&mut self.world.lock().faults);
     }
 
@@ -200,7 +200,7 @@ impl Drop for Fake {
     }
 }
 
-fn listen(listener: &TcpListener, node: u64, world: &Arc<World>) {
+fn listen(listener: &TcpListener, node: u64, world: &Arc<FakeCluster>) {
     let mut threads = Vec::new();
     loop {
         let (stream, _) = listener.accept().unwrap();
@@ -214,7 +214,7 @@ fn listen(listener: &TcpListener, node: u64, world: &Arc<World>) {
         drop(state);
         let world = world.clone();
         threads.push(std::thread::spawn(move || {
-            let mut connection = Connection::new(stream, node, number, world);
+            let mut connection = FakeConnection::new(stream, node, number, world);
             // The end of a connection is no failure of the fake.
             let _ = connection.run();
             connection.end();
@@ -225,12 +225,12 @@ fn listen(listener: &TcpListener, node: u64, world: &Arc<World>) {
     }
 }
 
-struct Connection {
+struct FakeConnection {
     stream: TcpStream,
-    out: Arc<Mutex<Out>>,
+    out: Arc<Mutex<FakeWriter>>,
     node: u64,
     number: u64,
-    world: Arc<World>,
+    world: Arc<FakeCluster>,
     credit: u64,
     received: u64,
     cut_at: Option<u64>,
@@ -238,12 +238,12 @@ struct Connection {
     inbox_credit: Arc<Mutex<u64>>,
 }
 
-struct Out {
+struct FakeWriter {
     stream: TcpStream,
     encoder: Encoder,
 }
 
-impl Out {
+impl FakeWriter {
     fn say(&mut self, reply: &ClientReply, body: &[u8]) -> io::Result<()> {
         let mut bytes = Vec::new();
         encode_client_reply(&mut self.encoder, reply, body.len(), &mut bytes);
@@ -252,10 +252,10 @@ impl Out {
     }
 }
 
-impl Connection {
-    fn new(stream: TcpStream, node: u64, number: u64, world: Arc<World>) -> Connection {
-        let out = Out { stream: stream.try_clone().unwrap(), encoder: Encoder::new() };
-        Connection {
+impl FakeConnection {
+    fn new(stream: TcpStream, node: u64, number: u64, world: Arc<FakeCluster>) -> FakeConnection {
+        let out = FakeWriter { stream: stream.try_clone().unwrap(), encoder: Encoder::new() };
+        FakeConnection {
             stream,
             out: Arc::new(Mutex::new(out)),
             node,
@@ -298,7 +298,7 @@ impl Connection {
                 return Ok(());
             }
             self.stream.read_exact(&mut body)?;
-            if header.kind() == proto::frame::Kind::LinkKept {
+            if header.kind() == proto::frame::FrameKind::LinkKept {
                 continue; // It has part of a frame that was cut. A node may send all of it again.
             }
             let request = decode_client_request(&header, &meta).unwrap();
@@ -366,7 +366,7 @@ impl Connection {
                     let (refusal, text) = (Refusal::Busy, String::new());
                     return self.say(&ClientReply::Failure { request: Some(request), refusal, text });
                 }
-                self.say(&ClientReply::ProbeDone { request, index })
+                self.say(&ClientReply::Done { request, index })
             }
             ClientRequest::InboxEnd { request } => {
                 let images = {
@@ -382,12 +382,12 @@ impl Connection {
             }
             ClientRequest::CountRefusals { .. } => Ok(()),
             ClientRequest::Ping => self.say(&ClientReply::Pong),
-            ClientRequest::Find { name } => {
-                let guide = self.world.lock().ring.guide(&name);
-                self.say(&ClientReply::Guide(guide))
+            ClientRequest::Locate { name } => {
+                let guide = self.world.lock().ring.home_info(&name);
+                self.say(&ClientReply::HomeInfo(guide))
             }
             ClientRequest::EndSession { .. } => Ok(()),
-            ClientRequest::Drop { request, drop, witness: _ } => {
+            ClientRequest::Drop { request, drop, proof: _ } => {
                 let dropped = drop_images(&mut self.world.lock(), &drop);
                 match dropped {
                     Ok(Some(dropped)) => self.say(&ClientReply::Dropped { request, dropped }),
@@ -409,7 +409,7 @@ impl Connection {
             }
             other @ (ClientRequest::ChangeLink { .. }
             | ClientRequest::ChangeInbox { .. }
-            | ClientRequest::Slip { .. }
+            | ClientRequest::DedupRecord { .. }
             | ClientRequest::Search { .. }
             | ClientRequest::Preview { .. }
             | ClientRequest::PreviewHistory { .. }
@@ -443,13 +443,17 @@ impl Connection {
         }
     }
 
-    fn on_hello(&mut self, cluster: ClusterId, target: &Target) -> io::Result<()> {
-        let name = if let Target::Client(name) = target { name } else { "" };
-        let (guide, not_ready, is_other) = {
+    fn on_hello(&mut self, cluster: ClusterId, target: &CoreSelector) -> io::Result<()> {
+        let name = if let CoreSelector::Client(name) = target { name } else { "" };
+        let (home_info, not_ready, is_other) = {
             let mut state = self.world.lock();
             state.hellos.push(self.node);
             let faults = &state.faults;
-            (state.ring.guide(name), faults.not_ready.contains(&self.node), faults.other_cluster.contains(&self.node))
+            (
+                state.ring.home_info(name),
+                faults.not_ready.contains(&self.node),
+                faults.other_cluster.contains(&self.node),
+            )
         };
         let refusal = match () {
             () if is_other || (cluster != ClusterId::UNKNOWN && cluster != CLUSTER) => Refusal::WrongCluster,
@@ -460,10 +464,10 @@ impl Connection {
                     cluster: CLUSTER,
                     node: NodeId(self.node),
                     core: CoreId(0),
-                    guide,
+                    home_info,
                     image_bytes_max: 64 << 20,
                     credit: self.credit,
-                    enabled: Version::OWN,
+                    enabled: Version::CURRENT,
                     restored: 0,
                 });
             }
@@ -489,7 +493,7 @@ impl Connection {
             if let Some(refusal) = refusal {
                 ClientReply::Refused { image, refusal, text: "scripted".to_owned() }
             } else {
-                let upload = state.uploads.entry(image).or_insert(Upload {
+                let upload = state.uploads.entry(image).or_insert(FakeUpload {
                     begin: begin.clone(),
                     bytes: Vec::new(),
                     accepted: None,
@@ -504,7 +508,7 @@ impl Connection {
                         timeline: 0,
                     },
                     None if !begin.resumes => return Ok(()),
-                    None => ClientReply::BeginAnswer { image, resume_from: upload.bytes.len() as u64 },
+                    None => ClientReply::BeginReply { image, resume_from: upload.bytes.len() as u64 },
                 }
             }
         };
@@ -538,7 +542,7 @@ impl Connection {
 
     fn on_open_inbox(&mut self, name: &str, credit: u64) -> io::Result<()> {
         let mut state = self.world.lock();
-        let guide = state.ring.guide(name);
+        let guide = state.ring.home_info(name);
         let refusal = if guide.home().unwrap().node != NodeId(self.node) {
             Some(Refusal::NotHome)
         } else if !state.names.contains_key(name) {
@@ -549,7 +553,7 @@ impl Connection {
         if let Some(refusal) = refusal {
             drop(state);
             let text = "scripted".to_owned();
-            self.say(&ClientReply::Guide(guide))?;
+            self.say(&ClientReply::HomeInfo(guide))?;
             self.say(&ClientReply::Failure { request: None, refusal, text })?;
             return Err(io::ErrorKind::Other.into());
         }
@@ -582,8 +586,8 @@ impl Connection {
 
 /// Pushes the images of one inbox to one connection.
 struct Pusher {
-    out: Arc<Mutex<Out>>,
-    world: Arc<World>,
+    out: Arc<Mutex<FakeWriter>>,
+    world: Arc<FakeCluster>,
     inbox: InboxId,
     name: String,
     node: u64,
@@ -601,7 +605,7 @@ impl Pusher {
     }
 
     /// Waits until `ready` holds, and returns the state. Fails if the connection is closed, superseded or at the wrong node.
-    fn wait(&self, ready: impl Fn(&State) -> bool) -> io::Result<MutexGuard<'_, State>> {
+    fn wait(&self, ready: impl Fn(&FakeState) -> bool) -> io::Result<MutexGuard<'_, FakeState>> {
         let mut state = self.world.lock();
         loop {
             let gone = state.stopped || !state.connections.iter().any(|(number, _)| *number == self.number);
@@ -612,7 +616,7 @@ impl Pusher {
             }
             if superseded || moved {
                 let refusal = if moved { Refusal::NotHome } else { Refusal::Superseded };
-                let guide = ClientReply::Guide(state.ring.guide(&self.name));
+                let guide = ClientReply::HomeInfo(state.ring.home_info(&self.name));
                 drop(state);
                 let failure = ClientReply::Failure { request: None, refusal, text: "scripted".to_owned() };
                 let mut out = self.out.lock().unwrap();
@@ -659,18 +663,18 @@ impl Pusher {
     }
 }
 
-fn register(state: &mut State, name: &str) -> InboxId {
+fn register(state: &mut FakeState, name: &str) -> InboxId {
     if let Some(inbox) = state.names.get(name) {
         return *inbox;
     }
     state.index += 1;
     let inbox = InboxId(state.index);
     state.names.insert(name.to_owned(), inbox);
-    state.inboxes.insert(inbox, InboxState::default());
+    state.inboxes.insert(inbox, FakeInbox::default());
     inbox
 }
 
-fn status_of(state: &State, name: &str) -> Option<InboxStatus> {
+fn status_of(state: &FakeState, name: &str) -> Option<InboxStatus> {
     let id = *state.names.get(name)?;
     let inbox = &state.inboxes[&id];
     let waiting = &inbox.images[inbox.acked as usize..];
@@ -685,7 +689,7 @@ fn status_of(state: &State, name: &str) -> Option<InboxStatus> {
 }
 
 /// Deletes at most two images at a time; nodes do the same with a higher limit. `None` if the answer is to be lost.
-fn drop_images(state: &mut State, drop: &InboxDrop) -> Result<Option<InboxDropped>, Refusal> {
+fn drop_images(state: &mut FakeState, drop: &InboxDrop) -> Result<Option<InboxDropped>, Refusal> {
     let before = status_of(state, &drop.name).ok_or(Refusal::UnknownReceiver)?;
     if drop.inbox == InboxId(0) {
         return Ok(Some(InboxDropped { images: 0, bytes: 0, left: before }));
@@ -707,19 +711,19 @@ fn drop_images(state: &mut State, drop: &InboxDrop) -> Result<Option<InboxDroppe
 }
 
 /// One inbox in each page.
-fn inboxes(state: &State, prefix: &str, after: &str) -> InboxPage {
+fn inboxes(state: &FakeState, prefix: &str, after: &str) -> InboxPage {
     let mut names = state.names.keys().filter(|name| name.starts_with(prefix) && name.as_str() > after);
     let inboxes = names.next().and_then(|name| status_of(state, name)).into_iter().collect();
     InboxPage { applied: LogIndex(state.index), contact: true, inboxes, more: names.next().is_some() }
 }
 
-fn missing(state: &State, records: &[LogIndex]) -> u32 {
+fn missing(state: &FakeState, records: &[LogIndex]) -> u32 {
     let waiting = state.inboxes.values().flat_map(|inbox| &inbox.images[inbox.acked as usize..]);
     waiting.filter(|(head, _)| records.contains(&head.index)).count() as u32
 }
 
 /// The outcome of an upload that has all its bytes; `None` if it is to stay unanswered.
-fn accept(state: &mut State, image: ImageId) -> Option<ClientReply> {
+fn accept(state: &mut FakeState, image: ImageId) -> Option<ClientReply> {
     let upload = &state.uploads[&image];
     let (begin, bytes) = (upload.begin.clone(), Arc::new(upload.bytes.clone()));
     if crc64(&bytes) != begin.fingerprint.checksum {
@@ -742,7 +746,7 @@ fn accept(state: &mut State, image: ImageId) -> Option<ClientReply> {
 }
 
 fn push(
-    state: &mut State,
+    state: &mut FakeState,
     inbox: InboxId,
     image: ImageId,
     fingerprint: proto::ids::Fingerprint,
@@ -772,6 +776,7 @@ fn push(
 }
 
 fn holders() -> Vec<Holder> {
-    let at = |node| Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) };
+    let at =
+        |node| Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) };
     vec![at(1), at(2)]
 }

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::problem::{Path, Problem};
 
 /// Only this site's own files run, and no other site may show them in a frame.
@@ -44,7 +44,7 @@ const FILES: &[(&str, &str, &[u8])] = files! {
 };
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(page)).routes(routes!(part)).routes(routes!(dashboard))
 }
 

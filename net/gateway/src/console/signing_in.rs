@@ -21,14 +21,14 @@ use utoipa_axum::routes;
 use crate::shared::body::content::Content;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
-use crate::shared::limits::{ADMISSION_PATIENCE, KEY_FILE_BYTES_MAX, SIGN_INS_MAX};
+use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::limits::{KEY_CHECK_TIMEOUT, KEY_FILE_BYTES_MAX, SIGN_INS_MAX};
 use crate::shared::problem::{Notes, Problem};
 
 static SIGN_INS: Semaphore = Semaphore::const_new(SIGN_INS_MAX);
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(rights)).routes(routes!(sign_in, sign_out)).routes(routes!(redeem))
 }
 
@@ -55,8 +55,8 @@ struct Rights {
 
 /// What the caller's key allows
 #[utoipa::path(get, path = "/v1/rights", tag = "keys", responses((status = 200, description = "Its rights.", body = Rights)))]
-async fn rights(State(door): Shared, headers: HeaderMap) -> Result<Json<Rights>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+async fn rights(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<Rights>, Problem> {
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     let has_keys = caller.has_key();
     let grant = if has_keys { caller.status().await?.grant } else { None };
     let administer = grant.is_none();
@@ -80,10 +80,10 @@ pub struct ConsoleToken {
 impl ConsoleToken {
     /// Asks the cluster for a new one, with an administrator's client. Those that have expired are revoked, so that it may forget them.
     pub fn make(administrator: &mut Client) -> Result<ConsoleToken, ClientError> {
-        administrator.block_on(ConsoleToken::ask_for)
+        administrator.block_on(ConsoleToken::request)
     }
 
-    async fn ask_for(administrator: &mut AsyncClient) -> Result<ConsoleToken, ClientError> {
+    async fn request(administrator: &mut AsyncClient) -> Result<ConsoleToken, ClientError> {
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
         for expired in
             administrator.grants().await?.iter().filter(|grant| is_made_here(grant) && grant.until_ms < now_ms)
@@ -122,12 +122,12 @@ impl ConsoleToken {
     responses((status = 201, description = "The token.", body = ConsoleToken)),
 )]
 async fn sign_in(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<ConsoleToken>), Problem> {
-    if door.options.key.is_none() {
+    if gateway.options.key.is_none() {
         return Err(without_keys());
     }
     let too_large = |bytes_max| Problem::bad(format!("a key file has at most {bytes_max} bytes: send admin.pem"));
@@ -142,10 +142,13 @@ async fn sign_in(
     }
     let busy = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many are signing in here; try again");
     let _permit = SIGN_INS.try_acquire().map_err(busy)?;
-    let options =
-        Options { key: Some(KeySource::Text(text.into())), deadline: Some(ADMISSION_PATIENCE), ..door.options.clone() };
-    let made = async { ConsoleToken::ask_for(&mut AsyncClient::new(options)?).await };
-    Ok((StatusCode::CREATED, Json(made.await.map_err(|error| Problem::from(error).within("signing in"))?)))
+    let options = Options {
+        key: Some(KeySource::Text(text.into())),
+        deadline: Some(KEY_CHECK_TIMEOUT),
+        ..gateway.options.clone()
+    };
+    let made = async { ConsoleToken::request(&mut AsyncClient::new(options)?).await };
+    Ok((StatusCode::CREATED, Json(made.await.map_err(|error| Problem::from(error).context("signing in"))?)))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -159,11 +162,11 @@ struct Redeemed {
 /// Send the code in place of a token. It works once.
 #[utoipa::path(post, path = "/v1/sign-in/link", tag = "keys", responses((status = 201, description = "The token.", body = Redeemed)))]
 async fn redeem(
-    State(door): Shared,
+    State(gateway): GatewayState,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Redeemed>), Problem> {
-    let link = door.callers.of(callers::token(&headers)?)?;
+    let link = gateway.callers.get(callers::token(&headers)?)?;
     if !link.has_key() {
         return Err(without_keys());
     }
@@ -175,7 +178,7 @@ async fn redeem(
     let token = key.reveal();
     if if_permitted(link.client()?.redeem_sign_in_link(&key).await.map_err(Problem::from))?.is_none() {
         // The link has ended, perhaps by this very request.
-        let status = door.callers.of(Some(token.clone()))?.status().await;
+        let status = gateway.callers.get(Some(token.clone()))?.status().await;
         let text = "this link was used before, or has ended: `helio console` prints a new one";
         if_permitted(status)?.ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, text))?;
     }
@@ -190,9 +193,9 @@ struct SignedOut {
 
 /// Revoke the caller's token, if it is from signing in
 #[utoipa::path(delete, path = "/v1/sign-in", tag = "keys", responses((status = 200, description = "What happened.", body = SignedOut)))]
-async fn sign_out(State(door): Shared, headers: HeaderMap) -> Result<Json<SignedOut>, Problem> {
+async fn sign_out(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<SignedOut>, Problem> {
     let token = callers::token(&headers)?;
-    let caller = door.callers.of(token.clone())?;
+    let caller = gateway.callers.get(token.clone())?;
     let Some(key) = token.filter(|_| caller.has_key()).as_deref().and_then(SignInKey::parse) else {
         return Ok(Json(SignedOut { is_revoked: false }));
     };

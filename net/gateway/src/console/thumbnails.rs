@@ -23,20 +23,20 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub use self::decoder::Decoder;
+pub use self::decoder::ThumbnailDecoder;
 use self::maker::Thumbnails;
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Path, Problem, Query};
-use crate::shared::sizes::Sizes;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::sizes::GatewaySizes;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// Part of the ETag. Raise it when pictures come out differently, or browsers keep showing the old ones.
 const RENDERING: u32 = 2;
 
 /// The routes of this file.
-pub fn routes(decoder: Option<Decoder>, sizes: &Sizes) -> OpenApiRouter<Arc<Door>> {
+pub fn routes(decoder: Option<ThumbnailDecoder>, sizes: &GatewaySizes) -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(thumbnail))
         .routes(routes!(history_thumbnail))
@@ -45,7 +45,7 @@ pub fn routes(decoder: Option<Decoder>, sizes: &Sizes) -> OpenApiRouter<Arc<Door
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Wanted {
+struct SizeParams {
     /// The longer side has at most 320 pixels if it is `small`, the default, 2,048 if it is `large`, and 8,192 if it is `full`.
     #[serde(default)]
     #[param(inline)]
@@ -69,7 +69,7 @@ enum Size {
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Wanted, Meant,
+        SizeParams, ExpectedInbox,
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of thumbnails that you have."),
     ),
     responses(
@@ -78,22 +78,22 @@ enum Size {
     ),
 )]
 async fn thumbnail(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Extension(thumbnails): Extension<Arc<Thumbnails>>,
     Path((name, place)): Path<(String, u64)>,
-    Query(Wanted { size }): Query<Wanted>,
-    Query(meant): Query<Meant>,
-    asked: HeaderMap,
+    Query(SizeParams { size }): Query<SizeParams>,
+    Query(expected): Query<ExpectedInbox>,
+    request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
+    let mut view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
     // The cluster judges the caller here, also if the thumbnail is known.
-    let Some(image) = viewer.find(place).await? else {
+    let Some(image) = view.find(place).await? else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             format!("no image waits at place {place}: list the inbox again"),
         ));
     };
-    answer(&thumbnails, viewer, image, size, &asked).await
+    respond(&thumbnails, view, image, size, &request_headers).await
 }
 
 /// A small copy of a picture that waits or is retained
@@ -102,7 +102,7 @@ async fn thumbnail(
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Wanted, Meant,
+        SizeParams, ExpectedInbox,
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "ETags of thumbnails that you have."),
     ),
     responses(
@@ -111,27 +111,27 @@ async fn thumbnail(
     ),
 )]
 async fn history_thumbnail(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Extension(thumbnails): Extension<Arc<Thumbnails>>,
     Path((name, place)): Path<(String, u64)>,
-    Query(Wanted { size }): Query<Wanted>,
-    Query(meant): Query<Meant>,
-    asked: HeaderMap,
+    Query(SizeParams { size }): Query<SizeParams>,
+    Query(expected): Query<ExpectedInbox>,
+    request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let mut viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
-    let Some(image) = viewer.find_in_history(place).await? else {
+    let mut view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
+    let Some(image) = view.find_in_history(place).await? else {
         let text = format!("no image waits or is retained at place {place}: search the history again");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
-    answer(&thumbnails, viewer, image, size, &asked).await
+    respond(&thumbnails, view, image, size, &request_headers).await
 }
 
-async fn answer(
+async fn respond(
     thumbnails: &Thumbnails,
-    viewer: Viewer,
+    view: InboxView,
     image: WaitingImage,
     size: Size,
-    asked: &HeaderMap,
+    request_headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     // An erased image may keep its place, but no cache may show it.
     if image.is_damaged {
@@ -143,11 +143,11 @@ async fn answer(
     let mut headers = HeaderMap::new();
     headers.typed_insert(tag.clone());
     headers.typed_insert(CacheControl::new().with_private().with_no_cache());
-    if asked.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
+    if request_headers.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    match thumbnails.of(viewer, image, side).await? {
-        Ok(picture) => Ok((headers, [(header::CONTENT_TYPE, "image/jpeg")], picture).into_response()),
+    match thumbnails.get_or_make(view, image, side).await? {
+        Ok(jpeg) => Ok((headers, [(header::CONTENT_TYPE, "image/jpeg")], jpeg).into_response()),
         Err(reason) => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, reason)),
     }
 }

@@ -8,25 +8,25 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use client::AuditEvent;
-use proto::audit::Action;
+use proto::audit::AuditAction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::history::selection::ms_of;
+use super::history::selection::parse_time_ms;
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::problem::{Problem, Query, quoted};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(audit))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Wanted {
+struct AuditParams {
     /// Only events at this time or later: RFC 3339, with a zone.
     #[param(nullable = false, format = DateTime)]
     since: Option<String>,
@@ -77,17 +77,17 @@ struct TrailEvent {
 
 /// Read who did what, as an administrator or with a key for auditing
 #[utoipa::path(
-    get, path = "/v1/audit", tag = "cluster", params(Wanted),
+    get, path = "/v1/audit", tag = "cluster", params(AuditParams),
     responses((status = 200, description = "The events that fit, of the newest 10,000.", body = Trail)),
 )]
 async fn audit(
-    State(door): Shared,
-    Query(Wanted { since, until, by, action, subject }): Query<Wanted>,
+    State(gateway): GatewayState,
+    Query(AuditParams { since, until, by, action, subject }): Query<AuditParams>,
     headers: HeaderMap,
 ) -> Result<Json<Trail>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
-    let (since_ms, until_ms) = (ms_of("since", since)?, ms_of("until", until)?);
-    let words = Vec::from_iter(Action::ALL.iter().map(|action| action.word()));
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let (since_ms, until_ms) = (parse_time_ms("since", since)?, parse_time_ms("until", until)?);
+    let words = Vec::from_iter(AuditAction::ALL.iter().map(|action| action.as_str()));
     if let Some(word) = action.as_deref().filter(|word| !words.contains(word)) {
         return Err(Problem::bad(format!("{} is no action: give one of {}", quoted(word), words.join(", "))));
     }
@@ -99,14 +99,14 @@ async fn audit(
             && subject.as_ref().is_none_or(|subject| event.subject == *subject)
     });
     Ok(Json(Trail {
-        events: events.map(TrailEvent::of).collect(),
+        events: events.map(TrailEvent::from_event).collect(),
         forgotten: trail.forgotten,
         forgotten_ms: trail.forgotten_ms,
     }))
 }
 
 impl TrailEvent {
-    fn of(event: AuditEvent) -> TrailEvent {
+    fn from_event(event: AuditEvent) -> TrailEvent {
         let AuditEvent { record, time_ms, last_ms, by, action, subject, detail, images, .. } = event;
         TrailEvent { event: record.0, time_ms, last_ms, by: by.name, key: by.key, action, subject, detail, images }
     }

@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use proto::batches::BATCH_MAX;
+use proto::batches::LEASE_BATCH_IMAGES_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::http::send::Receipt;
 use crate::shared::body::content::Content;
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTES_MAX};
-use crate::shared::problem::{Notes, Problem, Reason};
-use crate::shared::room::Room;
-use crate::shared::spool::{InMemory, Spool, Spooled};
+use crate::shared::problem::{Notes, Problem, ProblemReason};
+use crate::shared::room::BodyFiles;
+use crate::shared::spool::{InMemory, Spool, SpooledImage};
 
 /// The bytes after the list.
 pub struct Bundle {
@@ -28,7 +28,7 @@ pub struct Bundle {
     pub has_spilled: bool,
     content: Content,
     rest: Bytes,
-    room: Arc<Room>,
+    body_files: Arc<BodyFiles>,
     list: InMemory, // kept, so that the items count against the memory for bodies
 }
 
@@ -53,7 +53,7 @@ pub enum Answer {
         /// As in a Problem.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<String>, nullable = false)]
-        reason: Option<Reason>,
+        reason: Option<ProblemReason>,
     },
 }
 
@@ -73,7 +73,7 @@ impl From<Result<Receipt, Problem>> for Answer {
 impl Bundle {
     /// Reads the list. `bytes_of` tells the length of an item.
     pub async fn open<T: DeserializeOwned>(
-        door: &Door,
+        gateway: &Gateway,
         request: (&HeaderMap, Body),
         notes: &Notes,
         bytes_of: fn(&T) -> u64,
@@ -83,7 +83,7 @@ impl Bundle {
             has_spilled: false,
             content,
             rest: Bytes::new(),
-            room: door.spool.clone(),
+            body_files: gateway.body_files.clone(),
             list: InMemory::default(),
         };
         while !bundle.list.as_ref().ends_with(b"\n") {
@@ -97,10 +97,12 @@ impl Bundle {
             }
         }
         let items: Vec<T> = serde_json::from_slice(bundle.list.as_ref()).map_err(malformed)?;
-        if !(1..=BATCH_MAX as usize).contains(&items.len())
+        if !(1..=LEASE_BATCH_IMAGES_MAX as usize).contains(&items.len())
             || items.iter().any(|item| bytes_of(item) > MEMORY_BYTES_MAX as u64)
         {
-            return Err(malformed(format!("it takes 1 to {BATCH_MAX} items of up to {MEMORY_BYTES_MAX} bytes")));
+            return Err(malformed(format!(
+                "it takes 1 to {LEASE_BATCH_IMAGES_MAX} items of up to {MEMORY_BYTES_MAX} bytes"
+            )));
         }
         let listed = bundle.list.as_ref().len() as u64 + items.iter().map(bytes_of).sum::<u64>();
         match bundle.content.expected() {
@@ -110,8 +112,8 @@ impl Bundle {
     }
 
     /// The next image.
-    pub async fn next(&mut self, bytes: u64, checksum: &str) -> Result<Spooled, Problem> {
-        let mut spool = Spool::new(&self.room, bytes);
+    pub async fn next(&mut self, bytes: u64, checksum: &str) -> Result<SpooledImage, Problem> {
+        let mut spool = Spool::new(&self.body_files, bytes);
         let mut left = bytes as usize;
         while left > 0 {
             self.fill().await?;

@@ -27,40 +27,40 @@ use serde_json::{Value, json};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::watch::Pages;
+use crate::http::watch::InboxWatch;
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::CLAIM_GAP;
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Path, Problem, Query, Reason};
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::problem::{Path, Problem, ProblemReason, Query};
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(claim))
 }
 
 /// What happens to a claim.
-enum News {
+enum ClaimEvent {
     Held,
-    Filled(Fill),
+    Filled(InboxFill),
     Superseded,
-    Lost { detail: String, reason: Option<Reason> },
+    Lost { detail: String, reason: Option<ProblemReason> },
 }
 
 /// What an inbox has.
 #[derive(Clone, Copy)]
-struct Fill {
+struct InboxFill {
     waiting: u64,
     last: InboxSeq, // the place of the newest image, received or not
 }
 
-impl Fill {
-    fn of(inbox: &InboxStatus) -> Fill {
-        Fill { waiting: inbox.images, last: InboxSeq(inbox.acked.0 + inbox.images) }
+impl InboxFill {
+    fn from_status(inbox: &InboxStatus) -> InboxFill {
+        InboxFill { waiting: inbox.images, last: InboxSeq(inbox.acked.0 + inbox.images) }
     }
 }
 
@@ -79,25 +79,25 @@ impl Fill {
     responses((status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String)),
 )]
 async fn claim(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let mut viewer = Viewer { caller: caller.clone(), name: name.clone(), meant };
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let mut view = InboxView { caller: caller.clone(), name: name.clone(), expected };
     // A request that is refused must not end the present receiver.
-    let status = viewer.page(InboxSeq(0), true).await?.inbox;
+    let status = view.page(InboxSeq(0), true).await?.inbox;
     // The stream could only say `lost`, after which receivers claim again.
     if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(&name)) {
         let text = format!("this key may only read '{name}': list or find its images, which changes nothing");
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
-    let id = viewer.meant.inbox.clone();
-    let fill = Fill::of(&status);
-    let pages = Pages::new(viewer, fill.last, CLAIM_GAP, door.waiting.permit(caller.owner(&name), 2)?);
-    let holder = Holder { caller, name: name.clone(), inbox: status.inbox, claim: None };
-    let news = Box::pin(holder.news().or(arrivals(pages)));
+    let id = view.expected.inbox.clone();
+    let fill = InboxFill::from_status(&status);
+    let pages = InboxWatch::new(view, fill.last, CLAIM_GAP, gateway.waiting.permit(caller.owner(&name), 2)?);
+    let keeper = ClaimKeeper { caller, name: name.clone(), inbox: status.inbox, claim: None };
+    let news = Box::pin(keeper.news().or(arrivals(pages)));
     let events = events(news, name, id, fill).map(Ok::<_, Infallible>);
     // Otherwise nginx gathers the stream in its buffers, and other proxies do to compress it.
     let unbuffered = [("x-accel-buffering", "no"), ("cache-control", "no-cache, no-transform")];
@@ -106,10 +106,10 @@ async fn claim(
 
 /// The events for a receiver, up to the end of its claim.
 fn events(
-    news: impl Stream<Item = News> + Unpin,
+    news: impl Stream<Item = ClaimEvent> + Unpin,
     name: String,
     id: Option<String>,
-    fill: Fill,
+    fill: InboxFill,
 ) -> impl Stream<Item = Event> {
     let superseded = format!("a newer receiver took over the inbox of '{name}': run one receiver for each name");
     stream::unfold(Some((news, fill, false)), move |state| {
@@ -119,11 +119,13 @@ fn events(
             let end = |name, facts: Value| Some((Event::default().event(name).data(facts.to_string()), None));
             loop {
                 match news.next().await? {
-                    News::Held => is_held = true,
-                    News::Filled(now) => fill = now,
-                    News::Superseded => return end("superseded", json!({ "detail": superseded })),
-                    News::Lost { detail, reason: None } => return end("lost", json!({ "detail": detail })),
-                    News::Lost { detail, reason } => return end("lost", json!({ "detail": detail, "reason": reason })),
+                    ClaimEvent::Held => is_held = true,
+                    ClaimEvent::Filled(now) => fill = now,
+                    ClaimEvent::Superseded => return end("superseded", json!({ "detail": superseded })),
+                    ClaimEvent::Lost { detail, reason: None } => return end("lost", json!({ "detail": detail })),
+                    ClaimEvent::Lost { detail, reason } => {
+                        return end("lost", json!({ "detail": detail, "reason": reason }));
+                    }
                 }
                 if is_held {
                     let facts = json!({ "inbox": id, "waiting": fill.waiting, "last": fill.last.0 });
@@ -135,38 +137,38 @@ fn events(
 }
 
 /// Tells when images have come. It never ends: whatever ends the claim, the home says so.
-fn arrivals(pages: Pages) -> impl Stream<Item = News> {
+fn arrivals(pages: InboxWatch) -> impl Stream<Item = ClaimEvent> {
     stream::unfold(pages, |mut pages| async move {
         match pages.next().await {
-            Some(page) => Some((News::Filled(Fill::of(&page.inbox)), pages)),
+            Some(page) => Some((ClaimEvent::Filled(InboxFill::from_status(&page.inbox)), pages)),
             None => std::future::pending().await,
         }
     })
 }
 
 /// Holds a claim at the home.
-struct Holder {
+struct ClaimKeeper {
     caller: Arc<Caller>,
     name: String,
     inbox: InboxId,
     claim: Option<Box<AsyncInboxClaim>>,
 }
 
-impl Holder {
+impl ClaimKeeper {
     /// Claims the inbox only once the answer is being sent. A request that waited at a frozen gateway has been given up by then,
     /// and must not end the claim that its receiver has made elsewhere.
-    fn news(self) -> impl Stream<Item = News> {
-        stream::unfold(self, |mut holder| async move {
-            let news = match holder.hold().await {
-                Ok(true) => News::Held,
-                Ok(false) => News::Lost {
+    fn news(self) -> impl Stream<Item = ClaimEvent> {
+        stream::unfold(self, |mut keeper| async move {
+            let news = match keeper.hold().await {
+                Ok(true) => ClaimEvent::Held,
+                Ok(false) => ClaimEvent::Lost {
                     detail: "the server of this inbox has changed or failed; claim it again".to_owned(),
                     reason: None,
                 },
-                Err(ClientError::Session(SessionFailure::Superseded { .. })) => News::Superseded,
-                Err(error) => News::Lost { detail: error.to_string(), reason: Reason::from_error(&error) },
+                Err(ClientError::Session(SessionFailure::Superseded { .. })) => ClaimEvent::Superseded,
+                Err(error) => ClaimEvent::Lost { detail: error.to_string(), reason: ProblemReason::from_error(&error) },
             };
-            Some((news, holder))
+            Some((news, keeper))
         })
     }
 
@@ -175,7 +177,7 @@ impl Holder {
         if let Some(claim) = &mut self.claim {
             return claim.keep(CONFIRM_EVERY).await;
         }
-        let options = self.caller.connecting();
+        let options = self.caller.connect_options();
         self.claim = Some(Box::new(Box::pin(AsyncInboxClaim::open(&options, &self.name, self.inbox)).await?));
         Ok(true)
     }

@@ -6,38 +6,38 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::NodeReport;
-use proto::grants::TEXT_OF_HIDDEN_TROUBLE;
+use proto::grants::HIDDEN_LINK_ERROR_TEXT;
 use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Door, Shared};
-use crate::shared::limits::ADMISSION_PATIENCE;
+use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::limits::KEY_CHECK_TIMEOUT;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(cluster)).routes(routes!(metrics))
 }
 
 /// The state of the cluster, as `helio status --json` prints it
 #[utoipa::path(get, path = "/v1/cluster", tag = "state", responses((status = 200, description = "The state.", body = Object)))]
-async fn cluster(State(door): Shared, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    admit(&door, &caller).await?;
-    let state = shown(&caller, offload(move || (door.report)()).await?).await;
+async fn cluster(State(gateway): GatewayState, headers: HeaderMap) -> Result<Response, Problem> {
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    admit(&gateway, &caller).await?;
+    let state = redact(&caller, offload(move || (gateway.report)()).await?).await;
     Ok(axum::Json(state).into_response())
 }
 
 /// Reports and metrics are made with the gateway's own key, so the caller must first get an answer with its own.
 ///
 /// A node is asked only once: its operator wants these pages most when it has no leader, and then it may refuse for long.
-async fn admit(door: &Door, caller: &Caller) -> Result<(), Problem> {
-    match (door.node, door.options.nodes.first()) {
+async fn admit(gateway: &Gateway, caller: &Caller) -> Result<(), Problem> {
+    match (gateway.node, gateway.options.nodes.first()) {
         (Some(_), Some(address)) => {
-            NodeReport::fetch(address, caller.key().as_ref(), door.options.cluster, ADMISSION_PATIENCE).await?.status
+            NodeReport::fetch(address, caller.key().as_ref(), gateway.options.cluster, KEY_CHECK_TIMEOUT).await?.status
         }
         _ => caller.status().await?,
     };
@@ -45,10 +45,10 @@ async fn admit(door: &Door, caller: &Caller) -> Result<(), Problem> {
 }
 
 /// What a caller may know of a report. The refusals of other clusters name receivers, so they are for administrators.
-async fn shown(caller: &Caller, mut report: Value) -> Value {
+async fn redact(caller: &Caller, mut report: Value) -> Value {
     let has_leader = !report["leader"].is_null();
     let links = report.get_mut("links").and_then(Value::as_object_mut).into_iter().flat_map(|links| links.values_mut());
-    let troubles: Vec<&mut Value> = links.filter(|text| text.as_str() != Some("")).collect();
+    let errors: Vec<&mut Value> = links.filter(|text| text.as_str() != Some("")).collect();
     // Only administrators may list the links. Without a leader, others would wait for their refusal.
     let is_administrator = async {
         has_leader
@@ -57,20 +57,20 @@ async fn shown(caller: &Caller, mut report: Value) -> Value {
                 Err(_) => false,
             }
     };
-    if !troubles.is_empty() && caller.has_key() && !is_administrator.await {
-        troubles.into_iter().for_each(|text| *text = TEXT_OF_HIDDEN_TROUBLE.into());
+    if !errors.is_empty() && caller.has_key() && !is_administrator.await {
+        errors.into_iter().for_each(|text| *text = HIDDEN_LINK_ERROR_TEXT.into());
     }
     report
 }
 
 /// What this node has done and how it is, for Prometheus
 #[utoipa::path(get, path = "/metrics", tag = "state", responses((status = 200, description = "Metrics.", body = String)))]
-async fn metrics(State(door): Shared, headers: HeaderMap) -> Result<Response, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let Some(metrics) = door.metrics.clone() else {
+async fn metrics(State(gateway): GatewayState, headers: HeaderMap) -> Result<Response, Problem> {
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let Some(metrics) = gateway.metrics.clone() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "a gateway without a node has no metrics: ask the nodes"));
     };
-    admit(&door, &caller).await?;
+    admit(&gateway, &caller).await?;
     let page = offload(move || metrics()).await??;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response())
 }

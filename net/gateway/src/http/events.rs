@@ -22,15 +22,15 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::http::watch::Pages;
+use crate::http::watch::InboxWatch;
 use crate::shared::callers;
-use crate::shared::description::filter_of;
-use crate::shared::door::{Door, Shared};
-use crate::shared::limits::{EVENTS_GAP, RIGHTS_KEPT, WATCH_AGAIN};
-use crate::shared::openapi::{Filter, Name};
+use crate::shared::description::label_filter;
+use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::limits::{EVENTS_GAP, RIGHTS_TTL, WATCH_RETRY_DELAY};
+use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
-use crate::shared::proof::Coverage;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::proof::AckCoverage;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -38,28 +38,28 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 const RECONNECT_AFTER: Duration = Duration::from_secs(1);
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(events))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Start {
+struct StartParams {
     /// Only images after this place. The header `Last-Event-ID` replaces it.
     #[serde(default)]
     after: u64,
 }
 
 /// What somebody who watches an inbox has seen.
-struct Watch {
+struct EventStream {
     wanted: Details,
-    coverage: Option<Coverage>,
+    coverage: Option<AckCoverage>,
     images: VecDeque<WaitingImage>,
     admitted_at: Instant, // when the cluster last let the key see them
-    pages: Pages,         // with the images after those
+    pages: InboxWatch,    // with the images after those
 }
 
-impl Watch {
+impl EventStream {
     /// Waits for the next image. `None` if the inbox is gone, or the right to see it: the client hears which when it asks again.
     async fn next(&mut self) -> Option<Event> {
         loop {
@@ -68,16 +68,16 @@ impl Watch {
                     continue;
                 }
                 // The client decides how long a page takes.
-                while self.admitted_at.elapsed() > RIGHTS_KEPT {
-                    match self.pages.viewer.check_reading().await {
+                while self.admitted_at.elapsed() > RIGHTS_TTL {
+                    match self.pages.view.check_reading().await {
                         Ok(()) => self.admitted_at = Instant::now(),
                         Err(problem) if problem.status.is_client_error() => return None,
-                        Err(_) => sleep(WATCH_AGAIN).await, // An outage must not prolong the rights of a key.
+                        Err(_) => sleep(WATCH_RETRY_DELAY).await, // An outage must not prolong the rights of a key.
                     }
                 }
                 let event = Event::default().event("image").id(image.seq.to_string());
-                let mut shown = self.pages.viewer.describe(&image);
-                self.pages.viewer.offer([&mut shown], self.coverage.as_mut());
+                let mut shown = self.pages.view.describe(&image);
+                self.pages.view.add_ack_links([&mut shown], self.coverage.as_mut());
                 return Some(event.data(json!(shown).to_string()));
             }
             self.images = self.pages.next().await?.images.clone().into();
@@ -90,7 +90,7 @@ impl Watch {
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/events", tag = "images",
     params(
-        ("name" = Name, Path, description = "The receiver."), Start, Filter, Meant,
+        ("name" = Name, Path, description = "The receiver."), StartParams, LabelParams, ExpectedInbox,
         ("Last-Event-ID" = Option<u64>, Header, nullable = false, description = "The place of the last image seen."),
     ),
     responses((
@@ -99,30 +99,30 @@ impl Watch {
     )),
 )]
 async fn events(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(start): Query<Start>,
-    Query(meant): Query<Meant>,
+    Query(start): Query<StartParams>,
+    Query(expected): Query<ExpectedInbox>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let (last, wanted) = (last_seen(&headers)?, filter_of(&uri)?);
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let (last, wanted) = (last_seen(&headers)?, label_filter(&uri)?);
     let mut after = InboxSeq(last.unwrap_or(start.after));
-    let mut viewer = Viewer { caller, name, meant };
-    let mut page = viewer.page(after, true).await?;
+    let mut view = InboxView { caller, name, expected };
+    let mut page = view.page(after, true).await?;
     // A browser repeats its last id by itself, also after the name was registered anew. It would miss the new images up to there.
     if last.is_some_and(|last| last > page.inbox.acked.0 + page.inbox.images) {
         notes.add(format!("Last-Event-ID {after} was ignored: this inbox never had that place"));
         after = InboxSeq(0);
-        page = viewer.page(after, true).await?;
+        page = view.page(after, true).await?;
     }
     let after = page.images.last().map_or(after, |last| last.seq);
-    let permit = door.waiting.permit(viewer.caller.owner(&viewer.name), 1)?;
-    let pages = Pages::new(viewer, after, EVENTS_GAP, permit);
-    let coverage = Coverage::new(&page.inbox);
-    let watch = Watch { wanted, coverage, images: page.images.into(), admitted_at: Instant::now(), pages };
+    let permit = gateway.waiting.permit(view.caller.owner(&view.name), 1)?;
+    let pages = InboxWatch::new(view, after, EVENTS_GAP, permit);
+    let coverage = AckCoverage::new(&page.inbox);
+    let watch = EventStream { wanted, coverage, images: page.images.into(), admitted_at: Instant::now(), pages };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
     // Some proxies pass the head of an answer on only with its first bytes.
     let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 
 /// Its routes.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     find::routes()
         .merge(locate::routes())
         .merge(replay::routes())

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::shared::cluster_name::ClusterName;
-use crate::shared::proof::{Coverage, Seen, check_reached, restored};
+use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::proof::{AckCoverage, ProofParams, check_reached, restored};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -27,16 +27,16 @@ use crate::http::rules::Standing;
 use crate::shared::body::content::Content;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
-use crate::shared::description::{filter_of, labels_of};
-use crate::shared::door::{Door, Shared};
+use crate::shared::description::{label_filter, labels_of};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::{JSON_BYTES_MAX, LIST_MAX};
-use crate::shared::openapi::{Filter, Name, Receivers};
+use crate::shared::openapi::{LabelParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::viewer::{Image, List, Meant, Viewer};
-use crate::shared::way::receivers_of;
+use crate::shared::viewer::{ExpectedInbox, Image, ImagePage, InboxView};
+use crate::shared::way::parse_receivers;
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(inboxes))
         .routes(routes!(register, list))
@@ -46,7 +46,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Registering {
+struct RegisterParams {
     /// Accept only images that are sealed for this public key, as `age-keygen` makes it.
     #[param(nullable = false, pattern = "^age1[a-z0-9]{58}$")]
     key: Option<String>,
@@ -63,18 +63,18 @@ struct Registered {
 /// Register a receiver
 #[utoipa::path(
     put, path = "/v1/inboxes/{name}", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Registering),
+    params(("name" = Name, Path, description = "The receiver."), RegisterParams),
     responses((status = 200, description = "It is registered; a known name keeps its inbox.", body = Registered)),
 )]
 async fn register(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(Registering { key }): Query<Registering>,
+    Query(RegisterParams { key }): Query<RegisterParams>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Registered>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     if let Some(Err(error)) = key.as_deref().map(seal::check_public) {
         return Err(Problem::bad(error));
     }
@@ -106,7 +106,7 @@ async fn check_conditions(caller: &Arc<Caller>, name: &str, headers: &HeaderMap)
 }
 
 #[derive(Deserialize)]
-struct To {
+struct KeysParams {
     to: String,
 }
 
@@ -129,7 +129,7 @@ struct ReceiverKey {
 struct Key(Option<String>);
 
 impl Key {
-    fn of(seal: &str) -> Key {
+    fn from_seal(seal: &str) -> Key {
         Key((!seal.is_empty()).then(|| seal.to_owned()))
     }
 }
@@ -141,21 +141,22 @@ impl Key {
     responses((status = 200, description = "The key of each receiver.", body = Keys)),
 )]
 async fn keys(
-    State(door): Shared,
-    Query(To { to }): Query<To>,
+    State(gateway): GatewayState,
+    Query(KeysParams { to }): Query<KeysParams>,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Keys>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let names = receivers_of(&to)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let names = parse_receivers(&to)?;
     let seals = caller.client()?.seals(&names).await?;
-    let keys = names.into_iter().zip(&seals).map(|(name, seal)| ReceiverKey { name, key: Key::of(seal) }).collect();
+    let keys =
+        names.into_iter().zip(&seals).map(|(name, seal)| ReceiverKey { name, key: Key::from_seal(seal) }).collect();
     Ok(Json(Keys { keys, notes: notes.texts() }))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Names {
+struct InboxListParams {
     /// Only names that begin with this.
     #[serde(default)]
     #[param(pattern = "^[A-Za-z0-9._@/-]{0,161}$")]
@@ -170,7 +171,7 @@ struct Names {
 }
 
 // The patterns are the rule of `check_prefix`. An annotation can only have the number itself.
-const _: () = assert!(proto::limits::INNER_NAME_BYTES_MAX == 161);
+const _: () = assert!(proto::limits::INTERNAL_NAME_BYTES_MAX == 161);
 
 #[derive(Serialize, ToSchema)]
 struct Inboxes {
@@ -202,16 +203,16 @@ struct Inbox {
 
 /// List receivers, and how much waits for each
 #[utoipa::path(
-    get, path = "/v1/inboxes", tag = "images", params(Names),
+    get, path = "/v1/inboxes", tag = "images", params(InboxListParams),
     responses((status = 200, description = "Receivers by name.", body = Inboxes)),
 )]
 async fn inboxes(
-    State(door): Shared,
-    Query(names): Query<Names>,
+    State(gateway): GatewayState,
+    Query(names): Query<InboxListParams>,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Inboxes>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     let page = caller.client()?.inboxes(&names.prefix, &names.after).await?;
     let mut counts = BTreeMap::new();
     if names.receivers {
@@ -222,8 +223,8 @@ async fn inboxes(
         received_upto: inbox.acked.0,
         waiting: inbox.images,
         bytes: inbox.bytes,
-        key: Key::of(&inbox.seal),
-        standing: Standing::of(inbox),
+        key: Key::from_seal(&inbox.seal),
+        standing: Standing::from_status(inbox),
         receivers: counts.get(&inbox.name).copied(),
         href: format!("/v1/inboxes/{}", inbox.name),
     };
@@ -233,7 +234,7 @@ async fn inboxes(
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Listing {
+struct ImageListParams {
     /// Only images after this place. Give its `proof` too, unless it is acknowledged.
     #[serde(default)]
     after: u64,
@@ -270,50 +271,50 @@ struct Waiting {
 /// List images that wait; they stay
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Listing, Filter, Meant, Seen),
+    params(("name" = Name, Path, description = "The receiver."), ImageListParams, LabelParams, ExpectedInbox, ProofParams),
     responses((status = 200, description = "Images in the order in which they arrive.", body = Waiting)),
 )]
 async fn list(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(query): Query<Listing>,
-    (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
+    Query(query): Query<ImageListParams>,
+    (Query(expected), Query(proofs)): (Query<ExpectedInbox>, Query<ProofParams>),
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Waiting>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     let limit = query.limit.unwrap_or(LIST_MAX);
     if limit == 0 || limit > LIST_MAX {
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
     }
-    let wanted = filter_of(&uri)?;
-    let names_inbox = meant.inbox.is_some();
-    let mut viewer = Viewer { caller, name, meant };
-    let List { inbox, mut images, next_after } = viewer.list(InboxSeq(query.after), &wanted, limit).await?;
+    let wanted = label_filter(&uri)?;
+    let names_inbox = expected.inbox.is_some();
+    let mut view = InboxView { caller, name, expected };
+    let ImagePage { inbox, mut images, next_after } = view.list(InboxSeq(query.after), &wanted, limit).await?;
     if names_inbox {
         check_reached(&inbox, query.after)?;
     }
-    let mut coverage = Coverage::new(&inbox);
+    let mut coverage = AckCoverage::new(&inbox);
     // Otherwise nothing that waits was passed over.
-    if seen.at(query.after)?.is_some() && query.after > inbox.acked.0 {
-        viewer.check_seen(&inbox, query.after, &seen).await?;
+    if proofs.at(query.after)?.is_some() && query.after > inbox.acked.0 {
+        view.check_proof(&inbox, query.after, &proofs).await?;
         if let Some(coverage) = &mut coverage {
-            coverage.continue_after(InboxSeq(query.after), seen.left_out()?);
+            coverage.continue_after(InboxSeq(query.after), proofs.left_out()?);
         }
     }
-    viewer.offer(&mut images, coverage.as_mut());
+    view.add_ack_links(&mut images, coverage.as_mut());
     if !wanted.is_empty() && !inbox.seal.is_empty() {
         notes.add("sealed images are not listed: only their receiver can read their labels");
     }
     Ok(Json(Waiting {
-        name: viewer.name,
-        inbox: viewer.meant.inbox.expect("a page was read"),
+        name: view.name,
+        inbox: view.expected.inbox.expect("a page was read"),
         received_upto: inbox.acked.0,
         waiting: inbox.images,
         bytes: inbox.bytes,
-        key: Key::of(&inbox.seal),
-        standing: Standing::of(&inbox),
+        key: Key::from_seal(&inbox.seal),
+        standing: Standing::from_status(&inbox),
         filter: labels_of(&wanted),
         next_after: next_after.map(|place| place.0),
         images,
@@ -351,32 +352,32 @@ struct Left {
 /// before it waits that the list did not show. Without a body, the place is that of the proof.
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/ack", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Meant, Seen),
+    params(("name" = Name, Path, description = "The receiver."), ExpectedInbox, ProofParams),
     request_body = Option<Upto>,
     responses((status = 200, description = "What is left.", body = Left)),
 )]
 async fn acknowledge(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
+    (Query(expected), Query(proofs)): (Query<ExpectedInbox>, Query<ProofParams>),
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Left>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let upto = place_of(&headers, body, &seen, &notes).await?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let upto = acknowledged_place(&headers, body, &proofs, &notes).await?;
     check_conditions(&caller, &name, &headers).await?;
     let mut client = caller.client()?;
     let mut inbox = client.inbox(&name).await?;
-    meant.check(ClusterName::of(&client), &name, inbox.inbox)?;
+    expected.check(ClusterIdentity::from_client(&client), &name, inbox.inbox)?;
     if inbox.pool.is_some() {
         let text = format!("'{name}' is a pool: lease and finish its images under /v1/pools/{name}");
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
-    seen.check_covers(upto)?;
-    let witness = seen.at(upto)?;
-    let left_out = seen.left_out()?;
-    let is_from_list = witness.is_some() || meant.inbox.is_some();
+    proofs.check_covers(upto)?;
+    let image_proof = proofs.at(upto)?;
+    let left_out = proofs.left_out()?;
+    let is_from_list = image_proof.is_some() || expected.inbox.is_some();
     if is_from_list && check_reached(&inbox, upto).is_err() || left_out > inbox.acked {
         // A leader that was deposed may only lack the image, or an acknowledgement.
         inbox = client.waiting(&name, InboxSeq(u64::MAX), true).await?.inbox;
@@ -384,11 +385,11 @@ async fn acknowledge(
     }
     // Images that come later are not meant.
     if upto.min(inbox.acked.0 + inbox.images) > inbox.acked.0 {
-        let witness = witness.ok_or_else(|| unproven(&name))?;
+        let image_proof = image_proof.ok_or_else(|| unproven(&name))?;
         if left_out > inbox.acked {
             return Err(unseen(&name, left_out));
         }
-        inbox = client.acknowledge(&inbox, witness).await.map_err(|error| match error {
+        inbox = client.acknowledge(&inbox, image_proof).await.map_err(|error| match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => restored(&name),
             error => error.into(),
         })?;
@@ -400,7 +401,12 @@ async fn acknowledge(
 }
 
 /// The place in the body of an acknowledgement, or else that of its one proof.
-async fn place_of(headers: &HeaderMap, body: Body, seen: &Seen, notes: &Notes) -> Result<u64, Problem> {
+async fn acknowledged_place(
+    headers: &HeaderMap,
+    body: Body,
+    proofs: &ProofParams,
+    notes: &Notes,
+) -> Result<u64, Problem> {
     let too_large =
         |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
     let mut content = Content::open((headers, body), (JSON_BYTES_MAX as u64, too_large), notes)?;
@@ -409,7 +415,7 @@ async fn place_of(headers: &HeaderMap, body: Body, seen: &Seen, notes: &Notes) -
         text.extend_from_slice(&piece);
     }
     // Some clients add `{}` to every request.
-    if let (b"" | b"{}", [only]) = (text.trim_ascii(), &seen.witnesses()?[..]) {
+    if let (b"" | b"{}", [only]) = (text.trim_ascii(), &proofs.image_proofs()?[..]) {
         return Ok(only.place.0);
     }
     let expected = || Problem::bad("expected the `ack` link of a listed image, or a body like {\"upto\": 17}");

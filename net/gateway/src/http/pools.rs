@@ -5,18 +5,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::shared::cluster_name::ClusterName;
-use crate::shared::proof::Seen;
+use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::proof::ProofParams;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use client::Taken;
-use proto::batches::{BATCH_MAX, LeasedImage};
+use client::LeaseGrant;
+use proto::batches::{LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::ids::{ClusterId, InboxId, InboxSeq};
-use proto::pools::{Back, InboxAction, InboxChanged, PLACES_MAX, reason_of};
-use proto::workers::{WorkerFacts, fault_of_name};
+use proto::pools::{GiveBackKind, InboxAction, InboxChanged, PLACES_MAX, truncate_reason};
+use proto::workers::{WorkerInfo, name_error};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -24,17 +24,17 @@ use utoipa_axum::routes;
 
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::LEASE_WAIT_MS_MAX;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::reader::small_images;
-use crate::shared::unread::NothingUnread;
-use crate::shared::viewer::{Image, Meant, Viewer};
+use crate::shared::unread::NoIgnoredInput;
+use crate::shared::viewer::{ExpectedInbox, Image, InboxView};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(lease))
         .routes(routes!(renew))
@@ -48,42 +48,58 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 }
 
 /// The pool that a request means.
-pub struct Pool {
+pub struct PoolHandle {
     caller: Arc<Caller>,
     name: String,
     pub inbox: InboxId,
     id: String, // as answers show it
-    worker: Option<WorkerFacts>,
+    worker: Option<WorkerInfo>,
 }
 
-impl Pool {
+impl PoolHandle {
     /// An id in the request is believed here: the cluster checks it with each change.
-    pub async fn find(caller: Arc<Caller>, name: String, meant: &Meant) -> Result<Pool, Problem> {
-        let named =
-            meant.inbox.as_ref().and_then(|id| id.rsplit_once('-')?.1.parse().ok()).filter(|id| *id > 0).map(InboxId);
+    pub async fn find(caller: Arc<Caller>, name: String, expected: &ExpectedInbox) -> Result<PoolHandle, Problem> {
+        let named = expected
+            .inbox
+            .as_ref()
+            .and_then(|id| id.rsplit_once('-')?.1.parse().ok())
+            .filter(|id| *id > 0)
+            .map(InboxId);
         let mut client = caller.client()?;
         let inbox = match named.filter(|inbox| {
-            client.cluster() != ClusterId::UNKNOWN && meant.check(ClusterName::of(&client), &name, *inbox).is_ok()
+            client.cluster() != ClusterId::UNKNOWN
+                && expected.check(ClusterIdentity::from_client(&client), &name, *inbox).is_ok()
         }) {
             Some(inbox) => inbox,
             None => client.inbox(&name).await?.inbox,
         };
-        Ok(Pool { id: meant.check(ClusterName::of(&client), &name, inbox)?, caller, name, inbox, worker: None })
+        Ok(PoolHandle {
+            id: expected.check(ClusterIdentity::from_client(&client), &name, inbox)?,
+            caller,
+            name,
+            inbox,
+            worker: None,
+        })
     }
 
-    async fn of((door, headers): (&Door, &HeaderMap), name: String, inbox: String) -> Result<Pool, Problem> {
-        Pool::find(door.callers.of(callers::token(headers)?)?, name, &Meant { inbox: Some(inbox) }).await
+    async fn open(
+        (gateway, headers): (&Gateway, &HeaderMap),
+        name: String,
+        inbox: String,
+    ) -> Result<PoolHandle, Problem> {
+        PoolHandle::find(gateway.callers.get(callers::token(headers)?)?, name, &ExpectedInbox { inbox: Some(inbox) })
+            .await
     }
 
     /// Its change spares a place that has another image than the client saw.
-    fn with_proof(self, seen: &Seen) -> Result<Pool, Problem> {
-        let mut worker = WorkerFacts::default();
-        worker.witnesses = seen.witnesses()?;
-        Ok(if worker.witnesses.is_empty() { self } else { self.for_worker(worker) })
+    fn with_proof(self, proofs: &ProofParams) -> Result<PoolHandle, Problem> {
+        let mut worker = WorkerInfo::default();
+        worker.proofs = proofs.image_proofs()?;
+        Ok(if worker.proofs.is_empty() { self } else { self.for_worker(worker) })
     }
 
-    fn for_worker(self, worker: WorkerFacts) -> Pool {
-        Pool { worker: Some(worker), ..self }
+    fn for_worker(self, worker: WorkerInfo) -> PoolHandle {
+        PoolHandle { worker: Some(worker), ..self }
     }
 
     async fn change(&self, action: InboxAction) -> Result<InboxChanged, Problem> {
@@ -100,14 +116,14 @@ impl Pool {
     }
 
     /// Also returns whether the image had failed.
-    async fn lease(&self, lease: u64, place: InboxSeq, wait_ms: u32) -> Result<(Taken, bool), Problem> {
+    async fn lease(&self, lease: u64, place: InboxSeq, wait_ms: u32) -> Result<(LeaseGrant, bool), Problem> {
         let action = InboxAction::Lease { lease, lease_ms: 0, place, done: InboxSeq(0), wait_ms };
         if let Some(worker) = self.worker.clone().filter(|worker| worker.batch > 0) {
             let mut client = if wait_ms > 0 { self.caller.waiting_client()? } else { self.caller.client()? };
             return Ok((client.work(&self.name, self.inbox, action, worker).await?, false));
         }
         let changed = self.change(action).await?;
-        let mut taken = Taken::default();
+        let mut taken = LeaseGrant::default();
         taken.images.extend(changed.leased.map(|image| LeasedImage { lease, image: *image }));
         taken.lease_ms = changed.lease_ms;
         taken.is_over = changed.is_over;
@@ -121,7 +137,7 @@ impl Pool {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
-struct OfLease {
+struct LeasePath {
     /// The pool.
     #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
     name: String,
@@ -130,14 +146,14 @@ struct OfLease {
     lease: String,
 }
 
-fn number_of(lease: &str) -> Result<u64, Problem> {
+fn parse_lease(lease: &str) -> Result<u64, Problem> {
     let number = u64::from_str_radix(lease, 16).ok().filter(|number| *number > 0 && lease.len() == 16);
     number.ok_or_else(|| Problem::bad(format!("{} is no lease: draw 16 hex digits at random", quoted(lease))))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
-struct OfImage {
+struct ImagePath {
     /// The pool.
     #[param(pattern = "^[A-Za-z0-9._-]{1,128}$")]
     name: String,
@@ -147,14 +163,14 @@ struct OfImage {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Known {
+struct PoolIdParams {
     /// The `inbox` of the lease, or of a list.
     inbox: String,
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Wish {
+struct LeaseParams {
     /// Wait so long for an image.
     #[serde(default)]
     #[param(maximum = 20000)]
@@ -172,7 +188,7 @@ struct Wish {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Who {
+struct WorkerParams {
     /// The worker's name, for reasons and to give retries to others; at most 64 bytes. With it, a wait for a lease may end early
     /// without an image: ask again.
     #[param(min_length = 1, max_length = 64, nullable = false)]
@@ -186,12 +202,12 @@ struct Who {
     batch: u32,
 }
 
-impl Who {
-    fn facts(&self) -> Result<WorkerFacts, Problem> {
-        if let Some(text) = self.worker.as_deref().and_then(fault_of_name) {
+impl WorkerParams {
+    fn facts(&self) -> Result<WorkerInfo, Problem> {
+        if let Some(text) = self.worker.as_deref().and_then(name_error) {
             return Err(Problem::bad(text));
         }
-        let mut facts = WorkerFacts::new(self.worker.as_deref().unwrap_or_default(), self.failures);
+        let mut facts = WorkerInfo::new(self.worker.as_deref().unwrap_or_default(), self.failures);
         facts.batch = self.batch;
         Ok(facts)
     }
@@ -199,14 +215,14 @@ impl Who {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Doing {
+struct RenewParams {
     /// The worker only waits, as for a full receiver, so the attempt's time starts anew.
     #[serde(default)]
     waits: bool,
 }
 
 // An annotation can only have the number itself.
-const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000 && BATCH_MAX == 128);
+const _: () = assert!(LEASE_WAIT_MS_MAX == 20_000 && LEASE_BATCH_IMAGES_MAX == 128);
 
 #[derive(Serialize, ToSchema)]
 struct Lease {
@@ -260,79 +276,84 @@ struct Changed {
 
 /// Lease an image or a batch; a repeated request gets no further ones
 #[utoipa::path(
-    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(OfLease, Wish, Meant, Who),
+    put, path = "/v1/pools/{name}/leases/{lease}", tag = "pools", params(LeasePath, LeaseParams, ExpectedInbox, WorkerParams),
     responses((status = 200, description = "The lease, and its image if it has one.", body = Lease)),
 )]
 async fn lease(
-    State(door): Shared,
-    Path(path): Path<OfLease>,
-    (Query(wish), Query(who), Query(meant)): (Query<Wish>, Query<Who>, Query<Meant>),
+    State(gateway): GatewayState,
+    Path(path): Path<LeasePath>,
+    (Query(params), Query(worker_params), Query(expected)): (
+        Query<LeaseParams>,
+        Query<WorkerParams>,
+        Query<ExpectedInbox>,
+    ),
     Extension(hangup): Extension<Hangup>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Lease>, Problem> {
-    let (caller, lease, began) = (door.callers.of(callers::token(&headers)?)?, number_of(&path.lease)?, Instant::now());
-    if wish.wait_ms > LEASE_WAIT_MS_MAX {
+    let (caller, lease, started) =
+        (gateway.callers.get(callers::token(&headers)?)?, parse_lease(&path.lease)?, Instant::now());
+    if params.wait_ms > LEASE_WAIT_MS_MAX {
         return Err(Problem::bad(format!("wait_ms is at most {LEASE_WAIT_MS_MAX}")));
     }
-    if who.batch > 0 && wish.place > 0 || wish.ahead && (who.batch == 0 || wish.wait_ms > 0) {
+    if worker_params.batch > 0 && params.place > 0 || params.ahead && (worker_params.batch == 0 || params.wait_ms > 0) {
         return Err(Problem::bad(
             "`batch` does not go with `place`; `ahead` needs `batch`, and does not go with `wait_ms`",
         ));
     }
-    let mut worker = who.facts()?;
-    worker.is_waiting = wish.ahead;
-    worker.avoids_suspects = wish.avoid_suspects;
-    let pool = Pool::find(caller, path.name, &meant).await?.for_worker(worker);
-    let ask = |wait_ms| pool.lease(lease, InboxSeq(wish.place), wait_ms);
+    let mut worker = worker_params.facts()?;
+    worker.is_waiting = params.ahead;
+    worker.avoids_suspects = params.avoid_suspects;
+    let pool = PoolHandle::find(caller, path.name, &expected).await?.for_worker(worker);
+    let ask = |wait_ms| pool.lease(lease, InboxSeq(params.place), wait_ms);
     let (mut changed, was_failed) = ask(0).await?;
     let mut permit = None;
     // A wait only ends with the call to ask again. A named worker does that itself, which proves that it is still there.
-    while changed.images.is_empty() && !changed.is_over && wish.place == 0 {
-        let left_ms = u128::from(wish.wait_ms).saturating_sub(began.elapsed().as_millis());
+    while changed.images.is_empty() && !changed.is_over && params.place == 0 {
+        let left_ms = u128::from(params.wait_ms).saturating_sub(started.elapsed().as_millis());
         if left_ms == 0 {
             break;
         }
-        permit = Some(permit.map_or_else(|| door.waiting.permit(pool.caller.owner(&pool.name), 1), Ok)?);
+        permit = Some(permit.map_or_else(|| gateway.waiting.permit(pool.caller.owner(&pool.name), 1), Ok)?);
         changed = ask(left_ms.min(proto::pools::LEASE_WAIT_MS_MAX.into()) as u32).await?.0;
-        if who.worker.is_some() || hangup.has_happened() {
+        if worker_params.worker.is_some() || hangup.has_happened() {
             break;
         }
     }
-    let Pool { caller, name, id: inbox, .. } = pool;
-    let viewer = Viewer { caller, name, meant: Meant { inbox: Some(inbox.clone()) } };
+    let PoolHandle { caller, name, id: inbox, .. } = pool;
+    let view = InboxView { caller, name, expected: ExpectedInbox { inbox: Some(inbox.clone()) } };
     let time =
         LeaseTime { lease_ms: changed.lease_ms, is_over: changed.is_over, attempt_ms: None, notes: notes.texts() };
-    let image = changed.images.first().map(|leased| viewer.describe(&leased.image));
+    let image = changed.images.first().map(|leased| view.describe(&leased.image));
     let shown = |leased: &LeasedImage| BatchImage {
         lease: format!("{:016x}", leased.lease),
-        image: viewer.describe(&leased.image),
+        image: view.describe(&leased.image),
     };
     let batch = changed.images.iter().filter(|_| changed.is_shared).map(shown).collect();
-    Ok(Json(Lease { image, was_failed, batch, name: viewer.name, inbox, time }))
+    Ok(Json(Lease { image, was_failed, batch, name: view.name, inbox, time }))
 }
 
 /// Renew a lease; do that when a quarter of its time has passed
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(OfLease, Known, Who, Doing),
+    post, path = "/v1/pools/{name}/leases/{lease}/renew", tag = "pools", params(LeasePath, PoolIdParams, WorkerParams, RenewParams),
     responses((status = 200, description = "Its time.", body = LeaseTime)),
 )]
 async fn renew(
-    State(door): Shared,
-    Path(path): Path<OfLease>,
-    Query(known): Query<Known>,
-    (Query(doing), Query(who)): (Query<Doing>, Query<Who>),
+    State(gateway): GatewayState,
+    Path(path): Path<LeasePath>,
+    Query(pool_id): Query<PoolIdParams>,
+    (Query(params), Query(worker_params)): (Query<RenewParams>, Query<WorkerParams>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<LeaseTime>, Problem> {
-    let action = InboxAction::Renew { lease: number_of(&path.lease)?, lease_ms: 0 };
-    let mut worker = who.facts()?;
-    worker.is_waiting = doing.waits;
-    let pool = Pool::of((&door, &headers), path.name.clone(), known.inbox).await?.for_worker(worker);
+    let action = InboxAction::Renew { lease: parse_lease(&path.lease)?, lease_ms: 0 };
+    let mut worker = worker_params.facts()?;
+    worker.is_waiting = params.waits;
+    let pool = PoolHandle::open((&gateway, &headers), path.name.clone(), pool_id.inbox).await?.for_worker(worker);
     let changed = pool.change(action).await?;
-    let attempt_ms = match who.worker {
+    let attempt_ms = match worker_params.worker {
         Some(_) => {
             Some(pool.caller.client()?.waiting(&path.name, InboxSeq(u64::MAX), false).await?.inbox.rules.attempt_ms())
         }
@@ -343,7 +364,7 @@ async fn renew(
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Why {
+struct GiveBackParams {
     /// `failed`: this attempt has. `rejected`: no attempt can succeed. `untouched`: this was no attempt.
     #[param(inline)]
     how: How,
@@ -362,71 +383,80 @@ enum How {
 
 /// Give the image of a lease back
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(OfLease, Known, Why, Who),
+    post, path = "/v1/pools/{name}/leases/{lease}/back", tag = "pools", params(LeasePath, PoolIdParams, GiveBackParams, WorkerParams),
     responses((status = 200, description = "The lease has no image any more.", body = Changed)),
 )]
 async fn give_back(
-    State(door): Shared,
-    Path(path): Path<OfLease>,
-    Query(known): Query<Known>,
-    (Query(why), Query(who)): (Query<Why>, Query<Who>),
+    State(gateway): GatewayState,
+    Path(path): Path<LeasePath>,
+    Query(pool_id): Query<PoolIdParams>,
+    (Query(params), Query(worker_params)): (Query<GiveBackParams>, Query<WorkerParams>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
-    let how = match why.how {
-        How::Failed => Back::Retry,
-        How::Rejected => Back::Reject,
-        How::Untouched => Back::Untouched,
+    let how = match params.how {
+        How::Failed => GiveBackKind::Retry,
+        How::Rejected => GiveBackKind::Reject,
+        How::Untouched => GiveBackKind::Untouched,
     };
-    let action = InboxAction::GiveBack { lease: number_of(&path.lease)?, how, reason: reason_of(&why.reason) };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.for_worker(who.facts()?).count(action, &notes).await
+    let action =
+        InboxAction::GiveBack { lease: parse_lease(&path.lease)?, how, reason: truncate_reason(&params.reason) };
+    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+        .await?
+        .for_worker(worker_params.facts()?)
+        .count(action, &notes)
+        .await
 }
 
 /// Finish an image that was leased, without a result
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(OfImage, Known, Seen),
+    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(ImagePath, PoolIdParams, ProofParams),
     responses((status = 200, description = "It is gone, unless it was never leased.", body = Changed)),
 )]
 async fn done(
-    State(door): Shared,
-    Path(path): Path<OfImage>,
-    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
+    State(gateway): GatewayState,
+    Path(path): Path<ImagePath>,
+    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
     notes: Notes,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Changed>, Problem> {
-    seen.check_covers(path.place)?;
+    proofs.check_covers(path.place)?;
     let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
+    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+        .await?
+        .with_proof(&proofs)?
+        .count(action, &notes)
+        .await
 }
 
 /// Give a failed image all its attempts again
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/images/{place}/retry", tag = "pools", params(OfImage, Known),
+    post, path = "/v1/pools/{name}/images/{place}/retry", tag = "pools", params(ImagePath, PoolIdParams),
     responses((status = 200, description = "It waits again, if it had failed.", body = Changed)),
 )]
 async fn retry(
-    State(door): Shared,
-    Path(path): Path<OfImage>,
-    Query(known): Query<Known>,
+    State(gateway): GatewayState,
+    Path(path): Path<ImagePath>,
+    Query(pool_id): Query<PoolIdParams>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
-    let action = InboxAction::Revive { places: vec![InboxSeq(path.place)] };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+    let action = InboxAction::Retry { places: vec![InboxSeq(path.place)] };
+    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox).await?.count(action, &notes).await
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Places {
+struct PlacesParams {
     /// Up to 256, separated by commas.
     #[param(pattern = "^[0-9]+(,[0-9]+)*$")]
     places: String,
 }
 
-impl Places {
+impl PlacesParams {
     fn parse(&self) -> Result<Vec<InboxSeq>, Problem> {
         let places: Option<Vec<InboxSeq>> =
             self.places.split(',').map(|place| place.parse().ok().map(InboxSeq)).collect();
@@ -438,20 +468,20 @@ impl Places {
 /// Finish several images that were leased, without results
 #[utoipa::path(
     post, path = "/v1/pools/{name}/batch/done", tag = "pools",
-    params(("name" = Name, Path, description = "The pool."), Places, Known, Seen),
+    params(("name" = Name, Path, description = "The pool."), PlacesParams, PoolIdParams, ProofParams),
     responses((status = 200, description = "They are gone, unless they were never leased.", body = Changed)),
 )]
 async fn done_several(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(places): Query<Places>,
-    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
+    Query(places): Query<PlacesParams>,
+    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
     notes: Notes,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: places.parse()? };
-    Pool::of((&door, &headers), name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
+    PoolHandle::open((&gateway, &headers), name, pool_id.inbox).await?.with_proof(&proofs)?.count(action, &notes).await
 }
 
 /// Read several images of up to 1 MiB
@@ -460,45 +490,48 @@ async fn done_several(
 /// that image by its `href`.
 #[utoipa::path(
     get, path = "/v1/pools/{name}/batch/bytes", tag = "pools",
-    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    params(("name" = Name, Path, description = "The pool."), PlacesParams, PoolIdParams),
     responses((status = 200, description = "The images, in order.", body = Binary, content_type = "application/octet-stream")),
 )]
 async fn read_several(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(places): Query<Places>,
-    Query(known): Query<Known>,
+    Query(places): Query<PlacesParams>,
+    Query(pool_id): Query<PoolIdParams>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let places = places.parse()?;
-    let mut viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(known.inbox) })?;
-    viewer.page(InboxSeq(u64::MAX), false).await?;
+    let mut view = InboxView::open(&gateway, &headers, name, ExpectedInbox { inbox: Some(pool_id.inbox) })?;
+    view.page(InboxSeq(u64::MAX), false).await?;
     let head = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
-    Ok((head, Body::from_stream(small_images(viewer, places))).into_response())
+    Ok((head, Body::from_stream(small_images(view, places))).into_response())
 }
 
 /// Give several failed images all their attempts again
 #[utoipa::path(
     post, path = "/v1/pools/{name}/retry", tag = "pools",
-    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    params(("name" = Name, Path, description = "The pool."), PlacesParams, PoolIdParams),
     responses((status = 200, description = "Those that had failed wait again.", body = Changed)),
 )]
 async fn retry_several(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(places): Query<Places>,
-    Query(known): Query<Known>,
+    Query(places): Query<PlacesParams>,
+    Query(pool_id): Query<PoolIdParams>,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let places = places.parse()?;
-    Pool::of((&door, &headers), name, known.inbox).await?.count(InboxAction::Revive { places }, &notes).await
+    PoolHandle::open((&gateway, &headers), name, pool_id.inbox)
+        .await?
+        .count(InboxAction::Retry { places }, &notes)
+        .await
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Under {
+struct DiscardParams {
     /// Delete the image only if this lease has it. Otherwise only if none has.
     #[param(pattern = "^[0-9a-f]{16}$", nullable = false)]
     lease: Option<String>,
@@ -506,20 +539,24 @@ struct Under {
 
 /// Delete an image of a pool, without retaining it
 #[utoipa::path(
-    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Seen, Under),
+    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(ImagePath, PoolIdParams, ProofParams, DiscardParams),
     responses((status = 200, description = "It is gone, unless `lease` does not fit.", body = Changed)),
 )]
 async fn discard(
-    State(door): Shared,
-    Path(path): Path<OfImage>,
-    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
-    Query(under): Query<Under>,
+    State(gateway): GatewayState,
+    Path(path): Path<ImagePath>,
+    (Query(pool_id), Query(proofs)): (Query<PoolIdParams>, Query<ProofParams>),
+    Query(params): Query<DiscardParams>,
     notes: Notes,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Changed>, Problem> {
-    seen.check_covers(path.place)?;
-    let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
+    proofs.check_covers(path.place)?;
+    let lease = params.lease.as_deref().map_or(Ok(0), parse_lease)?;
     let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
+    PoolHandle::open((&gateway, &headers), path.name, pool_id.inbox)
+        .await?
+        .with_proof(&proofs)?
+        .count(action, &notes)
+        .await
 }

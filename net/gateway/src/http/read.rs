@@ -14,18 +14,18 @@ use proto::inboxes::WaitingImage;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::reader::{Reader, Scope, open, range_of};
-use crate::shared::viewer::{Meant, Viewer, is_erased};
+use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
+use crate::shared::viewer::{ExpectedInbox, InboxView, is_erased};
 use crate::shared::{callers, description, kinds};
 
 /// Bytes of a file name that a header has as %XX.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(read)).routes(routes!(read_history))
 }
 
@@ -35,7 +35,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Meant,
+        ExpectedInbox,
         ("Range" = Option<String>, Header, nullable = false,
             description = "For example bytes=0-1023. Several ranges get the whole image."),
         ("If-Range" = Option<String>, Header, nullable = false, description = "The range counts only with this ETag."),
@@ -54,15 +54,15 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     ),
 )]
 async fn read(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path((name, place)): Path<(String, u64)>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     method: Method,
     notes: Notes,
-    asked: HeaderMap,
+    request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let viewer = Viewer { caller: door.callers.of(callers::token(&asked)?)?, name, meant };
-    serve(viewer, place, Scope::Waiting, method, notes, asked).await
+    let view = InboxView { caller: gateway.callers.get(callers::token(&request_headers)?)?, name, expected };
+    serve(view, place, ReadScope::Waiting, method, notes, request_headers).await
 }
 
 /// Read an image that waits or is retained; it stays
@@ -73,7 +73,7 @@ async fn read(
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Meant,
+        ExpectedInbox,
     ),
     responses(
         (status = 200, description = "The whole image.", body = Binary, content_type = "*/*"),
@@ -82,25 +82,33 @@ async fn read(
     ),
 )]
 async fn read_history(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path((name, place)): Path<(String, u64)>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     method: Method,
     notes: Notes,
-    asked: HeaderMap,
+    request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    serve(Viewer::of(&door, &asked, name, meant)?, place, Scope::History, method, notes, asked).await
+    serve(
+        InboxView::open(&gateway, &request_headers, name, expected)?,
+        place,
+        ReadScope::History,
+        method,
+        notes,
+        request_headers,
+    )
+    .await
 }
 
-async fn find(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<WaitingImage, Problem> {
-    let name = viewer.name.clone();
+async fn find(view: &mut InboxView, place: u64, scope: ReadScope) -> Result<WaitingImage, Problem> {
+    let name = view.name.clone();
     let found = match scope {
-        Scope::Waiting => viewer.find(place).await?.ok_or_else(|| {
+        ReadScope::Waiting => view.find(place).await?.ok_or_else(|| {
             format!(
                 "no image waits at place {place}: it was received or deleted, or comes later. See /v1/inboxes/{name}"
             )
         }),
-        Scope::History => viewer
+        ReadScope::History => view
             .find_in_history(place)
             .await?
             .ok_or_else(|| format!("no image waits or is retained at place {place}. See /v1/inboxes/{name}/history")),
@@ -116,32 +124,34 @@ async fn find(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<WaitingIm
 }
 
 async fn serve(
-    mut viewer: Viewer,
+    mut view: InboxView,
     place: u64,
-    scope: Scope,
+    scope: ReadScope,
     method: Method,
     notes: Notes,
-    asked: HeaderMap,
+    request_headers: HeaderMap,
 ) -> Result<Response, Problem> {
     // A client that probably has the image needs none of its bytes.
-    let opened = if asked.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut viewer, place, scope).await? };
+    let opened =
+        if request_headers.contains_key(header::IF_NONE_MATCH) { None } else { open(&mut view, place, scope).await? };
     let (image, chunk) = match opened {
         Some((image, chunk)) => (image, Some(chunk)),
-        None => (find(&mut viewer, place, scope).await?, None),
+        None => (find(&mut view, place, scope).await?, None),
     };
     let length = image.fingerprint.length;
     let tag: ETag = format!("\"{:016x}-{length}\"", image.fingerprint.checksum).parse().expect("digits in quotes");
-    if asked.typed_get::<IfMatch>().is_some_and(|wanted| !wanted.precondition_passes(&tag)) {
+    if request_headers.typed_get::<IfMatch>().is_some_and(|wanted| !wanted.precondition_passes(&tag)) {
         let text = "the image at this place is not the one that If-Match names: list the inbox again";
         return Err(Problem::new(StatusCode::PRECONDITION_FAILED, text));
     }
     let mut headers = HeaderMap::new();
     headers.typed_insert(tag.clone());
     headers.typed_insert(CacheControl::new().with_private().with_no_cache());
-    if asked.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
+    if request_headers.typed_get::<IfNoneMatch>().is_some_and(|known| !known.precondition_passes(&tag)) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    let (status, (start, end)) = match range_of(&asked, &tag, length).filter(|_| method == Method::GET) {
+    let (status, (start, end)) = match requested_range(&request_headers, &tag, length).filter(|_| method == Method::GET)
+    {
         None => (StatusCode::OK, (0, length)),
         Some((start, end)) if start < end => {
             headers.typed_insert(ContentRange::bytes(start..end, length).expect("it has an end"));
@@ -157,10 +167,10 @@ async fn serve(
     headers.typed_insert(AcceptRanges::bytes());
     headers.typed_insert(ContentLength(end - start));
     description::write_headers(&image.details, &mut headers, &notes);
-    let given = image.details.content_type().and_then(kinds::harmless);
+    let given = image.details.content_type().and_then(kinds::safe_image_type);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
-    let reader = Reader::new(viewer, image, (start, end));
-    let reader = if scope == Scope::History { reader.with_history() } else { reader };
+    let reader = ImageReader::new(view, image, (start, end));
+    let reader = if scope == ReadScope::History { reader.with_history() } else { reader };
     let (kind, pieces) = reader.begin(chunk).await?;
     let shown = if kind.is_some() { "inline" } else { "attachment" };
     let described = [

@@ -8,7 +8,7 @@ use proto::client::NodeStatus;
 use proto::inboxes::InboxStatus;
 
 use crate::shared::callers::Caller;
-use crate::shared::limits::GLANCE_PATIENCE;
+use crate::shared::limits::LOCAL_QUERY_TIMEOUT;
 
 /// The receivers or workers of each of these inboxes, which are a page of the list with that `prefix` and `after`. An inbox is left
 /// out if its node does not answer in time.
@@ -20,13 +20,13 @@ pub async fn count(caller: &Caller, inboxes: &[InboxStatus], (prefix, after): (&
             by_address.entry(&member.client_address).or_default().push(&inbox.name);
         }
     }
-    let (mut counts, began) = (BTreeMap::new(), Instant::now());
+    let (mut counts, started) = (BTreeMap::new(), Instant::now());
     for (address, names) in by_address {
-        if began.elapsed() >= GLANCE_PATIENCE {
+        if started.elapsed() >= LOCAL_QUERY_TIMEOUT {
             break;
         }
-        let (nodes, deadline) = (vec![address.to_owned()], Some(GLANCE_PATIENCE / 2));
-        let client = AsyncClient::new(Options { nodes, routing: Routing::Fixed, deadline, ..caller.connecting() });
+        let (nodes, deadline) = (vec![address.to_owned()], Some(LOCAL_QUERY_TIMEOUT / 2));
+        let client = AsyncClient::new(Options { nodes, routing: Routing::Fixed, deadline, ..caller.connect_options() });
         let Ok(page) = async { client?.inboxes(prefix, after).await }.await else { continue };
         let own = page.inboxes.into_iter().filter(|inbox| names.contains(&inbox.name.as_str()));
         counts.extend(own.map(|inbox| (inbox.name, inbox.receivers)));

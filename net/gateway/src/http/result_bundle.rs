@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::shared::proof::Seen;
+use crate::shared::proof::ProofParams;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::shell::worker::{Changes, Lineage};
+use client::shell::worker::{Lineage, ResultChanges};
 use client::{AsyncSender, PendingImage};
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
@@ -18,25 +18,25 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::http::bundle::{Answers, Bundle, uri_of};
-use crate::http::results::changes::changes_of;
-use crate::http::results::{Address, first_bytes, invalid};
+use crate::http::results::changes::parse_changes;
+use crate::http::results::{ResultParams, first_bytes, invalid};
 use crate::http::send::Receipt;
-use crate::shared::description::Described;
-use crate::shared::door::{Door, Shared};
+use crate::shared::description::ResolvedDescription;
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::spool::Spooled;
-use crate::shared::viewer::{Meant, Viewer};
-use crate::shared::way::{Sending, Way, check_from};
+use crate::shared::spool::SpooledImage;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
+use crate::shared::way::{Envelope, Submission, check_from};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_results))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Item {
+struct ResultItem {
     place: u64,
     #[serde(default)]
     query: String,
@@ -46,9 +46,9 @@ struct Item {
 }
 
 /// The images of a pool that one request is about.
-struct Inputs {
-    viewer: Viewer,
-    address: Address,
+struct BundleInputs {
+    view: InboxView,
+    address: ResultParams,
     pool: InboxStatus,
     images: BTreeMap<u64, WaitingImage>,
 }
@@ -63,7 +63,7 @@ struct Inputs {
     params(
         ("name" = Name, Path, description = "The pool."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
-        Seen,
+        ProofParams,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
     ),
@@ -71,20 +71,20 @@ struct Inputs {
     responses((status = 200, description = "What became of them.", body = Answers)),
 )]
 async fn send_results(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(address): Query<Address>,
+    Query(address): Query<ResultParams>,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Answers>, Problem> {
-    let viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(address.inbox.clone()) })?;
-    let caller = viewer.caller.clone();
+    let view = InboxView::open(&gateway, &headers, name, ExpectedInbox { inbox: Some(address.inbox.clone()) })?;
+    let caller = view.caller.clone();
     check_from(&address.from)?;
     let sender = caller.sender(&address.from).await?;
     let (items, mut bundle) =
-        Bundle::open(&door, (&headers, body), &notes, |item: &Item| item.bytes.unwrap_or(0)).await?;
-    let inputs = Inputs::find(viewer, address, &items).await?;
+        Bundle::open(&gateway, (&headers, body), &notes, |item: &ResultItem| item.bytes.unwrap_or(0)).await?;
+    let inputs = BundleInputs::find(view, address, &items).await?;
     let mut started = Vec::new();
     for item in &items {
         let result = match item.bytes {
@@ -105,7 +105,7 @@ async fn send_results(
     for (start, notes) in started {
         let outcome = async {
             let (pending, name) = start?;
-            Ok(Receipt::of(&pending.await?, name, &notes))
+            Ok(Receipt::from_receipt(&pending.await?, name, &notes))
         };
         answers.push(outcome.await.into());
     }
@@ -115,20 +115,20 @@ async fn send_results(
     Ok(Json(Answers { answers }))
 }
 
-impl Inputs {
+impl BundleInputs {
     /// The images of a batch are neighbours, so one page usually has all.
-    async fn find(mut viewer: Viewer, address: Address, items: &[Item]) -> Result<Inputs, Problem> {
+    async fn find(mut view: InboxView, address: ResultParams, items: &[ResultItem]) -> Result<BundleInputs, Problem> {
         let mut places = Vec::from_iter(items.iter().map(|item| item.place));
         places.sort_unstable();
         let mut images = BTreeMap::new();
         loop {
-            let page = viewer.page(InboxSeq(places[0].saturating_sub(1)), false).await?;
+            let page = view.page(InboxSeq(places[0].saturating_sub(1)), false).await?;
             let last = page.images.last().map_or(u64::MAX, |image| image.seq.0);
             let wanted = page.images.into_iter().filter(|image| places.binary_search(&image.seq.0).is_ok());
             images.extend(wanted.map(|image| (image.seq.0, image)));
             places.retain(|place| *place > last);
             if places.is_empty() {
-                return Ok(Inputs { viewer, address, pool: page.inbox, images });
+                return Ok(BundleInputs { view, address, pool: page.inbox, images });
             }
         }
     }
@@ -137,8 +137,8 @@ impl Inputs {
     async fn start(
         &self,
         sender: &AsyncSender,
-        item: &Item,
-        result: Option<Spooled>,
+        item: &ResultItem,
+        result: Option<SpooledImage>,
         notes: &Notes,
     ) -> Result<(PendingImage, String), Problem> {
         let alone = |why| Problem::new(StatusCode::CONFLICT, format!("{why}: send this result by itself"));
@@ -146,26 +146,26 @@ impl Inputs {
         if self.address.seen.contradicts(image)? {
             return Err(alone("the place has another image"));
         }
-        let changes = changes_of(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
+        let changes = parse_changes(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
         let lineage = Lineage::new(image.image, &image.sender, &image.name, &image.details);
         let is_sealed = !self.pool.seal.is_empty() || image.name == seal::OUTER_NAME;
         let description = match &result {
             Some(result) => lineage.result(&changes, &first_bytes(result).await?),
-            None if is_sealed && changes != Changes::default() => return Err(alone("the image is sealed")),
+            None if is_sealed && changes != ResultChanges::default() => return Err(alone("the image is sealed")),
             None => lineage.passed(&changes),
         };
         let described =
-            Described { description: description.map_err(invalid)?, is_demanded: !changes.labels.is_empty() };
+            ResolvedDescription { description: description.map_err(invalid)?, is_explicit: !changes.labels.is_empty() };
         let name = described.description.name().to_owned();
-        let sending = Sending { from: self.address.from.clone(), to: self.address.to.clone(), described };
-        let mut way = Way::open(self.viewer.caller.clone(), sending, None).await?.for_input(image);
-        let input = PoolPlace { name: self.viewer.name.clone(), inbox: self.pool.inbox, place: image.seq };
+        let sending = Envelope { from: self.address.from.clone(), to: self.address.to.clone(), described };
+        let mut submission = Submission::open(self.view.caller.clone(), sending, None).await?.for_input(image);
+        let input = PoolPlace { name: self.view.name.clone(), inbox: self.pool.inbox, place: image.seq };
         let pending = match result {
             Some(result) => {
-                way.hide_details(&result, notes).await?;
-                way.of_result(input).start_on(sender, result).await?
+                submission.hide_details(&result, notes).await?;
+                submission.for_result(input).start_on(sender, result).await?
             }
-            None => sender.start(way.passed(input, image.fingerprint)).await?,
+            None => sender.start(submission.passed_image(input, image.fingerprint)).await?,
         };
         Ok((pending, name))
     }

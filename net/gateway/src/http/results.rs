@@ -7,14 +7,14 @@ pub mod changes;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use crate::shared::proof::Seen;
+use crate::shared::proof::ProofParams;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::Description;
-use client::shell::worker::{Changes, DescribeError, Lineage, OUTPUTS_MAX, TYPE_BYTES};
+use client::shell::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -23,25 +23,25 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::changes::{Labelling, Naming, Requested, of_image};
-use crate::http::pools::Pool;
-use crate::http::send::{Receipt, read_picture, with_described};
+use self::changes::{NameParams, RequestedChanges, ResultLabelParams, as_image_failure};
+use crate::http::pools::PoolHandle;
+use crate::http::send::{Receipt, read_image, with_described};
 use crate::shared::body::content::Content;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
-use crate::shared::description::Described;
-use crate::shared::door::{Door, Shared};
+use crate::shared::description::ResolvedDescription;
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::offload::offload;
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::reader::Reader;
-use crate::shared::spool::{self, Spool, Spooled};
-use crate::shared::viewer::{Meant, Viewer};
-use crate::shared::way::{Sending, Way};
+use crate::shared::reader::ImageReader;
+use crate::shared::spool::{self, Spool, SpooledImage};
+use crate::shared::viewer::{ExpectedInbox, InboxView};
+use crate::shared::way::{Envelope, Submission};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(with_described(routes!(send_result)))
         .routes(with_described(routes!(forward)))
@@ -49,12 +49,12 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 }
 
 #[derive(Deserialize)]
-pub struct Address {
+pub struct ResultParams {
     pub from: String,
     pub to: String,
     pub inbox: String,
     #[serde(flatten)]
-    pub seen: Seen,
+    pub seen: ProofParams,
 }
 
 /// The answer to an output that is not needed.
@@ -65,8 +65,8 @@ struct EarlierOutput {
 }
 
 /// An image of a pool that is about to get its result.
-struct Input {
-    viewer: Viewer,
+struct ResultInput {
+    view: InboxView,
     place: PoolPlace,
     image: WaitingImage,
 }
@@ -81,31 +81,31 @@ struct Input {
         ("name" = Name, Path, description = "The pool."),
         ("place" = u64, Path, description = "The place of the image."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
-        Seen,
+        ProofParams,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
-        Naming,
-        Labelling,
+        NameParams,
+        ResultLabelParams,
     ),
     request_body(description = "The result. No form.", content((Binary = "application/octet-stream"))),
     responses((status = 201, description = "Accepted: it is the image's only result.", body = Receipt)),
 )]
 async fn send_result(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(path): Path<(String, u64)>,
-    Query(address): Query<Address>,
-    requested: Requested,
+    Query(address): Query<ResultParams>,
+    requested: RequestedChanges,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let input = Input::find(caller, path, &address).await?;
-    let changes = requested.of_body(&headers, &notes);
-    let image = input.read_body(&door, (&headers, body), &notes).await?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let input = ResultInput::find(caller, path, &address).await?;
+    let changes = requested.with_body_type(&headers, &notes);
+    let image = input.read_body(&gateway, (&headers, body), &notes).await?;
     let description = input.lineage().result(&changes, &first_bytes(&image).await?).map_err(invalid)?;
-    let way = input.way(address, &description, &changes).await?;
-    Ok(created(&send(way.of_result(input.place), image, &notes).await?, &description, &notes))
+    let submission = input.submission(address, &description, &changes).await?;
+    Ok(created(&send(submission.for_result(input.place), image, &notes).await?, &description, &notes))
 }
 
 /// Send an image on, unchanged, as its own result
@@ -117,31 +117,31 @@ async fn send_result(
         ("name" = Name, Path, description = "The pool."),
         ("place" = u64, Path, description = "The place of the image."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
-        Seen,
+        ProofParams,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
-        Naming,
-        Labelling,
+        NameParams,
+        ResultLabelParams,
     ),
     responses((status = 201, description = "Accepted: it is the image's only result.", body = Receipt)),
 )]
 async fn forward(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(path): Path<(String, u64)>,
-    Query(address): Query<Address>,
-    Requested(changes): Requested,
+    Query(address): Query<ResultParams>,
+    RequestedChanges(changes): RequestedChanges,
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let input = Input::find(caller, path, &address).await?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let input = ResultInput::find(caller, path, &address).await?;
     input.check_passable(&changes).await?;
     let description = input.lineage().passed(&changes).map_err(invalid)?;
-    let way = input.way(address, &description, &changes).await?;
-    let receipt = match way.pass_on(input.place.clone(), input.image.fingerprint).await? {
+    let submission = input.submission(address, &description, &changes).await?;
+    let receipt = match submission.pass_on(input.place.clone(), input.image.fingerprint).await? {
         Some(receipt) => receipt,
-        None => send(way.of_result(input.place.clone()), input.copy(&door).await?, &notes).await?,
+        None => send(submission.for_result(input.place.clone()), input.copy(&gateway).await?, &notes).await?,
     };
     Ok(created(&receipt, &description, &notes))
 }
@@ -161,11 +161,11 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
         ("place" = u64, Path, description = "The place of the image."),
         ("number" = u32, Path, minimum = 1, maximum = 10000, description = "The number of the output."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
-        Seen,
+        ProofParams,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
-        Naming,
-        Labelling,
+        NameParams,
+        ResultLabelParams,
     ),
     request_body(description = "The output. No form.", content((Binary = "application/octet-stream"))),
     responses(
@@ -174,40 +174,40 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
     ),
 )]
 async fn send_output(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path((name, place, number)): Path<(String, u64, usize)>,
-    Query(address): Query<Address>,
-    requested: Requested,
+    Query(address): Query<ResultParams>,
+    requested: RequestedChanges,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
-    let input = Input::find(caller, (name, place), &address).await?;
-    let changes = requested.of_body(&headers, &notes);
-    let image = input.read_body(&door, (&headers, body), &notes).await?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
+    let input = ResultInput::find(caller, (name, place), &address).await?;
+    let changes = requested.with_body_type(&headers, &notes);
+    let image = input.read_body(&gateway, (&headers, body), &notes).await?;
     let lineage = input.lineage();
     let sent = async {
         let description =
             lineage.output(&input.place.name, number, &changes, &first_bytes(&image).await?).map_err(invalid)?;
-        let mut way = input.way(address, &description, &changes).await?;
-        way.hide_details(&image, &notes).await.map_err(of_image)?;
+        let mut submission = input.submission(address, &description, &changes).await?;
+        submission.hide_details(&image, &notes).await.map_err(as_image_failure)?;
         let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
-        Ok(match way.send_output((input.place.clone(), number), image).await? {
+        Ok(match submission.send_output((input.place.clone(), number), image).await? {
             Some(receipt) => created(&receipt, &description, &notes).into_response(),
             None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
         })
     };
-    sent.await.map_err(|problem: Problem| problem.within(&format!("output {number}")))
+    sent.await.map_err(|problem: Problem| problem.context(&format!("output {number}")))
 }
 
-async fn send(mut way: Way, image: Spooled, notes: &Notes) -> Result<client::Receipt, Problem> {
-    way.hide_details(&image, notes).await.map_err(of_image)?;
-    way.send(image).await
+async fn send(mut submission: Submission, image: SpooledImage, notes: &Notes) -> Result<client::Receipt, Problem> {
+    submission.hide_details(&image, notes).await.map_err(as_image_failure)?;
+    submission.send(image).await
 }
 
 /// Enough to tell the content type.
-pub async fn first_bytes(image: &Spooled) -> Result<Vec<u8>, Problem> {
+pub async fn first_bytes(image: &SpooledImage) -> Result<Vec<u8>, Problem> {
     let source = image.source.clone();
     let mut first = vec![0; source.length().min(TYPE_BYTES as u64) as usize];
     let read = move || source.read_at(0, &mut first).map(|()| first);
@@ -216,7 +216,7 @@ pub async fn first_bytes(image: &Spooled) -> Result<Vec<u8>, Problem> {
 }
 
 fn created(receipt: &client::Receipt, description: &Description, notes: &Notes) -> (StatusCode, Json<Receipt>) {
-    (StatusCode::CREATED, Json(Receipt::of(receipt, description.name().to_owned(), notes)))
+    (StatusCode::CREATED, Json(Receipt::from_receipt(receipt, description.name().to_owned(), notes)))
 }
 
 pub fn invalid(error: DescribeError) -> Problem {
@@ -227,16 +227,20 @@ fn gone(place: InboxSeq) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, format!("the image at place {place} is gone: take the next one"))
 }
 
-impl Input {
-    async fn find(caller: Arc<Caller>, (name, place): (String, u64), address: &Address) -> Result<Input, Problem> {
-        let meant = Meant { inbox: Some(address.inbox.clone()) };
-        let inbox = Pool::find(caller.clone(), name.clone(), &meant).await?.inbox;
-        let mut viewer = Viewer { caller, name: name.clone(), meant };
-        let image = viewer.find(place).await?.ok_or_else(|| gone(InboxSeq(place)))?;
+impl ResultInput {
+    async fn find(
+        caller: Arc<Caller>,
+        (name, place): (String, u64),
+        address: &ResultParams,
+    ) -> Result<ResultInput, Problem> {
+        let expected = ExpectedInbox { inbox: Some(address.inbox.clone()) };
+        let inbox = PoolHandle::find(caller.clone(), name.clone(), &expected).await?.inbox;
+        let mut view = InboxView { caller, name: name.clone(), expected };
+        let image = view.find(place).await?.ok_or_else(|| gone(InboxSeq(place)))?;
         if address.seen.contradicts(&image)? {
             return Err(gone(InboxSeq(place)));
         }
-        Ok(Input { viewer, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
+        Ok(ResultInput { view, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
     /// The cluster takes new bytes only as the result of an image that was leased, and would call any other one gone.
@@ -245,7 +249,7 @@ impl Input {
             return Ok(());
         }
         let PoolPlace { name, place, .. } = &self.place;
-        let page = self.viewer.page(InboxSeq(place.0 - 1), true).await?;
+        let page = self.view.page(InboxSeq(place.0 - 1), true).await?;
         if page.images.first().is_some_and(|image| image.seq == *place && image.work.is_none()) {
             let text = format!(
                 "the image must be copied for these receivers: lease it first, with PUT /v1/pools/{name}/leases/ID?place={place}"
@@ -255,14 +259,14 @@ impl Input {
         Ok(())
     }
 
-    async fn check_passable(&self, changes: &Changes) -> Result<(), Problem> {
+    async fn check_passable(&self, changes: &ResultChanges) -> Result<(), Problem> {
         if self.image.is_damaged {
             return Err(Problem::new(StatusCode::GONE, "no node has the image's bytes any more: delete it"));
         }
-        if *changes == Changes::default() {
+        if *changes == ResultChanges::default() {
             return Ok(());
         }
-        let page = self.viewer.caller.client()?.waiting(&self.place.name, InboxSeq(u64::MAX), false).await?;
+        let page = self.view.caller.client()?.waiting(&self.place.name, InboxSeq(u64::MAX), false).await?;
         if page.inbox.seal.is_empty() && self.image.name != seal::OUTER_NAME {
             return Ok(());
         }
@@ -275,29 +279,40 @@ impl Input {
         Lineage::new(self.image.image, &self.image.sender, &self.image.name, &self.image.details)
     }
 
-    async fn way(&self, address: Address, description: &Description, changes: &Changes) -> Result<Way, Problem> {
-        let described = Described { description: description.clone(), is_demanded: !changes.labels.is_empty() };
-        Way::open(self.viewer.caller.clone(), Sending { from: address.from, to: address.to, described }, None)
+    async fn submission(
+        &self,
+        address: ResultParams,
+        description: &Description,
+        changes: &ResultChanges,
+    ) -> Result<Submission, Problem> {
+        let described =
+            ResolvedDescription { description: description.clone(), is_explicit: !changes.labels.is_empty() };
+        Submission::open(self.view.caller.clone(), Envelope { from: address.from, to: address.to, described }, None)
             .await
-            .map(|way| way.for_input(&self.image))
+            .map(|submission| submission.for_input(&self.image))
     }
 
     /// What the worker has made of it.
-    async fn read_body(&self, door: &Door, request: (&HeaderMap, Body), notes: &Notes) -> Result<Spooled, Problem> {
+    async fn read_body(
+        &self,
+        gateway: &Gateway,
+        request: (&HeaderMap, Body),
+        notes: &Notes,
+    ) -> Result<SpooledImage, Problem> {
         if Parameters::of(request.0, "content-type")?.kind == "multipart/form-data" {
             return Err(Problem::bad("a result is the body itself, not a form"));
         }
-        let bytes_max = self.viewer.caller.image_bytes_max().await?;
-        read_picture(door, Content::open(request, (bytes_max, spool::too_large), notes)?, bytes_max).await
+        let bytes_max = self.view.caller.image_bytes_max().await?;
+        read_image(gateway, Content::open(request, (bytes_max, spool::too_large), notes)?, bytes_max).await
     }
 
     /// Its own bytes.
-    async fn copy(mut self, door: &Door) -> Result<Spooled, Problem> {
+    async fn copy(mut self, gateway: &Gateway) -> Result<SpooledImage, Problem> {
         self.check_leased().await?;
-        let bytes_max = self.viewer.caller.image_bytes_max().await?;
+        let bytes_max = self.view.caller.image_bytes_max().await?;
         let length = self.image.fingerprint.length;
-        let mut reader = Reader::new(self.viewer, self.image, (0, length));
-        let mut spool = Spool::new(&door.spool, length);
+        let mut reader = ImageReader::new(self.view, self.image, (0, length));
+        let mut spool = Spool::new(&gateway.body_files, length);
         while let Some(piece) = reader.next().await? {
             spool.push(piece, bytes_max).await?;
         }

@@ -14,12 +14,12 @@ use utoipa_axum::routes;
 
 use crate::shared::callers;
 use crate::shared::description::labels_of;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
 
 /// The endpoints of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(list_routes)).routes(routes!(show_route))
 }
 
@@ -92,10 +92,10 @@ struct RouteSender {
     get, path = "/v1/routes", tag = "routes",
     responses((status = 200, description = "Routes by name.", body = Routes)),
 )]
-async fn list_routes(State(door): Shared, headers: HeaderMap) -> Result<Json<Routes>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+async fn list_routes(State(gateway): GatewayState, headers: HeaderMap) -> Result<Json<Routes>, Problem> {
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     let routes = caller.client()?.routes().await?;
-    Ok(Json(Routes { routes: routes.into_iter().map(Route::of).collect() }))
+    Ok(Json(Routes { routes: routes.into_iter().map(Route::from_status).collect() }))
 }
 
 /// Show one route, with everything that was confirmed before
@@ -104,17 +104,21 @@ async fn list_routes(State(door): Shared, headers: HeaderMap) -> Result<Json<Rou
     params(("name" = Name, Path, description = "The route.")),
     responses((status = 200, description = "Its rules, counts and senders.", body = Route)),
 )]
-async fn show_route(State(door): Shared, Path(name): Path<String>, headers: HeaderMap) -> Result<Json<Route>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+async fn show_route(
+    State(gateway): GatewayState,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<Route>, Problem> {
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     let Some(status) = caller.client()?.route(&name).await? else {
         let text = format!("'{name}' is no route that you may read or send to: /v1/routes lists those");
         return Err(Problem::new(StatusCode::NOT_FOUND, text));
     };
-    Ok(Json(Route::of(status)))
+    Ok(Json(Route::from_status(status)))
 }
 
 impl Route {
-    fn of(status: RouteStatus) -> Route {
+    fn from_status(status: RouteStatus) -> Route {
         let sender =
             |own: client::RouteSender| RouteSender { name: own.name, images: own.images, last_ms: own.last_ms };
         Route {
@@ -122,7 +126,7 @@ impl Route {
             has_inbox: status.has_inbox,
             is_hidden: status.is_hidden,
             revision: status.revision.0,
-            rules: (0..status.route.rules.len()).map(|position| RouteRule::of(&status, position)).collect(),
+            rules: (0..status.route.rules.len()).map(|position| RouteRule::from_status(&status, position)).collect(),
             default: status.route.default.clone(),
             defaulted: status.defaulted,
             senders: status.senders.into_iter().map(sender).collect(),
@@ -131,7 +135,7 @@ impl Route {
 }
 
 impl RouteRule {
-    fn of(status: &RouteStatus, position: usize) -> RouteRule {
+    fn from_status(status: &RouteStatus, position: usize) -> RouteRule {
         let rule = &status.route.rules[position];
         let pattern = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         RouteRule {

@@ -14,13 +14,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::Unread;
+use crate::shared::unread::IgnoredInput;
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(register_pool)).routes(routes!(change_rules))
 }
 
@@ -56,9 +56,9 @@ struct Rules {
 
 impl Rules {
     /// A limit can delete images, so nothing beside it may be ignored.
-    fn check(&self, unread: Unread) -> Result<(), Problem> {
+    fn check(&self, ignored: IgnoredInput) -> Result<(), Problem> {
         let has_limit = self.max_images.max(self.max_bytes).max(self.keep_for_ms) > Some(0);
-        if has_limit || self.drops_oldest == Some(true) { unread.0 } else { Ok(()) }
+        if has_limit || self.drops_oldest == Some(true) { ignored.0 } else { Ok(()) }
     }
 }
 
@@ -95,7 +95,7 @@ struct Stages {
 
 impl Standing {
     /// As the status says.
-    pub fn of(inbox: &InboxStatus) -> Standing {
+    pub fn from_status(inbox: &InboxStatus) -> Standing {
         let client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } =
             *inbox.rules;
         let (keep_for_ms, retry_after_ms, attempt_time_ms) = (keep_ms, delay_ms, attempt_ms);
@@ -117,7 +117,7 @@ impl Standing {
             erased_bytes: inbox.erased_bytes,
             is_full: inbox.is_full,
             pool: inbox.pool.map(|pool| Stages {
-                fresh: inbox.images - pool.out(),
+                fresh: inbox.images - pool.attempted(),
                 leased: pool.leased,
                 waiting: pool.waiting,
                 failed: pool.failed,
@@ -143,15 +143,15 @@ struct Configured {
     responses((status = 200, description = "It is a pool, with these rules.", body = Configured)),
 )]
 async fn register_pool(
-    door: Shared,
+    gateway: GatewayState,
     Path(name): Path<String>,
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
-    unread: Unread,
+    ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
-    rules.check(unread)?;
-    configure(door, (name, true, rules), &notes, &headers).await
+    rules.check(ignored)?;
+    configure(gateway, (name, true, rules), &notes, &headers).await
 }
 
 /// Change the rules of an inbox; an unknown name gets an ordered one
@@ -161,19 +161,19 @@ async fn register_pool(
     responses((status = 200, description = "It has these rules.", body = Configured)),
 )]
 async fn change_rules(
-    door: Shared,
+    gateway: GatewayState,
     Path(name): Path<String>,
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
-    unread: Unread,
+    ignored: IgnoredInput,
 ) -> Result<Json<Configured>, Problem> {
-    rules.check(unread)?;
-    configure(door, (name, false, rules), &notes, &headers).await
+    rules.check(ignored)?;
+    configure(gateway, (name, false, rules), &notes, &headers).await
 }
 
 async fn configure(
-    State(door): Shared,
+    State(gateway): GatewayState,
     (name, is_pool, rules): (String, bool, Rules),
     notes: &Notes,
     headers: &HeaderMap,
@@ -183,8 +183,8 @@ async fn configure(
     let (keep_ms, delay_ms, attempt_ms) = (keep_for_ms, retry_after_ms, attempt_time_ms);
     let rules =
         client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
-    let mut client = door.callers.of(callers::token(headers)?)?.client()?;
+    let mut client = gateway.callers.get(callers::token(headers)?)?.client()?;
     client.configure(&name, is_pool, rules, "").await?;
     let inbox = client.inbox(&name).await?;
-    Ok(Json(Configured { standing: Standing::of(&inbox), name: inbox.name, notes: notes.texts() }))
+    Ok(Json(Configured { standing: Standing::from_status(&inbox), name: inbox.name, notes: notes.texts() }))
 }

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use crate::shared::cluster_name::ClusterName;
+use crate::shared::cluster_name::ClusterIdentity;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use proto::ids::InboxSeq;
-use proto::pools::Stage;
-use proto::search::Search;
+use proto::pools::PoolStage;
+use proto::search::InboxSearch;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -18,25 +18,25 @@ use utoipa_axum::routes;
 
 use crate::http::rules::Standing;
 use crate::shared::callers;
-use crate::shared::description::filter_of;
-use crate::shared::door::{Door, Shared};
+use crate::shared::description::label_filter;
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::{LIST_MAX, LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
-use crate::shared::openapi::{Filter, Name};
+use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
-use crate::shared::proof::Coverage;
-use crate::shared::viewer::{Image, Meant, Viewer, text_bytes};
+use crate::shared::proof::AckCoverage;
+use crate::shared::viewer::{ExpectedInbox, Image, InboxView, text_bytes};
 
 /// Characters of `path`. Any so many fit into the bytes of a path.
 const TEXT_MAX: usize = 256;
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(search))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Wanted {
+struct SearchParams {
     /// Which images come first; by default the oldest.
     #[serde(default)]
     #[param(inline)]
@@ -95,40 +95,40 @@ struct Findings {
 /// Search the images that wait, as one node knows them; they stay
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/search", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Wanted, Filter, Meant),
+    params(("name" = Name, Path, description = "The receiver."), SearchParams, LabelParams, ExpectedInbox),
     responses((status = 200, description = "Images in the order that was asked for.", body = Findings)),
 )]
 async fn search(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(wanted): Query<Wanted>,
-    Query(meant): Query<Meant>,
+    Query(params): Query<SearchParams>,
+    Query(expected): Query<ExpectedInbox>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Findings>, Problem> {
-    let mut viewer = Viewer { caller: door.callers.of(callers::token(&headers)?)?, name: name.clone(), meant };
-    let mut search = Search { name, details: filter_of(&uri)?, ..wanted.into_search()? };
+    let mut view = InboxView { caller: gateway.callers.get(callers::token(&headers)?)?, name: name.clone(), expected };
+    let mut search = InboxSearch { name, details: label_filter(&uri)?, ..params.into_search()? };
     let (mut images, mut bytes, mut steps) = (Vec::new(), 0, 0);
     loop {
-        let mut client = viewer.caller.client()?;
+        let mut client = view.caller.client()?;
         let found = client.search(&search).await?;
-        let inbox = viewer.meant.check(ClusterName::of(&client), &viewer.name, found.inbox.inbox)?;
-        viewer.meant.inbox = Some(inbox.clone());
-        images.extend(found.images.iter().map(|image| viewer.describe(image)));
+        let inbox = view.expected.check(ClusterIdentity::from_client(&client), &view.name, found.inbox.inbox)?;
+        view.expected.inbox = Some(inbox.clone());
+        images.extend(found.images.iter().map(|image| view.describe(image)));
         bytes += found.images.iter().map(text_bytes).sum::<usize>();
         (search.past, search.limit) = (found.next, search.limit.saturating_sub(found.images.len() as u32));
         steps += 1;
         if found.next.0 == 0 || search.limit == 0 || bytes >= LIST_TEXT_BYTES_MAX || steps == SEARCH_STEPS_MAX {
-            viewer.offer(&mut images, Coverage::new(&found.inbox).as_mut());
+            view.add_ack_links(&mut images, AckCoverage::new(&found.inbox).as_mut());
             return Ok(Json(Findings {
-                name: viewer.name,
+                name: view.name,
                 inbox,
                 waiting: found.inbox.images,
                 bytes: found.inbox.bytes,
                 last_place: found.inbox.acked.0 + found.inbox.images,
                 is_sealed: !found.inbox.seal.is_empty(),
-                standing: Standing::of(&found.inbox),
+                standing: Standing::from_status(&found.inbox),
                 images,
                 next_past: Some(found.next.0).filter(|place| *place > 0),
                 notes: notes.texts(),
@@ -137,10 +137,10 @@ async fn search(
     }
 }
 
-impl Wanted {
-    fn into_search(self) -> Result<Search, Problem> {
-        let Wanted { order, past, limit, from: sender, path: text, state } = self;
-        let limit = limit_of(limit)?;
+impl SearchParams {
+    fn into_search(self) -> Result<InboxSearch, Problem> {
+        let SearchParams { order, past, limit, from: sender, path: text, state } = self;
+        let limit = checked_limit(limit)?;
         if text.chars().count() > TEXT_MAX {
             return Err(Problem::bad(format!("path has at most {TEXT_MAX} characters: give a part of it")));
         }
@@ -149,23 +149,23 @@ impl Wanted {
         }
         let mut stages = 0;
         for word in state.iter().flat_map(|words| words.split(',')) {
-            let stage = Stage::ALL.into_iter().find(|stage| stage.to_string() == word);
+            let stage = PoolStage::ALL.into_iter().find(|stage| stage.to_string() == word);
             if stage.is_none() && word != "fresh" {
                 return Err(Problem::bad(format!(
                     "{} is no state: give fresh, leased, waiting or failed",
                     quoted(word)
                 )));
             }
-            stages |= Search::bit_of(stage);
+            stages |= InboxSearch::stage_bit(stage);
         }
         let past = InboxSeq(past);
         let is_backwards = order == Order::Newest;
-        Ok(Search { past, is_backwards, limit, sender, text, stages, ..Search::default() })
+        Ok(InboxSearch { past, is_backwards, limit, sender, text, stages, ..InboxSearch::default() })
     }
 }
 
 /// How many images an answer may have.
-pub fn limit_of(given: Option<usize>) -> Result<u32, Problem> {
+pub fn checked_limit(given: Option<usize>) -> Result<u32, Problem> {
     match given.unwrap_or(LIST_MAX) {
         limit @ 1..=LIST_MAX => Ok(limit as u32),
         _ => Err(Problem::bad(format!("limit is 1 to {LIST_MAX}"))),

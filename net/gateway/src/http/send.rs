@@ -20,29 +20,31 @@ use utoipa::ToSchema;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
-use self::form::{Address, Form};
-use self::turn::Turn;
+use self::form::{ImageForm, SendParams};
+use self::turn::AdmissionPermit;
 use crate::shared::body::content::Content;
 use crate::shared::body::head;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::parts::{self, Parts};
-use crate::shared::budgets::{self, TURNS};
+use crate::shared::budgets::{self, ADMISSION};
 use crate::shared::callers::{self, Caller};
-use crate::shared::description::{Asked, Described, Offered};
-use crate::shared::door::{Door, Shared};
-use crate::shared::limits::{TURN, TURN_OF_BODY, TURN_PATIENCE};
-use crate::shared::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
+use crate::shared::description::{ExplicitDetails, FileHints, ResolvedDescription};
+use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::limits::{ADMISSION_HOLD_READING, ADMISSION_HOLD_SENDING, ADMISSION_TIMEOUT};
+use crate::shared::openapi::{Binary, DescriptionParams, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
-use crate::shared::spool::{self, Spool, Spooled};
-use crate::shared::way::{self, Sending, Way};
+use crate::shared::spool::{self, Spool, SpooledImage};
+use crate::shared::way::{self, Envelope, Submission};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(with_described(routes!(send))).routes(routes!(send_after))
 }
 
 /// Serves a route under `/described`, too. The modules of 0.6.0 send details there.
-pub fn with_described((schemas, mut paths, handler): UtoipaMethodRouter<Arc<Door>>) -> UtoipaMethodRouter<Arc<Door>> {
+pub fn with_described(
+    (schemas, mut paths, handler): UtoipaMethodRouter<Arc<Gateway>>,
+) -> UtoipaMethodRouter<Arc<Gateway>> {
     for (path, mut same) in paths.paths.clone() {
         if let Some(post) = &mut same.post {
             post.operation_id = post.operation_id.as_ref().map(|id| format!("{id}_described"));
@@ -53,12 +55,12 @@ pub fn with_described((schemas, mut paths, handler): UtoipaMethodRouter<Arc<Door
     (schemas, paths, handler)
 }
 
-impl Address {
-    fn sending(&self, described: Described) -> Result<Sending, Problem> {
+impl SendParams {
+    fn envelope(&self, described: ResolvedDescription) -> Result<Envelope, Problem> {
         let missing =
             |field| Problem::bad(format!("missing field `{field}`: expected /v1/images?from=SENDER&to=RECEIVER"));
         let from = self.from.clone().ok_or_else(|| missing("from"))?;
-        Ok(Sending { from, to: self.to.clone().ok_or_else(|| missing("to"))?, described })
+        Ok(Envelope { from, to: self.to.clone().ok_or_else(|| missing("to"))?, described })
     }
 }
 
@@ -77,7 +79,7 @@ struct Stored {
 }
 
 impl Stored {
-    fn of(receipt: &client::Receipt, name: String) -> Stored {
+    fn from_receipt(receipt: &client::Receipt, name: String) -> Stored {
         let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
         Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name }
     }
@@ -98,8 +100,8 @@ pub struct Receipt {
 
 impl Receipt {
     /// That of a single image.
-    pub fn of(receipt: &client::Receipt, name: String, notes: &Notes) -> Receipt {
-        Receipt { first: Stored::of(receipt, name), images: Vec::new(), notes: notes.texts() }
+    pub fn from_receipt(receipt: &client::Receipt, name: String, notes: &Notes) -> Receipt {
+        Receipt { first: Stored::from_receipt(receipt, name), images: Vec::new(), notes: notes.texts() }
     }
 }
 
@@ -114,7 +116,7 @@ impl Receipt {
         ("to" = Receivers, Query, description = "Who receives. A form may have it as a field instead."),
         ("name" = Option<String>, Query, nullable = false,
             description = "A file name for the receiver. Otherwise `path` or `Content-Disposition` gives it."),
-        Describing,
+        DescriptionParams,
         ("Idempotency-Key" = Option<IdempotencyKey>, Header, nullable = false,
             description = "The image is sent once, however often and wherever the request is repeated."),
     ),
@@ -127,55 +129,61 @@ impl Receipt {
     responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),
 )]
 async fn send(
-    State(door): Shared,
-    Query(mut address): Query<Address>,
+    State(gateway): GatewayState,
+    Query(mut address): Query<SendParams>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Receipt>), Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     head::check_unconditional(&headers)?;
-    let key = key_of(&headers)?;
+    let key = idempotency_key(&headers)?;
     let kind = Parameters::of(&headers, "content-type")?;
     let claims_form = kind.kind == "multipart/form-data";
     let boundary = if claims_form { kind.get("boundary")? } else { None };
-    let mut asked = Asked::of(&uri, &notes)?;
+    let mut explicit = ExplicitDetails::from_query(&uri, &notes)?;
     let in_query = address.name.take().filter(|name| !name.is_empty());
-    let is_named_by_header = in_query.is_none() && asked.name().is_none();
+    let is_named_by_header = in_query.is_none() && explicit.name().is_none();
     let name =
         if is_named_by_header { Parameters::of(&headers, "content-disposition")?.file_name()? } else { in_query };
-    let named = name.map(|name| Offered::named(&name, &notes));
+    let named = name.map(|name| FileHints::from_name(&name, &notes));
     // What is wrong with the address is said before the body is sent.
     if boundary.is_none() || address.from.is_some() && address.to.is_some() {
-        let described = asked.describe(&named.clone().unwrap_or_default(), &notes)?;
-        Way::open(caller.clone(), address.sending(described)?, None).await?;
+        let described = explicit.describe(&named.clone().unwrap_or_default(), &notes)?;
+        Submission::open(caller.clone(), address.envelope(described)?, None).await?;
     }
     let image_bytes_max = caller.image_bytes_max().await?;
     let mut receipt = if let Some(boundary) = boundary {
         let limit = form::bytes_max(&headers, image_bytes_max);
         let content = Content::open((&headers, body), (limit, form::too_large), &notes)?;
-        let mut spool = Spool::new(&door.spool, content.expected());
+        let mut spool = Spool::new(&gateway.body_files, content.expected());
         let parts = Parts::new(content, &boundary)?;
-        let form =
-            Form { parts, spool: &mut spool, address: &mut address, asked: &mut asked, image_bytes_max, notes: &notes };
-        let described = describe_files(form.read().await?, named, &asked, &notes)?;
+        let form = ImageForm {
+            parts,
+            spool: &mut spool,
+            address: &mut address,
+            explicit: &mut explicit,
+            image_bytes_max,
+            notes: &notes,
+        };
+        let described = describe_files(form.read().await?, named, &explicit, &notes)?;
         let files = described.into_iter().zip(spool.finish().await?).collect();
         let images = send_all(caller, &address, files, key, &notes).await?;
         Receipt { first: images[0].clone(), images, notes: Vec::new() }
     } else {
         let content = Content::open((&headers, body), (image_bytes_max, spool::too_large), &notes)?;
-        let mut turn = turn_of(content.expected()).await;
-        let image = turn.keep_for(TURN_OF_BODY, read_picture(&door, content, image_bytes_max)).await?;
+        let mut admission = admit_body(content.expected()).await;
+        let image = admission.hold_for(ADMISSION_HOLD_READING, read_image(&gateway, content, image_bytes_max)).await?;
         if claims_form && (image.begins_with(b"--").await? || image.begins_with(b"\r\n--").await?) {
             return Err(parts::no_boundary());
         }
         if kind.kind.starts_with("multipart/") {
             notes.add("the body was stored whole, as one image: only multipart/form-data with a boundary is split");
         }
-        let described = asked.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
+        let described = explicit.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
         let sent = send_all(caller, &address, vec![(described, image)], key, &notes);
-        let first = turn.keep_for(TURN, sent).await?.remove(0);
+        let first = admission.hold_for(ADMISSION_HOLD_SENDING, sent).await?.remove(0);
         Receipt { first, images: Vec::new(), notes: Vec::new() }
     };
     receipt.notes = notes.texts();
@@ -193,16 +201,16 @@ async fn send(
         ("from" = Name, Query, description = "Who sent that one."),
         ("to" = Receivers, Query, description = "Who receives."),
         ("name" = Option<String>, Query, nullable = false, description = "A file name for the receiver."),
-        Describing,
+        DescriptionParams,
         ("Idempotency-Key" = IdempotencyKey, Header, description = "The key of that image."),
     ),
     request_body(description = "The picture, as for POST /v1/images. No form.", content((Binary = "application/octet-stream"))),
     responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),
 )]
 async fn send_after(
-    door: Shared,
+    gateway: GatewayState,
     Path(image): Path<String>,
-    Query(address): Query<Address>,
+    Query(address): Query<SendParams>,
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
@@ -211,31 +219,31 @@ async fn send_after(
     let no_id =
         |_| Problem::bad(format!("{} is not the id of an image: give `image` of the last receipt", quoted(&image)));
     let after = Some(image.parse().map_err(no_id)?);
-    if key_of(&headers)?.is_none() {
+    if idempotency_key(&headers)?.is_none() {
         return Err(Problem::bad("an image follows another under the same Idempotency-Key: send that header"));
     }
     if Parameters::of(&headers, "content-type")?.kind == "multipart/form-data" {
         return Err(Problem::bad("a form cannot follow an image: send it to /v1/images"));
     }
-    send(door, Query(Address { after, ..address }), uri, notes, headers, body).await
+    send(gateway, Query(SendParams { after, ..address }), uri, notes, headers, body).await
 }
 
 /// The request's idempotency key.
-pub fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
     key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
     Ok(key)
 }
 
 /// Waits until an image of that length may be read, if it is to stay in memory. Reading more than the cluster takes gains nothing.
-async fn turn_of(bytes: u64) -> Turn<'static> {
+async fn admit_body(bytes: u64) -> AdmissionPermit<'static> {
     let bytes = if bytes <= budgets::body_bytes_max() as u64 { bytes as u32 } else { 0 };
-    Turn::within(TURN_PATIENCE, &TURNS.permits, bytes).await
+    AdmissionPermit::acquire(ADMISSION_TIMEOUT, &ADMISSION.permits, bytes).await
 }
 
 /// The whole body.
-pub async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> Result<Spooled, Problem> {
-    let mut spool = Spool::new(&door.spool, content.expected());
+pub async fn read_image(gateway: &Gateway, mut content: Content, bytes_max: u64) -> Result<SpooledImage, Problem> {
+    let mut spool = Spool::new(&gateway.body_files, content.expected());
     while let Some(piece) = content.next().await? {
         spool.push(piece, bytes_max).await?;
     }
@@ -245,15 +253,15 @@ pub async fn read_picture(door: &Door, mut content: Content, bytes_max: u64) -> 
 
 /// Describes the files of a form. A name or a path in the request replaces that of its only file.
 fn describe_files(
-    mut files: Vec<Offered>,
-    named: Option<Offered>,
-    asked: &Asked,
+    mut files: Vec<FileHints>,
+    named: Option<FileHints>,
+    explicit: &ExplicitDetails,
     notes: &Notes,
-) -> Result<Vec<Described>, Problem> {
-    if files.len() > 1 && asked.name().is_some() {
+) -> Result<Vec<ResolvedDescription>, Problem> {
+    if files.len() > 1 && explicit.name().is_some() {
         return Err(Problem::bad("one path cannot be that of several files: put each file's path into its filename"));
     }
-    let named = named.map(|named| (named.name, named.path)).or_else(|| Some((asked.name()?.to_owned(), None)));
+    let named = named.map(|named| (named.name, named.path)).or_else(|| Some((explicit.name()?.to_owned(), None)));
     match (&mut files[..], named) {
         (_, None) => {}
         ([only], Some((name, path))) => {
@@ -265,41 +273,44 @@ fn describe_files(
         }
         (_, Some((name, _))) => notes.add(format!("the name {} was ignored: each file keeps its own", quoted(&name))),
     }
-    files.iter().map(|file| asked.describe(file, notes)).collect()
+    files.iter().map(|file| explicit.describe(file, notes)).collect()
 }
 
 /// Sends the files in their order, and stops at the first that fails.
 async fn send_all(
     caller: Arc<Caller>,
-    address: &Address,
-    files: Vec<(Described, Spooled)>,
+    address: &SendParams,
+    files: Vec<(ResolvedDescription, SpooledImage)>,
     key: Option<String>,
     notes: &Notes,
 ) -> Result<Vec<Stored>, Problem> {
     let (count, has_key) = (files.len(), key.is_some());
     // Several files always get a key: without one, a form that fails halfway could not be completed safely.
     let key = if has_key || count == 1 { key } else { Some(random_key()?) };
-    let mut ways = Vec::new();
+    let mut submissions = Vec::new();
     for (index, (described, image)) in files.iter().enumerate() {
-        let mut way = Way::open(caller.clone(), address.sending(described.clone())?, key.clone()).await?;
-        way.hide_details(image, notes).await?;
-        ways.push(way.of_file(index).after(address.after));
+        let mut submission =
+            Submission::open(caller.clone(), address.envelope(described.clone())?, key.clone()).await?;
+        submission.hide_details(image, notes).await?;
+        submissions.push(submission.for_form_file(index).after(address.after));
     }
     let mut stored = Vec::new();
-    for (way, (described, image)) in ways.into_iter().zip(files) {
+    for (submission, (described, image)) in submissions.into_iter().zip(files) {
         let name = described.description.name().to_owned();
-        let receipt = match way.send(image).await {
+        let receipt = match submission.send(image).await {
             Ok(receipt) => receipt,
             Err(problem) if count == 1 => return Err(problem),
-            Err(problem) => return Err(halfway(problem, (&stored, &name), (&key.unwrap_or_default(), has_key))),
+            Err(problem) => {
+                return Err(partial_failure(problem, (&stored, &name), (&key.unwrap_or_default(), has_key)));
+            }
         };
-        stored.push(Stored::of(&receipt, name));
+        stored.push(Stored::from_receipt(&receipt, name));
     }
     Ok(stored)
 }
 
 /// The answer to a form whose file `name` failed. `is_own` tells that the key came with the request.
-fn halfway(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own): (&str, bool)) -> Problem {
+fn partial_failure(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own): (&str, bool)) -> Problem {
     // Clients repeat a request after a server error. Without the key, the stored files would arrive twice.
     if problem.status.is_server_error() && !is_own && !stored.is_empty() {
         problem.status = StatusCode::CONFLICT;
@@ -308,7 +319,7 @@ fn halfway(mut problem: Problem, (stored, name): (&[Stored], &str), (key, is_own
     let text = format!(
         "the file {name} failed; the {count} before it are stored. Send the form again only with `Idempotency-Key: {key}`. The cause"
     );
-    problem.within(&text).with_member("images", stored).with_member("idempotency_key", key)
+    problem.context(&text).with_member("images", stored).with_member("idempotency_key", key)
 }
 
 /// An idempotency key that nobody else has.

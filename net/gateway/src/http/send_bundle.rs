@@ -19,28 +19,28 @@ use utoipa_axum::routes;
 use crate::http::bundle::{Answer, Answers, Bundle, uri_of};
 use crate::http::send::Receipt;
 use crate::shared::callers::{self, Caller};
-use crate::shared::description::{Asked, Offered};
-use crate::shared::door::{Door, Shared};
-use crate::shared::limits::BUNDLE_PATIENCE;
+use crate::shared::description::{ExplicitDetails, FileHints};
+use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::limits::BUNDLE_IMAGE_TIMEOUT;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Problem, Query};
-use crate::shared::refusals::Purpose;
-use crate::shared::spool::Spooled;
-use crate::shared::way::{Sending, Way, check_from};
+use crate::shared::refusals::RequestPurpose;
+use crate::shared::spool::SpooledImage;
+use crate::shared::way::{Envelope, Submission, check_from};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(send_several))
 }
 
 #[derive(Deserialize)]
-struct Source {
+struct SenderParams {
     from: String,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Item {
+struct BundleItem {
     query: String,
     bytes: u64,
     checksum: String,
@@ -49,13 +49,13 @@ struct Item {
 }
 
 #[derive(Deserialize)]
-struct Target {
+struct ItemParams {
     to: String,
     name: Option<String>,
 }
 
 /// An image on its way to the cluster.
-struct Started {
+struct StartedImage {
     pending: PendingImage,
     name: String,
     notes: Notes,
@@ -74,22 +74,22 @@ struct Started {
     responses((status = 200, description = "What became of them.", body = Answers)),
 )]
 async fn send_several(
-    State(door): Shared,
-    Query(Source { from }): Query<Source>,
+    State(gateway): GatewayState,
+    Query(SenderParams { from }): Query<SenderParams>,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Answers>, Problem> {
-    let caller = door.callers.of(callers::token(&headers)?)?;
+    let caller = gateway.callers.get(callers::token(&headers)?)?;
     check_from(&from)?;
     caller.image_bytes_max().await?;
-    let (items, mut bundle) = Bundle::open(&door, (&headers, body), &notes, |item: &Item| item.bytes).await?;
+    let (items, mut bundle) = Bundle::open(&gateway, (&headers, body), &notes, |item: &BundleItem| item.bytes).await?;
     let keys = BTreeSet::from_iter(items.iter().map(|item| &item.key));
     if keys.len() < items.len() || keys.iter().any(|key| !key.is_ascii() || key.contains(char::is_control)) {
         return Err(Problem::bad("each item needs a key of its own, in printable ASCII"));
     }
-    let known = caller.lend(&from).await?;
-    known.sender.halt_at_passing_refusal();
+    let pooled = caller.check_out(&from).await?;
+    pooled.sender.halt_at_passing_refusal();
     let (starts, started) = mpsc::channel(items.len());
     let mut unread = None;
     let mut is_sealed = false;
@@ -99,7 +99,7 @@ async fn send_several(
             let read = bundle.next(item.bytes, &item.checksum).await;
             let Ok(image) = read.map_err(|problem| unread = Some(problem)) else { break };
             is_sealed |= image.begins_with(seal::MAGIC).await.unwrap_or(true);
-            let start = start(&caller, (&known.sender, &from), item, image).await;
+            let start = start(&caller, (&pooled.sender, &from), item, image).await;
             // The key has lost its rights while the body arrived, and no image is under way.
             if let (0, Err(problem @ Problem { status: StatusCode::FORBIDDEN, .. })) = (index, &start) {
                 unread = Some(problem.clone());
@@ -117,7 +117,7 @@ async fn send_several(
     let answers = or(collect(started), feed).await;
     // Dropping the sender stops the images that have no answer. It also remembers public keys, which may change.
     if matches!(answers.get(items.len() - 1), Some(Answer::Accepted { .. })) && !is_sealed {
-        caller.give_back(known);
+        caller.check_in(pooled);
     }
     unread.filter(|_| answers.is_empty()).map_or(Ok(Json(Answers { answers })), Err)
 }
@@ -125,31 +125,31 @@ async fn send_several(
 async fn start(
     caller: &Arc<Caller>,
     (sender, from): (&AsyncSender, &str),
-    item: &Item,
-    image: Spooled,
-) -> Result<Started, Problem> {
+    item: &BundleItem,
+    image: SpooledImage,
+) -> Result<StartedImage, Problem> {
     let notes = Notes::default();
     let uri = uri_of(&item.query, &["to", "name", "path", "modified", "content_type", "label"])?;
-    let Target { to, name } = axum::extract::Query::try_from_uri(&uri)?.0;
-    let offered = name.filter(|name| !name.is_empty()).map(|name| Offered::named(&name, &notes));
-    let described = Asked::of(&uri, &notes)?.describe(&offered.unwrap_or_default(), &notes)?;
+    let ItemParams { to, name } = axum::extract::Query::try_from_uri(&uri)?.0;
+    let offered = name.filter(|name| !name.is_empty()).map(|name| FileHints::from_name(&name, &notes));
+    let described = ExplicitDetails::from_query(&uri, &notes)?.describe(&offered.unwrap_or_default(), &notes)?;
     let name = described.description.name().to_owned();
     let after = item.after.as_deref().map(str::parse).transpose();
     let after = after.map_err(|_| Problem::bad("`after` is the `image` of the key's last receipt"))?;
-    let sending = Sending { from: from.to_owned(), to, described };
-    let mut way = Way::open(caller.clone(), sending, Some(item.key.clone())).await?.after(after);
-    way.hide_details(&image, &notes).await?;
-    let pending = way.start_on(sender, image).await?;
-    Ok(Started { pending, name, notes, until: Instant::now() + BUNDLE_PATIENCE })
+    let envelope = Envelope { from: from.to_owned(), to, described };
+    let mut submission = Submission::open(caller.clone(), envelope, Some(item.key.clone())).await?.after(after);
+    submission.hide_details(&image, &notes).await?;
+    let pending = submission.start_on(sender, image).await?;
+    Ok(StartedImage { pending, name, notes, until: Instant::now() + BUNDLE_IMAGE_TIMEOUT })
 }
 
 /// Up to the first image whose outcome is open.
-async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<Answer> {
+async fn collect(mut started: mpsc::Receiver<Result<StartedImage, Problem>>) -> Vec<Answer> {
     let mut answers = Vec::new();
     while let Some(start) = started.recv().await {
         let outcome = match start {
-            Ok(Started { pending, name, notes, until }) => match timeout_at(until, pending).await {
-                Ok(Ok(receipt)) => Ok(Receipt::of(&receipt, name, &notes)),
+            Ok(StartedImage { pending, name, notes, until }) => match timeout_at(until, pending).await {
+                Ok(Ok(receipt)) => Ok(Receipt::from_receipt(&receipt, name, &notes)),
                 Ok(Err(SendError::Refused { refusal: Refusal::AlreadyFinished, .. })) => Err(Problem::new(
                     StatusCode::UNPROCESSABLE_ENTITY,
                     "a later image was sent under this key, so the outcome of this one is forgotten",
@@ -167,7 +167,7 @@ async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<A
         }
         let is_full = outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::INSUFFICIENT_STORAGE);
         if let Err(problem) = &outcome {
-            Purpose::Sending.on_error(problem.cause());
+            RequestPurpose::Sending.on_error(problem.cause());
         }
         answers.push(outcome.into());
         if is_full {

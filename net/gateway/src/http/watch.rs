@@ -7,28 +7,28 @@ use proto::ids::InboxSeq;
 use proto::inboxes::WaitingPage;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::shared::limits::WATCH_AGAIN;
-use crate::shared::viewer::Viewer;
-use crate::shared::waiting::Permit;
+use crate::shared::limits::WATCH_RETRY_DELAY;
+use crate::shared::viewer::InboxView;
+use crate::shared::waiting::WaitPermit;
 
 /// The images that come after a place, page by page.
-pub struct Pages {
-    pub viewer: Viewer,
+pub struct InboxWatch {
+    pub view: InboxView,
     after: InboxSeq,
     gap: Duration,
     next_at: Instant,
-    _permit: Permit,
+    _permit: WaitPermit,
 }
 
-impl Pages {
+impl InboxWatch {
     /// Images that come within `gap` may share a page.
-    pub fn new(viewer: Viewer, after: InboxSeq, gap: Duration, permit: Permit) -> Pages {
-        Pages { viewer, after, gap, next_at: Instant::now(), _permit: permit }
+    pub fn new(view: InboxView, after: InboxSeq, gap: Duration, permit: WaitPermit) -> InboxWatch {
+        InboxWatch { view, after, gap, next_at: Instant::now(), _permit: permit }
     }
 
     /// `None` when the inbox is gone, or the right to see it.
     pub async fn next(&mut self) -> Option<Arc<WaitingPage>> {
-        let Viewer { caller, name, meant } = &self.viewer;
+        let InboxView { caller, name, expected } = &self.view;
         loop {
             if Instant::now() < self.next_at {
                 sleep_until(self.next_at).await;
@@ -36,14 +36,14 @@ impl Pages {
             self.next_at = Instant::now() + self.gap;
             match caller.watch(name, self.after).await {
                 Ok((page, cluster)) => {
-                    meant.check(cluster, name, page.inbox.inbox).ok()?;
+                    expected.check(cluster, name, page.inbox.inbox).ok()?;
                     if let Some(last) = page.images.last() {
                         self.after = last.seq;
                         return Some(page);
                     }
                 }
                 Err(problem) if problem.status.is_client_error() => return None,
-                Err(_) => sleep(WATCH_AGAIN).await, // While the cluster cannot be asked, nothing new can be told.
+                Err(_) => sleep(WATCH_RETRY_DELAY).await, // While the cluster cannot be asked, nothing new can be told.
             }
         }
     }

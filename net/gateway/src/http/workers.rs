@@ -12,12 +12,12 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(workers))
 }
 
@@ -68,11 +68,11 @@ struct PoolWorker {
     responses((status = 200, description = "What the leader has measured.", body = PoolWorkers)),
 )]
 async fn workers(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<PoolWorkers>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     let pool = client.pool_activity(&name).await?;
     Ok(Json(PoolWorkers {
         name,
@@ -81,12 +81,12 @@ async fn workers(
         finished: pool.finished,
         in_per_second: pool.in_per_second(),
         out_per_second: pool.out_per_second(),
-        workers: pool.workers.iter().map(PoolWorker::of).collect(),
+        workers: pool.workers.iter().map(PoolWorker::from_activity).collect(),
     }))
 }
 
 impl PoolWorker {
-    fn of(worker: &WorkerActivity) -> PoolWorker {
+    fn from_activity(worker: &WorkerActivity) -> PoolWorker {
         PoolWorker {
             name: Some(worker.name.clone()).filter(|name| !name.is_empty()),
             state: worker.state().to_owned(),

@@ -8,11 +8,11 @@ use proto::ids::InboxSeq;
 use proto::name::{check_prefix, check_receiver};
 use serde::Deserialize;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use super::payload::{self, Checksums};
+use super::payload::{self, ChecksumScope};
 use super::put;
-use super::xml::{Xml, moment};
+use super::xml::{Xml, format_time};
 
 const BUCKETS_MAX: usize = 10_000;
 /// What answers name. Signatures for any other region are taken, too.
@@ -20,30 +20,32 @@ const REGION: &str = "us-east-1";
 
 /// The only body that CreateBucket takes. Its region means nothing here.
 #[derive(Deserialize)]
-enum Document {
+enum CreateBucketBody {
     CreateBucketConfiguration {},
 }
 
 /// Those that the key may read.
-pub async fn list(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&["bucket-region", "continuation-token", "max-buckets", "prefix"])?;
+pub async fn list(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&["bucket-region", "continuation-token", "max-buckets", "prefix"])?;
     let [prefix, mut after] =
-        ["prefix", "continuation-token"].map(|name| call.parameter(name).unwrap_or_default().to_owned());
+        ["prefix", "continuation-token"].map(|name| request.parameter(name).unwrap_or_default().to_owned());
     check_prefix(&prefix).and(check_prefix(&after)).map_err(Fault::invalid)?;
     let (count, mut names, mut has_more) =
-        (call.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX), Vec::new(), true);
+        (request.number("max-buckets")?.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX), Vec::new(), true);
     // A node may not have applied yet what another has confirmed.
-    call.caller.client()?.probe(&[]).await?;
+    request.caller.client()?.probe(&[]).await?;
     while has_more && names.len() <= count {
-        let page = call.caller.client()?.inboxes(&prefix, &after).await?;
+        let page = request.caller.client()?.inboxes(&prefix, &after).await?;
         has_more = page.more && !page.inboxes.is_empty();
         after = page.inboxes.last().map_or(after, |last| last.name.clone());
         names.extend(page.inboxes.into_iter().map(|inbox| inbox.name).filter(|name| check_receiver(name).is_ok()));
     }
     let mut xml = Xml::new("ListAllMyBucketsResult");
-    xml.add_some("Prefix", call.parameter("prefix")).add_client("Owner", call.sender()).group("Buckets", |xml| {
+    xml.add_some("Prefix", request.parameter("prefix")).add_client("Owner", request.sender()).group("Buckets", |xml| {
         names.iter().take(count).fold(xml, |xml, name| {
-            xml.group("Bucket", |xml| xml.add("Name", name).add("CreationDate", moment(0)).add("BucketRegion", REGION))
+            xml.group("Bucket", |xml| {
+                xml.add("Name", name).add("CreationDate", format_time(0)).add("BucketRegion", REGION)
+            })
         })
     });
     if names.len() > count {
@@ -53,38 +55,38 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
 }
 
 /// Registers a pool. Tools do that before every upload, so it succeeds for any receiver or route that the key may use.
-pub async fn create(call: Call, body: Body) -> Result<Response, Fault> {
-    call.takes_only(&[])?;
-    put::check_wishes(&call)?;
-    match payload::optional_document::<Document>(&call, body, Checksums::OfBody).await {
+pub async fn create(request: S3Request, body: Body) -> Result<Response, Fault> {
+    request.check_parameters(&[])?;
+    put::check_supported_headers(&request)?;
+    match payload::optional_document::<CreateBucketBody>(&request, body, ChecksumScope::Body).await {
         Err(fault) if ["MalformedXML", "EntityTooLarge"].contains(&fault.code) => return Err(payload::misdirected()),
         read => _ = read?,
     }
-    match check(&call).await {
+    match check(&request).await {
         Err(fault) if fault.status == StatusCode::NOT_FOUND => {
-            let name = call.bucket.clone();
-            call.caller.client()?.configure(&name, true, Rules::default(), "").await?;
+            let name = request.bucket.clone();
+            request.caller.client()?.configure(&name, true, Rules::default(), "").await?;
         }
         checked => checked?,
     }
-    Ok([(header::LOCATION, format!("/{}", call.bucket))].into_response())
+    Ok([(header::LOCATION, format!("/{}", request.bucket))].into_response())
 }
 
-pub async fn head(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&[])?;
-    check(&call).await.map(|()| [("x-amz-bucket-region", REGION)].into_response())
+pub async fn head(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&[])?;
+    check(&request).await.map(|()| [("x-amz-bucket-region", REGION)].into_response())
 }
 
 /// No text means `REGION`.
-pub async fn location(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&["location"])?;
-    check(&call).await.map(|()| Xml::new("LocationConstraint").finish())
+pub async fn location(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&["location"])?;
+    check(&request).await.map(|()| Xml::new("LocationConstraint").finish())
 }
 
 /// Whether it exists, and the key may send to it or read it.
-pub async fn check(call: &Call) -> Result<(), Fault> {
-    match call.slip().await {
-        Err(fault) if fault.is_denied() => Ok(call.viewer().page(InboxSeq(u64::MAX), true).await.map(drop)?),
+pub async fn check(request: &S3Request) -> Result<(), Fault> {
+    match request.dedup_record().await {
+        Err(fault) if fault.is_denied() => Ok(request.view().page(InboxSeq(u64::MAX), true).await.map(drop)?),
         asked => asked.map(drop),
     }
 }

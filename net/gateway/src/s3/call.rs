@@ -9,21 +9,21 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use proto::checksum::session_key;
 use proto::name::{check_name, check_receiver};
-use proto::slips::Slip;
+use proto::slips::DedupRecord;
 
 use super::fault::Fault;
-use super::history::Histories;
+use super::history::KeyActivities;
 use super::non_buckets::NonBuckets;
 use super::secret::S3Secret;
 use super::secret_file::SecretFile;
-use super::shelf::{Shelf, Shelves};
-use super::signature::{Chain, Claim, ESCAPED};
-use super::uploads::Uploads;
+use super::shelf::{KeyIndex, KeyIndexes};
+use super::signature::{Chain, ESCAPED, SignatureV4};
+use super::uploads::MultipartUploads;
 use crate::shared::callers::Caller;
 use crate::shared::domains::Domains;
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::problem::{Problem, quoted};
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// Of a request without keys whose access key id is no name.
 const ANYBODY: &str = "s3";
@@ -33,22 +33,22 @@ const ADDRESS_BYTES_MAX: usize = 12 << 10;
 const COMMON: [&str; 4] = ["x-id", "AWSAccessKeyId", "Signature", "Expires"];
 
 /// The state of one S3 door.
-pub struct S3 {
-    pub door: Arc<Door>,
+pub struct S3State {
+    pub gateway: Arc<Gateway>,
     /// If the cluster has keys.
     pub secret: Option<SecretFile>,
     pub domains: Domains,
     /// The latest folder markers: a hash of client, bucket and key, and the time.
     pub folders: Mutex<VecDeque<(u128, u64)>>,
-    pub histories: Histories,
+    pub activities: KeyActivities,
     pub non_buckets: NonBuckets,
-    pub shelves: Shelves,
-    pub uploads: Uploads,
+    pub key_indexes: KeyIndexes,
+    pub uploads: MultipartUploads,
 }
 
 /// An authenticated S3 request, with its bucket and key.
-pub struct Call {
-    pub s3: Arc<S3>,
+pub struct S3Request {
+    pub s3: Arc<S3State>,
     pub head: Parts,
     pub caller: Arc<Caller>,
     /// Tells it from all other clients.
@@ -63,7 +63,7 @@ pub struct Call {
     secret: Option<Arc<S3Secret>>, // that has opened its credentials
 }
 
-impl S3 {
+impl S3State {
     /// Each is empty if the request names none.
     pub fn bucket_and_key(&self, head: &Parts) -> Result<(String, String), Fault> {
         let path = percent_decode_str(head.uri.path()).decode_utf8();
@@ -85,49 +85,56 @@ fn host_of(head: &Parts) -> &str {
     head.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
 }
 
-impl Call {
-    pub fn of(s3: Arc<S3>, head: Parts) -> Result<Call, Fault> {
+impl S3Request {
+    pub fn authenticate(s3: Arc<S3State>, head: Parts) -> Result<S3Request, Fault> {
         let invalid = |why| Fault::bad("InvalidURI", format!("the address {why}"));
         if head.uri.path_and_query().is_some_and(|address| address.as_str().len() > ADDRESS_BYTES_MAX) {
             return Err(invalid("is too long"));
         }
         let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| invalid("has a malformed query"))?;
         let secret = s3.secret.as_ref().map(SecretFile::in_use);
-        let (token, sender, chain) = match (&secret, Claim::of(&head, &query)?) {
-            (Some(secret), Some(claim)) => {
-                let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
-                (Some(holder.token), holder.sender, Some(claim.verify(&head, &holder.secret_key)?))
+        let (token, sender, chain) = match (&secret, SignatureV4::from_request(&head, &query)?) {
+            (Some(secret), Some(signature)) => {
+                let credentials = secret.open(&signature.access_key_id).ok_or_else(unknown_access_key)?;
+                (Some(credentials.token), credentials.sender, Some(signature.verify(&head, &credentials.secret_key)?))
             }
             (Some(_), None) => return Err(unsigned()),
-            (None, claim) => {
-                let named = claim.map(|claim| claim.access_key_id).or_else(|| query.get("AWSAccessKeyId").cloned());
+            (None, signature) => {
+                let named =
+                    signature.map(|signature| signature.access_key_id).or_else(|| query.get("AWSAccessKeyId").cloned());
                 (None, sender_without_keys(named), None)
             }
         };
         let (bucket, key) = s3.bucket_and_key(&head)?;
-        let caller = s3.door.callers.of(token.clone())?;
-        Ok(Call { s3, head, caller, owner: (token, sender), bucket, key, chain, query, secret })
+        let caller = s3.gateway.callers.get(token.clone())?;
+        Ok(S3Request { s3, head, caller, owner: (token, sender), bucket, key, chain, query, secret })
     }
 
     /// The upload that a form stands for. `head` has the form's fields as headers. Checks the signature of its policy.
-    pub fn of_form(s3: Arc<S3>, head: Parts, key: String, fields: &BTreeMap<String, String>) -> Result<Call, Fault> {
+    pub fn authenticate_form(
+        s3: Arc<S3State>,
+        head: Parts,
+        key: String,
+        fields: &BTreeMap<String, String>,
+    ) -> Result<S3Request, Fault> {
         let field = |name| fields.get(name).map(String::as_str);
         let secret = s3.secret.as_ref().map(SecretFile::in_use);
-        let owner = match (&secret, Claim::of_form(fields)?) {
-            (Some(secret), Some(claim)) => {
-                let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
-                claim.verify_policy(field("policy").ok_or_else(unsigned)?, &holder.secret_key)?;
-                (Some(holder.token), holder.sender)
+        let owner = match (&secret, SignatureV4::from_form(fields)?) {
+            (Some(secret), Some(signature)) => {
+                let credentials = secret.open(&signature.access_key_id).ok_or_else(unknown_access_key)?;
+                signature.verify_policy(field("policy").ok_or_else(unsigned)?, &credentials.secret_key)?;
+                (Some(credentials.token), credentials.sender)
             }
             (Some(_), None) => return Err(unsigned()),
-            (None, claim) => {
-                let named = claim.map(|claim| claim.access_key_id).or(field("awsaccesskeyid").map(str::to_owned));
+            (None, signature) => {
+                let named =
+                    signature.map(|signature| signature.access_key_id).or(field("awsaccesskeyid").map(str::to_owned));
                 (None, sender_without_keys(named))
             }
         };
         let (bucket, _) = s3.bucket_and_key(&head)?;
-        let caller = s3.door.callers.of(owner.0.clone())?;
-        Ok(Call { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new(), secret })
+        let caller = s3.gateway.callers.get(owner.0.clone())?;
+        Ok(S3Request { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new(), secret })
     }
 
     /// Fails if the secret was replaced since the request began. A client decides how long its body takes.
@@ -138,7 +145,7 @@ impl Call {
         }
     }
 
-    /// Fails unless it may now send to the bucket. Unlike `slip`, this costs no log record.
+    /// Fails unless it may now send to the bucket. Unlike `dedup_record`, this costs no log record.
     pub async fn check_sending(&self) -> Result<(), Fault> {
         Ok(self.caller.check_sending(self.sender(), std::slice::from_ref(&self.bucket)).await?)
     }
@@ -161,7 +168,7 @@ impl Call {
     }
 
     /// A key as a list shows it.
-    pub fn listed(&self, key: &str) -> String {
+    pub fn encode_key(&self, key: &str) -> String {
         match self.parameter("encoding-type") {
             Some("url") => utf8_percent_encode(key, ESCAPED).to_string(),
             _ => key.to_owned(),
@@ -194,14 +201,14 @@ impl Call {
     }
 
     /// Those that begin with `x-amz-`. A presigned address may have them as parameters.
-    pub fn extensions(&self) -> impl Iterator<Item = (String, &[u8])> {
+    pub fn amz_values(&self) -> impl Iterator<Item = (String, &[u8])> {
         let headers = self.head.headers.iter().map(|(name, value)| (name.as_str().to_owned(), value.as_bytes()));
         let parameters = self.query.iter().map(|(name, value)| (name.to_ascii_lowercase(), value.as_bytes()));
         headers.chain(parameters).filter(|(name, _)| name.starts_with("x-amz-"))
     }
 
     /// Any other parameter makes it another request, such as `?tagging`.
-    pub fn takes_only(&self, known: &[&str]) -> Result<(), Fault> {
+    pub fn check_parameters(&self, known: &[&str]) -> Result<(), Fault> {
         let is_known = |name: &str| {
             known.contains(&name) || COMMON.contains(&name) || name.to_ascii_lowercase().starts_with("x-amz-")
         };
@@ -212,37 +219,37 @@ impl Call {
         other.map_or(Ok(()), |(name, _)| Err(Fault::not_offered(&format!("the parameter {}", quoted(name)))))
     }
 
-    pub fn viewer(&self) -> Viewer {
-        Viewer { caller: self.caller.clone(), name: self.bucket.clone(), meant: Meant { inbox: None } }
+    pub fn view(&self) -> InboxView {
+        InboxView { caller: self.caller.clone(), name: self.bucket.clone(), expected: ExpectedInbox { inbox: None } }
     }
 
-    pub fn shelf(&self) -> Arc<Shelf> {
-        self.s3.shelves.of(self.owner.0.clone(), &self.bucket)
+    pub fn key_index(&self) -> Arc<KeyIndex> {
+        self.s3.key_indexes.get(self.owner.0.clone(), &self.bucket)
     }
 
     /// Of its last image under its key. Fails unless it may send to the bucket.
-    pub async fn slip(&self) -> Result<Option<Slip>, Fault> {
-        self.slip_under(&self.key).await
+    pub async fn dedup_record(&self) -> Result<Option<DedupRecord>, Fault> {
+        self.dedup_record_under(&self.key).await
     }
 
-    pub async fn slip_under(&self, key: &str) -> Result<Option<Slip>, Fault> {
-        Ok(self.caller.client()?.slip(self.sender(), &self.bucket, key).await?)
+    pub async fn dedup_record_under(&self, key: &str) -> Result<Option<DedupRecord>, Fault> {
+        Ok(self.caller.client()?.dedup_record(self.sender(), &self.bucket, key).await?)
     }
 
-    /// What its history under a key is found by. `inbox` is as `Meant` names it.
-    pub fn history_id(&self, inbox: &Option<String>, key: &str) -> u128 {
+    /// What its history under a key is found by. `inbox` is as `ExpectedInbox` names it.
+    pub fn activity_id(&self, inbox: &Option<String>, key: &str) -> u128 {
         session_key(&format!("{:?} {inbox:?}", self.owner), key)
     }
 
     /// Whether the bucket may still take this client's uploads after reading it has failed so: its key may only send, or the bucket
-    /// is a route or in another cluster. `slip` decides.
+    /// is a route or in another cluster. `dedup_record` decides.
     pub fn may_be_write_only(&self, fault: &Fault) -> bool {
         fault.is_denied() || fault.status == StatusCode::NOT_FOUND || self.bucket.contains('@')
     }
 
     /// Refreshes the shelf for a download or a deletion. A route has no images, but tools must not take it for a missing bucket.
-    pub async fn open_inbox(&self, shelf: &Shelf) -> Result<Viewer, Fault> {
-        match shelf.refresh(self.viewer(), false).await {
+    pub async fn open_inbox(&self, key_index: &KeyIndex) -> Result<InboxView, Fault> {
+        match key_index.refresh(self.view(), false).await {
             Err(fault) if fault.status == StatusCode::NOT_FOUND && self.is_route().await => {
                 Err(Fault::bad("InvalidRequest", fault.message))
             }
@@ -256,7 +263,7 @@ impl Call {
     }
 
     /// An image may leave while it is read.
-    pub fn fault_of_reading(&self, problem: Problem) -> Fault {
+    pub fn read_error(&self, problem: Problem) -> Fault {
         if problem.status == StatusCode::NOT_FOUND { self.no_such_key() } else { problem.into() }
     }
 

@@ -5,27 +5,27 @@
 
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
-use super::history::{History, Outcome};
-use super::shelf::{Images, etag_of};
+use super::history::{DeleteOutcome, KeyActivity};
+use super::shelf::{IndexedImages, etag_of};
 
 /// What is known about one key of a DELETE.
-pub struct Evidence<'a> {
+pub struct DeleteEvidence<'a> {
     pub client: &'a str,
     pub key: &'a str,
     /// The ETags of `If-Match`; empty if any will do.
     pub etags: &'a [&'a str],
-    pub images: &'a Images,
-    pub history: &'a History,
+    pub images: &'a IndexedImages,
+    pub activity: &'a KeyActivity,
     /// What a list or HEAD last showed the client under the key.
-    pub shown: Option<Witness>,
-    pub upload: Upload,
+    pub shown: Option<ImageProof>,
+    pub upload: LastUpload,
 }
 
 /// The client's last upload under the key, while the cluster remembers it.
 #[derive(Clone, Copy)]
-pub enum Upload {
+pub enum LastUpload {
     /// The query was saved, since a download is expected to decide.
     NotAsked,
     None,
@@ -37,34 +37,34 @@ pub enum Upload {
     },
 }
 
-pub enum Choice<'a> {
+pub enum DeleteChoice<'a> {
     Downloaded(&'a WaitingImage),
     Unread(&'a WaitingImage),
     /// The image that it means has left.
     Gone,
     /// No image has the ETag.
     Mismatch,
-    Doubt,
+    Ambiguous,
 }
 
-impl<'a> Evidence<'a> {
-    pub fn choose(&self) -> Choice<'a> {
+impl<'a> DeleteEvidence<'a> {
+    pub fn choose(&self) -> DeleteChoice<'a> {
         if self.images.under(self.key).next().is_none() {
-            return Choice::Gone;
+            return DeleteChoice::Gone;
         }
         let named = self.images.under(self.key).filter(|image| self.is_named(image));
         if !self.etags.is_empty() {
-            return self.by_download().or_else(|| only(named, Choice::Unread)).unwrap_or(Choice::Mismatch);
+            return self.by_download().or_else(|| only(named, DeleteChoice::Unread)).unwrap_or(DeleteChoice::Mismatch);
         }
         let choice = self.by_download().or_else(|| self.by_earlier_request()).or_else(|| self.by_upload());
-        choice.or_else(|| only(named, |image| self.by_look(image))).unwrap_or(Choice::Gone)
+        choice.or_else(|| only(named, |image| self.by_listing(image))).unwrap_or(DeleteChoice::Gone)
     }
 
-    fn by_look(&self, only: &'a WaitingImage) -> Choice<'a> {
+    fn by_listing(&self, only: &'a WaitingImage) -> DeleteChoice<'a> {
         match self.shown {
-            Some(shown) if shown == Witness::of(only) => Choice::Unread(only),
-            Some(_) => Choice::Gone,
-            None => Choice::Doubt,
+            Some(shown) if shown == ImageProof::from_image(only) => DeleteChoice::Unread(only),
+            Some(_) => DeleteChoice::Gone,
+            None => DeleteChoice::Ambiguous,
         }
     }
 
@@ -76,39 +76,45 @@ impl<'a> Evidence<'a> {
         self.images.sent_by(self.client, self.key).filter(|image| self.is_named(image))
     }
 
-    fn by_download(&self) -> Option<Choice<'a>> {
-        let waiting = self.history.downloaded().filter_map(|image| self.images.witnessed(image));
+    fn by_download(&self) -> Option<DeleteChoice<'a>> {
+        let waiting = self.activity.downloaded().filter_map(|image| self.images.by_proof(image));
         only(waiting.filter(|image| self.is_named(image)), |image| {
             // Its own image would have been shown instead, so it has uploaded since, and may mean either.
             let has_uploaded = image.sender != self.client && self.own().next().is_some();
-            if has_uploaded { Choice::Doubt } else { Choice::Downloaded(image) }
+            if has_uploaded { DeleteChoice::Ambiguous } else { DeleteChoice::Downloaded(image) }
         })
     }
 
     /// The request may be about an image that was downloaded and has left, or repeat a DELETE.
-    fn by_earlier_request(&self) -> Option<Choice<'a>> {
-        if self.history.deletes_due > 0 {
-            return Some(if self.history.has_looked { Choice::Doubt } else { Choice::Gone });
+    fn by_earlier_request(&self) -> Option<DeleteChoice<'a>> {
+        if self.activity.deletes_due > 0 {
+            return Some(if self.activity.was_shown { DeleteChoice::Ambiguous } else { DeleteChoice::Gone });
         }
-        let last = self.history.last_delete()?;
-        let has_uploaded = matches!(self.upload, Upload::At { place, .. } if place > last.newest || place.0 == 0);
+        let last = self.activity.last_delete()?;
+        let has_uploaded = matches!(self.upload, LastUpload::At { place, .. } if place > last.newest || place.0 == 0);
         match last.outcome {
-            Outcome::Refused => Some(Choice::Doubt),
-            _ if self.history.has_looked || has_uploaded => None,
-            Outcome::Chosen(image) => Some(self.images.witnessed(image).map_or(Choice::Gone, Choice::Unread)),
-            Outcome::Gone => Some(Choice::Gone),
+            DeleteOutcome::Refused => Some(DeleteChoice::Ambiguous),
+            _ if self.activity.was_shown || has_uploaded => None,
+            DeleteOutcome::Chosen(image) => {
+                Some(self.images.by_proof(image).map_or(DeleteChoice::Gone, DeleteChoice::Unread))
+            }
+            DeleteOutcome::Gone => Some(DeleteChoice::Gone),
         }
     }
 
-    fn by_upload(&self) -> Option<Choice<'a>> {
+    fn by_upload(&self) -> Option<DeleteChoice<'a>> {
         match self.upload {
-            Upload::NotAsked => Some(Choice::Doubt),
-            Upload::None => only(self.own(), Choice::Unread),
-            Upload::At { place, is_contested } => {
+            LastUpload::NotAsked => Some(DeleteChoice::Ambiguous),
+            LastUpload::None => only(self.own(), DeleteChoice::Unread),
+            LastUpload::At { place, is_contested } => {
                 let choose = |image: &'a WaitingImage| {
-                    if is_contested || image.seq != place { Choice::Doubt } else { Choice::Unread(image) }
+                    if is_contested || image.seq != place {
+                        DeleteChoice::Ambiguous
+                    } else {
+                        DeleteChoice::Unread(image)
+                    }
                 };
-                only(self.own(), choose).or(Some(Choice::Gone))
+                only(self.own(), choose).or(Some(DeleteChoice::Gone))
             }
         }
     }
@@ -117,8 +123,8 @@ impl<'a> Evidence<'a> {
 /// `None` if there is no image, and doubt if there are several.
 fn only<'a>(
     mut images: impl Iterator<Item = &'a WaitingImage>,
-    choose: impl FnOnce(&'a WaitingImage) -> Choice<'a>,
-) -> Option<Choice<'a>> {
+    choose: impl FnOnce(&'a WaitingImage) -> DeleteChoice<'a>,
+) -> Option<DeleteChoice<'a>> {
     let first = images.next()?;
-    Some(if images.next().is_some() { Choice::Doubt } else { choose(first) })
+    Some(if images.next().is_some() { DeleteChoice::Ambiguous } else { choose(first) })
 }

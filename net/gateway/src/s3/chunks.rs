@@ -16,7 +16,7 @@ const TRAILER_LINES_MAX: usize = 16;
 /// Is fed the body as it arrives. Its bytes may be used once `finish` has succeeded.
 pub struct Chunks {
     chain: Option<Chain>, // if the chunks must be signed
-    stage: Stage,
+    stage: ChunkState,
     line: Vec<u8>,
     signature: String, // of the present chunk
     sum: Context,      // of its bytes
@@ -24,7 +24,7 @@ pub struct Chunks {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum ChunkState {
     Length,
     Bytes(u64), // that are left
     End,
@@ -34,16 +34,17 @@ enum Stage {
 impl Chunks {
     pub fn new(chain: Option<Chain>) -> Chunks {
         let (line, signature, trailers) = Default::default();
-        Chunks { chain, stage: Stage::Length, line, signature, sum: Context::new(&SHA256), trailers }
+        Chunks { chain, stage: ChunkState::Length, line, signature, sum: Context::new(&SHA256), trailers }
     }
 
     /// Takes from `input` until it has some of the payload, or `input` is empty.
     pub fn next(&mut self, input: &mut Bytes) -> Result<Option<Bytes>, Fault> {
         while !input.is_empty() {
-            if let Stage::Bytes(left) = self.stage {
+            if let ChunkState::Bytes(left) = self.stage {
                 let piece = input.split_to(usize::try_from(left).unwrap_or(usize::MAX).min(input.len()));
                 self.chain.iter().for_each(|_| self.sum.update(&piece));
-                self.stage = Some(left - piece.len() as u64).filter(|left| *left > 0).map_or(Stage::End, Stage::Bytes);
+                self.stage =
+                    Some(left - piece.len() as u64).filter(|left| *left > 0).map_or(ChunkState::End, ChunkState::Bytes);
                 return Ok(Some(piece));
             }
             self.line.extend_from_slice(&input.split_to(memchr::memchr(b'\n', input).map_or(input.len(), |at| at + 1)));
@@ -62,7 +63,7 @@ impl Chunks {
         if !self.line.is_empty() {
             self.on_line()?;
         }
-        if self.stage != Stage::Trailers {
+        if self.stage != ChunkState::Trailers {
             return Err(Fault::bad("IncompleteBody", "the body ends before its last chunk, and nothing was stored"));
         }
         let pair = |line: &String| {
@@ -86,20 +87,20 @@ impl Chunks {
         let line = String::from_utf8(std::mem::take(&mut self.line)).map_err(|_| malformed())?;
         let line = line.trim_end_matches(['\r', '\n']);
         self.stage = match self.stage {
-            Stage::Length => {
+            ChunkState::Length => {
                 let (length, signature) = line.split_once(";chunk-signature=").unwrap_or((line, ""));
                 signature.clone_into(&mut self.signature);
                 match u64::from_str_radix(length, 16).map_err(|_| malformed())? {
-                    0 => self.verify().map(|()| Stage::Trailers)?,
-                    length => Stage::Bytes(length),
+                    0 => self.verify().map(|()| ChunkState::Trailers)?,
+                    length => ChunkState::Bytes(length),
                 }
             }
-            Stage::End if line.is_empty() => self.verify().map(|()| Stage::Length)?,
-            Stage::Trailers if self.trailers.len() < TRAILER_LINES_MAX => {
+            ChunkState::End if line.is_empty() => self.verify().map(|()| ChunkState::Length)?,
+            ChunkState::Trailers if self.trailers.len() < TRAILER_LINES_MAX => {
                 self.trailers.push(line.to_owned());
-                Stage::Trailers
+                ChunkState::Trailers
             }
-            Stage::End | Stage::Trailers | Stage::Bytes(_) => return Err(malformed()),
+            ChunkState::End | ChunkState::Trailers | ChunkState::Bytes(_) => return Err(malformed()),
         };
         Ok(())
     }

@@ -3,55 +3,55 @@
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
 use proto::inboxes::WaitingImage;
-use proto::slips::{REPEAT_MS, stable_details};
+use proto::slips::{DEDUP_WINDOW_MS, stable_details};
 
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use super::object::{self, Found};
+use super::object::{self, ObjectLookup};
 use super::put;
 use super::sums::{self, FULL_OBJECT, STORED};
-use super::xml::{Xml, moment, now_ms};
-use crate::shared::reader::Reader;
-use crate::shared::spool::{Spool, Spooled};
-use crate::shared::viewer::Viewer;
+use super::xml::{Xml, format_time, now_ms};
+use crate::shared::reader::ImageReader;
+use crate::shared::spool::{Spool, SpooledImage};
+use crate::shared::viewer::InboxView;
 
 const SOURCE: &str = "x-amz-copy-source";
 
 /// Sends the bytes as a new image, unless the client's own image with these labels still waits. The source stays.
-pub async fn copy(mut call: Call) -> Result<Response, Fault> {
-    call.takes_only(&[])?;
-    call.head.headers.remove(SOURCE);
-    let details = put::details_of(&call)?;
-    let Found { object, viewer, .. } = object::find(&call).await?;
-    let (mut viewer, witness) = viewer.zip(object.witness).ok_or_else(|| call.no_such_key())?;
-    let image = viewer.find(witness.place.0).await?.ok_or_else(|| call.no_such_key())?;
+pub async fn copy(mut request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&[])?;
+    request.head.headers.remove(SOURCE);
+    let details = put::details_of(&request)?;
+    let ObjectLookup { object, view, .. } = object::find(&request).await?;
+    let (mut view, image_proof) = view.zip(object.image_proof).ok_or_else(|| request.no_such_key())?;
+    let image = view.find(image_proof.place.0).await?.ok_or_else(|| request.no_such_key())?;
     let mut accepted_ms = image.accepted_ms;
     // The run that uploaded it may still delete it as failed. It cannot once the cluster has seen a repetition.
-    let is_fresh = now_ms().saturating_sub(accepted_ms) < REPEAT_MS / 2;
-    if is_fresh || image.sender != call.sender() || stable_details(&image.details) != stable_details(&details) {
-        put::send(&call, details, read(&call, viewer, image).await?, &object.etag).await?;
+    let is_fresh = now_ms().saturating_sub(accepted_ms) < DEDUP_WINDOW_MS / 2;
+    if is_fresh || image.sender != request.sender() || stable_details(&image.details) != stable_details(&details) {
+        put::send(&request, details, read(&request, view, image).await?, &object.etag).await?;
         accepted_ms = now_ms();
     }
     let mut xml = Xml::new("CopyObjectResult");
     xml.add(&sums::element(STORED), sums::text_of(&sums::stored(object.fingerprint))).add("ChecksumType", FULL_OBJECT);
-    Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", moment(accepted_ms)).finish())
+    Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", format_time(accepted_ms)).finish())
 }
 
 /// Whether the request is such a copy. PutObject refuses all others.
-pub fn is_onto_itself(call: &Call) -> Result<bool, Fault> {
-    let Some(source) = call.header(SOURCE)? else { return Ok(false) };
+pub fn is_onto_itself(request: &S3Request) -> Result<bool, Fault> {
+    let Some(source) = request.header(SOURCE)? else { return Ok(false) };
     let source = percent_decode_str(source).decode_utf8_lossy();
-    let is_same = source.trim_start_matches('/').split_once('/') == Some((&call.bucket, &call.key));
-    Ok(is_same && call.header("x-amz-metadata-directive")? == Some("REPLACE"))
+    let is_same = source.trim_start_matches('/').split_once('/') == Some((&request.bucket, &request.key));
+    Ok(is_same && request.header("x-amz-metadata-directive")? == Some("REPLACE"))
 }
 
-async fn read(call: &Call, viewer: Viewer, image: WaitingImage) -> Result<Spooled, Fault> {
+async fn read(request: &S3Request, view: InboxView, image: WaitingImage) -> Result<SpooledImage, Fault> {
     let length = image.fingerprint.length;
-    let mut reader = Reader::new(viewer, image, (0, length));
-    let mut spool = Spool::new(&call.s3.door.spool, length);
-    while let Some(piece) = reader.next().await.map_err(|problem| call.fault_of_reading(problem))? {
+    let mut reader = ImageReader::new(view, image, (0, length));
+    let mut spool = Spool::new(&request.s3.gateway.body_files, length);
+    while let Some(piece) = reader.next().await.map_err(|problem| request.read_error(problem))? {
         spool.push(piece, length).await?;
     }
     spool.end_image();
-    spool.finish().await?.pop().ok_or_else(|| call.no_such_key())
+    spool.finish().await?.pop().ok_or_else(|| request.no_such_key())
 }

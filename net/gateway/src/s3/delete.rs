@@ -8,24 +8,24 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use proto::ids::InboxId;
 use proto::pools::{InboxAction, PLACES_MAX};
-use proto::slips::{WITHDRAWAL, replaced_under};
-use proto::timelines::Witness;
-use proto::workers::WorkerFacts;
+use proto::slips::{WITHDRAWAL_LEASE, replaced_under};
+use proto::timelines::ImageProof;
+use proto::workers::WorkerInfo;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 
-use super::call::Call;
-use super::choice::{Choice, Evidence, Upload};
+use super::call::S3Request;
+use super::choice::{DeleteChoice, DeleteEvidence, LastUpload};
 use super::fault::Fault;
 use super::folders;
 use super::get::precondition_failed;
-use super::history::Outcome;
-use super::payload::{self, Checksums};
+use super::history::DeleteOutcome;
+use super::payload::{self, ChecksumScope};
 use super::rclone;
-use super::shelf::Shelf;
+use super::shelf::KeyIndex;
 use super::xml::Xml;
-use crate::shared::viewer::Viewer;
+use crate::shared::viewer::InboxView;
 
 const KEYS_MAX: usize = 1000;
 /// Those of DeleteObject. DeleteObjects has them in its body.
@@ -34,13 +34,13 @@ const CONDITIONS: [&str; 3] = ["if-match", "x-amz-if-match-size", "x-amz-if-matc
 const QUERIES_MAX: usize = 16;
 
 #[derive(Deserialize)]
-enum Document {
+enum DeleteBody {
     #[serde(rename_all = "PascalCase")]
     Delete {
         #[serde(default)]
         quiet: bool,
         #[serde(default)]
-        object: Vec<Named>,
+        object: Vec<ObjectIdentifier>,
         #[serde(default, rename = "$value")]
         unknown: Vec<IgnoredAny>,
     },
@@ -48,7 +48,7 @@ enum Document {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Named {
+struct ObjectIdentifier {
     key: String,
     e_tag: Option<String>,
     size: Option<String>,
@@ -60,46 +60,46 @@ struct Named {
 }
 
 /// One request's work on one inbox.
-struct Deletion<'a> {
-    call: &'a Arc<Call>,
-    shelf: Arc<Shelf>,
-    viewer: Viewer,
+struct DeleteOperation<'a> {
+    request: &'a Arc<S3Request>,
+    key_index: Arc<KeyIndex>,
+    view: InboxView,
     inbox: InboxId,
 }
 
 /// An image that is to leave.
-struct Target<'a> {
+struct DeleteTarget<'a> {
     key: &'a str,
-    image: Witness,
+    image: ImageProof,
     is_own: bool,
     is_unread: bool,
 }
 
-pub async fn one(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&[])?;
-    check_conditions(&call, &CONDITIONS)?;
-    let call = Arc::new(call);
-    let header = |name| call.header(name).map(|text| text.map(str::to_owned));
-    let named = Named {
-        key: call.key.clone(),
+pub async fn delete_object(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&[])?;
+    check_conditions(&request, &CONDITIONS)?;
+    let request = Arc::new(request);
+    let header = |name| request.header(name).map(|text| text.map(str::to_owned));
+    let named = ObjectIdentifier {
+        key: request.key.clone(),
         e_tag: header("if-match")?,
         size: header("x-amz-if-match-size")?,
         last_modified_time: header("x-amz-if-match-last-modified-time")?,
         version_id: None,
         unknown: Vec::new(),
     };
-    match Deletion::open(&call).await?.run(&[named]).await?.pop_first() {
+    match DeleteOperation::open(&request).await?.run(&[named]).await?.pop_first() {
         Some((_, fault)) => Err(fault),
         None => Ok(StatusCode::NO_CONTENT.into_response()),
     }
 }
 
-pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
-    call.takes_only(&["delete"])?;
-    check_conditions(&call, &[])?;
-    let call = Arc::new(call);
-    let deletion = Deletion::open(&call).await?;
-    let Document::Delete { quiet, object, unknown } = payload::document(&call, body, Checksums::OfBody).await?;
+pub async fn delete_objects(request: S3Request, body: Body) -> Result<Response, Fault> {
+    request.check_parameters(&["delete"])?;
+    check_conditions(&request, &[])?;
+    let request = Arc::new(request);
+    let deletion = DeleteOperation::open(&request).await?;
+    let DeleteBody::Delete { quiet, object, unknown } = payload::document(&request, body, ChecksumScope::Body).await?;
     if !unknown.is_empty() || object.iter().any(|named| !named.unknown.is_empty()) {
         let text = "an element is unknown, so nothing was deleted: use Quiet, and Object with Key, ETag and Size";
         return Err(Fault::bad("MalformedXML", text));
@@ -108,10 +108,10 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
         return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
     // The shelf tells which keys wait, and the key may have lost its rights while the body arrived.
-    deletion.viewer.check_reading().await?;
+    deletion.view.check_reading().await?;
     let faults = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");
-    for Named { key, .. } in &object {
+    for ObjectIdentifier { key, .. } in &object {
         match faults.get(key.as_str()) {
             Some(fault) => {
                 _ = xml.group("Error", |xml| xml.add("Key", key).add("Code", fault.code).add("Message", &fault.message))
@@ -124,10 +124,10 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
 }
 
 /// Refuses every condition but these headers, since it would be ignored.
-fn check_conditions(call: &Call, heeded: &[&str]) -> Result<(), Fault> {
+fn check_conditions(request: &S3Request, heeded: &[&str]) -> Result<(), Fault> {
     for name in CONDITIONS.into_iter().chain(["if-none-match", "if-unmodified-since"]) {
-        let count = call.head.headers.get_all(name).iter().count();
-        let is_in_query = call.extensions().filter(|(given, _)| given == name).count() > count;
+        let count = request.head.headers.get_all(name).iter().count();
+        let is_in_query = request.amz_values().filter(|(given, _)| given == name).count() > count;
         if is_in_query || count > usize::from(heeded.contains(&name)) {
             return Err(Fault::not_offered(&format!("deleting with this use of {name}")));
         }
@@ -135,34 +135,35 @@ fn check_conditions(call: &Call, heeded: &[&str]) -> Result<(), Fault> {
     Ok(())
 }
 
-impl<'a> Deletion<'a> {
-    async fn open(call: &'a Arc<Call>) -> Result<Deletion<'a>, Fault> {
-        let shelf = call.shelf();
-        let viewer = call.open_inbox(&shelf).await?;
-        let inbox = shelf.images().inbox.clone();
+impl<'a> DeleteOperation<'a> {
+    async fn open(request: &'a Arc<S3Request>) -> Result<DeleteOperation<'a>, Fault> {
+        let key_index = request.key_index();
+        let view = request.open_inbox(&key_index).await?;
+        let inbox = key_index.images().inbox.clone();
         if inbox.pool.is_none() {
             return Err(Fault::not_offered("deleting single images of an ordered inbox, which is no pool,"));
         }
-        Ok(Deletion { call, shelf, viewer, inbox: inbox.inbox })
+        Ok(DeleteOperation { request, key_index, view, inbox: inbox.inbox })
     }
 
     /// Returns the keys whose images stay, with the reasons.
-    async fn run(mut self, objects: &'a [Named]) -> Result<BTreeMap<&'a str, Fault>, Fault> {
+    async fn run(mut self, objects: &'a [ObjectIdentifier]) -> Result<BTreeMap<&'a str, Fault>, Fault> {
         // An image that has left must not cause doubt.
-        let is_unclear =
-            |named: &Named| !self.is_downloaded(&named.key) && self.shelf.images().under(&named.key).nth(1).is_some();
+        let is_unclear = |named: &ObjectIdentifier| {
+            !self.is_downloaded(&named.key) && self.key_index.images().under(&named.key).nth(1).is_some()
+        };
         if objects.iter().any(is_unclear) {
-            self.shelf.refresh(self.call.viewer(), true).await?;
+            self.key_index.refresh(self.request.view(), true).await?;
         }
         let uploads = self.last_uploads(objects).await?;
         let mut faults = BTreeMap::new();
         let mut targets = Vec::new();
         for named in objects {
             if named.key.ends_with('/') {
-                folders::forget(self.call, &named.key);
+                folders::forget(self.request, &named.key);
                 continue;
             }
-            let upload = uploads.get(&named.key).copied().unwrap_or(Upload::NotAsked);
+            let upload = uploads.get(&named.key).copied().unwrap_or(LastUpload::NotAsked);
             match self.target_of(named, upload) {
                 Ok(target) => targets.extend(target),
                 Err(fault) => _ = faults.insert(named.key.as_str(), fault),
@@ -171,15 +172,14 @@ impl<'a> Deletion<'a> {
         if !faults.is_empty() {
             self.check_right().await?;
         }
-        let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(Target::is_withdrawn);
+        let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(DeleteTarget::is_withdrawn);
         let mut is_restored = false;
         for batch in withdrawn.chunks(PLACES_MAX).chain(received.chunks(PLACES_MAX)) {
             let count = self.discard(batch).await?;
             for target in batch {
-                let left =
-                    if count < batch.len() as u64 { self.viewer.find(target.image.place.0).await? } else { None };
+                let left = if count < batch.len() as u64 { self.view.find(target.image.place.0).await? } else { None };
                 match left {
-                    Some(image) if Witness::of(&image) == target.image => {
+                    Some(image) if ImageProof::from_image(&image) == target.image => {
                         faults.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
                     }
                     Some(_) => is_restored = true,
@@ -188,15 +188,15 @@ impl<'a> Deletion<'a> {
             }
         }
         if is_restored {
-            self.shelf.rebuild(self.call.viewer()).await?;
+            self.key_index.rebuild(self.request.view()).await?;
         }
         Ok(faults)
     }
 
     /// The cluster checks this for each deletion that reaches it. The remedies of other faults would not help such a key.
     async fn check_right(&self) -> Result<(), Fault> {
-        let caller = &self.call.caller;
-        let bucket = &self.call.bucket;
+        let caller = &self.request.caller;
+        let bucket = &self.request.bucket;
         if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(bucket)) {
             return Err(Fault::denied(
                 "AccessDenied",
@@ -208,20 +208,20 @@ impl<'a> Deletion<'a> {
 
     /// Whether the client has downloaded exactly one of the images under this key.
     fn is_downloaded(&self, key: &str) -> bool {
-        let images = self.shelf.images();
-        self.call.s3.histories.with(self.call.history_id(&images.id, key), |history| {
-            history.downloaded().filter_map(|image| images.witnessed(image)).count() == 1
+        let images = self.key_index.images();
+        self.request.s3.activities.with(self.request.activity_id(&images.id, key), |activity| {
+            activity.downloaded().filter_map(|image| images.by_proof(image)).count() == 1
         })
     }
 
     /// By key, where no download decides.
-    async fn last_uploads(&self, objects: &[Named]) -> Result<BTreeMap<String, Upload>, Fault> {
+    async fn last_uploads(&self, objects: &[ObjectIdentifier]) -> Result<BTreeMap<String, LastUpload>, Fault> {
         let mut uploads = BTreeMap::new();
         for batch in objects.chunks(QUERIES_MAX) {
             let mut queries = JoinSet::new();
             for named in batch {
                 if !self.is_downloaded(&named.key) {
-                    queries.spawn(last_upload(self.call.clone(), named.key.clone()));
+                    queries.spawn(last_upload(self.request.clone(), named.key.clone()));
                 }
             }
             uploads.extend(queries.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?);
@@ -230,41 +230,47 @@ impl<'a> Deletion<'a> {
     }
 
     /// `None` if the image has left already.
-    fn target_of(&self, named: &'a Named, upload: Upload) -> Result<Option<Target<'a>>, Fault> {
+    fn target_of(&self, named: &'a ObjectIdentifier, upload: LastUpload) -> Result<Option<DeleteTarget<'a>>, Fault> {
         if named.last_modified_time.is_some() || named.version_id.as_ref().is_some_and(|id| id != "null") {
             return Err(Fault::not_offered("deleting by time or version"));
         }
-        let images = self.shelf.images();
-        if images.id != self.viewer.meant.inbox {
+        let images = self.key_index.images();
+        if images.id != self.view.expected.inbox {
             return Err(aborted("the bucket was registered anew: list it again"));
         }
         let key = named.key.as_str();
-        let client = self.call.sender();
+        let client = self.request.sender();
         let etags = named.e_tag.iter().filter(|tags| *tags != "*").flat_map(|tags| tags.split(','));
         let etags: Vec<&str> = etags.map(|tag| tag.trim().trim_matches('"')).collect();
         let newest = images.under(key).next().map(|image| image.seq).unwrap_or_default();
-        let id = self.call.history_id(&images.id, key);
-        let shown = self.call.s3.histories.shown(id);
-        self.call.s3.histories.with(id, |history| {
-            let choice = Evidence { client, key, etags: &etags, images: &images, history, shown, upload }.choose();
-            let is_unread = matches!(choice, Choice::Unread(_));
+        let id = self.request.activity_id(&images.id, key);
+        let shown = self.request.s3.activities.shown(id);
+        self.request.s3.activities.with(id, |activity| {
+            let choice =
+                DeleteEvidence { client, key, etags: &etags, images: &images, activity, shown, upload }.choose();
+            let is_unread = matches!(choice, DeleteChoice::Unread(_));
             match choice {
-                Choice::Downloaded(image) | Choice::Unread(image) => {
+                DeleteChoice::Downloaded(image) | DeleteChoice::Unread(image) => {
                     if named.size.as_ref().is_some_and(|size| size.trim().parse() != Ok(image.fingerprint.length)) {
                         return Err(precondition_failed());
                     }
-                    let target = Target { key, image: Witness::of(image), is_own: image.sender == client, is_unread };
+                    let target = DeleteTarget {
+                        key,
+                        image: ImageProof::from_image(image),
+                        is_own: image.sender == client,
+                        is_unread,
+                    };
                     // Noted first: the image may leave although this request fails.
-                    history.on_delete(Outcome::Chosen(target.image), newest);
+                    activity.on_delete(DeleteOutcome::Chosen(target.image), newest);
                     Ok(Some(target))
                 }
-                Choice::Gone => {
-                    history.on_delete(Outcome::Gone, newest);
+                DeleteChoice::Gone => {
+                    activity.on_delete(DeleteOutcome::Gone, newest);
                     Ok(None)
                 }
-                Choice::Mismatch => Err(precondition_failed()),
-                Choice::Doubt => {
-                    history.on_delete(Outcome::Refused, newest);
+                DeleteChoice::Mismatch => Err(precondition_failed()),
+                DeleteChoice::Ambiguous => {
+                    activity.on_delete(DeleteOutcome::Refused, newest);
                     Err(aborted(
                         "this server cannot tell which image under this key is meant, so nothing was deleted: download \
                          the image from this server first, or send its ETag in If-Match",
@@ -275,15 +281,15 @@ impl<'a> Deletion<'a> {
     }
 
     /// All of the batch are withdrawn, or none. Returns how many images left.
-    async fn discard(&self, batch: &[Target<'_>]) -> Result<u64, Fault> {
-        let name = self.call.bucket.clone();
+    async fn discard(&self, batch: &[DeleteTarget<'_>]) -> Result<u64, Fault> {
+        let name = self.request.bucket.clone();
         let inbox = self.inbox;
         let places = batch.iter().map(|target| target.image.place).collect();
-        let mut worker = WorkerFacts::default();
-        worker.witnesses = batch.iter().map(|target| target.image).collect();
-        let is_withdrawn = batch.iter().all(Target::is_withdrawn);
-        let mut client = self.call.caller.client()?;
-        let lease = if is_withdrawn { WITHDRAWAL } else { 0 };
+        let mut worker = WorkerInfo::default();
+        worker.proofs = batch.iter().map(|target| target.image).collect();
+        let is_withdrawn = batch.iter().all(DeleteTarget::is_withdrawn);
+        let mut client = self.request.caller.client()?;
+        let lease = if is_withdrawn { WITHDRAWAL_LEASE } else { 0 };
         let action = InboxAction::Discard { places, is_received: true, lease };
         let mut count = 0;
         loop {
@@ -295,9 +301,9 @@ impl<'a> Deletion<'a> {
         }
     }
 
-    fn on_deleted(&self, target: &Target<'_>) {
-        let mut images = self.shelf.images();
-        if images.id != self.viewer.meant.inbox {
+    fn on_deleted(&self, target: &DeleteTarget<'_>) {
+        let mut images = self.key_index.images();
+        if images.id != self.view.expected.inbox {
             return;
         }
         images.remove(target.image.place);
@@ -307,20 +313,21 @@ impl<'a> Deletion<'a> {
     }
 }
 
-impl Target<'_> {
+impl DeleteTarget<'_> {
     fn is_withdrawn(&self) -> bool {
         self.is_own && self.is_unread
     }
 }
 
-async fn last_upload(call: Arc<Call>, key: String) -> Result<(String, Upload), Fault> {
-    let slip = match call.slip_under(&key).await {
+async fn last_upload(request: Arc<S3Request>, key: String) -> Result<(String, LastUpload), Fault> {
+    let dedup_record = match request.dedup_record_under(&key).await {
         Err(fault) if fault.is_denied() => None,
-        slip => slip?,
+        dedup_record => dedup_record?,
     };
-    let Some(slip) = slip else { return Ok((key, Upload::None)) };
-    let is_contested = rclone::is_asking(&call) && call.slip_under(&replaced_under(&key)).await?.is_some();
-    Ok((key, Upload::At { place: slip.place, is_contested }))
+    let Some(dedup_record) = dedup_record else { return Ok((key, LastUpload::None)) };
+    let is_contested =
+        rclone::is_client(&request) && request.dedup_record_under(&replaced_under(&key)).await?.is_some();
+    Ok((key, LastUpload::At { place: dedup_record.place, is_contested }))
 }
 
 fn aborted(why: &str) -> Fault {

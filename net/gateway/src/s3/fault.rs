@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::xml::Xml;
 use crate::shared::problem::Problem;
-use crate::shared::refusals::{Cause, Counting};
+use crate::shared::refusals::{RefusalCause, RefusalCounting};
 
 /// A problem document of this gateway has less.
 const PROBLEM_BYTES_MAX: usize = 64 << 10;
@@ -17,7 +17,7 @@ pub struct Fault {
     pub status: StatusCode,
     pub code: &'static str,
     pub message: String,
-    cause: Cause,
+    cause: RefusalCause,
 }
 
 impl Fault {
@@ -25,11 +25,13 @@ impl Fault {
     pub fn new(status: StatusCode, code: &'static str, message: impl ToString) -> Fault {
         let cause = match code {
             "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "RequestTimeTooSkewed" => {
-                Cause { status, counting: Counting::Always }
+                RefusalCause { status, counting: RefusalCounting::Always }
             }
-            "EntityTooLarge" => Cause { status: StatusCode::PAYLOAD_TOO_LARGE, counting: Counting::IfSending },
-            "NoSuchUpload" => Cause { status: StatusCode::BAD_REQUEST, counting: Counting::IfSending },
-            _ => Cause { status, counting: Counting::IfSending },
+            "EntityTooLarge" => {
+                RefusalCause { status: StatusCode::PAYLOAD_TOO_LARGE, counting: RefusalCounting::IfSending }
+            }
+            "NoSuchUpload" => RefusalCause { status: StatusCode::BAD_REQUEST, counting: RefusalCounting::IfSending },
+            _ => RefusalCause { status, counting: RefusalCounting::IfSending },
         };
         Fault { status, code, message: message.to_string(), cause }
     }
@@ -59,7 +61,7 @@ impl Fault {
         self.status == StatusCode::FORBIDDEN
     }
 
-    fn of(status: StatusCode, detail: &str) -> Fault {
+    fn from_status(status: StatusCode, detail: &str) -> Fault {
         match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Fault::denied("AccessDenied", detail),
             StatusCode::NOT_FOUND => Fault::new(status, "NoSuchBucket", detail),
@@ -78,7 +80,7 @@ impl Fault {
 
 impl From<Problem> for Fault {
     fn from(problem: Problem) -> Fault {
-        Fault { cause: problem.cause(), ..Fault::of(problem.status, problem.detail()) }
+        Fault { cause: problem.cause(), ..Fault::from_status(problem.status, problem.detail()) }
     }
 }
 
@@ -96,12 +98,12 @@ impl IntoResponse for Fault {
 }
 
 /// Rewrites a refusal of the parts that both doors share.
-pub async fn in_its_words(response: Response) -> Response {
+pub async fn problem_to_xml(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
     if response.status().is_success() || kind.is_none_or(|kind| kind != "application/problem+json") {
         return response;
     }
     let (status, bytes) = (response.status(), axum::body::to_bytes(response.into_body(), PROBLEM_BYTES_MAX).await);
     let problem: Value = bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
-    Fault::of(status, problem["detail"].as_str().unwrap_or_default()).into_response()
+    Fault::from_status(status, problem["detail"].as_str().unwrap_or_default()).into_response()
 }

@@ -8,28 +8,28 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use proto::checksum::session_key;
 
-use super::call::{Call, etag_header};
+use super::call::{S3Request, etag_header};
 use super::fault::Fault;
 use super::xml::{now_ms, time_of};
 
 const MARKERS_MAX: usize = 4096;
 const MD5_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
-pub async fn put(call: &Call, length: u64) -> Result<(), Fault> {
+pub async fn put(request: &S3Request, length: u64) -> Result<(), Fault> {
     if length > 0 {
         return Err(Fault::invalid("a key that ends with / marks a folder, and takes no bytes: add a file name"));
     }
-    call.slip().await?; // Fails unless it may send to the bucket.
-    let mut markers = markers(call);
+    request.dedup_record().await?; // Fails unless it may send to the bucket.
+    let mut markers = markers(request);
     markers.truncate(MARKERS_MAX - 1);
-    markers.push_front((id_of(call, &call.key), now_ms()));
+    markers.push_front((id_of(request, &request.key), now_ms()));
     Ok(())
 }
 
 /// The answer to GET or HEAD, if this client has put that marker here, and still may.
-pub async fn find(call: &Call) -> Result<Option<Response>, Fault> {
-    let Some(put_ms) = put_ms_of(call) else { return Ok(None) };
-    match call.check_sending().await {
+pub async fn find(request: &S3Request) -> Result<Option<Response>, Fault> {
+    let Some(put_ms) = put_ms_of(request) else { return Ok(None) };
+    match request.check_sending().await {
         Err(fault) if fault.is_denied() => return Ok(None),
         checked => checked?,
     }
@@ -42,20 +42,20 @@ pub async fn find(call: &Call) -> Result<Option<Response>, Fault> {
     Ok(Some((etag_header(MD5_OF_NOTHING), headers).into_response()))
 }
 
-pub fn forget(call: &Call, key: &str) {
-    let id = id_of(call, key);
-    markers(call).retain(|(other, _)| *other != id);
+pub fn forget(request: &S3Request, key: &str) {
+    let id = id_of(request, key);
+    markers(request).retain(|(other, _)| *other != id);
 }
 
-fn put_ms_of(call: &Call) -> Option<u64> {
-    let id = call.is_about_folder().then(|| id_of(call, &call.key))?;
-    markers(call).iter().find(|(other, _)| *other == id).map(|(_, put_ms)| *put_ms)
+fn put_ms_of(request: &S3Request) -> Option<u64> {
+    let id = request.is_about_folder().then(|| id_of(request, &request.key))?;
+    markers(request).iter().find(|(other, _)| *other == id).map(|(_, put_ms)| *put_ms)
 }
 
-fn id_of(call: &Call, key: &str) -> u128 {
-    session_key(&format!("{:?} {}", call.owner, call.bucket), key)
+fn id_of(request: &S3Request, key: &str) -> u128 {
+    session_key(&format!("{:?} {}", request.owner, request.bucket), key)
 }
 
-fn markers(call: &Call) -> MutexGuard<'_, VecDeque<(u128, u64)>> {
-    call.s3.folders.lock().unwrap_or_else(PoisonError::into_inner)
+fn markers(request: &S3Request) -> MutexGuard<'_, VecDeque<(u128, u64)>> {
+    request.s3.folders.lock().unwrap_or_else(PoisonError::into_inner)
 }

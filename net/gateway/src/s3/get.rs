@@ -8,22 +8,22 @@ use futures_lite::StreamExt;
 use headers::{
     AcceptRanges, ContentLength, ContentRange, ETag, HeaderMapExt, IfModifiedSince, IfUnmodifiedSince, LastModified,
 };
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
-use super::call::{Call, etag_header};
+use super::call::{S3Request, etag_header};
 use super::fault::Fault;
-use super::object::{self, Found, Object, seconds_of};
+use super::object::{self, ObjectInfo, ObjectLookup, format_mtime};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
 use super::sums;
 use super::words::encoded;
 use super::xml::time_of;
-use crate::shared::reader::{Reader, Scope, open, range_of};
+use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
 use crate::shared::viewer::is_erased;
 
 const PART: &str = "partNumber";
 /// Parameters that replace a header of the answer.
-const WISHES: [&str; 6] = [
+const HEADER_OVERRIDES: [&str; 6] = [
     "response-cache-control",
     "response-content-disposition",
     "response-content-encoding",
@@ -32,77 +32,81 @@ const WISHES: [&str; 6] = [
     "response-expires",
 ];
 
-pub async fn get(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&[&WISHES[..], &[PART]].concat())?;
-    let shelf = call.shelf();
-    let mut viewer = call.open_inbox(&shelf).await?;
+pub async fn get(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
+    let key_index = request.key_index();
+    let mut view = request.open_inbox(&key_index).await?;
     let (image, chunk) = loop {
-        let known =
-            shelf.images().shown_to(call.sender(), &call.key).map(Witness::of).ok_or_else(|| call.no_such_key())?;
+        let known = key_index
+            .images()
+            .shown_to(request.sender(), &request.key)
+            .map(ImageProof::from_image)
+            .ok_or_else(|| request.no_such_key())?;
         let place = known.place;
-        let found = match open(&mut viewer, place.0, Scope::Waiting).await? {
+        let found = match open(&mut view, place.0, ReadScope::Waiting).await? {
             Some((image, chunk)) => Some((image, Some(chunk))),
-            None => viewer.find(place.0).await?.filter(|image| !is_erased(image)).map(|image| (image, None)),
+            None => view.find(place.0).await?.filter(|image| !is_erased(image)).map(|image| (image, None)),
         };
         match found {
-            Some(found) if Witness::of(&found.0) == known => break found,
-            Some((image, _)) if !is_erased(&image) => shelf.rebuild(call.viewer()).await?,
-            _ => shelf.images().remove(place),
+            Some(found) if ImageProof::from_image(&found.0) == known => break found,
+            Some((image, _)) if !is_erased(&image) => key_index.rebuild(request.view()).await?,
+            _ => key_index.images().remove(place),
         }
     };
-    let (status, headers, range) = answer(&call, &Object::of(&image))?;
+    let (status, headers, range) = response_head(&request, &ObjectInfo::from_image(&image))?;
     if status == StatusCode::NOT_MODIFIED {
         return Ok((status, headers).into_response());
     }
-    let history = call.history_id(&viewer.meant.inbox, &call.key);
-    let (_, pieces) = Reader::new(viewer, image.clone(), range)
+    let activity = request.activity_id(&view.expected.inbox, &request.key);
+    let (_, pieces) = ImageReader::new(view, image.clone(), range)
         .begin(chunk)
         .await
-        .map_err(|problem| call.fault_of_reading(problem))?;
+        .map_err(|problem| request.read_error(problem))?;
     let mut end = range.0;
     let pieces = pieces.inspect(move |piece| {
         if let Ok(piece) = piece {
             end += piece.len() as u64;
-            call.s3.histories.with(history, |history| history.on_sent(&image, end - piece.len() as u64..end));
+            request.s3.activities.with(activity, |activity| activity.on_sent(&image, end - piece.len() as u64..end));
         }
     });
     Ok((status, headers, Body::from_stream(pieces)).into_response())
 }
 
-pub async fn head(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&[&WISHES[..], &[PART]].concat())?;
-    let Found { object, viewer, may_send } = object::find(&call).await?;
-    let (status, mut headers, _) = answer(&call, &object)?;
-    if let Some(viewer) = viewer
-        && let Some(image) = object.witness
+pub async fn head(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&[&HEADER_OVERRIDES[..], &[PART]].concat())?;
+    let ObjectLookup { object, view, may_send } = object::find(&request).await?;
+    let (status, mut headers, _) = response_head(&request, &object)?;
+    if let Some(view) = view
+        && let Some(image) = object.image_proof
     {
-        call.s3.histories.on_look(call.history_id(&viewer.meant.inbox, &call.key), image);
+        request.s3.activities.on_shown(request.activity_id(&view.expected.inbox, &request.key), image);
     }
-    if may_send && rclone::is_asking(&call) {
+    if may_send && rclone::is_client(&request) {
         rclone::force_comparison(&object, &mut headers);
     }
     Ok((status, headers).into_response())
 }
 
 /// Status, headers, and the range of the bytes.
-fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, u64)), Fault> {
-    let (asked, time, length) = (&call.head.headers, time_of(object.accepted_ms), object.fingerprint.length);
+fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode, HeaderMap, (u64, u64)), Fault> {
+    let (asked, time, length) = (&request.head.headers, time_of(object.accepted_ms), object.fingerprint.length);
     let mut headers = HeaderMap::from_iter(etag_header(&object.etag));
     headers.typed_insert(LastModified::from(time));
     let since = asked.typed_get::<IfUnmodifiedSince>().map(|since| since.precondition_passes(time));
-    if is_named(call, "if-match", &object.etag)?.or(since) == Some(false) {
+    if is_named(request, "if-match", &object.etag)?.or(since) == Some(false) {
         return Err(precondition_failed());
     }
     let since = asked.typed_get::<IfModifiedSince>().map(|since| !since.is_modified(time));
-    if is_named(call, "if-none-match", &object.etag)?.or(since) == Some(true) {
+    if is_named(request, "if-none-match", &object.etag)?.or(since) == Some(true) {
         return Ok((StatusCode::NOT_MODIFIED, headers, (0, 0)));
     }
-    let part = part_of(call, length)?;
-    let range = range_of(asked, &headers.typed_get::<ETag>().expect("it was just added"), length);
+    let part = part_of(request, length)?;
+    let range = requested_range(asked, &headers.typed_get::<ETag>().expect("it was just added"), length);
     if part.is_some() && object.etag.contains('-') {
         headers.insert("x-amz-mp-parts-count", 1.into());
     }
-    if range.is_none() && call.extensions().any(|(name, value)| name == "x-amz-checksum-mode" && value == b"ENABLED") {
+    if range.is_none() && request.amz_values().any(|(name, value)| name == "x-amz-checksum-mode" && value == b"ENABLED")
+    {
         sums::describe_object(&mut headers, object.fingerprint);
     }
     let (status, (start, end)) = match part.or(range) {
@@ -122,20 +126,22 @@ fn answer(call: &Call, object: &Object) -> Result<(StatusCode, HeaderMap, (u64, 
     headers.typed_insert(AcceptRanges::bytes());
     headers.typed_insert(ContentLength(end - start));
     describe(&object.details, &mut headers);
-    for (wish, text) in WISHES.into_iter().filter_map(|wish| Some((wish, call.parameter(wish)?))) {
+    for (parameter, text) in
+        HEADER_OVERRIDES.into_iter().filter_map(|parameter| Some((parameter, request.parameter(parameter)?)))
+    {
         let value = HeaderValue::from_bytes(text.as_bytes())
-            .map_err(|_| Fault::invalid(format!("{wish} cannot be a header")))?;
-        headers.insert(HeaderName::from_static(&wish["response-".len()..]), value);
+            .map_err(|_| Fault::invalid(format!("{parameter} cannot be a header")))?;
+        headers.insert(HeaderName::from_static(&parameter["response-".len()..]), value);
     }
     Ok((status, headers, (start, end)))
 }
 
 /// The range of the part that the request names. An image is one part, however it was uploaded.
-fn part_of(call: &Call, length: u64) -> Result<Option<(u64, u64)>, Fault> {
-    match call.number(PART)? {
+fn part_of(request: &S3Request, length: u64) -> Result<Option<(u64, u64)>, Fault> {
+    match request.number(PART)? {
         None => Ok(None),
         Some(0) => Err(Fault::invalid("partNumber begins with 1")),
-        Some(_) if call.head.headers.contains_key(header::RANGE) => {
+        Some(_) if request.head.headers.contains_key(header::RANGE) => {
             Err(Fault::bad("InvalidRequest", "give either Range or partNumber"))
         }
         Some(1) => Ok(Some((0, length))),
@@ -144,8 +150,8 @@ fn part_of(call: &Call, length: u64) -> Result<Option<(u64, u64)>, Fault> {
 }
 
 /// Whether a condition names this ETag, if the request has it. Tools often leave out the quotes.
-fn is_named(call: &Call, condition: &str, etag: &str) -> Result<Option<bool>, Fault> {
-    Ok(call
+fn is_named(request: &S3Request, condition: &str, etag: &str) -> Result<Option<bool>, Fault> {
+    Ok(request
         .header(condition)?
         .map(|tags| tags.split(',').any(|tag| ["*", etag].contains(&tag.trim().trim_matches('"')))))
 }
@@ -165,7 +171,7 @@ fn describe(details: &Details, headers: &mut HeaderMap) {
     if let Some(origin) = details.origin() {
         headers.insert("heliograph-origin", encoded(origin));
     }
-    let time = details.modified_ns().filter(|ns| *ns >= 0).map(seconds_of);
+    let time = details.modified_ns().filter(|ns| *ns >= 0).map(format_mtime);
     for (key, value) in time.as_deref().map(|time| (TIME_LABEL, time)).into_iter().chain(details.labels()) {
         headers.insert(HeaderName::try_from(format!("{META}{key}")).expect("a label's key is a word"), encoded(value));
     }

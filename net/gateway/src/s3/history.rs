@@ -8,86 +8,86 @@ use std::time::{Duration, Instant};
 
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
 /// Entries of one generation. There are two.
-const HISTORIES_MAX: usize = 100_000;
+const GENERATION_ENTRIES_MAX: usize = 100_000;
 /// Images of one history.
 const DOWNLOADS_MAX: usize = 4;
 /// Separate ranges of one download.
 const RANGES_MAX: usize = 32;
 /// For so long, another DELETE may be a retry.
-const RETRY: Duration = Duration::from_secs(600);
+const RETRY_WINDOW: Duration = Duration::from_secs(600);
 
 /// By a hash of client, inbox and key.
 #[derive(Default)]
-pub struct Histories {
-    requests: Recent<History>,
-    shown: Recent<Option<Witness>>, // apart, so that a long list displaces no download
+pub struct KeyActivities {
+    requests: GenerationalCache<KeyActivity>,
+    shown: GenerationalCache<Option<ImageProof>>, // apart, so that a long list displaces no download
 }
 
 /// Those that were used last.
 #[derive(Default)]
-struct Recent<T>(Mutex<[HashMap<u128, T>; 2]>);
+struct GenerationalCache<T>(Mutex<[HashMap<u128, T>; 2]>);
 
 /// Of one client and key.
 #[derive(Default)]
-pub struct History {
-    downloads: Vec<Download>, // the latest is last
+pub struct KeyActivity {
+    downloads: Vec<DownloadProgress>, // the latest is last
     /// Whole downloads of the latest image that no DELETE has followed. Several processes may share credentials.
     pub deletes_due: u32,
     /// Whether a list or HEAD has shown the key since the last download or DELETE.
-    pub has_looked: bool,
-    last_delete: Option<Deleted>,
+    pub was_shown: bool,
+    last_delete: Option<LastDelete>,
 }
 
 /// A DELETE that no whole download has followed.
 #[derive(Clone, Copy)]
-pub struct Deleted {
+pub struct LastDelete {
     at: Instant,
     /// The newest image under the key at that time.
     pub newest: InboxSeq,
-    pub outcome: Outcome,
+    pub outcome: DeleteOutcome,
 }
 
 /// What a DELETE was taken to mean.
 #[derive(Clone, Copy)]
-pub enum Outcome {
-    Chosen(Witness),
+pub enum DeleteOutcome {
+    Chosen(ImageProof),
     Gone,
     Refused,
 }
 
-struct Download {
-    image: Witness,
+struct DownloadProgress {
+    image: ImageProof,
     is_whole: bool,
     ranges: Vec<Range<u64>>, // ascending and apart; sent since it last became whole
 }
 
-impl Histories {
-    pub fn with<T>(&self, id: u128, work: impl FnOnce(&mut History) -> T) -> T {
+impl KeyActivities {
+    pub fn with<T>(&self, id: u128, work: impl FnOnce(&mut KeyActivity) -> T) -> T {
         self.requests.with(id, work)
     }
 
     /// A list or HEAD has shown this image.
-    pub fn on_look(&self, id: u128, image: Witness) {
+    pub fn on_shown(&self, id: u128, image: ImageProof) {
         self.shown.with(id, |shown| *shown = Some(image));
-        if let Some(history) = self.requests.lock().iter_mut().find_map(|generation| generation.get_mut(&id)) {
-            history.has_looked = true;
+        if let Some(activity) = self.requests.lock().iter_mut().find_map(|generation| generation.get_mut(&id)) {
+            activity.was_shown = true;
         }
     }
 
-    /// The image of the last `on_look`.
-    pub fn shown(&self, id: u128) -> Option<Witness> {
+    /// The image of the last `on_shown`.
+    pub fn shown(&self, id: u128) -> Option<ImageProof> {
         self.shown.lock().iter().find_map(|generation| *generation.get(&id)?)
     }
 }
 
-impl<T: Default> Recent<T> {
+impl<T: Default> GenerationalCache<T> {
     fn with<R>(&self, id: u128, work: impl FnOnce(&mut T) -> R) -> R {
         let [young, old] = &mut *self.lock();
         let entry = young.remove(&id).or_else(|| old.remove(&id)).unwrap_or_default();
-        if young.len() >= HISTORIES_MAX {
+        if young.len() >= GENERATION_ENTRIES_MAX {
             *old = std::mem::take(young);
         }
         work(young.entry(id).or_insert(entry))
@@ -98,16 +98,17 @@ impl<T: Default> Recent<T> {
     }
 }
 
-impl History {
+impl KeyActivity {
     /// These bytes of the image were handed to the client's connection.
     pub fn on_sent(&mut self, image: &WaitingImage, range: Range<u64>) {
-        let witness = Witness::of(image);
-        let is_latest = self.downloaded().last() == Some(witness);
-        let known = self.downloads.extract_if(.., |download| download.image == witness).next();
-        let mut download = known.unwrap_or(Download { image: witness, is_whole: false, ranges: Vec::new() });
+        let image_proof = ImageProof::from_image(image);
+        let is_latest = self.downloaded().last() == Some(image_proof);
+        let known = self.downloads.extract_if(.., |download| download.image == image_proof).next();
+        let mut download =
+            known.unwrap_or(DownloadProgress { image: image_proof, is_whole: false, ranges: Vec::new() });
         if download.add(range, image.fingerprint.length) {
             self.deletes_due = if is_latest { self.deletes_due.saturating_add(1) } else { 1 };
-            self.has_looked = false;
+            self.was_shown = false;
             self.last_delete = None;
         }
         if self.downloads.len() == DOWNLOADS_MAX {
@@ -117,26 +118,26 @@ impl History {
     }
 
     /// The images of which the client got every byte.
-    pub fn downloaded(&self) -> impl Iterator<Item = Witness> {
+    pub fn downloaded(&self) -> impl Iterator<Item = ImageProof> {
         self.downloads.iter().filter(|download| download.is_whole).map(|download| download.image)
     }
 
-    pub fn last_delete(&self) -> Option<Deleted> {
-        self.last_delete.filter(|deleted| deleted.at.elapsed() < RETRY)
+    pub fn last_delete(&self) -> Option<LastDelete> {
+        self.last_delete.filter(|deleted| deleted.at.elapsed() < RETRY_WINDOW)
     }
 
-    pub fn on_delete(&mut self, outcome: Outcome, newest: InboxSeq) {
-        if let Outcome::Refused = outcome {
+    pub fn on_delete(&mut self, outcome: DeleteOutcome, newest: InboxSeq) {
+        if let DeleteOutcome::Refused = outcome {
             // So the next download removes the doubt.
-            *self = History::default();
+            *self = KeyActivity::default();
         }
         self.deletes_due = self.deletes_due.saturating_sub(1);
-        self.has_looked = false;
-        self.last_delete = Some(Deleted { at: Instant::now(), newest, outcome });
+        self.was_shown = false;
+        self.last_delete = Some(LastDelete { at: Instant::now(), newest, outcome });
     }
 }
 
-impl Download {
+impl DownloadProgress {
     /// Returns whether this range completes the image.
     fn add(&mut self, range: Range<u64>, length: u64) -> bool {
         self.ranges.push(range);

@@ -10,29 +10,30 @@ use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::name::check_name;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use crate::shared::domains::name_of;
+use crate::shared::domains::host_name;
 use crate::shared::problem::quoted;
 
 /// A bucket in a host name may have dots. So many of the host's first labels are tried.
 const LABELS_MAX: usize = 4;
 
 /// Refuses a change if its host begins with one bucket that the client may send to, and its path with another.
-pub async fn check(call: &Call) -> Result<(), Fault> {
-    let host = name_of(call.host());
-    let is_clear = call.bucket.is_empty() || call.s3.domains.knows(call.host()) || host.parse::<IpAddr>().is_ok();
-    if is_clear || matches!(call.head.method, Method::GET | Method::HEAD) {
+pub async fn check(request: &S3Request) -> Result<(), Fault> {
+    let host = host_name(request.host());
+    let is_clear =
+        request.bucket.is_empty() || request.s3.domains.knows(request.host()) || host.parse::<IpAddr>().is_ok();
+    if is_clear || matches!(request.head.method, Method::GET | Method::HEAD) {
         return Ok(());
     }
     for (dot, _) in host.match_indices('.').take(LABELS_MAX) {
         let (name, domain) = (&host[..dot], &host[dot + 1..]);
-        if name != call.bucket && check_name(name).is_ok() && is_bucket(call, name).await? {
+        if name != request.bucket && check_name(name).is_ok() && is_bucket(request, name).await? {
             let text = format!(
                 "the host names the bucket {}, and the path {}, so nothing was done. If the host is right, add \
                      {domain} to --s3-domains; if the path is, add {host} to --http-names",
                 quoted(name),
-                quoted(&call.bucket)
+                quoted(&request.bucket)
             );
             return Err(Fault::bad("InvalidRequest", text));
         }
@@ -40,17 +41,17 @@ pub async fn check(call: &Call) -> Result<(), Fault> {
     Ok(())
 }
 
-async fn is_bucket(call: &Call, name: &str) -> Result<bool, Fault> {
-    let id = session_key(&format!("{:?}", call.owner), name);
-    if call.s3.non_buckets.contains(id) {
+async fn is_bucket(request: &S3Request, name: &str) -> Result<bool, Fault> {
+    let id = session_key(&format!("{:?}", request.owner), name);
+    if request.s3.non_buckets.contains(id) {
         return Ok(false);
     }
     let asked_at = Instant::now();
-    match call.caller.client()?.slip(call.sender(), name, "").await {
+    match request.caller.client()?.dedup_record(request.sender(), name, "").await {
         Ok(_) => return Ok(true),
         Err(ClientError::Refused { refusal: Refusal::UnknownReceiver | Refusal::NotPermitted, .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    call.s3.non_buckets.insert(id, asked_at);
+    request.s3.non_buckets.insert(id, asked_at);
     Ok(false)
 }

@@ -3,13 +3,13 @@
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use super::shelf::{Images, etag_of};
+use super::shelf::{IndexedImages, etag_of};
 use super::sums::{FULL_OBJECT, STORED};
-use super::xml::{Xml, moment};
+use super::xml::{Xml, format_time};
 
 const KEYS_MAX: usize = 1000;
 const KNOWN: [&str; 9] = [
@@ -25,10 +25,10 @@ const KNOWN: [&str; 9] = [
 ];
 
 /// A route is empty, and so is any bucket for a key that may only send. Tools list it before they copy.
-pub async fn list(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&KNOWN)?;
-    let text = |name| call.parameter(name).unwrap_or_default();
-    let (is_second, count) = (text("list-type") == "2", call.number("max-keys")?.unwrap_or(KEYS_MAX).min(KEYS_MAX));
+pub async fn list(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&KNOWN)?;
+    let text = |name| request.parameter(name).unwrap_or_default();
+    let (is_second, count) = (text("list-type") == "2", request.number("max-keys")?.unwrap_or(KEYS_MAX).min(KEYS_MAX));
     let after = match text("continuation-token") {
         "" => text(if is_second { "start-after" } else { "marker" }).to_owned(),
         token => {
@@ -36,17 +36,19 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
             key.ok_or_else(|| Fault::invalid("the continuation token is not one of this server's"))?
         }
     };
-    let mut shelf = call.shelf();
-    match shelf.refresh(call.viewer(), true).await {
-        Err(fault) if call.may_be_write_only(&fault) => shelf = call.slip().await.map(|_| Default::default())?,
+    let mut key_index = request.key_index();
+    match key_index.refresh(request.view(), true).await {
+        Err(fault) if request.may_be_write_only(&fault) => {
+            key_index = request.dedup_record().await.map(|_| Default::default())?
+        }
         refreshed => drop(refreshed?),
     }
-    let shown = |key: &str| call.listed(key);
-    let (images, mut xml) = (shelf.images(), Xml::new("ListBucketResult"));
+    let shown = |key: &str| request.encode_key(key);
+    let (images, mut xml) = (key_index.images(), Xml::new("ListBucketResult"));
     let mut entries = entries(&images, text("prefix"), text("delimiter"), &after);
     let page: Vec<(&str, bool)> = entries.by_ref().take(count).collect();
     let next = page.last().map(|(key, _)| *key).filter(|_| entries.next().is_some());
-    xml.add("Name", &call.bucket)
+    xml.add("Name", &request.bucket)
         .add("Prefix", shown(text("prefix")))
         .add("MaxKeys", count)
         .add("IsTruncated", next.is_some());
@@ -74,12 +76,12 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
     for (key, image) in page
         .iter()
         .filter(|(_, is_folder)| !is_folder)
-        .filter_map(|(key, _)| Some((key, images.shown_to(call.sender(), key)?)))
+        .filter_map(|(key, _)| Some((key, images.shown_to(request.sender(), key)?)))
     {
-        call.s3.histories.on_look(call.history_id(&images.id, key), Witness::of(image));
+        request.s3.activities.on_shown(request.activity_id(&images.id, key), ImageProof::from_image(image));
         xml.group("Contents", |xml| {
             xml.add("Key", shown(key))
-                .add("LastModified", moment(image.accepted_ms))
+                .add("LastModified", format_time(image.accepted_ms))
                 .add("ETag", format!("\"{}\"", etag_of(image)));
             if !is_second || text("fetch-owner") == "true" {
                 xml.add_client("Owner", &image.sender);
@@ -96,7 +98,7 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
 
 /// Keys and common prefixes in their order, each with whether it is such a prefix.
 fn entries<'a>(
-    images: &'a Images,
+    images: &'a IndexedImages,
     prefix: &'a str,
     delimiter: &'a str,
     after: &'a str,

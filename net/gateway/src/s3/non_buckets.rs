@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-const MEMORY: Duration = Duration::from_secs(5);
+const TTL: Duration = Duration::from_secs(5);
 const REMEMBERED_MAX: usize = 1024;
 
 /// A hash of client and name, and when that was asked.
@@ -13,7 +13,7 @@ pub struct NonBuckets(Mutex<VecDeque<(u128, Instant)>>);
 
 impl NonBuckets {
     pub fn contains(&self, id: u128) -> bool {
-        self.lock().iter().any(|(known, asked_at)| *known == id && asked_at.elapsed() < MEMORY)
+        self.lock().iter().any(|(known, asked_at)| *known == id && asked_at.elapsed() < TTL)
     }
 
     pub fn insert(&self, id: u128, asked_at: Instant) {

@@ -3,86 +3,99 @@
 use client::Details;
 use proto::ids::Fingerprint;
 use proto::inboxes::WaitingImage;
-use proto::slips::Slip;
-use proto::timelines::Witness;
+use proto::slips::DedupRecord;
+use proto::timelines::ImageProof;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use super::shelf::{Images, Shelf, etag_of};
-use crate::shared::viewer::{Viewer, is_erased};
+use super::shelf::{IndexedImages, KeyIndex, etag_of};
+use crate::shared::viewer::{InboxView, is_erased};
 
 /// What headers say of an image.
-pub struct Object {
+pub struct ObjectInfo {
     /// `None` if it has left, or the client may not read it.
-    pub witness: Option<Witness>,
+    pub image_proof: Option<ImageProof>,
     pub etag: String,
     pub fingerprint: Fingerprint,
     pub accepted_ms: u64,
     pub details: Details,
 }
 
-pub struct Found {
-    pub object: Object,
+pub struct ObjectLookup {
+    pub object: ObjectInfo,
     /// Of its inbox, if the client may read that.
-    pub viewer: Option<Viewer>,
+    pub view: Option<InboxView>,
     pub may_send: bool,
 }
 
 /// A sender finds its last upload, even if that was received or it may not read the inbox: tools check what they uploaded.
-pub async fn find(call: &Call) -> Result<Found, Fault> {
-    let shelf = call.shelf();
-    let (viewer, slip) = tokio::join!(shelf.refresh(call.viewer(), false), call.slip());
-    let may_send = slip.is_ok();
-    let (mut viewer, slip) = match (viewer, slip) {
-        (Ok(viewer), Ok(slip)) => (Some(viewer), slip),
-        (Ok(viewer), Err(fault)) if fault.is_denied() => (Some(viewer), None),
-        (Err(fault), Ok(slip)) if call.may_be_write_only(&fault) => (None, slip),
+pub async fn find(request: &S3Request) -> Result<ObjectLookup, Fault> {
+    let key_index = request.key_index();
+    let (view, dedup_record) = tokio::join!(key_index.refresh(request.view(), false), request.dedup_record());
+    let may_send = dedup_record.is_ok();
+    let (mut view, dedup_record) = match (view, dedup_record) {
+        (Ok(view), Ok(dedup_record)) => (Some(view), dedup_record),
+        (Ok(view), Err(fault)) if fault.is_denied() => (Some(view), None),
+        (Err(fault), Ok(dedup_record)) if request.may_be_write_only(&fault) => (None, dedup_record),
         (Err(fault), _) | (_, Err(fault)) => return Err(fault),
     };
-    let slip = slip.filter(|slip| !shelf.images().was_deleted(slip.place));
-    let pick = |images: &Images| match &slip {
-        Some(slip) => {
+    let dedup_record = dedup_record.filter(|dedup_record| !key_index.images().was_deleted(dedup_record.place));
+    let pick = |images: &IndexedImages| match &dedup_record {
+        Some(dedup_record) => {
             // An image that it has sent another way since has no slip.
-            let is_later = |image: &&WaitingImage| is_after(image, slip) && image.details.etag().is_none();
-            images.sent_by(call.sender(), &call.key).next().filter(is_later).or(images.at(slip.place)).cloned()
+            let is_later = |image: &&WaitingImage| is_after(image, dedup_record) && image.details.etag().is_none();
+            images
+                .sent_by(request.sender(), &request.key)
+                .next()
+                .filter(is_later)
+                .or(images.at(dedup_record.place))
+                .cloned()
         }
-        None => images.shown_to(call.sender(), &call.key).cloned(),
+        None => images.shown_to(request.sender(), &request.key).cloned(),
     };
-    let image = match &mut viewer {
-        Some(viewer) => waiting(&shelf, viewer, pick).await?,
+    let image = match &mut view {
+        Some(view) => waiting(&key_index, view, pick).await?,
         None => None,
     };
-    let object = image.as_ref().map(Object::of).or(slip.map(Object::of_slip)).ok_or_else(|| call.no_such_key())?;
-    Ok(Found { object, viewer, may_send })
+    let object = image
+        .as_ref()
+        .map(ObjectInfo::from_image)
+        .or(dedup_record.map(ObjectInfo::from_dedup_record))
+        .ok_or_else(|| request.no_such_key())?;
+    Ok(ObjectLookup { object, view, may_send })
 }
 
 /// An upload that a route has sent to other inboxes has no place in this one.
-fn is_after(image: &WaitingImage, slip: &Slip) -> bool {
-    if slip.place.0 == 0 { image.accepted_ms > slip.accepted_ms } else { image.seq > slip.place }
+fn is_after(image: &WaitingImage, dedup_record: &DedupRecord) -> bool {
+    if dedup_record.place.0 == 0 {
+        image.accepted_ms > dedup_record.accepted_ms
+    } else {
+        image.seq > dedup_record.place
+    }
 }
 
 /// Picks from the shelf until the image is one that has not left.
 async fn waiting(
-    shelf: &Shelf,
-    viewer: &mut Viewer,
-    pick: impl Fn(&Images) -> Option<WaitingImage>,
+    key_index: &KeyIndex,
+    view: &mut InboxView,
+    pick: impl Fn(&IndexedImages) -> Option<WaitingImage>,
 ) -> Result<Option<WaitingImage>, Fault> {
     loop {
-        let is_exact = shelf.images().is_exact;
-        let image = pick(&shelf.images());
+        let is_exact = key_index.images().is_exact;
+        let image = pick(&key_index.images());
         match image {
-            Some(image) if !is_exact && viewer.find(image.seq.0).await?.as_ref().is_none_or(is_erased) => {
-                shelf.images().remove(image.seq)
+            Some(image) if !is_exact && view.find(image.seq.0).await?.as_ref().is_none_or(is_erased) => {
+                key_index.images().remove(image.seq)
             }
             image => return Ok(image),
         }
     }
 }
 
-impl Object {
-    pub fn of(image: &WaitingImage) -> Object {
-        Object {
-            witness: Some(Witness::of(image)),
+impl ObjectInfo {
+    pub fn from_image(image: &WaitingImage) -> ObjectInfo {
+        ObjectInfo {
+            image_proof: Some(ImageProof::from_image(image)),
             etag: etag_of(image),
             fingerprint: image.fingerprint,
             accepted_ms: image.accepted_ms,
@@ -90,9 +103,9 @@ impl Object {
         }
     }
 
-    fn of_slip(slip: Slip) -> Object {
-        let Slip { etag, fingerprint, accepted_ms, .. } = slip;
-        Object { witness: None, etag, fingerprint, accepted_ms, details: Details::default() }
+    fn from_dedup_record(dedup_record: DedupRecord) -> ObjectInfo {
+        let DedupRecord { etag, fingerprint, accepted_ms, .. } = dedup_record;
+        ObjectInfo { image_proof: None, etag, fingerprint, accepted_ms, details: Details::default() }
     }
 
     /// In whole seconds, as `Last-Modified` has it.
@@ -102,7 +115,7 @@ impl Object {
 }
 
 /// A time as the label `mtime` has it.
-pub fn seconds_of(ns: i64) -> String {
+pub fn format_mtime(ns: i64) -> String {
     let sign = if ns < 0 { "-" } else { "" };
     format!("{sign}{}.{:09}", ns.unsigned_abs() / 1_000_000_000, ns.unsigned_abs() % 1_000_000_000)
 }

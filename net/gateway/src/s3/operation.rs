@@ -4,7 +4,7 @@
 
 use axum::http::Method;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::copy;
 use super::fault::Fault;
 
@@ -40,16 +40,16 @@ enum Resource {
 
 impl Operation {
     /// `None` if it is not offered.
-    pub fn of(call: &Call) -> Result<Option<Operation>, Fault> {
-        let has = |name| call.parameter(name).is_some();
-        let resource = match (call.bucket.is_empty(), call.key.is_empty(), has("uploadId")) {
+    pub fn from_request(request: &S3Request) -> Result<Option<Operation>, Fault> {
+        let has = |name| request.parameter(name).is_some();
+        let resource = match (request.bucket.is_empty(), request.key.is_empty(), has("uploadId")) {
             (true, true, false) => Resource::Service,
             (false, true, false) => Resource::Bucket,
             (false, false, false) => Resource::Object,
             (false, false, true) => Resource::Upload,
             _ => return Ok(None),
         };
-        Ok(Some(match (resource, &call.head.method) {
+        Ok(Some(match (resource, &request.head.method) {
             (Resource::Service, &Method::GET) => Operation::ListBuckets,
             (Resource::Bucket, &Method::GET) if has("location") => Operation::GetBucketLocation,
             (Resource::Bucket, &Method::GET) if has("uploads") => Operation::ListMultipartUploads,
@@ -61,7 +61,7 @@ impl Operation {
             (Resource::Object, &Method::GET) => Operation::GetObject,
             (Resource::Object, &Method::HEAD) => Operation::HeadObject,
             (Resource::Object, &Method::POST) if has("uploads") => Operation::CreateMultipartUpload,
-            (Resource::Object, &Method::PUT) if copy::is_onto_itself(call)? => Operation::CopyObject,
+            (Resource::Object, &Method::PUT) if copy::is_onto_itself(request)? => Operation::CopyObject,
             (Resource::Object, &Method::PUT) => Operation::PutObject,
             (Resource::Upload, &Method::DELETE) => Operation::AbortMultipartUpload,
             (Resource::Upload, &Method::GET) => Operation::ListParts,

@@ -12,30 +12,30 @@ use proto::checksum::CRC64_EMPTY;
 use proto::ids::Fingerprint;
 use serde::de::DeserializeOwned;
 
-use super::call::Call;
+use super::call::S3Request;
 use super::chunks::Chunks;
 use super::fault::Fault;
 use super::signature::PAYLOAD_HEADER;
 use super::sums::{self, Sums};
 use crate::shared::budgets::DOCUMENTS;
-use crate::shared::checksums::Sum;
-use crate::shared::spool::{self, Spool, Spooled};
+use crate::shared::checksums::RunningChecksum;
+use crate::shared::spool::{self, Spool, SpooledImage};
 
 /// A thousand keys of usual length, or the list of all parts.
 const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
 
 /// Whether the headers `x-amz-checksum-` are about this body.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Checksums {
-    OfBody,
-    OfObject,
+pub enum ChecksumScope {
+    Body,
+    Object,
 }
 
-struct Payload {
+struct S3Payload {
     body: Body,
     input: Bytes,
     chunks: Option<Chunks>,
-    sums: BTreeMap<String, Sum>,
+    sums: BTreeMap<String, RunningChecksum>,
     claims: Vec<(String, String)>, // algorithm and base64
     trailing: Vec<String>,         // algorithms
     signed: Option<String>,        // SHA-256 in hex
@@ -45,19 +45,24 @@ struct Payload {
 }
 
 /// Reads an image or a part of one, which may be empty. Computes the checksum `wanted` beside those that came with it.
-pub async fn spool(call: &Call, body: Body, bytes_max: u64, wanted: Option<&str>) -> Result<(Spooled, Sums), Fault> {
-    let mut payload = Payload::open(call, body, bytes_max, Checksums::OfBody)?;
+pub async fn spool(
+    request: &S3Request,
+    body: Body,
+    bytes_max: u64,
+    wanted: Option<&str>,
+) -> Result<(SpooledImage, Sums), Fault> {
+    let mut payload = S3Payload::open(request, body, bytes_max, ChecksumScope::Body)?;
     if let Some(algorithm) = wanted {
         payload.sums.insert(algorithm.to_owned(), sums::begin(algorithm)?);
     }
-    let mut spool = Spool::new(&call.s3.door.spool, payload.announced.unwrap_or(0));
+    let mut spool = Spool::new(&request.s3.gateway.body_files, payload.announced.unwrap_or(0));
     while let Some(piece) = payload.next().await? {
         spool.push(piece, bytes_max).await?;
     }
-    call.check_secret()?;
+    request.check_secret()?;
     let sums = payload.finish()?;
     spool.end_image();
-    let empty = || Spooled {
+    let empty = || SpooledImage {
         fingerprint: Fingerprint { length: 0, checksum: CRC64_EMPTY },
         source: Arc::new(MemorySource(Arc::default())),
     };
@@ -65,13 +70,13 @@ pub async fn spool(call: &Call, body: Body, bytes_max: u64, wanted: Option<&str>
 }
 
 /// For a request that has no use for a body: success would confirm a picture that was dropped.
-pub async fn expect_none(call: &Call, body: Body) -> Result<(), Fault> {
+pub async fn expect_none(request: &S3Request, body: Body) -> Result<(), Fault> {
     if body.is_end_stream() {
         return Ok(());
     }
-    match Payload::open(call, body, u64::MAX, Checksums::OfObject)?.next().await? {
+    match S3Payload::open(request, body, u64::MAX, ChecksumScope::Object)?.next().await? {
         Some(_) => Err(misdirected()),
-        None => call.check_secret(),
+        None => request.check_secret(),
     }
 }
 
@@ -84,24 +89,28 @@ pub fn misdirected() -> Fault {
 }
 
 /// Reads XML. If `T` is an enum, the root element names the variant.
-pub async fn document<T: DeserializeOwned>(call: &Call, body: Body, checksums: Checksums) -> Result<T, Fault> {
-    optional_document(call, body, checksums).await?.ok_or_else(|| Fault::bad("MalformedXML", "the body is empty"))
+pub async fn document<T: DeserializeOwned>(
+    request: &S3Request,
+    body: Body,
+    checksums: ChecksumScope,
+) -> Result<T, Fault> {
+    optional_document(request, body, checksums).await?.ok_or_else(|| Fault::bad("MalformedXML", "the body is empty"))
 }
 
 /// `None` for an empty body.
 pub async fn optional_document<T: DeserializeOwned>(
-    call: &Call,
+    request: &S3Request,
     body: Body,
-    checksums: Checksums,
+    checksums: ChecksumScope,
 ) -> Result<Option<T>, Fault> {
-    let (mut payload, mut bytes) = (Payload::open(call, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
+    let (mut payload, mut bytes) = (S3Payload::open(request, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
     let mut permits = DOCUMENTS.permits.try_acquire_many(0).expect("it is never closed");
     while let Some(piece) = payload.next().await? {
         let permit = DOCUMENTS.permits.try_acquire_many(piece.len() as u32);
         permits.merge(permit.map_err(|_| Fault::unavailable("too many long requests are arriving here; try again"))?);
         bytes.extend_from_slice(&piece);
     }
-    call.check_secret()?;
+    request.check_secret()?;
     payload.finish()?;
     if bytes.is_empty() {
         return Ok(None);
@@ -109,10 +118,10 @@ pub async fn optional_document<T: DeserializeOwned>(
     quick_xml::de::from_reader(&bytes[..]).map(Some).map_err(|error| Fault::bad("MalformedXML", error))
 }
 
-impl Payload {
-    fn open(call: &Call, body: Body, bytes_max: u64, checksums: Checksums) -> Result<Payload, Fault> {
+impl S3Payload {
+    fn open(request: &S3Request, body: Body, bytes_max: u64, checksums: ChecksumScope) -> Result<S3Payload, Fault> {
         let list = |name| {
-            call.header(name).map(|text| {
+            request.header(name).map(|text| {
                 text.unwrap_or_default()
                     .split(',')
                     .map(|item| item.trim().to_ascii_lowercase())
@@ -128,9 +137,9 @@ impl Payload {
         if list("transfer-encoding")?.any(|coding| coding != "chunked") {
             return Err(Fault::not_offered("a Transfer-Encoding other than chunked"));
         }
-        let (chunks, signed) = match call.header(PAYLOAD_HEADER)? {
+        let (chunks, signed) = match request.header(PAYLOAD_HEADER)? {
             Some("STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER") => {
-                (Some(Chunks::new(call.chain.clone())), None)
+                (Some(Chunks::new(request.chain.clone())), None)
             }
             Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => (Some(Chunks::new(None)), None),
             None | Some("UNSIGNED-PAYLOAD") => {
@@ -139,18 +148,19 @@ impl Payload {
             Some(sum) if sum.len() == 64 => (None, Some(sum.to_ascii_lowercase())),
             Some(_) => return Err(Fault::not_offered(&format!("that value of {PAYLOAD_HEADER}"))),
         };
-        let length = call.header(if chunks.is_some() { "x-amz-decoded-content-length" } else { "content-length" })?;
+        let length =
+            request.header(if chunks.is_some() { "x-amz-decoded-content-length" } else { "content-length" })?;
         let announced =
             length.map(str::parse::<u64>).transpose().map_err(|_| Fault::invalid("the length is no number"))?;
         if announced.is_some_and(|length| length > bytes_max) {
             return Err(spool::too_large(bytes_max).into());
         }
-        if call.header("content-md5")?.is_some_and(|sum| !STANDARD.decode(sum).is_ok_and(|sum| sum.len() == 16)) {
+        if request.header("content-md5")?.is_some_and(|sum| !STANDARD.decode(sum).is_ok_and(|sum| sum.len() == 16)) {
             return Err(Fault::bad("InvalidDigest", "Content-MD5 must be the 16 bytes of the MD5 in base64"));
         }
-        let named = call.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
+        let named = request.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),
-            name => sums::named_by(name).filter(|_| checksums == Checksums::OfBody).zip(Some(value)),
+            name => sums::named_by(name).filter(|_| checksums == ChecksumScope::Body).zip(Some(value)),
         });
         let claims: Vec<_> = named
             .map(|(algorithm, value)| (algorithm.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
@@ -162,7 +172,7 @@ impl Payload {
         let sums = algorithms
             .map(|algorithm| Ok((algorithm.to_owned(), sums::begin(algorithm)?)))
             .collect::<Result<_, Fault>>()?;
-        Ok(Payload {
+        Ok(S3Payload {
             body,
             input: Bytes::new(),
             chunks,

@@ -17,14 +17,14 @@ use crate::shared::problem::quoted;
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
 #[derive(Deserialize)]
-struct Policy {
+struct PostPolicy {
     expiration: String,
-    conditions: Vec<Condition>,
+    conditions: Vec<PolicyCondition>,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Condition {
+enum PolicyCondition {
     Equal(BTreeMap<String, String>),
     Operation(String, Value, Value),
 }
@@ -33,7 +33,7 @@ enum Condition {
 pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, Fault> {
     let mut lengths = 0..=u64::MAX;
     let Some(policy) = fields.get("policy") else { return Ok(lengths) };
-    let policy: Policy = serde_json::from_slice(&STANDARD.decode(policy).map_err(malformed)?).map_err(malformed)?;
+    let policy: PostPolicy = serde_json::from_slice(&STANDARD.decode(policy).map_err(malformed)?).map_err(malformed)?;
     if utc::parse_ns(&policy.expiration).map_err(malformed)? < Timestamp::now().as_nanosecond() {
         return Err(denied("it has expired"));
     }
@@ -55,14 +55,14 @@ pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, F
     };
     for condition in &policy.conditions {
         match condition {
-            Condition::Equal(pairs) => pairs.iter().try_for_each(|(name, wanted)| compare("eq", name, wanted))?,
-            Condition::Operation(operator, least, most) if operator == "content-length-range" => {
+            PolicyCondition::Equal(pairs) => pairs.iter().try_for_each(|(name, wanted)| compare("eq", name, wanted))?,
+            PolicyCondition::Operation(operator, least, most) if operator == "content-length-range" => {
                 lengths = length_of(least)?.max(*lengths.start())..=length_of(most)?.min(*lengths.end());
             }
-            Condition::Operation(operator, Value::String(name), Value::String(wanted)) => {
+            PolicyCondition::Operation(operator, Value::String(name), Value::String(wanted)) => {
                 compare(operator, name, wanted)?
             }
-            Condition::Operation(..) => return Err(malformed("a condition compares a field with a string")),
+            PolicyCondition::Operation(..) => return Err(malformed("a condition compares a field with a string")),
         }
     }
     match fields.keys().find(|name| !covered.contains(*name) && !name.starts_with("x-ignore-")) {

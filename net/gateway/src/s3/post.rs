@@ -10,7 +10,7 @@ use futures_lite::stream;
 use percent_encoding::utf8_percent_encode;
 use proto::limits::IMAGE_BYTES_MAX;
 
-use super::call::{Call, S3};
+use super::call::{S3Request, S3State};
 use super::fault::Fault;
 use super::signature::ESCAPED;
 use super::xml::Xml;
@@ -29,43 +29,43 @@ const FIELDS_MAX: usize = 128;
 const WRAPPING_BYTES_MAX: u64 = 1 << 20;
 
 /// By their names in lower case.
-type Fields = BTreeMap<String, String>;
+type FormFields = BTreeMap<String, String>;
 
-struct Form {
+struct PostForm {
     parts: Parts,
     text_bytes: usize,
 }
 
-pub fn is_form(s3: &S3, head: &request::Parts) -> bool {
+pub fn is_form(s3: &S3State, head: &request::Parts) -> bool {
     head.method == Method::POST
         && head.uri.query().is_none_or(str::is_empty)
         && s3.bucket_and_key(head).is_ok_and(|(bucket, key)| !bucket.is_empty() && key.is_empty())
 }
 
-pub async fn post(s3: Arc<S3>, mut head: request::Parts, body: Body) -> Result<Response, Fault> {
-    let mut form = Form::open(&head.headers, body).await.map_err(malformed)?;
+pub async fn post(s3: Arc<S3State>, mut head: request::Parts, body: Body) -> Result<Response, Fault> {
+    let mut form = PostForm::open(&head.headers, body).await.map_err(malformed)?;
     let (mut fields, file_name) = form.read_fields().await.map_err(malformed)?;
     let file_name = file_name.ok_or_else(|| Fault::invalid("the form has no field named file"))?;
     let key = fields.get_mut("key").ok_or_else(|| Fault::invalid("the form needs the field key before its file"))?;
     *key = key.replacen("${filename}", &file_name, FIELDS_MAX);
     head.headers = headers_of(&head.headers, &fields)?;
-    let call = Call::of_form(s3, head, fields["key"].clone(), &fields)?;
-    if fields.insert("bucket".to_owned(), call.bucket.clone()).is_some_and(|named| named != call.bucket) {
+    let request = S3Request::authenticate_form(s3, head, fields["key"].clone(), &fields)?;
+    if fields.insert("bucket".to_owned(), request.bucket.clone()).is_some_and(|named| named != request.bucket) {
         return Err(Fault::invalid("the field bucket names another bucket than the URL"));
     }
     let lengths = policy::check(&fields)?;
-    let details = put::details_of(&call)?;
-    let bytes_max = call.caller.image_bytes_max().await?.min(*lengths.end());
-    let (image, sums) = payload::spool(&call, form.into_file(), bytes_max, None).await?;
+    let details = put::details_of(&request)?;
+    let bytes_max = request.caller.image_bytes_max().await?.min(*lengths.end());
+    let (image, sums) = payload::spool(&request, form.into_file(), bytes_max, None).await?;
     if image.fingerprint.length < *lengths.start() {
         return Err(Fault::bad("EntityTooSmall", format!("the policy demands at least {} bytes", lengths.start())));
     }
-    let headers = put::accept(&call, details, image, &sums).await?;
-    Ok((headers, answer(&call, &fields, &format!("\"{}\"", hex::encode(&sums["md5"])))).into_response())
+    let headers = put::accept(&request, details, image, &sums).await?;
+    Ok((headers, answer(&request, &fields, &format!("\"{}\"", hex::encode(&sums["md5"])))).into_response())
 }
 
 /// The request's own headers are not signed, so only those of its URL stay.
-fn headers_of(sent: &HeaderMap, fields: &Fields) -> Result<HeaderMap, Fault> {
+fn headers_of(sent: &HeaderMap, fields: &FormFields) -> Result<HeaderMap, Fault> {
     let kept = sent.iter().filter(|(name, _)| ["host", "x-forwarded-proto"].contains(&name.as_str()));
     let mut headers: HeaderMap = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
     for (name, value) in fields {
@@ -83,17 +83,20 @@ fn headers_of(sent: &HeaderMap, fields: &Fields) -> Result<HeaderMap, Fault> {
     Ok(headers)
 }
 
-fn answer(call: &Call, fields: &Fields, etag: &str) -> Response {
+fn answer(request: &S3Request, fields: &FormFields, etag: &str) -> Response {
     let page = fields.get("success_action_redirect").or(fields.get("redirect"));
-    if let Some(target) = page.and_then(|page| redirection(call, page, etag)) {
+    if let Some(target) = page.and_then(|page| redirection(request, page, etag)) {
         return (StatusCode::SEE_OTHER, [(header::LOCATION, target)]).into_response();
     }
-    let location = [(header::LOCATION, call.location())];
+    let location = [(header::LOCATION, request.location())];
     match fields.get("success_action_status").map(String::as_str) {
         Some("200") => (StatusCode::OK, location).into_response(),
         Some("201") => {
             let mut xml = Xml::new("PostResponse");
-            xml.add("Location", call.location()).add("Bucket", &call.bucket).add("Key", &call.key).add("ETag", etag);
+            xml.add("Location", request.location())
+                .add("Bucket", &request.bucket)
+                .add("Key", &request.key)
+                .add("ETag", etag);
             (StatusCode::CREATED, location, xml.finish()).into_response()
         }
         _ => (StatusCode::NO_CONTENT, location).into_response(),
@@ -101,11 +104,11 @@ fn answer(call: &Call, fields: &Fields, etag: &str) -> Response {
 }
 
 /// `None` if the page is no URL of the web.
-fn redirection(call: &Call, page: &str, etag: &str) -> Option<HeaderValue> {
+fn redirection(request: &S3Request, page: &str, etag: &str) -> Option<HeaderValue> {
     page.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
     let (page, fragment) = page.split_at(page.find('#').unwrap_or(page.len()));
     let joint = if page.contains('?') { '&' } else { '?' };
-    let [bucket, key, etag] = [&call.bucket, &call.key, etag].map(|text| utf8_percent_encode(text, ESCAPED));
+    let [bucket, key, etag] = [&request.bucket, &request.key, etag].map(|text| utf8_percent_encode(text, ESCAPED));
     format!("{page}{joint}bucket={bucket}&key={key}&etag={etag}{fragment}").try_into().ok()
 }
 
@@ -116,8 +119,8 @@ fn malformed(problem: Problem) -> Fault {
     }
 }
 
-impl Form {
-    async fn open(headers: &HeaderMap, body: Body) -> Result<Form, Problem> {
+impl PostForm {
+    async fn open(headers: &HeaderMap, body: Body) -> Result<PostForm, Problem> {
         let kind = Parameters::of(headers, "content-type")?;
         if kind.kind != "multipart/form-data" {
             return Err(Problem::bad(
@@ -130,14 +133,15 @@ impl Form {
             (IMAGE_BYTES_MAX + WRAPPING_BYTES_MAX, spool::too_large),
             &Notes::default(),
         )?;
-        let mut form = Form { parts: Parts::new(content, &kind.get("boundary")?.unwrap_or_default())?, text_bytes: 0 };
+        let mut form =
+            PostForm { parts: Parts::new(content, &kind.get("boundary")?.unwrap_or_default())?, text_bytes: 0 };
         form.read_text().await?; // The preamble.
         Ok(form)
     }
 
     /// Reads up to the bytes of the file, whose name it returns, or to the end.
-    async fn read_fields(&mut self) -> Result<(Fields, Option<String>), Problem> {
-        let mut fields = Fields::new();
+    async fn read_fields(&mut self) -> Result<(FormFields, Option<String>), Problem> {
+        let mut fields = FormFields::new();
         while let Some(headers) = self.parts.next_head().await? {
             check_transfer_encoding(&headers)?;
             check_not_encoded(&headers)?;

@@ -5,15 +5,15 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::{Description, Details, DetailsError};
 
-use super::call::{Call, etag_header};
+use super::call::{S3Request, etag_header};
 use super::fault::Fault;
 use super::folders;
 use super::payload;
 use super::sums::{self, Sums};
 use super::words::decoded;
-use crate::shared::description::Described;
-use crate::shared::spool::Spooled;
-use crate::shared::way::{Sending, Way};
+use crate::shared::description::ResolvedDescription;
+use crate::shared::spool::SpooledImage;
+use crate::shared::way::{Envelope, Submission};
 
 pub const META: &str = "x-amz-meta-";
 /// The label in which rclone and s3fs have a file's time, in seconds since 1970.
@@ -22,100 +22,111 @@ pub const TIME_LABEL: &str = "mtime";
 const NOT_OFFERED: [&str; 7] =
     ["copy-source", "grant-", "object-lock-", "server-side-encryption", "tagging", "website-", "write-offset"];
 
-pub async fn put(call: Call, body: Body) -> Result<Response, Fault> {
-    call.takes_only(&[])?;
-    let details = details_of(&call)?;
-    let (image, sums) = payload::spool(&call, body, call.caller.image_bytes_max().await?, None).await?;
-    Ok(accept(&call, details, image, &sums).await?.into_response())
+pub async fn put(request: S3Request, body: Body) -> Result<Response, Fault> {
+    request.check_parameters(&[])?;
+    let details = details_of(&request)?;
+    let (image, sums) = payload::spool(&request, body, request.caller.image_bytes_max().await?, None).await?;
+    Ok(accept(&request, details, image, &sums).await?.into_response())
 }
 
 /// Takes the whole body of an upload, and returns the headers of the answer.
-pub async fn accept(call: &Call, details: Details, image: Spooled, sums: &Sums) -> Result<HeaderMap, Fault> {
-    let mut headers = confirm(call, sums);
+pub async fn accept(
+    request: &S3Request,
+    details: Details,
+    image: SpooledImage,
+    sums: &Sums,
+) -> Result<HeaderMap, Fault> {
+    let mut headers = confirm(request, sums);
     sums::describe_object(&mut headers, image.fingerprint);
-    send(call, details, image, &hex::encode(&sums["md5"])).await?;
+    send(request, details, image, &hex::encode(&sums["md5"])).await?;
     Ok(headers)
 }
 
 /// What the request says about its image.
-pub fn details_of(call: &Call) -> Result<Details, Fault> {
-    check_wishes(call)?;
+pub fn details_of(request: &S3Request) -> Result<Details, Fault> {
+    check_supported_headers(request)?;
     let invalid = |error| match error {
         DetailsError::PathLength(_) => Fault::bad("KeyTooLongError", error),
         DetailsError::Labels => Fault::bad("MetadataTooLarge", error),
         _ => Fault::invalid(error),
     };
-    let mut details = Details::default().with_path(call.key.strip_suffix('/').unwrap_or(&call.key)).map_err(invalid)?;
+    let mut details =
+        Details::default().with_path(request.key.strip_suffix('/').unwrap_or(&request.key)).map_err(invalid)?;
     // Tools send these for a type that they do not know.
-    let is_told = |kind: &&str| !["", "binary/octet-stream", "application/x-www-form-urlencoded"].contains(kind);
-    if let Some(kind) = call.header("content-type")?.or(call.parameter("content-type")).filter(is_told) {
+    let is_specific = |kind: &&str| !["", "binary/octet-stream", "application/x-www-form-urlencoded"].contains(kind);
+    if let Some(kind) = request.header("content-type")?.or(request.parameter("content-type")).filter(is_specific) {
         details = details.with_content_type(kind).map_err(invalid)?;
     }
-    for (name, value) in call.extensions() {
+    for (name, value) in request.amz_values() {
         let Some(key) = name.strip_prefix(META) else { continue };
         let value = str::from_utf8(value).map_err(|_| Fault::invalid(format!("the header {name} is not UTF-8")))?;
         details = details.with_label(key, decoded(value).as_deref().unwrap_or(value)).map_err(invalid)?;
     }
-    Ok(match details.label(TIME_LABEL).and_then(nanoseconds_of) {
+    Ok(match details.label(TIME_LABEL).and_then(parse_mtime) {
         Some(ns) => details.with_modified_ns(ns),
         None => details,
     })
 }
 
 /// Refuses what a request asks for beside storing its bytes.
-pub fn check_wishes(call: &Call) -> Result<(), Fault> {
+pub fn check_supported_headers(request: &S3Request) -> Result<(), Fault> {
     let is_refused = |(name, value): &(String, &[u8])| match &name["x-amz-".len()..] {
         "acl" => ![&b"private"[..], b"bucket-owner-full-control"].contains(value),
         name => NOT_OFFERED.iter().any(|start| name.starts_with(start)),
     };
-    let condition =
-        ["content-range", "if-match", "if-none-match"].into_iter().find(|name| call.head.headers.contains_key(*name));
-    match call.extensions().find(is_refused).map(|(name, _)| name).or(condition.map(str::to_owned)) {
+    let condition = ["content-range", "if-match", "if-none-match"]
+        .into_iter()
+        .find(|name| request.head.headers.contains_key(*name));
+    match request.amz_values().find(is_refused).map(|(name, _)| name).or(condition.map(str::to_owned)) {
         Some(name) => Err(Fault::not_offered(&format!("the header {name}"))),
         None => Ok(()),
     }
 }
 
 /// Returns when the image is accepted, or was a short while ago. A folder marker is not delivered.
-pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> Result<(), Fault> {
-    if call.is_about_folder() {
-        return folders::put(call, image.fingerprint.length).await;
+pub async fn send(request: &S3Request, details: Details, image: SpooledImage, etag: &str) -> Result<(), Fault> {
+    if request.is_about_folder() {
+        return folders::put(request, image.fingerprint.length).await;
     }
     if image.fingerprint.length == 0 {
         return Err(Fault::bad("EntityTooSmall", "the body is empty: an image has at least one byte"));
     }
     if image.begins_with(seal::MAGIC).await? {
-        check_not_sealed(call).await?;
+        check_not_sealed(request).await?;
     }
     let description =
         details.with_etag(etag).and_then(|details| Description::new("", details)).map_err(Fault::invalid)?;
-    let described = Described { description, is_demanded: true };
-    let sending = Sending { from: call.sender().to_owned(), to: call.bucket.clone(), described };
-    let way = Way::open(call.caller.clone(), sending, None).await?;
-    match way.send_unless_repeated(image).await {
+    let described = ResolvedDescription { description, is_explicit: true };
+    let sending = Envelope { from: request.sender().to_owned(), to: request.bucket.clone(), described };
+    let submission = Submission::open(request.caller.clone(), sending, None).await?;
+    match submission.send_unless_repeated(image).await {
         Ok(Some(_)) => Ok(()),
         Ok(None) => {
-            call.slip().await?.into_iter().for_each(|slip| call.shelf().images().forget_deleted(slip.place));
+            request
+                .dedup_record()
+                .await?
+                .into_iter()
+                .for_each(|dedup_record| request.key_index().images().forget_deleted(dedup_record.place));
             Ok(())
         }
-        Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(call)),
+        Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(request)),
         Err(problem) => Err(problem.into()),
     }
 }
 
-pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
-    let names = [call.bucket.clone()];
-    let seals = call.caller.client()?.seals(&names).await?;
-    if seals.iter().all(String::is_empty) { Ok(()) } else { Err(sealed(call)) }
+pub async fn check_not_sealed(request: &S3Request) -> Result<(), Fault> {
+    let names = [request.bucket.clone()];
+    let seals = request.caller.client()?.seals(&names).await?;
+    if seals.iter().all(String::is_empty) { Ok(()) } else { Err(sealed(request)) }
 }
 
 /// The answer to a body that was taken: its ETag, and the checksums that came with it.
-pub fn confirm(call: &Call, sums: &Sums) -> HeaderMap {
+pub fn confirm(request: &S3Request, sums: &Sums) -> HeaderMap {
     let mut headers = HeaderMap::from_iter(etag_header(&hex::encode(&sums["md5"])));
     for (algorithm, sum) in sums {
         let name = HeaderName::try_from(sums::header(algorithm)).expect("`Sum` knows the algorithm");
-        if call.head.headers.contains_key(&name)
-            || call
+        if request.head.headers.contains_key(&name)
+            || request
                 .head
                 .headers
                 .get("x-amz-trailer")
@@ -127,15 +138,15 @@ pub fn confirm(call: &Call, sums: &Sums) -> HeaderMap {
     headers
 }
 
-fn sealed(call: &Call) -> Fault {
+fn sealed(request: &S3Request) -> Fault {
     Fault::bad(
         "InvalidRequest",
-        format!("{} takes only sealed images, and S3 tools cannot seal: use `helio send`", call.bucket),
+        format!("{} takes only sealed images, and S3 tools cannot seal: use `helio send`", request.bucket),
     )
 }
 
 /// Of a text like 1798303722.25.
-fn nanoseconds_of(text: &str) -> Option<i64> {
+fn parse_mtime(text: &str) -> Option<i64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     format!("{seconds}{:0<9.9}", fraction).parse().ok().filter(|_| !seconds.is_empty())
 }

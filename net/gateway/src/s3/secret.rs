@@ -16,7 +16,7 @@ use client::text_file;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 
-const LINE: &str = "S3-Secret:";
+const FIELD_PREFIX: &str = "S3-Secret:";
 const FILE_BYTES_MAX: u64 = 4096;
 
 /// What the S3 doors of a cluster share with its administrator.
@@ -41,7 +41,7 @@ pub enum S3SecretError {
 }
 
 /// What an access key id stands for.
-pub struct Holder {
+pub struct S3Credentials {
     pub sender: String,
     pub token: String,
     pub secret_key: String,
@@ -51,14 +51,14 @@ impl S3Secret {
     /// The text of a new file.
     pub fn new_text() -> Result<String, S3SecretError> {
         let about = "Secret of the S3 doors of a Heliograph cluster. Whoever has it can act as any client whose access key id is known.";
-        Ok(format!("{about}\n{LINE} {}\n", URL_SAFE_NO_PAD.encode(random::<32>()?)))
+        Ok(format!("{about}\n{FIELD_PREFIX} {}\n", URL_SAFE_NO_PAD.encode(random::<32>()?)))
     }
 
     /// Reads such a file.
     pub fn load(path: &Path) -> Result<S3Secret, S3SecretError> {
         let text = text_file::read_at_most(path, FILE_BYTES_MAX)?;
         warn_if_public(path);
-        let bytes = text.lines().find_map(|line| URL_SAFE_NO_PAD.decode(line.strip_prefix(LINE)?.trim()).ok());
+        let bytes = text.lines().find_map(|line| URL_SAFE_NO_PAD.decode(line.strip_prefix(FIELD_PREFIX)?.trim()).ok());
         let bytes = bytes.ok_or(S3SecretError::Malformed)?;
         let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes).map_err(|_| S3SecretError::Malformed)?;
         Ok(S3Secret { key: LessSafeKey::new(key), bytes, path: std::path::absolute(path)? })
@@ -83,12 +83,12 @@ impl S3Secret {
         Ok((found.bytes != self.bytes).then_some(found))
     }
 
-    pub(super) fn open(&self, access_key_id: &str) -> Option<Holder> {
+    pub(super) fn open(&self, access_key_id: &str) -> Option<S3Credentials> {
         let (sender, rest) = access_key_id.rsplit_once('.')?;
         let mut bytes = URL_SAFE_NO_PAD.decode(rest).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut()?;
         let token = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(sender), sealed).ok()?;
-        Some(Holder { sender: sender.to_owned(), token: hex::encode(&token), secret_key: secret_key_of(token) })
+        Some(S3Credentials { sender: sender.to_owned(), token: hex::encode(&token), secret_key: secret_key_of(token) })
     }
 }
 

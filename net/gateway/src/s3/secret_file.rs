@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use tokio::time::sleep;
 
 use super::secret::S3Secret;
-use crate::shared::limits::CERTIFICATE_LOOK;
+use crate::shared::limits::RELOAD_INTERVAL;
 use crate::shared::offload::offload;
 
 pub struct SecretFile {
@@ -23,10 +23,10 @@ impl SecretFile {
     }
 
     /// Never returns. The file may be half written or briefly absent, so every look tries again.
-    pub async fn follow(&self) {
+    pub async fn watch_file(&self) {
         let mut reported = None;
         loop {
-            sleep(CERTIFICATE_LOOK).await;
+            sleep(RELOAD_INTERVAL).await;
             let secret = self.in_use();
             let Ok(found) = offload(move || secret.successor()).await else { continue };
             let fault = found.as_ref().err().cloned();

@@ -14,17 +14,17 @@ use proto::checksum::session_key;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use proto::limits::WAITING_PAGE;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 use tokio::time::timeout;
 
 use super::fault::Fault;
 use crate::shared::budgets;
-use crate::shared::limits::PATIENCE;
-use crate::shared::viewer::{Meant, Viewer, is_erased};
+use crate::shared::limits::CLUSTER_TIMEOUT;
+use crate::shared::viewer::{ExpectedInbox, InboxView, is_erased};
 
 /// What an image takes beside its texts.
 const IMAGE_BYTES: usize = 704;
-const SHELVES_MAX: usize = 4096;
+const INDEXES_MAX: usize = 4096;
 const IDLE: Duration = Duration::from_secs(600);
 /// While memory or shelves are short.
 const IDLE_SHORT: Duration = Duration::from_secs(2);
@@ -36,29 +36,29 @@ const DELETED_MAX: usize = 1024;
 /// Of all shelves of this process.
 static BYTES: AtomicUsize = AtomicUsize::new(0);
 
-type Owner = (Option<String>, String); // token and bucket
+type IndexKey = (Option<String>, String); // token and bucket
 
 /// Those of one gateway.
 #[derive(Default)]
-pub struct Shelves(Mutex<BTreeMap<Owner, (Arc<Shelf>, Instant)>>);
+pub struct KeyIndexes(Mutex<BTreeMap<IndexKey, (Arc<KeyIndex>, Instant)>>);
 
 /// The index from S3 keys to the images that wait in one inbox.
 #[derive(Default)]
-pub struct Shelf {
-    asked: tokio::sync::Mutex<Asked>,
-    images: Mutex<Images>,
+pub struct KeyIndex {
+    refreshes: tokio::sync::Mutex<RefreshTimes>,
+    images: Mutex<IndexedImages>,
 }
 
 #[derive(Default)]
-struct Asked {
-    at: Option<Instant>,      // the last refresh that succeeded began then
-    anew_at: Option<Instant>, // a large inbox may be read anew from then on
+struct RefreshTimes {
+    at: Option<Instant>,           // the last refresh that succeeded began then
+    full_read_at: Option<Instant>, // a large inbox may be read anew from then on
 }
 
 /// What is on a shelf.
 #[derive(Default)]
-pub struct Images {
-    /// As `Meant` names it.
+pub struct IndexedImages {
+    /// As `ExpectedInbox` names it.
     pub id: Option<String>,
     pub inbox: InboxStatus,
     /// Whether all its images waited at the last refresh.
@@ -72,82 +72,83 @@ pub struct Images {
     bytes: usize,
 }
 
-impl Shelves {
-    pub fn of(&self, token: Option<String>, bucket: &str) -> Arc<Shelf> {
+impl KeyIndexes {
+    pub fn get(&self, token: Option<String>, bucket: &str) -> Arc<KeyIndex> {
         let (mut all, owner) = (lock(&self.0), (token, bucket.to_owned()));
-        if all.len() >= SHELVES_MAX && !all.contains_key(&owner) {
+        if all.len() >= INDEXES_MAX && !all.contains_key(&owner) {
             return Arc::default(); // For this request alone.
         }
-        let (shelf, used) = all.entry(owner).or_insert_with(|| (Arc::default(), Instant::now()));
+        let (key_index, used) = all.entry(owner).or_insert_with(|| (Arc::default(), Instant::now()));
         *used = Instant::now();
-        shelf.clone()
+        key_index.clone()
     }
 
     /// Frees those that are not in use. May block.
     pub fn sweep(&self) {
         let mut all = lock(&self.0);
-        let is_short = all.len() > SHELVES_MAX / 2 || BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() / 2;
+        let is_short = all.len() > INDEXES_MAX / 2 || BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() / 2;
         let idle = if is_short { IDLE_SHORT } else { IDLE };
-        let unused: Vec<_> =
-            all.extract_if(.., |_, (shelf, used)| Arc::strong_count(shelf) == 1 && used.elapsed() > idle).collect();
+        let unused: Vec<_> = all
+            .extract_if(.., |_, (key_index, used)| Arc::strong_count(key_index) == 1 && used.elapsed() > idle)
+            .collect();
         drop((all, unused));
     }
 }
 
-impl Shelf {
-    pub fn images(&self) -> MutexGuard<'_, Images> {
+impl KeyIndex {
+    pub fn images(&self) -> MutexGuard<'_, IndexedImages> {
         lock(&self.images)
     }
 
     /// Adds what was accepted before this call. With `wants_exact` it also removes what has left, as far as that is affordable.
     /// Calls that come together share their questions. Returns a viewer of that very inbox.
-    pub async fn refresh(&self, mut viewer: Viewer, wants_exact: bool) -> Result<Viewer, Fault> {
+    pub async fn refresh(&self, mut view: InboxView, wants_exact: bool) -> Result<InboxView, Fault> {
         let since = Instant::now();
-        let mut asked = self.turn().await?;
-        if asked.at.is_none_or(|at| at <= since) {
+        let mut refreshes = self.lock_refresh().await?;
+        if refreshes.at.is_none_or(|at| at <= since) {
             let (at, last) = (Instant::now(), self.images().last);
-            self.read_after(&mut viewer, last).await?;
-            asked.at = Some(at);
+            self.read_after(&mut view, last).await?;
+            refreshes.at = Some(at);
         }
         let (kept, waiting, is_exact) = {
             let images = self.images();
             (images.by_place.len() as u64, images.inbox.images, images.is_exact)
         };
-        let began = Instant::now();
-        let is_affordable = waiting <= SMALL_IMAGES || asked.anew_at.is_none_or(|at| began >= at);
+        let started = Instant::now();
+        let is_affordable = waiting <= SMALL_IMAGES || refreshes.full_read_at.is_none_or(|at| started >= at);
         if kept > 2 * waiting + WAITING_PAGE as u64 || wants_exact && is_affordable && !is_exact {
-            self.read_after(&mut viewer, InboxSeq(0)).await?;
-            asked.anew_at = Some(began + 10 * began.elapsed());
+            self.read_after(&mut view, InboxSeq(0)).await?;
+            refreshes.full_read_at = Some(started + 10 * started.elapsed());
         }
-        Ok(Viewer { meant: Meant { inbox: self.images().id.clone() }, ..viewer })
+        Ok(InboxView { expected: ExpectedInbox { inbox: self.images().id.clone() }, ..view })
     }
 
     /// A place has another image than the shelf knows, so the cluster was restored. Reads all anew.
-    pub async fn rebuild(&self, mut viewer: Viewer) -> Result<(), Fault> {
-        let _turn = self.turn().await?;
+    pub async fn rebuild(&self, mut view: InboxView) -> Result<(), Fault> {
+        let _refresh = self.lock_refresh().await?;
         self.images().id = None;
-        self.read_after(&mut viewer, InboxSeq(0)).await
+        self.read_after(&mut view, InboxSeq(0)).await
     }
 
-    async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, Asked>, Fault> {
-        timeout(PATIENCE, self.asked.lock())
+    async fn lock_refresh(&self) -> Result<tokio::sync::MutexGuard<'_, RefreshTimes>, Fault> {
+        timeout(CLUSTER_TIMEOUT, self.refreshes.lock())
             .await
             .map_err(|_| Fault::unavailable("the cluster does not answer; try again"))
     }
 
-    async fn read_after(&self, viewer: &mut Viewer, mut after: InboxSeq) -> Result<(), Fault> {
+    async fn read_after(&self, view: &mut InboxView, mut after: InboxSeq) -> Result<(), Fault> {
         loop {
-            viewer.meant.inbox = None;
-            let page = viewer.page(after, true).await?;
+            view.expected.inbox = None;
+            let page = view.page(after, true).await?;
             let mut images = self.images();
-            if images.id != viewer.meant.inbox {
-                *images = Images::default();
-                images.id.clone_from(&viewer.meant.inbox);
+            if images.id != view.expected.inbox {
+                *images = IndexedImages::default();
+                images.id.clone_from(&view.expected.inbox);
                 if std::mem::take(&mut after).0 > 0 {
                     continue;
                 }
             }
-            match images.take(after, page)? {
+            match images.apply_page(after, page)? {
                 Some(last) => after = last,
                 None => return Ok(()),
             }
@@ -155,14 +156,14 @@ impl Shelf {
     }
 }
 
-impl Images {
+impl IndexedImages {
     pub fn at(&self, place: InboxSeq) -> Option<&WaitingImage> {
         self.by_place.get(&place).map(|(_, image)| image)
     }
 
     /// That very image, if it is still here.
-    pub fn witnessed(&self, witness: Witness) -> Option<&WaitingImage> {
-        self.at(witness.place).filter(|image| Witness::of(image) == witness)
+    pub fn by_proof(&self, image_proof: ImageProof) -> Option<&WaitingImage> {
+        self.at(image_proof.place).filter(|image| ImageProof::from_image(image) == image_proof)
     }
 
     /// The images with this key, newest first.
@@ -214,7 +215,7 @@ impl Images {
     }
 
     /// Takes the page that follows `after`. Returns its last place if more follow.
-    fn take(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
+    fn apply_page(&mut self, after: InboxSeq, mut page: WaitingPage) -> Result<Option<InboxSeq>, Fault> {
         let more = page.images.last().map(|last| last.seq).filter(|_| page.has_more());
         page.images.retain(|image| !is_erased(image));
         if after.0 == 0 {
@@ -253,7 +254,7 @@ impl Images {
     }
 }
 
-impl Drop for Images {
+impl Drop for IndexedImages {
     fn drop(&mut self) {
         BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
     }

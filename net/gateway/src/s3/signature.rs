@@ -26,13 +26,13 @@ const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 const SKEW_MAX: Duration = Duration::from_secs(15 * 60);
 const EXPIRES_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The parameters that signing adds to an address.
-const OF_SIGNING: [&str; 6] = ["Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature"];
+const SIGNING_PARAMETERS: [&str; 6] = ["Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature"];
 
 /// What a request says about its signature.
-pub struct Claim {
+pub struct SignatureV4 {
     pub access_key_id: String,
     region: String,
-    moment: String,
+    amz_date: String,
     time: SystemTime,
     expires: Option<Duration>, // if it is in the address
     headers: Vec<String>,
@@ -43,16 +43,16 @@ pub struct Claim {
 #[derive(Clone)]
 pub struct Chain {
     key: Vec<u8>,
-    moment_and_scope: String,
+    date_and_scope: String,
     last: String,
 }
 
-impl Claim {
+impl SignatureV4 {
     /// `None` for a request without a signature of this version. An address that has expired is refused.
-    pub fn of(head: &Parts, query: &BTreeMap<String, String>) -> Result<Option<Claim>, Fault> {
+    pub fn from_request(head: &Parts, query: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, Fault> {
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         let parameter = |name| query.get(&format!("X-Amz-{name}")).map(String::as_str);
-        let (parts, moment, expires) = match text(header::AUTHORIZATION.as_str())
+        let (parts, amz_date, expires) = match text(header::AUTHORIZATION.as_str())
             .and_then(|text| text.strip_prefix(ALGORITHM))
         {
             Some(rest) => {
@@ -79,22 +79,25 @@ impl Claim {
                 "expected a credential for s3, its date, signed headers and a signature",
             )
         };
-        let claim = Claim::parse(parts, moment, expires).ok_or_else(malformed)?;
-        if expires.is_some_and(|expires| claim.time.elapsed().is_ok_and(|age| age > expires)) {
+        let parsed = SignatureV4::parse(parts, amz_date, expires).ok_or_else(malformed)?;
+        if expires.is_some_and(|expires| parsed.time.elapsed().is_ok_and(|age| age > expires)) {
             return Err(expired());
         }
-        Ok(Some(claim))
+        Ok(Some(parsed))
     }
 
     /// `None` for a form without a signature of this version. The names of its fields are in lower case.
-    pub fn of_form(fields: &BTreeMap<String, String>) -> Result<Option<Claim>, Fault> {
+    pub fn from_form(fields: &BTreeMap<String, String>) -> Result<Option<SignatureV4>, Fault> {
         let field = |name| fields.get(name).map(String::as_str);
         if field("x-amz-algorithm") != Some(ALGORITHM) {
             return Ok(None);
         }
-        let claim =
-            Claim::parse([field("x-amz-credential"), Some(""), field("x-amz-signature")], field("x-amz-date"), None);
-        claim
+        let parsed = SignatureV4::parse(
+            [field("x-amz-credential"), Some(""), field("x-amz-signature")],
+            field("x-amz-date"),
+            None,
+        );
+        parsed
             .map(Some)
             .ok_or_else(|| Fault::invalid("expected x-amz-credential for s3, x-amz-date and x-amz-signature"))
     }
@@ -109,16 +112,16 @@ impl Claim {
 
     fn parse(
         [credential, headers, signature]: [Option<&str>; 3],
-        moment: Option<&str>,
+        amz_date: Option<&str>,
         expires: Option<Duration>,
-    ) -> Option<Claim> {
-        let (moment, scope) = (moment?, credential?.rsplitn(5, '/').collect::<Vec<_>>());
+    ) -> Option<SignatureV4> {
+        let (amz_date, scope) = (amz_date?, credential?.rsplitn(5, '/').collect::<Vec<_>>());
         let ["aws4_request", "s3", region, day, access_key_id] = scope[..] else { return None };
-        Some(Claim {
+        Some(SignatureV4 {
             access_key_id: access_key_id.to_owned(),
             region: region.to_owned(),
-            time: time_of(moment).filter(|_| moment.get(..8) == Some(day))?,
-            moment: moment.to_owned(),
+            time: parse_amz_date(amz_date).filter(|_| amz_date.get(..8) == Some(day))?,
+            amz_date: amz_date.to_owned(),
             expires,
             headers: headers?.split(';').map(str::to_owned).collect(),
             signature: signature?.to_owned(),
@@ -155,7 +158,7 @@ impl Claim {
         }
         Ok(Chain {
             key: generate_signing_key(secret_key, self.time, &self.region, "s3").as_ref().to_vec(),
-            moment_and_scope: format!("{}\n{}/{}/s3/aws4_request", self.moment, &self.moment[..8], self.region),
+            date_and_scope: format!("{}\n{}/{}/s3/aws4_request", self.amz_date, &self.amz_date[..8], self.region),
             last: self.signature.clone(),
         })
     }
@@ -172,7 +175,7 @@ impl Claim {
                 !pair
                     .strip_prefix("X-Amz-")
                     .and_then(|rest| rest.split_once('='))
-                    .is_some_and(|(name, _)| OF_SIGNING.contains(&name))
+                    .is_some_and(|(name, _)| SIGNING_PARAMETERS.contains(&name))
             });
             UNSIGNED
         } else {
@@ -213,7 +216,7 @@ impl Chain {
     fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), Fault> {
         self.last = calculate_signature(
             &self.key,
-            format!("{ALGORITHM}-{kind}\n{}\n{}\n{sums}", self.moment_and_scope, self.last).as_bytes(),
+            format!("{ALGORITHM}-{kind}\n{}\n{}\n{sums}", self.date_and_scope, self.last).as_bytes(),
         );
         let wrong =
             || Fault::denied("SignatureDoesNotMatch", "the signature of a chunk is wrong, and nothing was stored");
@@ -231,7 +234,7 @@ fn is_same(one: &str, other: &str) -> bool {
 }
 
 /// Of a text like 20130524T000000Z.
-fn time_of(text: &str) -> Option<SystemTime> {
+fn parse_amz_date(text: &str) -> Option<SystemTime> {
     const FORM: &str = "%Y%m%dT%H%M%SZ";
     let time = DateTime::strptime(FORM, text).ok()?;
     // `strptime` also takes blanks, signs and fewer digits.

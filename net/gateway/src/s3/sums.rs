@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use proto::ids::Fingerprint;
 
 use super::fault::Fault;
-use crate::shared::checksums::{Algorithm, Sum};
+use crate::shared::checksums::{Algorithm, RunningChecksum};
 
 const PREFIX: &str = "x-amz-checksum-";
 pub const TYPE_HEADER: &str = "x-amz-checksum-type";
@@ -32,9 +32,9 @@ pub fn header(algorithm: &str) -> String {
 }
 
 /// Begins to compute the checksum of that name.
-pub fn begin(name: &str) -> Result<Sum, Fault> {
-    Algorithm::named(name)
-        .map(Sum::new)
+pub fn begin(name: &str) -> Result<RunningChecksum, Fault> {
+    Algorithm::from_name(name)
+        .map(RunningChecksum::new)
         .ok_or_else(|| Fault::not_offered(&format!("the checksum {}", crate::shared::problem::quoted(name))))
 }
 

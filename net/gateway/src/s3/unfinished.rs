@@ -8,12 +8,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::buckets;
-use super::call::Call;
+use super::call::S3Request;
 use super::fault::Fault;
-use super::uploads::Unfinished;
-use super::xml::{Xml, moment};
-use crate::shared::limits::PATIENCE;
-use crate::shared::relay::{self, Passed};
+use super::uploads::ListedUpload;
+use super::xml::{Xml, format_time};
+use crate::shared::limits::CLUSTER_TIMEOUT;
+use crate::shared::relay::{self, Relayed};
 
 const KNOWN: [&str; 7] =
     ["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker", "uploads"];
@@ -22,65 +22,66 @@ const ENTRIES_MAX: usize = 1000;
 const NODES_MAX: usize = 32;
 
 /// Lists the client's own uploads, by key and id.
-pub async fn list(call: Call) -> Result<Response, Fault> {
-    call.takes_only(&KNOWN)?;
-    let count = call.number("max-uploads")?.unwrap_or(ENTRIES_MAX).min(ENTRIES_MAX);
-    buckets::check(&call).await?;
-    let mut uploads = call.s3.uploads.unfinished(&call.owner, &call.bucket);
-    if call.head.extensions.get::<Passed>().is_some() {
+pub async fn list(request: S3Request) -> Result<Response, Fault> {
+    request.check_parameters(&KNOWN)?;
+    let count = request.number("max-uploads")?.unwrap_or(ENTRIES_MAX).min(ENTRIES_MAX);
+    buckets::check(&request).await?;
+    let mut uploads = request.s3.uploads.unfinished(&request.owner, &request.bucket);
+    if request.head.extensions.get::<Relayed>().is_some() {
         return Ok(Json(uploads).into_response());
     }
-    uploads.extend(of_other_nodes(&call).await?);
+    uploads.extend(list_other_nodes(&request).await?);
     uploads.sort_by(|one, other| (&one.key, &one.id).cmp(&(&other.key, &other.id)));
-    let mut entries = entries(&call, &uploads);
-    let text = |name| call.parameter(name).unwrap_or_default();
+    let mut entries = entries(&request, &uploads);
+    let text = |name| request.parameter(name).unwrap_or_default();
     let mut xml = Xml::new("ListMultipartUploadsResult");
-    xml.add("Bucket", &call.bucket).add("MaxUploads", count).add("IsTruncated", count > 0 && entries.len() > count);
+    xml.add("Bucket", &request.bucket).add("MaxUploads", count).add("IsTruncated", count > 0 && entries.len() > count);
     entries.truncate(count);
     let (last_key, last) = entries.last().copied().unwrap_or_default();
-    xml.add("KeyMarker", call.listed(text("key-marker"))).add("UploadIdMarker", text("upload-id-marker"));
-    xml.add("NextKeyMarker", call.listed(last_key)).add("NextUploadIdMarker", last.map_or("", |last| &last.id));
-    xml.add("Prefix", call.listed(text("prefix"))).add_some("EncodingType", call.parameter("encoding-type"));
-    xml.add_some("Delimiter", call.parameter("delimiter").map(|delimiter| call.listed(delimiter)));
+    xml.add("KeyMarker", request.encode_key(text("key-marker"))).add("UploadIdMarker", text("upload-id-marker"));
+    xml.add("NextKeyMarker", request.encode_key(last_key)).add("NextUploadIdMarker", last.map_or("", |last| &last.id));
+    xml.add("Prefix", request.encode_key(text("prefix"))).add_some("EncodingType", request.parameter("encoding-type"));
+    xml.add_some("Delimiter", request.parameter("delimiter").map(|delimiter| request.encode_key(delimiter)));
     for upload in entries.iter().filter_map(|(_, upload)| *upload) {
         xml.group("Upload", |xml| {
-            xml.add("Key", call.listed(&upload.key)).add("UploadId", &upload.id);
-            xml.add_client("Initiator", call.sender()).add_client("Owner", call.sender());
-            xml.add("StorageClass", "STANDARD").add("Initiated", moment(upload.begun_ms));
+            xml.add("Key", request.encode_key(&upload.key)).add("UploadId", &upload.id);
+            xml.add_client("Initiator", request.sender()).add_client("Owner", request.sender());
+            xml.add("StorageClass", "STANDARD").add("Initiated", format_time(upload.begun_ms));
             upload.checksum.iter().fold(xml, |xml, checksum| checksum.write(xml))
         });
     }
     for (folder, _) in entries.iter().filter(|(_, upload)| upload.is_none()) {
-        xml.group("CommonPrefixes", |xml| xml.add("Prefix", call.listed(folder)));
+        xml.group("CommonPrefixes", |xml| xml.add("Prefix", request.encode_key(folder)));
     }
     Ok(xml.finish())
 }
 
 /// What follows the markers: keys with their uploads, and common prefixes without one.
-fn entries<'a>(call: &Call, uploads: &'a [Unfinished]) -> Vec<(&'a str, Option<&'a Unfinished>)> {
-    let [prefix, delimiter, after_key, after_id] =
-        ["prefix", "delimiter", "key-marker", "upload-id-marker"].map(|name| call.parameter(name).unwrap_or_default());
-    let entry = |upload: &'a Unfinished| match upload.key.strip_prefix(prefix)?.find(delimiter) {
+fn entries<'a>(request: &S3Request, uploads: &'a [ListedUpload]) -> Vec<(&'a str, Option<&'a ListedUpload>)> {
+    let [prefix, delimiter, after_key, after_id] = ["prefix", "delimiter", "key-marker", "upload-id-marker"]
+        .map(|name| request.parameter(name).unwrap_or_default());
+    let entry = |upload: &'a ListedUpload| match upload.key.strip_prefix(prefix)?.find(delimiter) {
         Some(at) if !delimiter.is_empty() => Some((&upload.key[..prefix.len() + at + delimiter.len()], None)),
         _ => Some((upload.key.as_str(), Some(upload))),
     };
     let mut entries: Vec<_> = uploads.iter().filter_map(entry).collect();
-    let follows_id = |upload: &Unfinished| !after_id.is_empty() && upload.id.as_str() > after_id;
+    let follows_id = |upload: &ListedUpload| !after_id.is_empty() && upload.id.as_str() > after_id;
     entries.retain(|&(key, upload)| key > after_key || key == after_key && upload.is_some_and(follows_id));
     entries.dedup_by(|(key, upload), (former, _)| upload.is_none() && key == former);
     entries
 }
 
 /// A node that has no S3 door or does not answer is left out: no upload could go on there.
-async fn of_other_nodes(call: &Call) -> Result<Vec<Unfinished>, Fault> {
-    let ring = call.caller.status().await?.ring;
-    let others = ring.members().iter().filter(|member| member.up && Some(member.node) != call.s3.door.node);
+async fn list_other_nodes(request: &S3Request) -> Result<Vec<ListedUpload>, Fault> {
+    let ring = request.caller.status().await?.ring;
+    let others = ring.members().iter().filter(|member| member.up && Some(member.node) != request.s3.gateway.node);
     let mut asked = JoinSet::new();
     for node in others.map(|member| member.node).take(NODES_MAX) {
-        let answer = relay::pass_s3(call.caller.clone(), node, Request::from_parts(call.head.clone(), Body::empty()));
+        let answer =
+            relay::forward_s3(request.caller.clone(), node, Request::from_parts(request.head.clone(), Body::empty()));
         asked.spawn(async move {
-            let body = timeout(PATIENCE, answer).await.ok()?.ok()?.into_body();
-            serde_json::from_slice::<Vec<Unfinished>>(&to_bytes(body, relay::ANSWER_BYTES_MAX).await.ok()?).ok()
+            let body = timeout(CLUSTER_TIMEOUT, answer).await.ok()?.ok()?.into_body();
+            serde_json::from_slice::<Vec<ListedUpload>>(&to_bytes(body, relay::ANSWER_BYTES_MAX).await.ok()?).ok()
         });
     }
     Ok(asked.join_all().await.into_iter().flatten().flatten().collect())

@@ -7,41 +7,41 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::Details;
 use proto::ids::NodeId;
-use proto::slips::REPEAT_MS;
+use proto::slips::DEDUP_WINDOW_MS;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::fault::Fault;
 use super::sums::{COMPOSITE, FULL_OBJECT, Sums};
 use super::xml::{Xml, now_ms};
-use crate::shared::spool::Spooled;
-use crate::shared::uploads::{Expiring, Table};
+use crate::shared::spool::SpooledImage;
+use crate::shared::uploads::{Expiring, UploadTable};
 
 /// Unfinished ones, in all and of one client.
 const UPLOADS_MAX: usize = 1024;
-const UPLOADS_OF_ONE_MAX: usize = 256;
+const UPLOADS_PER_CLIENT_MAX: usize = 256;
 /// Finished ones whose answer can be repeated.
 const FINISHED_MAX: usize = 4096;
 
 /// Who has begun an upload, and for which bucket and key.
-pub type Subject = ((Option<String>, String), String, String);
+pub type UploadTarget = ((Option<String>, String), String, String);
 
 /// The unfinished multipart uploads of this gateway.
-pub struct Uploads {
+pub struct MultipartUploads {
     idle: Duration,
     parts: Arc<Semaphore>,
-    pub table: Table<Upload>,
+    pub table: UploadTable<MultipartUpload>,
 }
 
 #[derive(Clone)]
-pub struct Upload {
-    subject: Subject,
+pub struct MultipartUpload {
+    subject: UploadTarget,
     pub details: Details,
-    pub checksum: Option<Checksum>,
+    pub checksum: Option<UploadChecksum>,
     begun_ms: u64,
-    pub parts: BTreeMap<u16, Arc<Part>>,
+    pub parts: BTreeMap<u16, Arc<UploadedPart>>,
     /// Once it is accepted.
-    pub finished: Option<Finished>,
+    pub finished: Option<CompletedUpload>,
     used: Instant,
     idle_max: Duration,
     busy: Arc<()>, // has a clone for each request that is under way
@@ -49,24 +49,24 @@ pub struct Upload {
 
 /// What a repeated completion is answered with.
 #[derive(Clone)]
-pub struct Finished {
+pub struct CompletedUpload {
     /// A hash of the list of parts.
     pub listed: u128,
     pub etag: String,
-    pub checksum: Checksum,
+    pub checksum: UploadChecksum,
     /// The value of that checksum.
     pub sum: String,
 }
 
 /// The kind of checksum that a whole upload gets.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Checksum {
+pub struct UploadChecksum {
     /// In lower case.
     pub algorithm: String,
     pub is_composite: bool,
 }
 
-impl Checksum {
+impl UploadChecksum {
     pub fn kind(&self) -> &'static str {
         if self.is_composite { COMPOSITE } else { FULL_OBJECT }
     }
@@ -78,33 +78,42 @@ impl Checksum {
 
 /// An upload in a list. Gateways tell each other theirs in JSON.
 #[derive(Serialize, Deserialize)]
-pub struct Unfinished {
+pub struct ListedUpload {
     pub key: String,
     pub id: String,
     pub begun_ms: u64,
-    pub checksum: Option<Checksum>,
+    pub checksum: Option<UploadChecksum>,
 }
 
-pub struct Part {
-    pub bytes: Spooled,
+pub struct UploadedPart {
+    pub bytes: SpooledImage,
     pub sums: Sums,
     pub arrived_ms: u64,
-    pub _room: OwnedSemaphorePermit,
+    pub _permit: OwnedSemaphorePermit,
 }
 
-impl Uploads {
-    pub fn new(node: Option<NodeId>, idle: Duration, parts_max: usize) -> Uploads {
-        Uploads { idle, parts: Arc::new(Semaphore::new(parts_max)), table: Table::new(node.map_or(0, |node| node.0)) }
+impl MultipartUploads {
+    pub fn new(node: Option<NodeId>, idle: Duration, parts_max: usize) -> MultipartUploads {
+        MultipartUploads {
+            idle,
+            parts: Arc::new(Semaphore::new(parts_max)),
+            table: UploadTable::new(node.map_or(0, |node| node.0)),
+        }
     }
 
     /// Returns its id.
-    pub fn begin(&self, subject: Subject, details: Details, checksum: Option<Checksum>) -> Result<String, Fault> {
+    pub fn begin(
+        &self,
+        subject: UploadTarget,
+        details: Details,
+        checksum: Option<UploadChecksum>,
+    ) -> Result<String, Fault> {
         let mut all = self.table.lock();
         let unfinished = || all.values().filter(|upload| upload.finished.is_none());
         if unfinished().count() >= UPLOADS_MAX
-            || unfinished().filter(|upload| upload.subject.0 == subject.0).count() >= UPLOADS_OF_ONE_MAX
+            || unfinished().filter(|upload| upload.subject.0 == subject.0).count() >= UPLOADS_PER_CLIENT_MAX
         {
-            return Err(crowded("uploads"));
+            return Err(too_many("uploads"));
         }
         if all.len() >= UPLOADS_MAX + FINISHED_MAX {
             let oldest =
@@ -114,7 +123,7 @@ impl Uploads {
         let id = self.table.new_id("-")?;
         all.insert(
             id.clone(),
-            Upload {
+            MultipartUpload {
                 subject,
                 details,
                 checksum,
@@ -130,11 +139,11 @@ impl Uploads {
     }
 
     /// Those of one client in one bucket.
-    pub fn unfinished(&self, owner: &(Option<String>, String), bucket: &str) -> Vec<Unfinished> {
-        let listed = |(id, upload): (&String, &Upload)| {
+    pub fn unfinished(&self, owner: &(Option<String>, String), bucket: &str) -> Vec<ListedUpload> {
+        let listed = |(id, upload): (&String, &MultipartUpload)| {
             let (own_owner, own_bucket, key) = &upload.subject;
             let is_listed = upload.finished.is_none() && own_owner == owner && own_bucket == bucket;
-            is_listed.then(|| Unfinished {
+            is_listed.then(|| ListedUpload {
                 key: key.clone(),
                 id: id.clone(),
                 begun_ms: upload.begun_ms,
@@ -147,8 +156,8 @@ impl Uploads {
     pub fn with<T>(
         &self,
         id: &str,
-        subject: &Subject,
-        work: impl FnOnce(&mut Upload) -> Result<T, Fault>,
+        subject: &UploadTarget,
+        work: impl FnOnce(&mut MultipartUpload) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         let mut all = self.table.lock();
         let upload = all.get_mut(id).filter(|upload| upload.subject == *subject).ok_or_else(no_such_upload)?;
@@ -156,21 +165,22 @@ impl Uploads {
         work(upload)
     }
 
-    pub fn room_for_part(&self) -> Result<OwnedSemaphorePermit, Fault> {
-        self.parts.clone().try_acquire_owned().map_err(|_| crowded("parts"))
+    pub fn reserve_part(&self) -> Result<OwnedSemaphorePermit, Fault> {
+        self.parts.clone().try_acquire_owned().map_err(|_| too_many("parts"))
     }
 }
 
-impl Expiring for Upload {
+impl Expiring for MultipartUpload {
     fn has_expired(&mut self) -> bool {
         if Arc::strong_count(&self.busy) > 1 {
             self.used = Instant::now();
         }
-        self.used.elapsed() > if self.finished.is_some() { Duration::from_millis(REPEAT_MS) } else { self.idle_max }
+        self.used.elapsed()
+            > if self.finished.is_some() { Duration::from_millis(DEDUP_WINDOW_MS) } else { self.idle_max }
     }
 }
 
-impl Upload {
+impl MultipartUpload {
     /// It does not expire while the result lives.
     pub fn hold(&self) -> Arc<()> {
         self.busy.clone()
@@ -187,7 +197,7 @@ pub fn no_such_upload() -> Fault {
     Fault::new(StatusCode::NOT_FOUND, "NoSuchUpload", text)
 }
 
-fn crowded(what: &str) -> Fault {
+fn too_many(what: &str) -> Fault {
     Fault::new(
         StatusCode::SERVICE_UNAVAILABLE,
         "SlowDown",

@@ -65,7 +65,7 @@ pub fn time_of(accepted_ms: u64) -> SystemTime {
 }
 
 /// The same as text.
-pub fn moment(accepted_ms: u64) -> String {
+pub fn format_time(accepted_ms: u64) -> String {
     let time = Timestamp::try_from(time_of(accepted_ms)).expect("32 bits end in the year 2106");
     format!("{time:.3}")
 }

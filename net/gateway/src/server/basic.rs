@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use headers::authorization::Basic;
 use headers::{Authorization, HeaderMapExt};
 
-use crate::shared::parameters::OfCamera;
+use crate::shared::parameters::FromCamera;
 use crate::shared::problem::Problem;
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Heliograph\"");
@@ -18,8 +18,8 @@ const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Heliograp
 /// Turns the password of an upload into a bearer token, and offers this way after a 401.
 pub async fn admit(State(has_keys): State<bool>, mut request: Request, next: Next) -> Response {
     let headers = request.headers();
-    let is_of_browser = headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site");
-    if is_of_browser || !is_upload(&request) {
+    let is_from_browser = headers.contains_key(header::ORIGIN) || headers.contains_key("sec-fetch-site");
+    if is_from_browser || !is_upload(&request) {
         return next.run(request).await;
     }
     let mut response = match replace_password(&mut request, has_keys) {
@@ -45,7 +45,7 @@ fn is_upload(request: &Request) -> bool {
 fn replace_password(request: &mut Request, has_keys: bool) -> Result<(), Problem> {
     let Some(basic) = request.headers().typed_get::<Authorization<Basic>>() else { return Ok(()) };
     request.headers_mut().remove(header::AUTHORIZATION);
-    request.extensions_mut().insert(OfCamera);
+    request.extensions_mut().insert(FromCamera);
     // Some cameras insist on a password, and a cluster without keys has none.
     if !has_keys {
         return Ok(());

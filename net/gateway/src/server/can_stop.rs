@@ -16,32 +16,32 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Report;
+use crate::shared::door::ReportSource;
 use crate::shared::offload::offload;
 use crate::shared::problem::{Problem, Query};
 
 /// The nodes are asked at most this often, however many probes come.
-const GAP: Duration = Duration::from_millis(250);
+const SURVEY_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
 /// Asks all nodes, once for all probes that wait.
-pub struct Stopping {
-    report: Report,
+pub struct StopCheck {
+    report: ReportSource,
     node: Option<NodeId>,
     last: Mutex<Option<(Instant, Value)>>, // with the time at which it was begun
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Which {
+struct NodeParams {
     /// The node's id. Without it, the node that serves this request.
     #[param(nullable = false)]
     node: Option<u64>,
 }
 
 /// The route of this file. `node` is the one beside this gateway.
-pub fn routes<S: Clone + Send + Sync + 'static>(report: Report, node: Option<NodeId>) -> OpenApiRouter<S> {
-    let stopping = Arc::new(Stopping { report, node, last: Mutex::default() });
-    OpenApiRouter::new().routes(routes!(can_stop)).with_state(stopping)
+pub fn routes<S: Clone + Send + Sync + 'static>(report: ReportSource, node: Option<NodeId>) -> OpenApiRouter<S> {
+    let check = Arc::new(StopCheck { report, node, last: Mutex::default() });
+    OpenApiRouter::new().routes(routes!(can_stop)).with_state(check)
 }
 
 /// Whether a node may be stopped, or lose its disks
@@ -49,34 +49,37 @@ pub fn routes<S: Clone + Send + Sync + 'static>(report: Report, node: Option<Nod
 /// As `helio cluster can-stop`: the others have a majority, a copy of each of its images, and room for new ones if
 /// there is any now. Otherwise 503.
 #[utoipa::path(
-    get, path = "/v1/can-stop", tag = "state", params(Which),
+    get, path = "/v1/can-stop", tag = "state", params(NodeParams),
     responses((status = 200, description = "It may.", body = String)),
 )]
-async fn can_stop(State(stopping): State<Arc<Stopping>>, Query(which): Query<Which>) -> Result<&'static str, Problem> {
-    let node = which.node.or(stopping.node.map(|node| node.0));
+async fn can_stop(
+    State(check): State<Arc<StopCheck>>,
+    Query(params): Query<NodeParams>,
+) -> Result<&'static str, Problem> {
+    let node = params.node.or(check.node.map(|node| node.0));
     let node = node.ok_or_else(|| Problem::bad("this gateway is no node: name one with ?node=ID"))?;
-    if stopping.stoppable().await.as_array().is_some_and(|nodes| nodes.contains(&node.into())) {
+    if check.stoppable().await.as_array().is_some_and(|nodes| nodes.contains(&node.into())) {
         return Ok("can stop\n");
     }
     let text = format!("do not stop node {node} now; `helio cluster can-stop {node}` says why");
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
-impl Stopping {
+impl StopCheck {
     /// An answer from before the request would not know that another node has just been stopped.
-    async fn stoppable(self: Arc<Stopping>) -> Value {
+    async fn stoppable(self: Arc<StopCheck>) -> Value {
         let asked_at = Instant::now();
         // A task of its own, so that a probe which hangs up does not make room for another survey.
         let survey = tokio::spawn(async move {
             let mut last = self.last.lock().await;
             match &*last {
-                Some((begun, nodes)) if *begun >= asked_at => return nodes.clone(),
-                Some((begun, _)) => tokio::time::sleep(GAP.saturating_sub(begun.elapsed())).await,
+                Some((started, nodes)) if *started >= asked_at => return nodes.clone(),
+                Some((started, _)) => tokio::time::sleep(SURVEY_INTERVAL_MIN.saturating_sub(started.elapsed())).await,
                 None => {}
             }
-            let (begun, report) = (Instant::now(), self.report.clone());
+            let (started, report) = (Instant::now(), self.report.clone());
             let report = offload(move || report()).await.unwrap_or_default();
-            last.insert((begun, report["health"]["can_stop"].clone())).1.clone()
+            last.insert((started, report["health"]["can_stop"].clone())).1.clone()
         });
         survey.await.unwrap_or_default()
     }

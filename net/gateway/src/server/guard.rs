@@ -16,12 +16,12 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::server::https::Certificates;
 use crate::server::probes;
-use crate::shared::domains::{Domains, name_of};
+use crate::shared::domains::{Domains, host_name};
 use crate::shared::limits::PREFLIGHT_AGE;
-use crate::shared::problem::{Problem, Reason};
+use crate::shared::problem::{Problem, ProblemReason};
 
 /// Headers of answers that pages of other sites may read.
-const SHOWN: &[&str] = &[
+const EXPOSED_HEADERS: &[&str] = &[
     "accept-ranges",
     "content-disposition",
     "content-range",
@@ -47,7 +47,7 @@ const SHOWN: &[&str] = &[
 ];
 
 /// Knows which hosts and pages are allowed.
-pub struct Guard {
+pub struct OriginGuard {
     names: Vec<String>, // as `name_of` returns them
     certificates: Arc<Certificates>,
     domains: Domains,
@@ -57,50 +57,50 @@ pub struct Guard {
 
 /// Who may ask.
 #[derive(Debug, PartialEq, Eq)]
-enum Asker {
+enum RequestOrigin {
     /// A program, or a page that this gateway's address serves.
-    Own,
+    SameOrigin,
     /// A page of another site that the operator named. Its browser must be told that it may read the answer.
-    Friend,
+    AllowedSite,
 }
 
 /// Refuses requests of foreign pages.
-pub async fn check(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Result<Response, Problem> {
-    match guard.judge(request.headers(), request.version()) {
-        Ok(Asker::Friend) => Ok(guard.answer_friend(request, next).await),
+pub async fn check(State(guard): State<Arc<OriginGuard>>, request: Request, next: Next) -> Result<Response, Problem> {
+    match guard.classify(request.headers(), request.version()) {
+        Ok(RequestOrigin::AllowedSite) => Ok(guard.respond_with_cors(request, next).await),
         Err(problem) if !probes::is_probe(&request) => Err(problem),
         _ => Ok(next.run(request).await),
     }
 }
 
 /// For a door that takes only signed requests: any page may use it.
-pub async fn allow(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+pub async fn allow(State(guard): State<Arc<OriginGuard>>, request: Request, next: Next) -> Response {
     if request.headers().contains_key(header::ORIGIN) {
-        guard.answer_friend(request, next).await
+        guard.respond_with_cors(request, next).await
     } else {
         next.run(request).await
     }
 }
 
-impl Guard {
+impl OriginGuard {
     /// `names` are allowed as hosts and as other sites, those in the certificates only as hosts.
-    pub fn new(names: &[String], certificates: Arc<Certificates>, has_keys: bool) -> Guard {
+    pub fn new(names: &[String], certificates: Arc<Certificates>, has_keys: bool) -> OriginGuard {
         let cors = CorsLayer::new()
             .allow_origin(AllowOrigin::mirror_request())
             .allow_methods([Method::DELETE, Method::GET, Method::HEAD, Method::PATCH, Method::POST, Method::PUT])
             .allow_headers(AllowHeaders::mirror_request())
-            .expose_headers(SHOWN.iter().copied().map(HeaderName::from_static).collect::<Vec<_>>())
+            .expose_headers(EXPOSED_HEADERS.iter().copied().map(HeaderName::from_static).collect::<Vec<_>>())
             .max_age(PREFLIGHT_AGE);
-        let names = names.iter().map(|name| name_of(name)).filter(|name| !name.is_empty()).collect();
-        Guard { names, certificates, domains: Domains::default(), has_keys, cors }
+        let names = names.iter().map(|name| host_name(name)).filter(|name| !name.is_empty()).collect();
+        OriginGuard { names, certificates, domains: Domains::default(), has_keys, cors }
     }
 
     /// Allows these as hosts, too.
-    pub fn with_domains(self, domains: Domains) -> Guard {
-        Guard { domains, ..self }
+    pub fn with_domains(self, domains: Domains) -> OriginGuard {
+        OriginGuard { domains, ..self }
     }
 
-    fn judge(&self, headers: &HeaderMap, version: Version) -> Result<Asker, Problem> {
+    fn classify(&self, headers: &HeaderMap, version: Version) -> Result<RequestOrigin, Problem> {
         let refused = |text: String| Err(Problem::new(StatusCode::FORBIDDEN, text));
         // No browser speaks HTTP/1.0, but nginx does.
         let is_old = version == Version::HTTP_10;
@@ -109,7 +109,7 @@ impl Guard {
             1 => text(headers, "host").unwrap_or_default(),
             _ => return Err(Problem::bad("expected exactly one Host header")),
         };
-        let name = name_of(host);
+        let name = host_name(host);
         // A proxy sends the name of its group of servers. Only the local network can lead a browser here under such a name.
         let is_upstream = !name.is_empty() && !name.contains('.') && (is_old || self.has_keys);
         if !is_upstream && !self.knows(&name) && !self.domains.contains(host) {
@@ -117,25 +117,25 @@ impl Guard {
                 "requests for the host {host:?} are refused: allow it with --http-names, or use the address. With keys, put \
                  it into this node's certificate: `helio keys node --hosts`"
             );
-            return Err(Problem::new(StatusCode::FORBIDDEN, text).with_reason(Reason::UnknownHost));
+            return Err(Problem::new(StatusCode::FORBIDDEN, text).with_reason(ProblemReason::UnknownHost));
         }
-        let Some(origin) = text(headers, "origin") else { return Ok(Asker::Own) };
+        let Some(origin) = text(headers, "origin") else { return Ok(RequestOrigin::SameOrigin) };
         let (scheme, site) = origin.split_once("://").unwrap_or_default();
         if site.eq_ignore_ascii_case(host) {
-            return Ok(Asker::Own);
+            return Ok(RequestOrigin::SameOrigin);
         }
-        if self.names.contains(&name_of(site)) {
-            return Ok(Asker::Friend);
+        if self.names.contains(&host_name(site)) {
+            return Ok(RequestOrigin::AllowedSite);
         }
         // A proxy may have replaced `Host`. Browsers say whether the page is of the same origin, except over plain HTTP.
         let is_same_origin = match text(headers, "sec-fetch-site") {
             Some(relation) => relation == "same-origin",
-            None => scheme == "http" && self.knows(&name_of(site)) && needs_preflight(headers),
+            None => scheme == "http" && self.knows(&host_name(site)) && needs_preflight(headers),
         };
         if !is_same_origin {
             return refused(format!("pages of {origin:?} may not use this cluster: allow them with --http-names"));
         }
-        Ok(Asker::Own)
+        Ok(RequestOrigin::SameOrigin)
     }
 
     /// Whether no stranger can make this name lead here.
@@ -146,7 +146,7 @@ impl Guard {
             || self.certificates.has_name(name)
     }
 
-    async fn answer_friend(&self, mut request: Request, next: Next) -> Response {
+    async fn respond_with_cors(&self, mut request: Request, next: Next) -> Response {
         let method = request.method().clone();
         let is_preflight =
             method == Method::OPTIONS && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -185,23 +185,27 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 mod tests {
     use super::*;
 
-    fn judge(version: Version, has_keys: bool, lines: &[(&'static str, &str)]) -> Result<Asker, u16> {
-        let guard = Guard::new(&["Pictures.Example".to_owned()], Arc::default(), has_keys);
+    fn classify(version: Version, has_keys: bool, lines: &[(&'static str, &str)]) -> Result<RequestOrigin, u16> {
+        let guard = OriginGuard::new(&["Pictures.Example".to_owned()], Arc::default(), has_keys);
         let headers = lines.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()));
-        guard.judge(&headers.collect(), version).map_err(|problem| problem.status.as_u16())
+        guard.classify(&headers.collect(), version).map_err(|problem| problem.status.as_u16())
     }
 
     #[test]
     fn foreign_pages_and_hosts_are_refused() {
-        let check = |host, origin| judge(Version::HTTP_11, false, &[("host", host), ("origin", origin)]);
+        let check = |host, origin| classify(Version::HTTP_11, false, &[("host", host), ("origin", origin)]);
         for host in ["127.0.0.1:7480", "LocalHost:7480", "localhost", "[::1]:7480", "PICTURES.example.", "10.0.0.7:80"]
         {
-            assert_eq!(judge(Version::HTTP_11, false, &[("host", host)]), Ok(Asker::Own), "{host}");
+            assert_eq!(classify(Version::HTTP_11, false, &[("host", host)]), Ok(RequestOrigin::SameOrigin), "{host}");
             let own = format!("http://{}", host.to_lowercase());
-            assert_eq!(judge(Version::HTTP_11, false, &[("host", host), ("origin", &own)]), Ok(Asker::Own), "{host}");
+            assert_eq!(
+                classify(Version::HTTP_11, false, &[("host", host), ("origin", &own)]),
+                Ok(RequestOrigin::SameOrigin),
+                "{host}"
+            );
             assert_eq!(check(host, "http://evil.example"), Err(403), "{host}");
             assert_eq!(check(host, "null"), Err(403), "{host}");
-            assert_eq!(check(host, "https://pictures.example"), Ok(Asker::Friend), "{host}");
+            assert_eq!(check(host, "https://pictures.example"), Ok(RequestOrigin::AllowedSite), "{host}");
         }
         // A name of the attacker's that leads to this machine.
         assert_eq!(check("evil.example:7480", "http://evil.example:7480"), Err(403));
@@ -211,19 +215,20 @@ mod tests {
 
     #[test]
     fn hosts_of_proxies_are_allowed_where_no_page_can_use_them() {
-        assert_eq!(judge(Version::HTTP_10, false, &[]), Ok(Asker::Own));
-        assert_eq!(judge(Version::HTTP_11, false, &[]), Err(400));
-        assert_eq!(judge(Version::HTTP_11, false, &[("host", "localhost"), ("host", "evil.example")]), Err(400));
-        assert_eq!(judge(Version::HTTP_10, false, &[("host", "backend")]), Ok(Asker::Own));
-        assert_eq!(judge(Version::HTTP_11, true, &[("host", "backend")]), Ok(Asker::Own));
-        assert_eq!(judge(Version::HTTP_11, false, &[("host", "backend")]), Err(403));
-        assert_eq!(judge(Version::HTTP_10, true, &[("host", "evil.example")]), Err(403));
+        assert_eq!(classify(Version::HTTP_10, false, &[]), Ok(RequestOrigin::SameOrigin));
+        assert_eq!(classify(Version::HTTP_11, false, &[]), Err(400));
+        assert_eq!(classify(Version::HTTP_11, false, &[("host", "localhost"), ("host", "evil.example")]), Err(400));
+        assert_eq!(classify(Version::HTTP_10, false, &[("host", "backend")]), Ok(RequestOrigin::SameOrigin));
+        assert_eq!(classify(Version::HTTP_11, true, &[("host", "backend")]), Ok(RequestOrigin::SameOrigin));
+        assert_eq!(classify(Version::HTTP_11, false, &[("host", "backend")]), Err(403));
+        assert_eq!(classify(Version::HTTP_10, true, &[("host", "evil.example")]), Err(403));
     }
 
     #[test]
     fn own_page_is_recognised_when_a_proxy_replaces_the_host() {
         let check = |origin, more: &[(&'static str, &str)]| {
-            judge(Version::HTTP_10, false, &[&[("host", "127.0.0.1:7480"), ("origin", origin)], more].concat()).is_ok()
+            classify(Version::HTTP_10, false, &[&[("host", "127.0.0.1:7480"), ("origin", origin)], more].concat())
+                .is_ok()
         };
         let (console, proxy) = (("x-requested-with", "console"), "http://10.0.0.5:8080");
         assert!(check("https://proxy.example", &[("sec-fetch-site", "same-origin")]));

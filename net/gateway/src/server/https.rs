@@ -20,14 +20,14 @@ use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::time::ASN1Time;
 
-use crate::shared::limits::CERTIFICATE_LOOK;
+use crate::shared::limits::RELOAD_INTERVAL;
 use crate::shared::offload::offload;
 
 /// What a gateway shows to clients of HTTPS. By default nothing: it speaks only plain HTTP.
 #[derive(Debug, Default)]
 pub struct Certificates {
-    of_node: Option<Reloaded>,
-    own: Option<Reloaded>,
+    from_node_key: Option<ReloadingCertificate>,
+    own: Option<ReloadingCertificate>,
 }
 
 /// Why a certificate cannot be used, with the remedy.
@@ -39,31 +39,32 @@ pub struct CertificateError {
 }
 
 #[derive(Debug)]
-enum Source {
+enum CertificateSource {
     Node(KeySource),
     Files { chain: PathBuf, private: PathBuf },
 }
 
 /// A certificate that follows its files.
 #[derive(Debug)]
-struct Reloaded {
-    source: Source,
+struct ReloadingCertificate {
+    source: CertificateSource,
     in_use: Mutex<Option<Arc<CertifiedKey>>>,
 }
 
 impl Certificates {
     /// The certificate in `key`, if that is a node's. Nothing is reported here: whoever uses the key itself says what is wrong with it.
-    pub fn of_key(key: Option<&KeySource>) -> Certificates {
-        let source = key.cloned().map(Source::Node).filter(Source::can_be_read_again);
-        let of_node = source.map(|source| Reloaded { in_use: Mutex::new(source.load().ok()), source });
-        Certificates { of_node, own: None }
+    pub fn from_key(key: Option<&KeySource>) -> Certificates {
+        let source = key.cloned().map(CertificateSource::Node).filter(CertificateSource::can_be_read_again);
+        let from_node_key =
+            source.map(|source| ReloadingCertificate { in_use: Mutex::new(source.load().ok()), source });
+        Certificates { from_node_key, own: None }
     }
 
     /// Adds the operator's own. `chain` is a PEM file that begins with it, and `private` one with its private key; it may be the same.
     pub fn with_files(self, chain: &Path, private: &Path) -> Result<Certificates, CertificateError> {
-        let source = Source::Files { chain: chain.to_owned(), private: private.to_owned() };
+        let source = CertificateSource::Files { chain: chain.to_owned(), private: private.to_owned() };
         let in_use = Mutex::new(Some(source.load()?));
-        Ok(Certificates { own: Some(Reloaded { source, in_use }), ..self })
+        Ok(Certificates { own: Some(ReloadingCertificate { source, in_use }), ..self })
     }
 
     /// Whether there is none.
@@ -84,7 +85,7 @@ impl Certificates {
 
     /// `None` if there are no files to take a certificate from.
     pub(crate) fn acceptor(self: &Arc<Certificates>) -> Option<TlsAcceptor> {
-        self.own.as_ref().or(self.of_node.as_ref())?;
+        self.own.as_ref().or(self.from_node_key.as_ref())?;
         let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let builder = builder.expect("the provider has ciphers for all versions");
         let mut config = builder.with_no_client_auth().with_cert_resolver(self.clone());
@@ -93,45 +94,45 @@ impl Certificates {
     }
 
     /// Uses the files again whenever they change. Open connections stay open. Never returns.
-    pub(crate) async fn follow(self: Arc<Certificates>) {
+    pub(crate) async fn watch_files(self: Arc<Certificates>) {
         let mut reported = None;
         loop {
             let all = self.clone();
-            let look = move || {
+            let reload = move || {
                 // The node reports the faults of its key file.
-                let _ = all.of_node.as_ref().map(Reloaded::look);
-                all.own.as_ref().and_then(|own| own.look().err())
+                let _ = all.from_node_key.as_ref().map(ReloadingCertificate::reload);
+                all.own.as_ref().and_then(|own| own.reload().err())
             };
-            let fault = offload(look).await.unwrap_or(None);
+            let fault = offload(reload).await.unwrap_or(None);
             if let Some(error) = fault.as_ref().filter(|_| fault != reported) {
                 tracing::warn!(%error, "the certificate for HTTPS needs attention; the one that was read last stays in use");
             }
             reported = fault;
-            sleep(CERTIFICATE_LOOK).await;
+            sleep(RELOAD_INTERVAL).await;
         }
     }
 
     fn in_use(&self) -> impl Iterator<Item = Arc<CertifiedKey>> {
-        self.own.iter().chain(&self.of_node).filter_map(Reloaded::get)
+        self.own.iter().chain(&self.from_node_key).filter_map(ReloadingCertificate::get)
     }
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().filter(|name| name.ends_with(".heliograph"));
-        let of_node = self.of_node.as_ref().and_then(Reloaded::get);
-        let meant = of_node.filter(|certified| name.is_some_and(|name| has_name(&certified.cert[0], name)));
-        meant.or_else(|| self.in_use().next())
+        let from_node_key = self.from_node_key.as_ref().and_then(ReloadingCertificate::get);
+        let matching = from_node_key.filter(|certified| name.is_some_and(|name| has_name(&certified.cert[0], name)));
+        matching.or_else(|| self.in_use().next())
     }
 }
 
-impl Reloaded {
+impl ReloadingCertificate {
     fn get(&self) -> Option<Arc<CertifiedKey>> {
         self.lock().clone()
     }
 
     /// Files may be half written, or become valid later, so every look tries again. May block.
-    fn look(&self) -> Result<(), CertificateError> {
+    fn reload(&self) -> Result<(), CertificateError> {
         if !self.source.can_be_read_again() {
             return self.get().map_or(Ok(()), |certified| self.source.check_time(&certified));
         }
@@ -149,11 +150,11 @@ impl Reloaded {
     }
 }
 
-impl Source {
+impl CertificateSource {
     fn name(&self) -> String {
         match self {
-            Source::Node(key) => key.to_string(),
-            Source::Files { chain, .. } => chain.display().to_string(),
+            CertificateSource::Node(key) => key.to_string(),
+            CertificateSource::Files { chain, .. } => chain.display().to_string(),
         }
     }
 
@@ -161,16 +162,18 @@ impl Source {
     fn can_be_read_again(&self) -> bool {
         let is_pipe = |path: &Path| fs::metadata(path).is_ok_and(|found| !found.is_file());
         match self {
-            Source::Node(KeySource::Text(_)) => true,
-            Source::Node(KeySource::File(path)) => !is_pipe(path),
-            Source::Files { chain, private } => !is_pipe(chain) && !is_pipe(private),
+            CertificateSource::Node(KeySource::Text(_)) => true,
+            CertificateSource::Node(KeySource::File(path)) => !is_pipe(path),
+            CertificateSource::Files { chain, private } => !is_pipe(chain) && !is_pipe(private),
         }
     }
 
     fn load(&self) -> Result<Arc<CertifiedKey>, CertificateError> {
         let text = match self {
-            Source::Node(KeySource::Text(text)) => client::text_file::plain(text),
-            Source::Node(KeySource::File(path)) | Source::Files { chain: path, .. } => read(path)?,
+            CertificateSource::Node(KeySource::Text(text)) => client::text_file::plain(text),
+            CertificateSource::Node(KeySource::File(path)) | CertificateSource::Files { chain: path, .. } => {
+                read(path)?
+            }
         };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let mut chain =
@@ -178,7 +181,7 @@ impl Source {
         let Some(first) = chain.first() else {
             return Err(self.fault("it has no certificate: name a PEM file that has one"));
         };
-        if let Source::Node(_) = self {
+        if let CertificateSource::Node(_) = self {
             if !has_name(first, ANY_NODE) {
                 return Err(self.fault("it is not a node's key"));
             }
@@ -186,7 +189,9 @@ impl Source {
             chain.truncate(1);
         }
         let (file, text) = match self {
-            Source::Files { chain, private } if chain != private => (private.display().to_string(), read(private)?),
+            CertificateSource::Files { chain, private } if chain != private => {
+                (private.display().to_string(), read(private)?)
+            }
             _ => (self.name(), text),
         };
         let Ok(private) = PrivateKeyDer::from_pem_slice(text.as_bytes()) else {

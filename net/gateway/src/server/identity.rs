@@ -9,12 +9,12 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use client::shell::OwnNode;
+use client::shell::InProcessNode;
 use proto::error::Refusal;
 
-use crate::server::probes::{self, Identity, Readiness};
-use crate::shared::problem::{Problem, Reason};
-use crate::shared::refusals::Cause;
+use crate::server::probes::{self, Readiness, ServedCluster};
+use crate::shared::problem::{Problem, ProblemReason};
+use crate::shared::refusals::RefusalCause;
 
 const CLUSTER: HeaderName = HeaderName::from_static("heliograph-cluster");
 
@@ -25,7 +25,7 @@ pub async fn check(State(readiness): State<Arc<Readiness>>, request: Request, ne
         None
     } else {
         let identity = readiness.identity().await;
-        request.headers().get(CLUSTER).and_then(|meant| refusal(meant, identity))
+        request.headers().get(CLUSTER).and_then(|expected| refusal(expected, identity))
     };
     let mut response = match refusal {
         Some(response) => response,
@@ -37,23 +37,25 @@ pub async fn check(State(readiness): State<Arc<Readiness>>, request: Request, ne
     response
 }
 
-fn refusal(meant: &HeaderValue, identity: Identity) -> Option<Response> {
+fn refusal(expected: &HeaderValue, identity: ServedCluster) -> Option<Response> {
     match identity {
-        Identity::Known(cluster) if !meant.as_bytes().eq_ignore_ascii_case(cluster.to_string().as_bytes()) => {
+        ServedCluster::CachedVerdict(cluster)
+            if !expected.as_bytes().eq_ignore_ascii_case(cluster.to_string().as_bytes()) =>
+        {
             let text = format!(
                 "this node belongs to cluster {cluster}, and Heliograph-Cluster names another one: try another node"
             );
-            let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text).with_reason(Reason::WrongCluster);
+            let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text).with_reason(ProblemReason::WrongCluster);
             let mut response = problem.into_response();
             // By its status alone, it would count as a bad request.
-            response.extensions_mut().remove::<Cause>();
-            OwnNode::count_refusal(Refusal::WrongCluster);
+            response.extensions_mut().remove::<RefusalCause>();
+            InProcessNode::count_refusal(Refusal::WrongCluster);
             Some(response)
         }
-        Identity::Pending => {
+        ServedCluster::Pending => {
             let text = "this node does not know its cluster yet; try again, or another node";
             Some(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into_response())
         }
-        Identity::Known(_) | Identity::Open => None,
+        ServedCluster::CachedVerdict(_) | ServedCluster::Open => None,
     }
 }

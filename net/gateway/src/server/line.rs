@@ -1,6 +1,6 @@
 //! The socket of one client, and for how long that client has kept the gateway waiting.
 //!
-//! A read or write fails once it has waited for `silence` while no byte moved in either direction. That lies below TLS and HTTP, so it
+//! A read or write fails once it has waited for `idle_timeout` while no byte moved in either direction. That lies below TLS and HTTP, so it
 //! bounds handshakes, headers, bodies, unread answers and idle connections alike, and never ends a slow client that makes progress.
 
 use std::future::poll_fn;
@@ -19,13 +19,13 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::traffic::{count_received, count_sent};
 use crate::shared::hangup::Hangup;
-use crate::shared::limits::{LINGER_BYTES_MAX, UNSENT_BYTES, YIELD_IDLE, YIELD_STALLED};
+use crate::shared::limits::{EVICT_IDLE_AFTER, EVICT_STALLED_AFTER, LINGER_BYTES_MAX, UNSENT_BYTES};
 
 /// A client's socket, with an idle timeout.
-pub struct Line {
+pub struct HttpConnection {
     stream: TcpStream,
-    silence: Duration,
-    waits: Mutex<Waits>,
+    idle_timeout: Duration,
+    waits: Mutex<ClientWaits>,
     has_events: watch::Sender<bool>, // whether the last answer is a stream of events
     evicted: Notify,
     pub hangup: Hangup,
@@ -33,7 +33,7 @@ pub struct Line {
 
 /// Since when the gateway waits for the client.
 #[derive(Default)]
-struct Waits {
+struct ClientWaits {
     read: Option<Instant>,
     write: Option<Instant>,
     request: Option<Instant>, // for a whole head; single bytes do not end this wait
@@ -42,21 +42,21 @@ struct Waits {
 }
 
 /// Reads and writes a line.
-pub struct Socket {
-    line: Arc<Line>,
-    alarm: Pin<Box<Sleep>>,
+pub struct TimedSocket {
+    connection: Arc<HttpConnection>,
+    timer: Pin<Box<Sleep>>,
 }
 
-impl Line {
-    pub fn new(stream: TcpStream, silence: Duration) -> Line {
+impl HttpConnection {
+    pub fn new(stream: TcpStream, idle_timeout: Duration) -> HttpConnection {
         // Both fail only for a socket that is broken, which the first read reports.
         let _ = stream.set_nodelay(true);
         // Otherwise the kernel takes megabytes, and a slow reader seems silent until it has read a third of them.
         let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES);
-        let waits = Mutex::new(Waits { request: Some(Instant::now()), ..Waits::default() });
-        Line {
+        let waits = Mutex::new(ClientWaits { request: Some(Instant::now()), ..ClientWaits::default() });
+        HttpConnection {
             stream,
-            silence,
+            idle_timeout,
             waits,
             has_events: watch::Sender::new(false),
             evicted: Notify::new(),
@@ -66,29 +66,29 @@ impl Line {
 
     /// The head of a request has come.
     pub fn on_request(&self) {
-        *self.waits() = Waits { is_handling: true, ..Waits::default() };
+        *self.waits() = ClientWaits { is_handling: true, ..ClientWaits::default() };
     }
 
     /// The head of its answer is ready.
-    pub fn on_answer(&self, has_events: bool) {
+    pub fn on_response(&self, has_events: bool) {
         self.waits().is_handling = false;
         if self.has_events.send_replace(has_events) != has_events {
             // Events are too few to block a write. Only the kernel notices that nobody acknowledges them.
-            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(has_events.then_some(self.silence));
+            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(has_events.then_some(self.idle_timeout));
         }
     }
 
     /// For how long the client was silent, if a read or write failed for that.
     pub fn timed_out(&self) -> Option<Duration> {
-        self.waits().has_timed_out.then_some(self.silence)
+        self.waits().has_timed_out.then_some(self.idle_timeout)
     }
 
     /// From when on it must make room for another client in a full gateway. `None` while it does not wait for its own.
-    pub fn yields_at(&self) -> Option<Instant> {
+    pub fn evictable_at(&self) -> Option<Instant> {
         let waits = self.waits();
         match (waits.write, waits.request) {
-            (None, Some(since)) => Some(since + YIELD_IDLE),
-            _ => waits.write.or(waits.read).map(|since| since + YIELD_STALLED),
+            (None, Some(since)) => Some(since + EVICT_IDLE_AFTER),
+            _ => waits.write.or(waits.read).map(|since| since + EVICT_STALLED_AFTER),
         }
     }
 
@@ -113,41 +113,46 @@ impl Line {
 
     /// Discards what the client still sends, for at most `time`. Closing with unread bytes resets the connection, and a client that is
     /// still writing would see that instead of its answer.
-    pub async fn linger(self: &Arc<Line>, time: Duration) {
+    pub async fn linger(self: &Arc<HttpConnection>, time: Duration) {
         if self.timed_out().is_some() {
             return;
         }
         // Whatever fails here, the connection is over.
         let _ = SockRef::from(&self.stream).shutdown(Shutdown::Write);
-        let mut rest = Socket::new(self.clone()).take(LINGER_BYTES_MAX);
+        let mut rest = TimedSocket::new(self.clone()).take(LINGER_BYTES_MAX);
         let _ = timeout(time, tokio::io::copy(&mut rest, &mut tokio::io::sink())).await;
     }
 
-    fn waits(&self) -> MutexGuard<'_, Waits> {
+    fn waits(&self) -> MutexGuard<'_, ClientWaits> {
         self.waits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Socket {
-    pub fn new(line: Arc<Line>) -> Socket {
-        Socket { alarm: Box::pin(sleep(line.silence)), line }
+impl TimedSocket {
+    pub fn new(connection: Arc<HttpConnection>) -> TimedSocket {
+        TimedSocket { timer: Box::pin(sleep(connection.idle_timeout)), connection }
     }
 
     /// The next byte, which stays unread; `None` at the end.
     pub async fn peek(&mut self) -> io::Result<Option<u8>> {
         let mut byte = [0];
         let peek = |cx: &mut Context<'_>| {
-            let peeked = self.line.stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
+            let peeked = self.connection.stream.poll_peek(cx, &mut ReadBuf::new(&mut byte));
             self.watch(cx, Interest::READABLE, peeked)
         };
         Ok((poll_fn(peek).await? > 0).then_some(byte[0]))
     }
 
     /// Notes how a read or write went. Turns it into an error if it has waited too long.
-    fn watch<T>(&mut self, cx: &mut Context<'_>, way: Interest, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
-        let (now, mut guard) = (Instant::now(), self.line.waits());
+    fn watch<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        direction: Interest,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let (now, mut guard) = (Instant::now(), self.connection.waits());
         let waits = &mut *guard;
-        let (own, other) = match way.is_readable() {
+        let (own, other) = match direction.is_readable() {
             true => (&mut waits.read, &mut waits.write),
             false => (&mut waits.write, &mut waits.read),
         };
@@ -156,28 +161,28 @@ impl Socket {
             return polled;
         }
         own.get_or_insert(now);
-        if way.is_readable() && !waits.is_handling {
+        if direction.is_readable() && !waits.is_handling {
             waits.request.get_or_insert(now);
         }
-        let end = waits.read.max(waits.write).unwrap_or(now) + self.line.silence;
-        if self.alarm.deadline() != end {
-            self.alarm.as_mut().reset(end);
+        let end = waits.read.max(waits.write).unwrap_or(now) + self.connection.idle_timeout;
+        if self.timer.deadline() != end {
+            self.timer.as_mut().reset(end);
         }
-        ready!(self.alarm.as_mut().poll(cx));
+        ready!(self.timer.as_mut().poll(cx));
         waits.has_timed_out = true;
         Poll::Ready(Err(io::Error::new(ErrorKind::TimedOut, "the client fell silent")))
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for TimedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let stream = &self.line.stream;
+        let stream = &self.connection.stream;
         let read = attempt(|| stream.poll_read_ready(cx), || stream.try_read_buf(into).map(count_received));
         self.watch(cx, Interest::READABLE, read)
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for TimedSocket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
@@ -187,7 +192,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let stream = &self.line.stream;
+        let stream = &self.connection.stream;
         let written = attempt(
             || stream.poll_write_ready(cx),
             || stream.try_write_vectored(parts).inspect(|bytes| count_sent(*bytes)),
@@ -204,7 +209,7 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(SockRef::from(&self.line.stream).shutdown(Shutdown::Write))
+        Poll::Ready(SockRef::from(&self.connection.stream).shutdown(Shutdown::Write))
     }
 }
 

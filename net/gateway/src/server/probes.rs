@@ -11,10 +11,10 @@ use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
-use client::health::is_fit;
+use client::health::is_ready_for_clients;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use serde::Deserialize;
@@ -25,25 +25,25 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Report;
-use crate::shared::limits::{GLANCE_PATIENCE, PROBE_NODES_MAX, PROBE_PATIENCE, READY_FRESH, READY_STALE};
+use crate::shared::door::ReportSource;
+use crate::shared::limits::{LOCAL_QUERY_TIMEOUT, PROBE_NODES_MAX, PROBE_TIMEOUT, READY_FRESH, READY_STALE};
 use crate::shared::offload::offload;
 use crate::shared::problem::{Problem, Query};
 
 /// Finds out whether images can be accepted, once for all probes that come together.
 pub struct Readiness {
     options: Options,
-    report: Report,
+    report: ReportSource,
     voters: Option<Mutex<Vec<String>>>, // of a gateway without a node: whom it may ask beside those of `options`
-    known: watch::Sender<Known>,
+    cached: watch::Sender<CachedVerdict>,
     cluster: OnceLock<ClusterId>, // a running node never changes it
     has_caught_up: AtomicBool,
 }
 
 /// The cluster to which a gateway passes requests.
 #[derive(Clone, Copy)]
-pub enum Identity {
-    Known(ClusterId),
+pub enum ServedCluster {
+    CachedVerdict(ClusterId),
     /// Its node is starting, or has no cluster yet.
     Pending,
     /// It cannot say. Without a node, each of its connections uses the cluster that answers.
@@ -51,14 +51,14 @@ pub enum Identity {
 }
 
 #[derive(Default)]
-struct Known {
-    verdict: Verdict,
+struct CachedVerdict {
+    verdict: ReadyState,
     at: Option<Instant>,
     is_asking: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Verdict {
+enum ReadyState {
     #[default]
     Leaderless,
     /// It has not caught up since it started, so it may not know keys, names and sessions.
@@ -70,7 +70,7 @@ enum Verdict {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Demand {
+struct ReadyParams {
     /// Also answer 503 while the node is catching up again, is marked as down or slow, or loses large packets. That would
     /// hold up a rolling update.
     #[serde(default)]
@@ -112,32 +112,32 @@ async fn is_alive() -> &'static str {
 ///
 /// The node answers from its own knowledge. `OPTIONS /` gets the same answer.
 #[utoipa::path(
-    get, path = "/readyz", tag = "state", params(Demand),
+    get, path = "/readyz", tag = "state", params(ReadyParams),
     responses((status = 200, description = "It can.", body = String)),
 )]
 async fn is_ready(
     State(readiness): State<Arc<Readiness>>,
-    Query(demand): Query<Demand>,
+    Query(params): Query<ReadyParams>,
 ) -> Result<&'static str, Problem> {
     let text = match readiness.get().await {
-        Verdict::Leaderless => "this node knows no leader, or does not answer; see `helio status`",
-        Verdict::Starting => "this node is catching up after its start; see `helio status`",
-        Verdict::Unfit if demand.strict => {
+        ReadyState::Leaderless => "this node knows no leader, or does not answer; see `helio status`",
+        ReadyState::Starting => "this node is catching up after its start; see `helio status`",
+        ReadyState::Unfit if params.strict => {
             "this node is catching up, down, slow, or losing packets; see `helio status`"
         }
-        Verdict::Unfit | Verdict::Ready => return Ok("ready\n"),
+        ReadyState::Unfit | ReadyState::Ready => return Ok("ready\n"),
     };
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 impl Readiness {
     /// With `has_node`, `options` name the node beside this gateway.
-    pub fn new(options: Options, report: Report, has_node: bool) -> Arc<Readiness> {
+    pub fn new(options: Options, report: ReportSource, has_node: bool) -> Arc<Readiness> {
         let voters = (!has_node).then(Mutex::default);
         let cluster =
             if options.cluster == ClusterId::UNKNOWN { OnceLock::new() } else { OnceLock::from(options.cluster) };
         let has_caught_up = AtomicBool::new(false);
-        Arc::new(Readiness { options, report, voters, known: watch::Sender::default(), cluster, has_caught_up })
+        Arc::new(Readiness { options, report, voters, cached: watch::Sender::default(), cluster, has_caught_up })
     }
 
     /// The id that the options name, or that the node beside this gateway has told.
@@ -145,35 +145,35 @@ impl Readiness {
         self.cluster.get().copied()
     }
 
-    /// Asks the node until it has told its cluster. Takes at most `PROBE_PATIENCE`.
-    pub async fn identity(self: &Arc<Readiness>) -> Identity {
+    /// Asks the node until it has told its cluster. Takes at most `PROBE_TIMEOUT`.
+    pub async fn identity(self: &Arc<Readiness>) -> ServedCluster {
         let is_due = self.cluster().is_none() && self.voters.is_none();
-        let is_leaderless = is_due && matches!(self.get().await, Verdict::Leaderless);
+        let is_leaderless = is_due && matches!(self.get().await, ReadyState::Leaderless);
         match self.cluster() {
-            Some(cluster) => Identity::Known(cluster),
-            None if is_leaderless => Identity::Pending,
-            None => Identity::Open,
+            Some(cluster) => ServedCluster::CachedVerdict(cluster),
+            None if is_leaderless => ServedCluster::Pending,
+            None => ServedCluster::Open,
         }
     }
 
-    /// Takes at most `PROBE_PATIENCE`. A node that is slower counts with its last answer, for a while.
-    async fn get(self: &Arc<Readiness>) -> Verdict {
-        let is_due = self.known.send_if_modified(|known| {
-            let is_due = !known.is_asking && known.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
-            known.is_asking |= is_due;
+    /// Takes at most `PROBE_TIMEOUT`. A node that is slower counts with its last answer, for a while.
+    async fn get(self: &Arc<Readiness>) -> ReadyState {
+        let is_due = self.cached.send_if_modified(|cached| {
+            let is_due = !cached.is_asking && cached.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
+            cached.is_asking |= is_due;
             is_due
         });
         if is_due {
             let own = self.clone();
             tokio::spawn(async move { own.note(own.ask().await) });
         }
-        let _ = timeout(PROBE_PATIENCE, self.known.subscribe().wait_for(|known| !known.is_asking)).await;
-        let known = self.known.borrow();
-        if known.at.is_some_and(|at| at.elapsed() < READY_STALE) { known.verdict } else { Verdict::Leaderless }
+        let _ = timeout(PROBE_TIMEOUT, self.cached.subscribe().wait_for(|cached| !cached.is_asking)).await;
+        let cached = self.cached.borrow();
+        if cached.at.is_some_and(|at| at.elapsed() < READY_STALE) { cached.verdict } else { ReadyState::Leaderless }
     }
 
-    fn note(&self, verdict: Verdict) {
-        self.known.send_replace(Known { verdict, at: Some(Instant::now()), is_asking: false });
+    fn note(&self, verdict: ReadyState) {
+        self.cached.send_replace(CachedVerdict { verdict, at: Some(Instant::now()), is_asking: false });
     }
 
     fn note_cluster(&self, cluster: ClusterId) {
@@ -183,11 +183,11 @@ impl Readiness {
     }
 
     /// Asks the nodes side by side. The first one that knows a leader decides.
-    async fn ask(&self) -> Verdict {
+    async fn ask(&self) -> ReadyState {
         let mut answers = JoinSet::new();
         for address in self.addresses() {
             let Options { key, cluster, .. } = self.options.clone();
-            answers.spawn(async move { NodeReport::fetch(&address, key.as_ref(), cluster, GLANCE_PATIENCE).await });
+            answers.spawn(async move { NodeReport::fetch(&address, key.as_ref(), cluster, LOCAL_QUERY_TIMEOUT).await });
         }
         let mut is_refused = false;
         while let Some(Ok(answer)) = answers.join_next().await {
@@ -198,7 +198,7 @@ impl Readiness {
                 Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);
                     // A gateway without a node uses any of them.
-                    return if self.voters.is_some() { Verdict::Ready } else { self.judge(&status, &condition) };
+                    return if self.voters.is_some() { ReadyState::Ready } else { self.judge(&status, &condition) };
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
                 Ok(_) | Err(_) => {}
@@ -210,20 +210,20 @@ impl Readiness {
             let report = offload(move || report()).await.unwrap_or_default();
             report["majority"] == true && !report["leader"].is_null()
         };
-        if has_leader { Verdict::Ready } else { Verdict::Leaderless }
+        if has_leader { ReadyState::Ready } else { ReadyState::Leaderless }
     }
 
     /// Judges the node beside this gateway, which knows a leader.
-    fn judge(&self, status: &NodeStatus, condition: &Condition) -> Verdict {
+    fn judge(&self, status: &NodeStatus, condition: &NodeCondition) -> ReadyState {
         if !condition.is_catching_up {
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
         if !self.has_caught_up.load(Ordering::Relaxed) {
-            Verdict::Starting
-        } else if is_fit(status, condition) {
-            Verdict::Ready
+            ReadyState::Starting
+        } else if is_ready_for_clients(status, condition) {
+            ReadyState::Ready
         } else {
-            Verdict::Unfit
+            ReadyState::Unfit
         }
     }
 
@@ -253,10 +253,10 @@ mod tests {
     fn node_is_ready_only_once_it_has_first_caught_up() {
         let readiness = Readiness::new(Options::new(["127.0.0.1:1"]), Arc::new(Default::default), true);
         let verdicts = [true, false, true].map(|is_catching_up| {
-            let mut condition = Condition::default();
+            let mut condition = NodeCondition::default();
             condition.is_catching_up = is_catching_up;
             readiness.judge(&NodeStatus::default(), &condition)
         });
-        assert_eq!(verdicts, [Verdict::Starting, Verdict::Ready, Verdict::Unfit]);
+        assert_eq!(verdicts, [ReadyState::Starting, ReadyState::Ready, ReadyState::Unfit]);
     }
 }

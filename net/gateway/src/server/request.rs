@@ -14,19 +14,19 @@ use headers::{Connection, HeaderMapExt};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::ServiceExt;
 
-use super::line::Line;
+use super::line::HttpConnection;
 use crate::server::probes;
 use crate::shared::problem::Problem;
-use crate::shared::refusals::Purpose;
+use crate::shared::refusals::RequestPurpose;
 use crate::shared::relay;
 
 const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
 
 /// How a connection came.
 #[derive(Clone, Copy)]
-pub struct Arrival {
+pub struct ConnectionInfo {
     /// From another gateway, through the node's port for clients.
-    pub is_passed: bool,
+    pub is_relayed: bool,
     /// When the gateway was full.
     pub is_surplus: bool,
     /// Without TLS, from somebody who must use it.
@@ -39,7 +39,7 @@ pub struct Arrival {
 
 /// The routes of both doors.
 #[derive(Clone)]
-pub struct Doors {
+pub struct Routers {
     pub http: Router,
     pub s3: Router,
     /// Rewrites an error as S3 clients expect it.
@@ -47,65 +47,65 @@ pub struct Doors {
 }
 
 /// A body that tells whether it was read to its end.
-struct Tracked {
+struct TrackedBody {
     body: Incoming,
     is_read: Arc<AtomicBool>,
 }
 
 /// The answer to a request.
-pub async fn answer(
-    doors: Doors,
-    line: Arc<Line>,
-    mut arrival: Arrival,
+pub async fn handle(
+    routers: Routers,
+    connection: Arc<HttpConnection>,
+    mut info: ConnectionInfo,
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
-    line.on_request();
+    connection.on_request();
     let is_read = Arc::new(AtomicBool::new(request.body().is_end_stream()));
-    let mut request = request.map(|body| Body::new(Tracked { body, is_read: is_read.clone() }));
-    request.extensions_mut().insert(line.hangup.clone());
+    let mut request = request.map(|body| Body::new(TrackedBody { body, is_read: is_read.clone() }));
+    request.extensions_mut().insert(connection.hangup.clone());
     let speaks_tus = request.headers().contains_key(TUS_RESUMABLE);
-    if arrival.is_passed {
-        request.extensions_mut().insert(relay::Passed);
-        arrival.is_s3 = relay::restore_s3(&mut request);
-    } else if arrival.is_s3 && arrival.is_tls {
+    if info.is_relayed {
+        request.extensions_mut().insert(relay::Relayed);
+        info.is_s3 = relay::restore_s3(&mut request);
+    } else if info.is_s3 && info.is_tls {
         // For URLs in the answer, which another gateway may write.
         request.headers_mut().entry("x-forwarded-proto").or_insert(HeaderValue::from_static("https"));
     }
-    let routes = if arrival.is_s3 { doors.s3 } else { doors.http };
+    let routes = if info.is_s3 { routers.s3 } else { routers.http };
     probes::translate(&mut request);
-    let purpose = Purpose::of(&request, arrival.is_s3);
-    let mut response = match arrival.refusal(&request) {
+    let purpose = RequestPurpose::from_request(&request, info.is_s3);
+    let mut response = match info.refusal(&request) {
         Some(problem) => problem.into_response(),
         None => routes.oneshot(request).await?,
     };
-    purpose.on_answer(&response);
-    if let Some(silence) = line.timed_out().filter(|_| !response.status().is_success()) {
-        let text = format!("no byte of the body came for {} s; send it again", silence.as_secs());
+    purpose.on_response(&response);
+    if let Some(idle_timeout) = connection.timed_out().filter(|_| !response.status().is_success()) {
+        let text = format!("no byte of the body came for {} s; send it again", idle_timeout.as_secs());
         let (head, body) = Problem::new(StatusCode::REQUEST_TIMEOUT, text).into_response().into_parts();
         (*response.status_mut(), *response.body_mut()) = (head.status, body);
         response.headers_mut().remove(header::CONTENT_LENGTH);
         response.headers_mut().extend(head.headers);
     }
-    if arrival.is_s3 {
-        response = (doors.as_s3)(response).await;
+    if info.is_s3 {
+        response = (routers.as_s3)(response).await;
     }
     let headers = response.headers_mut();
     // The rest of a body stands in the way of the next request.
-    if arrival.is_surplus || arrival.needs_tls || !is_read.load(Ordering::Relaxed) {
+    if info.is_surplus || info.needs_tls || !is_read.load(Ordering::Relaxed) {
         headers.typed_insert(Connection::close());
     }
     if speaks_tus {
         headers.entry(TUS_RESUMABLE).or_insert(HeaderValue::from_static("1.0.0"));
     }
     let kind = headers.get(header::CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
-    line.on_answer(!arrival.is_s3 && kind.starts_with(b"text/event-stream"));
+    connection.on_response(!info.is_s3 && kind.starts_with(b"text/event-stream"));
     Ok(response)
 }
 
-impl Arrival {
+impl ConnectionInfo {
     /// Why this request is not served on such a connection.
     fn refusal(self, request: &Request<Body>) -> Option<Problem> {
-        if self.is_passed && !self.is_s3 && !relay::admits(request) {
+        if self.is_relayed && !self.is_s3 && !relay::admits(request) {
             return Some(Problem::new(StatusCode::NOT_FOUND, "this port takes only uploads that a gateway passes on"));
         }
         if probes::is_probe(request) {
@@ -119,7 +119,7 @@ impl Arrival {
     }
 }
 
-impl HttpBody for Tracked {
+impl HttpBody for TrackedBody {
     type Data = Bytes;
     type Error = hyper::Error;
 

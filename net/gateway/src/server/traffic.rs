@@ -28,14 +28,15 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::take_traffic;
-    use crate::server::line::{Line, Socket};
+    use crate::server::line::{HttpConnection, TimedSocket};
 
     #[test]
     fn bytes_of_clients_are_counted() -> std::io::Result<()> {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
             let mut client = TcpStream::connect(listener.local_addr()?).await?;
-            let mut socket = Socket::new(Arc::new(Line::new(listener.accept().await?.0, Duration::from_secs(30))));
+            let mut socket =
+                TimedSocket::new(Arc::new(HttpConnection::new(listener.accept().await?.0, Duration::from_secs(30))));
             client.write_all(&[0; 3000]).await?;
             socket.read_exact(&mut [0; 3000]).await?;
             socket.write_all(&[0; 2000]).await?;

@@ -8,35 +8,35 @@ use crate::shared::limits::{
     BODY_BYTES_MAX, BODY_MEMORY_BYTES, BUFFERS_MAX, DOCUMENTS_BYTES, FETCHES_MAX, INDEX_BYTES, LARGE_BUFFERS_MAX,
     MEMORY_BYTES_MAX, UPLOADS_MAX, WRITES_MAX,
 };
-use crate::shared::sizes::Sizes;
+use crate::shared::sizes::GatewaySizes;
 
 /// A permit for each byte of an image in memory.
-pub static MEMORY: Budget = Budget::new(BODY_MEMORY_BYTES);
+pub static MEMORY: ProcessBudget = ProcessBudget::new(BODY_MEMORY_BYTES);
 /// A permit for each byte of the images that have their turn. The others stay in their sockets, which costs less than a file.
-pub static TURNS: Budget = Budget::new(BODY_MEMORY_BYTES / 2);
+pub static ADMISSION: ProcessBudget = ProcessBudget::new(BODY_MEMORY_BYTES / 2);
 /// A permit for each write of a body to its file.
-pub static WRITES: Budget = Budget::new(WRITES_MAX);
+pub static WRITES: ProcessBudget = ProcessBudget::new(WRITES_MAX);
 /// A permit for each image that is being handed to the cluster. None is held while a client is waited for.
-pub static UPLOADS: Budget = Budget::new(UPLOADS_MAX);
+pub static UPLOADS: ProcessBudget = ProcessBudget::new(UPLOADS_MAX);
 /// A further one if it is sent from a file on a connection of its own.
-pub static BUFFERS: Budget = Budget::new(BUFFERS_MAX);
+pub static BUFFERS: ProcessBudget = ProcessBudget::new(BUFFERS_MAX);
 /// A permit for each chunk that is being fetched. None is held while a client is waited for.
-pub static FETCHES: Budget = Budget::new(FETCHES_MAX);
+pub static FETCHES: ProcessBudget = ProcessBudget::new(FETCHES_MAX);
 /// A permit for each byte of the S3 documents that are being read.
-pub static DOCUMENTS: Budget = Budget::new(DOCUMENTS_BYTES);
+pub static DOCUMENTS: ProcessBudget = ProcessBudget::new(DOCUMENTS_BYTES);
 /// A permit for each connection with a large buffer.
-pub static LARGE_BUFFERS: Budget = Budget::new(LARGE_BUFFERS_MAX);
+pub static LARGE_BUFFERS: ProcessBudget = ProcessBudget::new(LARGE_BUFFERS_MAX);
 static S3_INDEX_BYTES: AtomicUsize = AtomicUsize::new(INDEX_BYTES);
 
 /// Permits whose number never falls.
-pub struct Budget {
+pub struct ProcessBudget {
     pub permits: Semaphore,
     size: AtomicUsize, // permits, free or not
 }
 
-impl Budget {
-    const fn new(size: usize) -> Budget {
-        Budget { permits: Semaphore::const_new(size), size: AtomicUsize::new(size) }
+impl ProcessBudget {
+    const fn new(size: usize) -> ProcessBudget {
+        ProcessBudget { permits: Semaphore::const_new(size), size: AtomicUsize::new(size) }
     }
 
     /// So many permits, if half of all stay free.
@@ -53,9 +53,9 @@ impl Budget {
 }
 
 /// Makes every budget large enough for a gateway of these sizes.
-pub fn grow_to(sizes: &Sizes) {
+pub fn grow_to(sizes: &GatewaySizes) {
     MEMORY.grow_to(sizes.body_memory_bytes());
-    TURNS.grow_to(sizes.body_memory_bytes() / 2);
+    ADMISSION.grow_to(sizes.body_memory_bytes() / 2);
     WRITES.grow_to(WRITES_MAX * sizes.connection_scale());
     UPLOADS.grow_to(sizes.uploads());
     BUFFERS.grow_to(BUFFERS_MAX * sizes.scale());
@@ -82,14 +82,14 @@ mod tests {
 
     #[test]
     fn spare_permits_leave_half() {
-        let budget = Budget::new(10);
+        let budget = ProcessBudget::new(10);
         let taken = [6, 3, 3, 2, 1].map(|count| budget.try_acquire_spare(count));
         assert_eq!(taken.map(|permit| permit.is_some()), [false, true, false, true, false]);
     }
 
     #[test]
     fn largest_size_counts_and_permits_in_use_stay_counted() {
-        let budget = Budget::new(4);
+        let budget = ProcessBudget::new(4);
         let _held = budget.permits.try_acquire_many(3);
         [10, 6, 10].into_iter().for_each(|size| budget.grow_to(size));
         assert_eq!(budget.permits.available_permits(), 7);

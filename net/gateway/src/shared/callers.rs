@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::shared::cluster_name::ClusterName;
+use crate::shared::cluster_name::ClusterIdentity;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
 use client::session::SessionFailure;
-use client::shell::Affinity;
+use client::shell::ClusterAffinity;
 use client::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
@@ -23,35 +23,35 @@ use proto::limits::IMAGE_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use self::kept::Kept;
-use self::queries::Queries;
-use self::watches::{Seen, Watches};
+use self::kept::IdlePool;
+use self::queries::QueryConnections;
+use self::watches::{SharedWatches, WatchResult};
 use crate::shared::limits::{
-    CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, FETCHES_A_KEY, IMAGES_A_CORE, KEY_FILE_KEPT, LIMIT_KEPT, PATIENCE,
-    QUERY_CONNECTIONS_MAX, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION,
-    WATCH_WAIT,
+    CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, CLUSTER_TIMEOUT, FETCHES_PER_KEY, IMAGES_PER_SESSION, KEY_FILE_TTL,
+    LIMIT_TTL, QUERY_CONNECTIONS_MAX, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX,
+    WAITS_PER_CONNECTION, WATCH_WAIT,
 };
-use crate::shared::pace::Pace;
+use crate::shared::pace::SharedWindow;
 use crate::shared::problem::Problem;
-use crate::shared::sizes::Sizes;
+use crate::shared::sizes::GatewaySizes;
 
 /// All who asked lately.
 pub struct Callers {
-    common: Arc<Common>,
-    known: Mutex<BTreeMap<Option<String>, Used>>, // by token
-    known_max: usize,
+    context: Arc<CallerContext>,
+    entries: Mutex<BTreeMap<Option<String>, CallerEntry>>, // by token
+    entries_max: usize,
 }
 
 /// A key, and when it was last used.
-type Used = (Arc<Caller>, Instant);
+type CallerEntry = (Arc<Caller>, Instant);
 
 /// What all keys share.
-struct Common {
+struct CallerContext {
     options: Options, // with the gateway's own key
-    affinity: Option<Arc<Affinity>>,
+    affinity: Option<Arc<ClusterAffinity>>,
     limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
-    sizes: Sizes,
-    pace: Arc<Pace>,
+    sizes: GatewaySizes,
+    send_window: Arc<SharedWindow>,
     spare_senders: Arc<Semaphore>,
     spare_clients: Arc<Semaphore>,
     own_key: Mutex<Option<(Instant, KeySource)>>, // what its file said, and when
@@ -59,15 +59,15 @@ struct Common {
 
 /// The connections of one key.
 pub struct Caller {
-    common: Arc<Common>,
+    context: Arc<CallerContext>,
     key: Option<Mutex<TokenKey>>,
-    senders: Mutex<Kept<Known>>, // requests share them
-    further: Mutex<Kept<Known>>, // the same, while the first one of a name is busy
-    opening: Semaphore,          // one of those is opened at a time
-    lent: Mutex<Kept<Known>>,    // a request takes one for itself
-    queries: Mutex<Queries>,
-    waits: Mutex<Queries>, // for requests that wait at a node
-    watches: Watches,
+    senders: Mutex<IdlePool<PooledSender>>,   // requests share them
+    overflow: Mutex<IdlePool<PooledSender>>,  // the same, while the first one of a name is busy
+    opening: Semaphore,                       // one of those is opened at a time
+    exclusive: Mutex<IdlePool<PooledSender>>, // a request takes one for itself
+    queries: Mutex<QueryConnections>,
+    waits: Mutex<QueryConnections>, // for requests that wait at a node
+    watches: SharedWatches,
     pub fetches: Semaphore,              // a permit for each chunk that is being read
     admission: tokio::sync::Mutex<()>,   // held while the cluster is asked for that
     admitted_at: Mutex<Option<Instant>>, // when the cluster last did what it asked
@@ -81,7 +81,7 @@ struct TokenKey {
 }
 
 /// A connection on which images of one sender are sent.
-pub struct Known {
+pub struct PooledSender {
     pub sender: Arc<AsyncSender>,
     name: String,
     key: Option<KeySource>,
@@ -91,51 +91,51 @@ pub struct Known {
 impl Callers {
     /// The largest image, if the cluster has told it.
     pub fn known_image_bytes_max(&self) -> Option<u64> {
-        lock(&self.common.limit).map(|(_, bytes)| bytes)
+        lock(&self.context.limit).map(|(_, bytes)| bytes)
     }
 
     /// For a gateway that serves `connections_max` clients. The connections of each key need descriptors, too.
-    pub fn new(options: Options, connections_max: usize, sizes: Sizes) -> Callers {
-        let options = Options { deadline: Some(PATIENCE), ..options };
+    pub fn new(options: Options, connections_max: usize, sizes: GatewaySizes) -> Callers {
+        let options = Options { deadline: Some(CLUSTER_TIMEOUT), ..options };
         let scale = sizes.connection_scale();
-        let common = Arc::new(Common {
-            affinity: Affinity::begin(&options),
+        let context = Arc::new(CallerContext {
+            affinity: ClusterAffinity::begin(&options),
             options,
             limit: Mutex::default(),
             sizes,
-            pace: Pace::new(sizes.uploads()),
+            send_window: SharedWindow::new(sizes.uploads()),
             spare_senders: Arc::new(Semaphore::new(SENDERS_SPARE * scale)),
             spare_clients: Arc::new(Semaphore::new(CLIENTS_SPARE * scale)),
             own_key: Mutex::default(),
         });
         Callers {
-            common,
-            known: Mutex::default(),
-            known_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX * scale),
+            context,
+            entries: Mutex::default(),
+            entries_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX * scale),
         }
     }
 
     /// The connections for a token.
-    pub fn of(&self, token: Option<String>) -> Result<Arc<Caller>, Problem> {
-        let mut known = lock(&self.known);
-        if let Some((caller, used)) = known.get_mut(&token) {
+    pub fn get(&self, token: Option<String>) -> Result<Arc<Caller>, Problem> {
+        let mut entries = lock(&self.entries);
+        if let Some((caller, used)) = entries.get_mut(&token) {
             *used = Instant::now();
             return Ok(caller.clone());
         }
-        let caller = Arc::new(Caller::new(self.common.clone(), self.key_of(token.as_deref())?));
-        if known.len() >= self.known_max {
+        let caller = Arc::new(Caller::new(self.context.clone(), self.key_of(token.as_deref())?));
+        if entries.len() >= self.entries_max {
             // Made-up tokens replace each other, and not the keys that are in use.
-            let oldest = known.iter().min_by_key(|(_, (caller, used))| (caller.admitted_at().is_some(), *used));
+            let oldest = entries.iter().min_by_key(|(_, (caller, used))| (caller.admitted_at().is_some(), *used));
             if let Some(token) = oldest.map(|(token, _)| token.clone()) {
-                known.remove(&token);
+                entries.remove(&token);
             }
         }
-        known.insert(token, (caller.clone(), Instant::now()));
+        entries.insert(token, (caller.clone(), Instant::now()));
         Ok(caller)
     }
 
     fn key_of(&self, token: Option<&str>) -> Result<Option<TokenKey>, Problem> {
-        match (&self.common.options.key, token) {
+        match (&self.context.options.key, token) {
             (None, _) => Ok(None),
             (Some(_), Some(token)) if token.len() != 2 * TOKEN_BYTES => {
                 let text = "a token has 64 hex digits: copy it from a key file of `helio keys client`";
@@ -146,7 +146,7 @@ impl Callers {
                 let unusable = |error| {
                     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("the gateway's own key file: {error}"))
                 };
-                self.common.text_of(key).and_then(|own| TokenKey::new(token, own)).map(Some).map_err(unusable)
+                self.context.cached_key_text(key).and_then(|own| TokenKey::new(token, own)).map(Some).map_err(unusable)
             }
             (Some(_), None) => {
                 let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
@@ -157,40 +157,45 @@ impl Callers {
     }
 }
 
-impl Common {
+impl CallerContext {
     /// What the gateway's key file says. It is small, and read so seldom that this needs no other thread.
-    fn text_of(&self, key: &KeySource) -> Result<KeySource, KeyError> {
+    fn cached_key_text(&self, key: &KeySource) -> Result<KeySource, KeyError> {
         let KeySource::File(path) = key else { return Ok(key.clone()) };
-        let mut known = lock(&self.own_key);
-        if let Some((_, text)) = known.as_ref().filter(|(at, _)| at.elapsed() < KEY_FILE_KEPT) {
+        let mut cached = lock(&self.own_key);
+        if let Some((_, text)) = cached.as_ref().filter(|(at, _)| at.elapsed() < KEY_FILE_TTL) {
             return Ok(text.clone());
         }
-        Ok(known.insert((Instant::now(), KeySource::Text(read_key_file(path)?.into()))).1.clone())
+        Ok(cached.insert((Instant::now(), KeySource::Text(read_key_file(path)?.into()))).1.clone())
     }
 }
 
 impl TokenKey {
     fn new(token: &str, own: KeySource) -> Result<TokenKey, KeyError> {
-        Ok(TokenKey { source: own.of_client(token)?, token: token.to_owned(), own })
+        Ok(TokenKey { source: own.with_client_token(token)?, token: token.to_owned(), own })
     }
 }
 
 impl Caller {
-    fn new(common: Arc<Common>, key: Option<TokenKey>) -> Caller {
-        let senders = || Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX * common.sizes.connection_scale()));
+    fn new(context: Arc<CallerContext>, key: Option<TokenKey>) -> Caller {
+        let senders =
+            || Mutex::new(IdlePool::new(&context.spare_senders, SENDERS_MAX * context.sizes.connection_scale()));
         Caller {
             key: key.map(Mutex::new),
             senders: senders(),
-            further: senders(),
+            overflow: senders(),
             opening: Semaphore::new(1),
-            lent: senders(),
-            queries: Mutex::new(Queries::new(&common.spare_clients, QUERY_CONNECTIONS_MAX, 1)),
-            waits: Mutex::new(Queries::new(&common.spare_clients, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION)),
-            watches: Watches::default(),
-            fetches: Semaphore::new(FETCHES_A_KEY),
+            exclusive: senders(),
+            queries: Mutex::new(QueryConnections::new(&context.spare_clients, QUERY_CONNECTIONS_MAX, 1)),
+            waits: Mutex::new(QueryConnections::new(
+                &context.spare_clients,
+                WAIT_CONNECTIONS_MAX,
+                WAITS_PER_CONNECTION,
+            )),
+            watches: SharedWatches::default(),
+            fetches: Semaphore::new(FETCHES_PER_KEY),
             admission: tokio::sync::Mutex::default(),
             admitted_at: Mutex::default(),
-            common,
+            context,
         }
     }
 
@@ -201,7 +206,7 @@ impl Caller {
 
     /// The key for new connections. It changes when the gateway's file names other authorities.
     pub fn key(&self) -> Option<KeySource> {
-        let own = self.common.text_of(self.common.options.key.as_ref()?);
+        let own = self.context.cached_key_text(self.context.options.key.as_ref()?);
         let mut key = lock(self.key.as_ref()?);
         // While the file cannot be used, the former authorities stay in use.
         if let Some(Ok(changed)) = own.ok().filter(|own| *own != key.own).map(|own| TokenKey::new(&key.token, own)) {
@@ -211,12 +216,12 @@ impl Caller {
     }
 
     /// Options for a connection of its own.
-    pub fn connecting(&self) -> Options {
+    pub fn connect_options(&self) -> Options {
         self.options(&self.key())
     }
 
     fn options(&self, key: &Option<KeySource>) -> Options {
-        let Common { options, affinity, .. } = &*self.common;
+        let CallerContext { options, affinity, .. } = &*self.context;
         let cluster = affinity.as_ref().map_or(options.cluster, |affinity| affinity.cluster());
         Options { key: key.clone(), cluster, ..options.clone() }
     }
@@ -260,11 +265,11 @@ impl Caller {
     }
 
     /// Waits for images after a place, some seconds at most.
-    pub async fn watch(&self, name: &str, after: InboxSeq) -> Seen {
+    pub async fn watch(&self, name: &str, after: InboxSeq) -> WatchResult {
         let ask = || async {
             let mut client = self.waiting_client()?;
             let page = client.watch(name, after, WATCH_WAIT).await?;
-            Ok((Arc::new(page), ClusterName::of(&client)))
+            Ok((Arc::new(page), ClusterIdentity::from_client(&client)))
         };
         self.watches.join(name, after, ask).await
     }
@@ -283,42 +288,42 @@ impl Caller {
     /// and a key whose images are being accepted needs none.
     pub async fn image_bytes_max(self: &Arc<Caller>) -> Result<u64, Problem> {
         let silent = |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the cluster does not answer; try again");
-        let _asking = timeout(PATIENCE, self.admission.lock()).await.map_err(silent)?;
-        let is_admitted = self.admitted_at().is_some_and(|at| at.elapsed() < LIMIT_KEPT);
-        if let Some((told_at, bytes_max)) = lock(&self.common.limit).as_mut().filter(|_| is_admitted) {
-            if told_at.elapsed() < LIMIT_KEPT {
+        let _asking = timeout(CLUSTER_TIMEOUT, self.admission.lock()).await.map_err(silent)?;
+        let is_admitted = self.admitted_at().is_some_and(|at| at.elapsed() < LIMIT_TTL);
+        if let Some((fetched_at, bytes_max)) = lock(&self.context.limit).as_mut().filter(|_| is_admitted) {
+            if fetched_at.elapsed() < LIMIT_TTL {
                 return Ok(*bytes_max);
             }
             // This key asks for all that are admitted.
-            *told_at = Instant::now();
+            *fetched_at = Instant::now();
         }
         let settings = self.status().await?.settings;
         // A node that has applied nothing yet does not know it.
         let Some(bytes_max) = settings.image_bytes_max.filter(|bytes| *bytes > 0) else { return Ok(IMAGE_BYTES_MAX) };
-        *lock(&self.common.limit) = Some((Instant::now(), bytes_max));
+        *lock(&self.context.limit) = Some((Instant::now(), bytes_max));
         Ok(bytes_max)
     }
 
     /// The session in which images of `name` are sent, in the order in which they come.
     pub async fn sender(&self, name: &str) -> Result<Arc<AsyncSender>, Problem> {
         let key = self.key();
-        let shared = |senders: &mut Kept<Known>| {
-            let known = senders.touch(|known| known.name == name)?;
-            known.used = Instant::now();
-            Some(known.sender.clone())
+        let shared = |senders: &mut IdlePool<PooledSender>| {
+            let pooled = senders.touch(|pooled| pooled.name == name)?;
+            pooled.used = Instant::now();
+            Some(pooled.sender.clone())
         };
-        end_stale(&self.senders, &key);
+        drop_stale(&self.senders, &key);
         if let Some(sender) = shared(&mut lock(&self.senders)) {
             return Ok(sender);
         }
-        let known = self.connect(name, key).await?;
+        let pooled = self.connect(name, key).await?;
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
         if let Some(sender) = shared(&mut senders) {
             return Ok(sender);
         }
-        let sender = known.sender.clone();
-        senders.keep(known);
+        let sender = pooled.sender.clone();
+        senders.keep(pooled);
         Ok(sender)
     }
 
@@ -326,17 +331,17 @@ impl Caller {
     /// Requests that overlap have no order, since each may reach another gateway.
     pub async fn least_busy_sender(&self, name: &str) -> Result<Arc<AsyncSender>, Problem> {
         // Each request has a clone, and so has the table.
-        let is_busy = |sender: &Arc<AsyncSender>| Arc::strong_count(sender) > IMAGES_A_CORE + 1;
+        let is_busy = |sender: &Arc<AsyncSender>| Arc::strong_count(sender) > IMAGES_PER_SESSION + 1;
         let first = self.sender(name).await?;
-        let sessions_max = self.common.sizes.scale();
+        let sessions_max = self.context.sizes.scale();
         if sessions_max == 1 || !is_busy(&first) {
             return Ok(first);
         }
         let key = self.key();
-        end_stale(&self.further, &key);
+        drop_stale(&self.overflow, &key);
         let mut sessions = vec![first];
-        let of_name = |known: &Known| (known.name == name).then(|| known.sender.clone());
-        sessions.extend(lock(&self.further).items().iter().filter_map(of_name));
+        let same_name = |pooled: &PooledSender| (pooled.name == name).then(|| pooled.sender.clone());
+        sessions.extend(lock(&self.overflow).items().iter().filter_map(same_name));
         let count = sessions.len();
         let best = sessions.into_iter().min_by_key(Arc::strong_count).expect("the first is among them");
         if count >= sessions_max || !is_busy(&best) {
@@ -344,29 +349,29 @@ impl Caller {
         }
         let Ok(_opening) = self.opening.try_acquire() else { return Ok(best) };
         // The image does not need the new session.
-        let Ok(known) = self.connect(name, key).await else { return Ok(best) };
-        let sender = known.sender.clone();
-        lock(&self.further).keep(known);
+        let Ok(pooled) = self.connect(name, key).await else { return Ok(best) };
+        let sender = pooled.sender.clone();
+        lock(&self.overflow).keep(pooled);
         Ok(sender)
     }
 
     /// The window that all keys share.
-    pub fn pace(&self) -> &Arc<Pace> {
-        &self.common.pace
+    pub fn send_window(&self) -> &Arc<SharedWindow> {
+        &self.context.send_window
     }
 
     /// This session has ended: the next image begins another one.
     pub fn forget(&self, sender: &Arc<AsyncSender>) {
-        for senders in [&self.senders, &self.further] {
-            lock(senders).take(|known| Arc::ptr_eq(&known.sender, sender));
+        for senders in [&self.senders, &self.overflow] {
+            lock(senders).take(|pooled| Arc::ptr_eq(&pooled.sender, sender));
         }
     }
 
     /// A connection of `name` that nobody else uses until it is given back.
-    pub async fn lend(&self, name: &str) -> Result<Known, Problem> {
+    pub async fn check_out(&self, name: &str) -> Result<PooledSender, Problem> {
         let key = self.key();
-        end_stale(&self.lent, &key);
-        let idle = lock(&self.lent).take(|known| known.name == name);
+        drop_stale(&self.exclusive, &key);
+        let idle = lock(&self.exclusive).take(|pooled| pooled.name == name);
         if let Some(idle) = idle {
             return Ok(idle);
         }
@@ -374,27 +379,27 @@ impl Caller {
     }
 
     /// The oldest one ends if there is no room.
-    pub fn give_back(&self, known: Known) {
-        lock(&self.lent).keep(Known { used: Instant::now(), ..known });
+    pub fn check_in(&self, pooled: PooledSender) {
+        lock(&self.exclusive).keep(PooledSender { used: Instant::now(), ..pooled });
     }
 
-    async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
+    async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<PooledSender, Problem> {
         let sender = Arc::new(match AsyncSender::connect(self.options(&key), name).await {
             // The cluster was rebuilt, and a gateway follows that.
-            Err(ClientError::Session(SessionFailure::WrongCluster { .. })) if self.common.affinity.is_some() => {
+            Err(ClientError::Session(SessionFailure::WrongCluster { .. })) if self.context.affinity.is_some() => {
                 AsyncSender::connect(self.options(&key), name).await?
             }
             sender => sender?,
         });
         self.on_admitted();
-        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
+        Ok(PooledSender { sender, name: name.to_owned(), key, used: Instant::now() })
     }
 }
 
 /// Ends the connections that were unused for long, or trust other authorities than `key`.
-fn end_stale(senders: &Mutex<Kept<Known>>, key: &Option<KeySource>) {
+fn drop_stale(senders: &Mutex<IdlePool<PooledSender>>, key: &Option<KeySource>) {
     let now = Instant::now();
-    let take = || lock(senders).take(|known| now > known.used + SENDER_IDLE || known.key != *key);
+    let take = || lock(senders).take(|pooled| now > pooled.used + SENDER_IDLE || pooled.key != *key);
     std::iter::from_fn(take).for_each(drop);
 }
 
@@ -424,9 +429,12 @@ mod tests {
 
     #[test]
     fn thousand_keys_are_remembered_and_made_up_tokens_do_not_replace_them() {
-        let callers =
-            Callers::new(Options::new(["127.0.0.1:1"]), crate::shared::limits::CONNECTIONS_MAX, Sizes::default());
-        let of = |number: usize| callers.of(Some(number.to_string())).unwrap();
+        let callers = Callers::new(
+            Options::new(["127.0.0.1:1"]),
+            crate::shared::limits::CONNECTIONS_MAX,
+            GatewaySizes::default(),
+        );
+        let of = |number: usize| callers.get(Some(number.to_string())).unwrap();
         let admit = |number| {
             let caller = of(number);
             caller.on_admitted();
@@ -435,7 +443,7 @@ mod tests {
         let cameras: Vec<Arc<Caller>> = (0..1000).map(admit).collect();
         (1000..1200).for_each(|number| drop(of(number)));
         assert!(cameras.iter().enumerate().all(|(number, camera)| Arc::ptr_eq(camera, &of(number))));
-        assert_eq!(lock(&callers.known).len(), CALLERS_MAX);
+        assert_eq!(lock(&callers.entries).len(), CALLERS_MAX);
         (2000..2000 + CALLERS_MAX - 999).for_each(|number| drop(admit(number)));
         assert!(
             Arc::ptr_eq(&cameras[1], &of(1)) && !Arc::ptr_eq(&cameras[0], &of(0)),

@@ -17,7 +17,7 @@ pub enum Algorithm {
 
 impl Algorithm {
     /// As S3 and tus write it.
-    pub fn named(name: &str) -> Option<Algorithm> {
+    pub fn from_name(name: &str) -> Option<Algorithm> {
         Some(match name {
             "crc32" => Algorithm::Crc32,
             "crc32c" => Algorithm::Crc32c,
@@ -33,39 +33,39 @@ impl Algorithm {
 
 /// One that is being computed.
 #[derive(Clone)]
-pub enum Sum {
+pub enum RunningChecksum {
     Md5(Md5),
     Sha(Box<Context>),
     Crc(Box<crc_fast::Digest>, usize), // and its bytes
 }
 
-impl Sum {
-    pub fn new(algorithm: Algorithm) -> Sum {
-        let crc = |algorithm, bytes| Sum::Crc(Box::new(crc_fast::Digest::new(algorithm)), bytes);
+impl RunningChecksum {
+    pub fn new(algorithm: Algorithm) -> RunningChecksum {
+        let crc = |algorithm, bytes| RunningChecksum::Crc(Box::new(crc_fast::Digest::new(algorithm)), bytes);
         match algorithm {
             Algorithm::Crc32 => crc(CrcAlgorithm::Crc32IsoHdlc, 4),
             Algorithm::Crc32c => crc(CrcAlgorithm::Crc32Iscsi, 4),
             Algorithm::Crc64 => crc(CrcAlgorithm::Crc64Nvme, 8),
-            Algorithm::Md5 => Sum::Md5(Md5::new()),
-            Algorithm::Sha1 => Sum::Sha(Context::new(&SHA1_FOR_LEGACY_USE_ONLY).into()),
-            Algorithm::Sha256 => Sum::Sha(Context::new(&SHA256).into()),
-            Algorithm::Sha512 => Sum::Sha(Context::new(&SHA512).into()),
+            Algorithm::Md5 => RunningChecksum::Md5(Md5::new()),
+            Algorithm::Sha1 => RunningChecksum::Sha(Context::new(&SHA1_FOR_LEGACY_USE_ONLY).into()),
+            Algorithm::Sha256 => RunningChecksum::Sha(Context::new(&SHA256).into()),
+            Algorithm::Sha512 => RunningChecksum::Sha(Context::new(&SHA512).into()),
         }
     }
 
     pub fn update(&mut self, bytes: &[u8]) {
         match self {
-            Sum::Md5(sum) => sum.update(bytes),
-            Sum::Sha(sum) => sum.update(bytes),
-            Sum::Crc(sum, _) => sum.update(bytes),
+            RunningChecksum::Md5(sum) => sum.update(bytes),
+            RunningChecksum::Sha(sum) => sum.update(bytes),
+            RunningChecksum::Crc(sum, _) => sum.update(bytes),
         }
     }
 
     pub fn finish(self) -> Vec<u8> {
         match self {
-            Sum::Md5(sum) => sum.finalize().to_vec(),
-            Sum::Sha(sum) => sum.finish().as_ref().to_vec(),
-            Sum::Crc(sum, bytes) => crc_fast::Digest::finalize(&sum).to_be_bytes()[8 - bytes..].to_vec(),
+            RunningChecksum::Md5(sum) => sum.finalize().to_vec(),
+            RunningChecksum::Sha(sum) => sum.finish().as_ref().to_vec(),
+            RunningChecksum::Crc(sum, bytes) => crc_fast::Digest::finalize(&sum).to_be_bytes()[8 - bytes..].to_vec(),
         }
     }
 }

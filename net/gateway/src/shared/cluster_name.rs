@@ -5,19 +5,19 @@ use proto::ids::{ClusterId, InboxId};
 
 /// Tells a cluster from all others, and from itself before a restore that it has noticed.
 #[derive(Clone, Copy, Debug)]
-pub struct ClusterName {
+pub struct ClusterIdentity {
     id: ClusterId,
     restored: u64,
 }
 
-impl ClusterName {
+impl ClusterIdentity {
     /// Of the cluster that has answered this client.
-    pub fn of(client: &AsyncClient) -> ClusterName {
-        ClusterName { id: client.cluster(), restored: client.restored() }
+    pub fn from_client(client: &AsyncClient) -> ClusterIdentity {
+        ClusterIdentity { id: client.cluster(), restored: client.restored() }
     }
 }
 
 /// The id of an inbox among all clusters.
-pub fn inbox_id(ClusterName { id, restored }: ClusterName, inbox: InboxId) -> String {
+pub fn inbox_id(ClusterIdentity { id, restored }: ClusterIdentity, inbox: InboxId) -> String {
     client::inbox_address_id(id, restored, inbox)
 }

@@ -4,7 +4,7 @@
 //! Asked:    query, fields of a form, labels of tus      refused if it is invalid        \
 //! Offered:  headers, file names, other metadata of tus  left out with a note if it is   /  Described
 //! ```
-//! Clients send what is `Offered` without being told to, and did so before images had details. So none of it makes a request fail.
+//! Clients send what is `FileHints` without being told to, and did so before images had details. So none of it makes a request fail.
 
 mod shown;
 
@@ -25,21 +25,21 @@ const PARAMETERS: [&str; 4] = ["path", "modified", "content_type", "label"];
 /// A field of a form or a key of metadata is a label if its name begins with this.
 pub const LABEL_PREFIX: &str = "label.";
 /// Types that HTTP clients give to any body. They say nothing about an image.
-const TYPES_OF_ANYTHING: [&str; 4] =
+const GENERIC_CONTENT_TYPES: [&str; 4] =
     ["", "application/octet-stream", "application/x-www-form-urlencoded", "binary/octet-stream"];
 
 /// The details that a request asks for. They hold for each of its files.
 #[derive(Default)]
-pub struct Asked(Details);
+pub struct ExplicitDetails(Details);
 
-impl Asked {
+impl ExplicitDetails {
     /// Those in the query.
-    pub fn of(uri: &Uri, notes: &Notes) -> Result<Asked, Problem> {
-        let mut asked = Asked::default();
+    pub fn from_query(uri: &Uri, notes: &Notes) -> Result<ExplicitDetails, Problem> {
+        let mut explicit = ExplicitDetails::default();
         for (key, value) in parameters(uri).filter(|(key, _)| PARAMETERS.contains(&&**key)) {
-            asked.add(&key, &value, notes)?;
+            explicit.add(&key, &value, notes)?;
         }
-        Ok(asked)
+        Ok(explicit)
     }
 
     /// Whether `add` takes a field of that name.
@@ -59,7 +59,7 @@ impl Asked {
             "modified" => {
                 let expected = "expected a time like 2026-03-01T12:30:00Z; a query writes + as %2B";
                 let ns = utc::parse_ns(&text).map_err(|_| invalid(key, value, expected))?;
-                let Some(ns) = kept_time(ns, &text, notes) else { return Ok(()) };
+                let Some(ns) = representable_time(ns, &text, notes) else { return Ok(()) };
                 (known.modified_ns().is_some(), Ok(known.clone().with_modified_ns(ns)))
             }
             _ => (false, Ok(with_label(known.clone(), key, value)?)),
@@ -78,9 +78,9 @@ impl Asked {
     }
 
     /// The description of one file. What was asked for counts before what came with the file.
-    pub fn describe(&self, file: &Offered, notes: &Notes) -> Result<Described, Problem> {
+    pub fn describe(&self, file: &FileHints, notes: &Notes) -> Result<ResolvedDescription, Problem> {
         let mut details = self.0.clone();
-        let is_demanded = details.path().is_some() || details.labels().next().is_some();
+        let is_explicit = details.path().is_some() || details.labels().next().is_some();
         if let Some(path) = file.path.as_deref().filter(|path| details.path() != Some(path)) {
             match details.clone().with_path(path) {
                 Ok(_) if details.path().is_some() => ignore("path", path, "the request gives another one", notes),
@@ -106,13 +106,13 @@ impl Asked {
         }
         let description = Description::new(&file.name, details);
         let description = description.map_err(|error| invalid("file name", file.name.as_bytes(), error))?;
-        Ok(Described { description, is_demanded })
+        Ok(ResolvedDescription { description, is_explicit })
     }
 }
 
 /// What comes with one file. Path and type are not checked yet.
 #[derive(Clone, Default)]
-pub struct Offered {
+pub struct FileHints {
     /// The file name that its receivers get.
     pub name: String,
     pub path: Option<String>,
@@ -120,64 +120,64 @@ pub struct Offered {
     pub content_type: Option<String>,
 }
 
-impl Offered {
+impl FileHints {
     /// A file that its sender calls `given`. Browsers put the folders into the name when a whole folder is chosen.
-    pub fn named(given: &str, notes: &Notes) -> Offered {
+    pub fn from_name(given: &str, notes: &Notes) -> FileHints {
         if !given.contains('/') || Details::default().with_path(given).is_err() {
-            return Offered { name: notes.file_name(given), ..Offered::default() };
+            return FileHints { name: notes.file_name(given), ..FileHints::default() };
         }
         let name = base_name(given);
         notes.add(format!("the name {} was changed to {}, and taken as the path", quoted(given), quoted(name)));
-        Offered { name: name.to_owned(), path: Some(given.to_owned()), ..Offered::default() }
+        FileHints { name: name.to_owned(), path: Some(given.to_owned()), ..FileHints::default() }
     }
 
     /// Adds what the headers of a body or of a part say.
-    pub fn with_headers(mut self, headers: &HeaderMap, notes: &Notes) -> Offered {
+    pub fn with_headers(mut self, headers: &HeaderMap, notes: &Notes) -> FileHints {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         if let Some(kind) = text(header::CONTENT_TYPE) {
-            self.offer_type(&kind);
+            self.hint_type(&kind);
         }
         if let Some(time) = text(header::LAST_MODIFIED) {
-            self.offer_time(&time, notes);
+            self.hint_time(&time, notes);
         }
         self
     }
 
     /// Takes a content type, unless it only tells how the bytes were sent.
-    pub fn offer_type(&mut self, text: &str) {
+    pub fn hint_type(&mut self, text: &str) {
         let kind = text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        if !TYPES_OF_ANYTHING.contains(&&*kind) && !kind.starts_with("multipart/") {
+        if !GENERIC_CONTENT_TYPES.contains(&&*kind) && !kind.starts_with("multipart/") {
             self.content_type = Some(text.trim().to_owned());
         }
     }
 
     /// Takes a time as RFC 3339 or HTTP write it.
-    pub fn offer_time(&mut self, text: &str, notes: &Notes) {
+    pub fn hint_time(&mut self, text: &str, notes: &Notes) {
         let of_http = || httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok();
         match utc::parse_ns(text).ok().or_else(|| of_http()?.as_nanos().try_into().ok()) {
-            Some(ns) => self.modified_ns = kept_time(ns, text, notes),
+            Some(ns) => self.modified_ns = representable_time(ns, text, notes),
             None => ignore("time", text, "expected one like 2026-03-01T12:30:00Z", notes),
         }
     }
 
     /// Takes a time as browsers have it for a file: in milliseconds since 1970.
-    pub fn offer_time_ms(&mut self, text: &str, notes: &Notes) {
+    pub fn hint_time_ms(&mut self, text: &str, notes: &Notes) {
         match text.parse::<i64>() {
-            Ok(ms) => self.modified_ns = kept_time(i128::from(ms) * 1_000_000, text, notes),
-            Err(_) => self.offer_time(text, notes),
+            Ok(ms) => self.modified_ns = representable_time(i128::from(ms) * 1_000_000, text, notes),
+            Err(_) => self.hint_time(text, notes),
         }
     }
 }
 
 /// The description with which an image is to be sent.
 #[derive(Clone, Default)]
-pub struct Described {
+pub struct ResolvedDescription {
     pub description: Description,
     /// A path or labels were asked for. The image is refused rather than sent without them.
-    pub is_demanded: bool,
+    pub is_explicit: bool,
 }
 
-impl Described {
+impl ResolvedDescription {
     /// Keeps only the name, and says why.
     pub fn strip(&mut self, why: &str, notes: &Notes) {
         let details = self.description.details();
@@ -193,7 +193,7 @@ impl Described {
 }
 
 /// The labels in a query, such as those that the images of a list must have.
-pub fn filter_of(uri: &Uri) -> Result<Details, Problem> {
+pub fn label_filter(uri: &Uri) -> Result<Details, Problem> {
     let mut labels = parameters(uri).filter(|(key, _)| key == "label");
     labels.try_fold(Details::default(), |wanted, (key, value)| with_label(wanted, &key, &value))
 }
@@ -231,7 +231,7 @@ fn base_name(path: &str) -> &str {
 }
 
 /// A camera with a wrong clock must still get its pictures through.
-fn kept_time(ns: i128, text: &str, notes: &Notes) -> Option<i64> {
+fn representable_time(ns: i128, text: &str, notes: &Notes) -> Option<i64> {
     i64::try_from(ns).map_err(|_| ignore("time", text, "an image keeps times from 1678 to 2261", notes)).ok()
 }
 

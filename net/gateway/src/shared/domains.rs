@@ -17,24 +17,24 @@ pub struct Domains {
 impl Domains {
     pub fn new(domains: &[String], servers: &[String]) -> Domains {
         Domains {
-            domains: domains.iter().map(String::as_str).chain(BUILT_IN).map(name_of).collect(),
-            servers: servers.iter().map(|server| name_of(server)).collect(),
+            domains: domains.iter().map(String::as_str).chain(BUILT_IN).map(host_name).collect(),
+            servers: servers.iter().map(|server| host_name(server)).collect(),
         }
     }
 
     /// Whether the host is one of the domains, or a bucket in one.
     pub fn contains(&self, host: &str) -> bool {
-        self.domains.contains(&name_of(host)) || self.bucket_of(host).is_some()
+        self.domains.contains(&host_name(host)) || self.bucket_of(host).is_some()
     }
 
     /// Whether the settings tell if this host has a bucket.
     pub fn knows(&self, host: &str) -> bool {
-        self.contains(host) || self.servers.contains(&name_of(host))
+        self.contains(host) || self.servers.contains(&host_name(host))
     }
 
     /// What precedes the longest domain that fits.
     pub fn bucket_of(&self, host: &str) -> Option<String> {
-        let name = name_of(host);
+        let name = host_name(host);
         if self.domains.contains(&name) || self.servers.contains(&name) {
             return None;
         }
@@ -44,7 +44,7 @@ impl Domains {
 }
 
 /// In lower case, without the port, a final dot, and the brackets of an IPv6 address.
-pub fn name_of(host: &str) -> String {
+pub fn host_name(host: &str) -> String {
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or("", |(address, _)| address),
         None if host.parse::<IpAddr>().is_ok() => host,

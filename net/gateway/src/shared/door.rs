@@ -8,25 +8,25 @@ use proto::ids::NodeId;
 use serde_json::Value;
 
 use crate::shared::callers::Callers;
-use crate::shared::room::Room;
-use crate::shared::waiting::Waiting;
+use crate::shared::room::BodyFiles;
+use crate::shared::waiting::WaitBudget;
 
 /// Says how the cluster is, as JSON; it may block.
-pub type Report = Arc<dyn Fn() -> Value + Send + Sync>;
+pub type ReportSource = Arc<dyn Fn() -> Value + Send + Sync>;
 
 /// Says what a node has done, as Prometheus reads it; it may block.
-pub type Metrics = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
+pub type MetricsSource = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
 
 /// The state of one gateway.
-pub struct Door {
+pub struct Gateway {
     pub callers: Callers,
-    pub spool: Arc<Room>,
+    pub body_files: Arc<BodyFiles>,
     pub options: Options,
     pub node: Option<NodeId>,
-    pub waiting: Arc<Waiting>,
-    pub report: Report,
-    pub metrics: Option<Metrics>,
+    pub waiting: Arc<WaitBudget>,
+    pub report: ReportSource,
+    pub metrics: Option<MetricsSource>,
 }
 
 /// How a handler gets it.
-pub type Shared = State<Arc<Door>>;
+pub type GatewayState = State<Arc<Gateway>>;

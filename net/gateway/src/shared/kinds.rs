@@ -2,8 +2,8 @@
 //! programs, which would run as part of this site.
 
 /// The media type of a picture that begins with these bytes.
-pub fn picture(head: &[u8]) -> Option<&'static str> {
-    let is = |offset: usize, mark: &[u8]| head.get(offset..).is_some_and(|rest| rest.starts_with(mark));
+pub fn sniff_image_type(head: &[u8]) -> Option<&'static str> {
+    let is = |offset: usize, magic: &[u8]| head.get(offset..).is_some_and(|rest| rest.starts_with(magic));
     Some(match head {
         _ if is(0, b"\xff\xd8\xff") => "image/jpeg",
         _ if is(0, b"\x89PNG\r\n\x1a\n") => "image/png",
@@ -16,7 +16,7 @@ pub fn picture(head: &[u8]) -> Option<&'static str> {
 }
 
 /// The sender's content type without its parameters, if no browser runs a file of that type.
-pub fn harmless(content_type: &str) -> Option<String> {
+pub fn safe_image_type(content_type: &str) -> Option<String> {
     let kind = content_type.split(';').next()?.trim().to_ascii_lowercase();
     let subtype = kind.strip_prefix("image/")?;
     // That leaves out `+xml`, and lists of types, of which a browser takes the last.
@@ -26,14 +26,14 @@ pub fn harmless(content_type: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::picture;
+    use super::sniff_image_type;
 
     #[test]
-    fn only_pictures_are_shown() {
-        assert_eq!(picture(b"\xff\xd8\xff\xe0\0\x10JFIF"), Some("image/jpeg"));
-        assert_eq!(picture(b"RIFF\0\0\0\0WEBPVP8 "), Some("image/webp"));
+    fn only_raster_images_are_shown() {
+        assert_eq!(sniff_image_type(b"\xff\xd8\xff\xe0\0\x10JFIF"), Some("image/jpeg"));
+        assert_eq!(sniff_image_type(b"RIFF\0\0\0\0WEBPVP8 "), Some("image/webp"));
         for other in [&b""[..], b"\xff\xd8", b"<svg xmlns=", b"<!DOCTYPE html>", b"RIFF\0\0\0\0WAVE", b"II*\0"] {
-            assert_eq!(picture(other), None, "{other:?}");
+            assert_eq!(sniff_image_type(other), None, "{other:?}");
         }
     }
 }

@@ -17,7 +17,7 @@ pub const CONNECTIONS_MAX: usize = 2048;
 /// Further ones that may probe, or hear that the gateway is busy.
 pub const SURPLUS_MAX: usize = 32;
 /// Connections of other gateways that the node has passed on, and that are not served yet.
-pub const PASSED_MAX: usize = 64;
+pub const HANDOVERS_MAX: usize = 64;
 /// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
 pub const BUFFER_BYTES: usize = 32 << 10;
 /// The same for a few connections. Their bodies need an eighth of the reads and wake-ups.
@@ -27,11 +27,11 @@ pub const LARGE_BUFFERS_MAX: usize = 32;
 /// Bytes of an answer that wait in the kernel, beside those on their way.
 pub const UNSENT_BYTES: u32 = 32 << 10;
 /// How long a client may keep the gateway waiting while no byte moves. Proxies reuse an idle connection for up to 60 s.
-pub const SILENCE: Duration = Duration::from_secs(65);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 /// In a full gateway, a connection gives way to a new one after so long without a request.
-pub const YIELD_IDLE: Duration = Duration::from_secs(2);
+pub const EVICT_IDLE_AFTER: Duration = Duration::from_secs(2);
 /// The same for one that stalls in a body or an answer.
-pub const YIELD_STALLED: Duration = Duration::from_secs(5);
+pub const EVICT_STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How long a client may go on sending after its last answer.
 pub const LINGER: Duration = Duration::from_secs(30);
 /// The same after a head that is malformed or too long.
@@ -39,17 +39,17 @@ pub const LINGER_MALFORMED: Duration = Duration::from_millis(300);
 /// Bytes that it may send in that time.
 pub const LINGER_BYTES_MAX: u64 = 256 << 20;
 /// The pause after a connection could not be accepted, mostly for lack of descriptors.
-pub const ACCEPT_AGAIN: Duration = Duration::from_secs(1);
+pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often the files of certificates are read.
-pub const CERTIFICATE_LOOK: Duration = Duration::from_secs(1);
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a browser may remember the answer to a preflight.
 pub const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
 /// How long a node may take to say what it knows itself.
-pub const GLANCE_PATIENCE: Duration = Duration::from_secs(2);
+pub const LOCAL_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a probe waits for that. Kubernetes gives it one second.
-pub const PROBE_PATIENCE: Duration = Duration::from_millis(700);
+pub const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long it may take to admit or refuse a key. It waits 2 s for a leader before it says that it has none.
-pub const ADMISSION_PATIENCE: Duration = Duration::from_secs(4);
+pub const KEY_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 /// Probes within this time share one answer of the node.
 pub const READY_FRESH: Duration = Duration::from_millis(200);
 /// An answer that is older does not count while the node is slow.
@@ -59,11 +59,11 @@ pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more are told to come back.
 pub const UPLOADS_MAX: usize = 256;
 /// The window of a gateway begins with so many of them.
-pub const WINDOW_FIRST: u64 = 32;
+pub const WINDOW_INITIAL: u64 = 32;
 /// It never has fewer.
 pub const WINDOW_MIN: u64 = 8;
 /// An image takes room in it for at most this long.
-pub const WINDOW_COUNTS: Duration = Duration::from_secs(3);
+pub const WINDOW_SLOT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Those that are sent from a file, each on a connection of its own, which needs memory for a chunk.
 pub const BUFFERS_MAX: usize = 48;
 /// Chunks that are fetched at the same time.
@@ -85,7 +85,7 @@ pub const INDEX_BYTES_MAX: usize = 16 * INDEX_BYTES;
 /// Bytes that are written to such a file at once.
 pub const WRITE_BYTES: usize = 256 << 10;
 /// How often the room for such files is allocated anew.
-pub const RESTOCK_PAUSE: Duration = Duration::from_secs(1);
+pub const RESERVE_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes of the disk that they never take in a gateway without a node.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// Resumable uploads that are not finished.
@@ -93,7 +93,7 @@ pub const RESUMABLE_MAX: usize = 1024;
 /// One that makes no progress for so long is dropped.
 pub const RESUMABLE_IDLE: Duration = Duration::from_secs(24 * 3600);
 /// How long another gateway may take to accept a connection.
-pub const RELAY_PATIENCE: Duration = Duration::from_secs(2);
+pub const RELAY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Keys that are remembered, each with its connections: half as many as the gateway serves connections, and at most so many. The
 /// one unused for the longest is forgotten first.
 pub const CALLERS_MAX: usize = 1024;
@@ -102,7 +102,7 @@ pub const CALLERS_MIN: usize = 64;
 /// Senders that are remembered for each key; as many again for images with idempotency keys.
 pub const SENDERS_MAX: usize = 64;
 /// A session that carries so many images at a time is busy: a larger gateway sends further ones through other cores.
-pub const IMAGES_A_CORE: usize = 32;
+pub const IMAGES_PER_SESSION: usize = 32;
 /// Senders of all keys together, beside the first of each.
 pub const SENDERS_SPARE: usize = 3072;
 /// The same of connections for queries.
@@ -112,25 +112,25 @@ pub const QUERY_CONNECTIONS_MAX: usize = 16;
 /// Connections of one key for requests that wait at a node.
 pub const WAIT_CONNECTIONS_MAX: usize = 128;
 /// A further one is opened when each carries so many.
-pub const WAITS_A_CONNECTION: usize = 128;
+pub const WAITS_PER_CONNECTION: usize = 128;
 /// Chunks that one key fetches at the same time. A node refuses more.
-pub const FETCHES_A_KEY: usize = 16;
+pub const FETCHES_PER_KEY: usize = 16;
 /// Descriptors for receivers and workers that wait. A claim takes two, any other one.
 pub const WAITING_MAX: usize = 32_768;
 /// For so long the text of the gateway's own key file is not read again.
-pub const KEY_FILE_KEPT: Duration = Duration::from_millis(20);
+pub const KEY_FILE_TTL: Duration = Duration::from_millis(20);
 /// An image that takes the cluster longer lets the next one begin.
-pub const TURN: Duration = Duration::from_millis(250);
+pub const ADMISSION_HOLD_SENDING: Duration = Duration::from_millis(250);
 /// One whose body takes longer to arrive lets the next one begin. On a busy machine, all that have a turn must fit into this.
-pub const TURN_OF_BODY: Duration = Duration::from_millis(100);
+pub const ADMISSION_HOLD_READING: Duration = Duration::from_millis(100);
 /// After so long, an image begins without a turn. It then tends to wait in a file, which slows a crowd further.
-pub const TURN_PATIENCE: Duration = Duration::from_secs(5);
+pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for the cluster.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the cluster's limit for images is remembered, and that it admits a key.
-pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
+pub const LIMIT_TTL: Duration = Duration::from_secs(1);
 /// For so long, a stream of events tells of images that it has fetched without checking the key again.
-pub const RIGHTS_KEPT: Duration = Duration::from_millis(500);
+pub const RIGHTS_TTL: Duration = Duration::from_millis(500);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;
 /// Bytes of names and details after which a list ends. JSON may need six times as many, and the modules read 4 MiB.
@@ -140,7 +140,7 @@ pub const LIST_PAGES_MAX: usize = 16;
 /// How long a node waits for a new image of an inbox that somebody watches.
 pub const WATCH_WAIT: Duration = Duration::from_secs(4);
 /// The pause after the cluster could not be asked for that.
-pub const WATCH_AGAIN: Duration = Duration::from_millis(300);
+pub const WATCH_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The least time between two such questions for a stream of events.
 pub const EVENTS_GAP: Duration = Duration::from_millis(1);
 /// The same for a claim. Its receiver lists and acknowledges after each piece of news, and a key may make 100 changes a second.
@@ -170,7 +170,7 @@ pub const DECODERS_MAX: usize = 2;
 /// Memory for each further one.
 pub const DECODER_BYTES: u64 = 2 << 30;
 /// One is ended after so long, even if it gets no processor time.
-pub const DECODING_PATIENCE: Duration = Duration::from_secs(30);
+pub const DECODE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of one thumbnail. Noise of the largest size has less.
 pub const THUMBNAIL_BYTES_MAX: u64 = 8 << 20;
 /// Bytes of the thumbnails that are kept.
@@ -184,4 +184,4 @@ pub const BUNDLE_BYTES_MAX: u64 = 16 << 20;
 /// Bytes of its list.
 pub const BUNDLE_LIST_BYTES_MAX: usize = 1 << 20;
 /// How long one of its images may take. This ends before the sender gives it up, and would let the next ones overtake it.
-pub const BUNDLE_PATIENCE: Duration = Duration::from_secs(PATIENCE.as_secs() * 2 / 3);
+pub const BUNDLE_IMAGE_TIMEOUT: Duration = Duration::from_secs(CLUSTER_TIMEOUT.as_secs() * 2 / 3);

@@ -17,7 +17,7 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::parameters;
 use crate::shared::problem::Notes;
 
@@ -95,7 +95,7 @@ schemas! {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.
-pub struct Describing {
+pub struct DescriptionParams {
     /// A relative path that ends with the file name, such as `DCIM/100CANON/IMG_0001.JPG`; up to 1,024 bytes.
     #[param(nullable = false)]
     path: Option<String>,
@@ -110,11 +110,11 @@ pub struct Describing {
     label: Option<Vec<String>>,
 }
 
-/// The query that `description::filter_of` reads.
+/// The query that `description::label_filter` reads.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.
-pub struct Filter {
+pub struct LabelParams {
     /// Only images with this label, as `KEY=VALUE`. If it is repeated, they must have all.
     #[param(nullable = false)]
     label: Option<Vec<String>>,
@@ -122,15 +122,15 @@ pub struct Filter {
 
 /// The document as it is served.
 #[derive(Clone)]
-struct Text(Bytes);
+struct DocumentBytes(Bytes);
 
 /// Adds `/openapi.json` to the routes, and `Notes` to their answers.
-pub fn finish(routes: OpenApiRouter<Arc<Door>>) -> Router<Arc<Door>> {
+pub fn finish(routes: OpenApiRouter<Arc<Gateway>>) -> Router<Arc<Gateway>> {
     let (router, described) = routes.routes(routes!(description)).split_for_parts();
-    let document = completed(json!(described));
+    let document = complete_document(json!(described));
     router
-        .layer(Extension(Text(document.to_string().into())))
-        .layer(middleware::from_fn_with_state(Arc::new(document), report))
+        .layer(Extension(DocumentBytes(document.to_string().into())))
+        .layer(middleware::from_fn_with_state(Arc::new(document), check_query_and_write_notes))
 }
 
 /// This description
@@ -138,13 +138,13 @@ pub fn finish(routes: OpenApiRouter<Arc<Door>>) -> Router<Arc<Door>> {
     get, path = "/openapi.json", tag = "state", security(()),
     responses((status = 200, description = "An OpenAPI document.", body = Object)),
 )]
-async fn description(Extension(Text(text)): Extension<Text>) -> Response {
+async fn description(Extension(DocumentBytes(text)): Extension<DocumentBytes>) -> Response {
     // A node of another version may answer next time.
     ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-cache")], text).into_response()
 }
 
 /// Adds what holds for all routes.
-fn completed(mut document: Value) -> Value {
+fn complete_document(mut document: Value) -> Value {
     document["info"] = json!({
         "title": "Heliograph",
         "version": "1",
@@ -199,7 +199,12 @@ fn members(object: &mut Value) -> impl Iterator<Item = &mut Value> {
 }
 
 /// Checks the names of the query parameters, and writes all notes into the answer.
-async fn report(State(document): State<Arc<Value>>, notes: Notes, request: Request, next: Next) -> Response {
+async fn check_query_and_write_notes(
+    State(document): State<Arc<Value>>,
+    notes: Notes,
+    request: Request,
+    next: Next,
+) -> Response {
     let operations = operations_of(&document, request.uri().path());
     let method = request.method().as_str().to_lowercase();
     let method = if request.method() == Method::HEAD && operations["head"].is_null() { "get" } else { &method };

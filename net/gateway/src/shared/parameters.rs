@@ -6,25 +6,25 @@ use axum::http::Method;
 use crate::shared::problem::{Notes, Problem, quoted};
 
 /// Clients add it against caches.
-const NEUTRAL: &str = "_";
+const CACHE_BUSTER: &str = "_";
 /// A shorter name is one slip away from too many others, as `to` is from `ts`.
 const GUESSED_BYTES_MIN: usize = 4;
 
 /// Marks an upload with a password. Cameras add parameters of their own, which their users cannot turn off.
 #[derive(Clone, Copy)]
-pub struct OfCamera;
+pub struct FromCamera;
 
 /// Refuses a parameter that is not `known`, or notes it where it can do no harm.
 pub fn check(request: &Request, known: &[&str], notes: &Notes) -> Result<(), Problem> {
     // A tus client sends OPTIONS to the address that it will upload to.
     let is_strict = request.uri().path().starts_with("/v1/") && request.method() != Method::OPTIONS;
-    let is_of_camera = request.extensions().get::<OfCamera>().is_some();
+    let is_from_camera = request.extensions().get::<FromCamera>().is_some();
     let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
-    for (name, _) in given.iter().filter(|(name, _)| name != NEUTRAL && !known.contains(&name.as_str())) {
-        let meant = known.iter().find(|known| is_near(name, known));
-        if is_strict && (meant.is_some() || !is_of_camera) {
-            let remedy = match meant {
-                Some(meant) => format!("did you mean {}?", quoted(meant)),
+    for (name, _) in given.iter().filter(|(name, _)| name != CACHE_BUSTER && !known.contains(&name.as_str())) {
+        let suggestion = known.iter().find(|known| is_near(name, known));
+        if is_strict && (suggestion.is_some() || !is_from_camera) {
+            let remedy = match suggestion {
+                Some(suggestion) => format!("did you mean {}?", quoted(suggestion)),
                 None if known.is_empty() => "this request takes none".to_owned(),
                 None => format!("this request takes {}", known.join(", ")),
             };
@@ -39,6 +39,6 @@ pub fn check(request: &Request, known: &[&str], notes: &Notes) -> Result<(), Pro
 /// Whether `given` is `known` in another case, with one slip, or with a suffix as in `label.verdict` and `label[]`.
 fn is_near(given: &str, known: &str) -> bool {
     let stem = given.split(['.', '[']).next().unwrap_or_default().to_ascii_lowercase();
-    let slips_max = usize::from(known.len() >= GUESSED_BYTES_MIN);
-    stem.len() <= known.len() + slips_max && strsim::osa_distance(&stem, known) <= slips_max
+    let typos_max = usize::from(known.len() >= GUESSED_BYTES_MIN);
+    stem.len() <= known.len() + typos_max && strsim::osa_distance(&stem, known) <= typos_max
 }

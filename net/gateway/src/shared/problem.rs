@@ -8,25 +8,25 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
-use client::{ClientError, SendError, Troubles};
+use client::{AddressErrors, ClientError, SendError};
 use proto::error::Refusal;
 use proto::routes::is_unrouted;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::notes::{Notes, quoted};
-pub use self::reason::Reason;
-use crate::shared::refusals::{Cause, Counting};
+pub use self::reason::ProblemReason;
+use crate::shared::refusals::{RefusalCause, RefusalCounting};
 
 /// An answer that says what is wrong.
 #[derive(Clone, Debug)]
 pub struct Problem {
     pub status: StatusCode,
     detail: String,
-    reason: Option<Reason>,
+    reason: Option<ProblemReason>,
     members: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, &'static str)>,
-    counting: Counting,
+    counting: RefusalCounting,
 }
 
 impl Problem {
@@ -38,7 +38,7 @@ impl Problem {
             reason: None,
             members: Vec::new(),
             headers: Vec::new(),
-            counting: Counting::IfSending,
+            counting: RefusalCounting::IfSending,
         }
     }
 
@@ -49,18 +49,18 @@ impl Problem {
 
     /// The request has no token, or a malformed one.
     pub fn unauthorized(detail: impl ToString) -> Problem {
-        Problem::new(StatusCode::UNAUTHORIZED, detail).with_reason(Reason::UnknownKey)
+        Problem::new(StatusCode::UNAUTHORIZED, detail).with_reason(ProblemReason::UnknownKey)
     }
 
     /// The cluster has refused an image that continues an idempotency key, and will refuse it again.
     pub fn needs_new_key(error: SendError) -> Problem {
         let is_forgotten = matches!(error, SendError::Refused { refusal: Refusal::SessionUnknown, .. });
         let problem =
-            Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key");
-        if is_forgotten { problem.with_reason(Reason::Forgotten) } else { problem }
+            Problem::new(StatusCode::CONFLICT, error).context("the image has not arrived; send it under a new key");
+        if is_forgotten { problem.with_reason(ProblemReason::Forgotten) } else { problem }
     }
 
-    pub fn reason(&self) -> Option<Reason> {
+    pub fn reason(&self) -> Option<ProblemReason> {
         self.reason
     }
 
@@ -68,18 +68,18 @@ impl Problem {
         &self.detail
     }
 
-    pub fn cause(&self) -> Cause {
-        Cause { status: self.status, counting: self.counting }
+    pub fn cause(&self) -> RefusalCause {
+        RefusalCause { status: self.status, counting: self.counting }
     }
 
     /// Says first what the problem is a part of.
-    pub fn within(mut self, context: &str) -> Problem {
+    pub fn context(mut self, context: &str) -> Problem {
         self.detail = format!("{context}: {}", self.detail);
         self
     }
 
     /// Adds the code by which programs know it.
-    pub fn with_reason(self, reason: Reason) -> Problem {
+    pub fn with_reason(self, reason: ProblemReason) -> Problem {
         Problem { reason: Some(reason), ..self }
     }
 
@@ -152,11 +152,11 @@ impl From<ClientError> for Problem {
             }
             ClientError::Session(SessionFailure::SessionUnknown { .. }) => StatusCode::SERVICE_UNAVAILABLE,
             ClientError::NameInvalid { .. } => StatusCode::BAD_REQUEST,
-            ClientError::TimedOut { troubles, .. } => status_of_troubles(troubles),
+            ClientError::TimedOut { last_errors: failures, .. } => status_after_timeout(failures),
             ClientError::Connection { .. } => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Problem { reason: Reason::from_error(&error), ..Problem::new(status, error) }
+        Problem { reason: ProblemReason::from_error(&error), ..Problem::new(status, error) }
     }
 }
 
@@ -166,13 +166,13 @@ impl From<SendError> for Problem {
             SendError::Refused { refusal, ref text, .. } if is_unrouted(refusal, text) => {
                 Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
                     .with_member("is_unrouted", true)
-                    .with_reason(Reason::Unrouted)
+                    .with_reason(ProblemReason::Unrouted)
             }
             SendError::Refused { refusal, ref text } => {
-                let reason = Reason::from_refusal(refusal, text);
+                let reason = ProblemReason::from_refusal(refusal, text);
                 // The client library finds these without asking a node.
                 let is_local = matches!(refusal, Refusal::ImageTooLarge | Refusal::ImageEmpty | Refusal::NameInvalid);
-                let counting = if is_local { Counting::IfSending } else { Counting::Done };
+                let counting = if is_local { RefusalCounting::IfSending } else { RefusalCounting::Done };
                 Problem { reason, counting, ..Problem::new(status_of(refusal), error) }
             }
             // It may still become accepted.
@@ -193,8 +193,8 @@ impl From<SendError> for Problem {
 }
 
 /// No answer came in time; the last refusal says more.
-fn status_of_troubles(troubles: &Troubles) -> StatusCode {
-    match troubles.cause().map(status_of) {
+fn status_after_timeout(failures: &AddressErrors) -> StatusCode {
+    match failures.cause().map(status_of) {
         Some(status) if status.is_client_error() => status,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }

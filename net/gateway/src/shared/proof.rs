@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::PLACES_MAX;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -25,7 +25,7 @@ const LEFT_OUT: u64 = 0;
 /// A client's proof of which image it saw at a place.
 #[derive(Clone, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Seen {
+pub struct ProofParams {
     /// The `proof` of each image whose place the request names, separated by commas. If the cluster was restored and
     /// has another image there, nothing happens to that one.
     #[param(nullable = false, pattern = "^[0-9]{1,19}\\.[0-9a-f]{16}(,[0-9]{1,19}\\.[0-9a-f]{16}){0,255}$")]
@@ -35,8 +35,8 @@ pub struct Seen {
 // An annotation can only have the number itself.
 const _: () = assert!(PLACES_MAX == 256);
 
-impl Seen {
-    pub fn witnesses(&self) -> Result<Vec<Witness>, Problem> {
+impl ProofParams {
+    pub fn image_proofs(&self) -> Result<Vec<ImageProof>, Problem> {
         Ok(self.parts()?.into_iter().filter(|part| part.digest != LEFT_OUT).collect())
     }
 
@@ -46,19 +46,19 @@ impl Seen {
         Ok(places.max().unwrap_or_default())
     }
 
-    fn parts(&self) -> Result<Vec<Witness>, Problem> {
+    fn parts(&self) -> Result<Vec<ImageProof>, Problem> {
         let parse = |text: &str| {
             let (place, digest) = text.split_once('.').filter(|(_, digest)| digest.len() == 16)?;
-            Some(Witness { place: InboxSeq(place.parse().ok()?), digest: u64::from_str_radix(digest, 16).ok()? })
+            Some(ImageProof { place: InboxSeq(place.parse().ok()?), digest: u64::from_str_radix(digest, 16).ok()? })
         };
-        let all: Option<Vec<Witness>> = self.proof.iter().flat_map(|proof| proof.split(',')).map(parse).collect();
+        let all: Option<Vec<ImageProof>> = self.proof.iter().flat_map(|proof| proof.split(',')).map(parse).collect();
         let expected = || Problem::bad(format!("proof is that of 1 to {PLACES_MAX} images, separated by commas"));
         all.filter(|all| all.len() <= PLACES_MAX).ok_or_else(expected)
     }
 
     /// The one for this place, if there is one.
-    pub fn at(&self, place: u64) -> Result<Option<Witness>, Problem> {
-        Ok(self.witnesses()?.into_iter().find(|witness| witness.place.0 == place))
+    pub fn at(&self, place: u64) -> Result<Option<ImageProof>, Problem> {
+        Ok(self.image_proofs()?.into_iter().find(|image_proof| image_proof.place.0 == place))
     }
 
     /// For a request that deletes at this place, or up to it: proofs of other places alone would go unchecked.
@@ -73,21 +73,21 @@ impl Seen {
 
     /// Whether the client saw another image at the place of this one.
     pub fn contradicts(&self, image: &WaitingImage) -> Result<bool, Problem> {
-        Ok(self.at(image.seq.0)?.is_some_and(|witness| witness != Witness::of(image)))
+        Ok(self.at(image.seq.0)?.is_some_and(|image_proof| image_proof != ImageProof::from_image(image)))
     }
 }
 
 /// The places of an ordered inbox that a client was shown without a gap. Acknowledging one removes all before it.
-pub struct Coverage {
+pub struct AckCoverage {
     acked: InboxSeq,
     left_out: InboxSeq, // the places after this one, up to `last`, were shown
     last: InboxSeq,
 }
 
-impl Coverage {
+impl AckCoverage {
     /// For a client that has seen nothing yet. `None` for a pool, whose images leave one by one.
-    pub fn new(inbox: &InboxStatus) -> Option<Coverage> {
-        inbox.pool.is_none().then_some(Coverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
+    pub fn new(inbox: &InboxStatus) -> Option<AckCoverage> {
+        inbox.pool.is_none().then_some(AckCoverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
     }
 
     /// The client has proved that it got this far in an earlier answer.
@@ -108,8 +108,8 @@ impl Coverage {
 }
 
 /// Of this image alone.
-pub fn proof_of(image: &WaitingImage) -> String {
-    format!("{}.{:016x}", image.seq.0, Witness::of(image).digest)
+pub fn proof_text(image: &WaitingImage) -> String {
+    format!("{}.{:016x}", image.seq.0, ImageProof::from_image(image).digest)
 }
 
 /// For a client that names the id of an ordered inbox, and so has the place from a list: the inbox must have come so

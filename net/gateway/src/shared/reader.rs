@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use crate::shared::cluster_name::ClusterName;
+use crate::shared::cluster_name::ClusterIdentity;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use futures_lite::{Stream, stream};
@@ -19,30 +19,30 @@ use tokio::time::timeout;
 
 use crate::shared::budgets::FETCHES;
 use crate::shared::kinds;
-use crate::shared::limits::PATIENCE;
+use crate::shared::limits::CLUSTER_TIMEOUT;
 use crate::shared::problem::Problem;
 use crate::shared::spool::InMemory;
-use crate::shared::viewer::Viewer;
+use crate::shared::viewer::InboxView;
 
 /// While the memory for images is used up, a reader keeps only so much of a chunk, and fetches it again for the rest.
 const SCARCE_BYTES: usize = 32 << 10;
 
 /// Images that one answer fetches ahead of its client.
-const AHEAD: usize = 8;
+const PREFETCH_IMAGES: usize = 8;
 
 /// Which images can be read.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Scope {
+pub enum ReadScope {
     Waiting,
     /// Retained ones, too.
     History,
 }
 
 /// Reads a range of one image.
-pub struct Reader {
-    viewer: Viewer, // has found the image
+pub struct ImageReader {
+    view: InboxView, // has found the image
     image: WaitingImage,
-    scope: Scope,
+    scope: ReadScope,
     at: u64, // the first byte that was not returned yet
     end: u64,
     checksum: Option<u64>, // of the bytes up to `at`, if the range is the whole image
@@ -53,12 +53,16 @@ pub struct Reader {
 #[error("the image cannot be read any more")]
 pub struct StreamEnd;
 
-/// The image at a place with its first chunk, by one question. `None` if `Viewer::find` must tell what is there.
-pub async fn open(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
+/// The image at a place with its first chunk, by one question. `None` if `InboxView::find` must tell what is there.
+pub async fn open(
+    view: &mut InboxView,
+    place: u64,
+    scope: ReadScope,
+) -> Result<Option<(WaitingImage, Vec<u8>)>, Problem> {
     if place == 0 {
         return Ok(None);
     }
-    match peek(viewer, InboxSeq(place), 0, scope).await {
+    match peek(view, InboxSeq(place), 0, scope).await {
         Ok((chunk, image)) => Ok(Some((image, chunk))),
         Err(problem) if problem.status.is_server_error() => Err(problem),
         Err(_) => Ok(None),
@@ -66,20 +70,27 @@ pub async fn open(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<Optio
 }
 
 /// Each image after its length, which is 0 unless it is one chunk, can be read, and fits into memory.
-pub fn small_images(viewer: Viewer, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, StreamEnd>> {
+pub fn small_images(view: InboxView, places: Vec<InboxSeq>) -> impl Stream<Item = Result<Bytes, StreamEnd>> {
     // As tasks, they return their permits even if the client stalls.
     let fetch = move |place: InboxSeq| {
-        let mut viewer = viewer.clone();
+        let mut view = view.clone();
         tokio::spawn(async move {
-            let opened = open(&mut viewer, place.0, Scope::Waiting).await.ok()?;
+            let opened = open(&mut view, place.0, ReadScope::Waiting).await.ok()?;
             let whole = opened.filter(|(image, chunk)| image.fingerprint.length == chunk.len() as u64);
-            Some(whole.and_then(|(_, chunk)| InMemory::of(chunk).ok()).map(Bytes::from_owner).unwrap_or_default())
+            Some(
+                whole
+                    .and_then(|(_, chunk)| InMemory::try_from_vec(chunk).ok())
+                    .map(Bytes::from_owner)
+                    .unwrap_or_default(),
+            )
         })
     };
     let count = places.len();
     // Once the cluster fails to answer, the others are not asked for.
-    let images =
-        stream::iter(places).map(fetch).buffered(AHEAD).scan((), |(), read| std::future::ready(read.ok().flatten()));
+    let images = stream::iter(places)
+        .map(fetch)
+        .buffered(PREFETCH_IMAGES)
+        .scan((), |(), read| std::future::ready(read.ok().flatten()));
     images
         .chain(stream::repeat(Bytes::new()))
         .take(count)
@@ -88,34 +99,34 @@ pub fn small_images(viewer: Viewer, places: Vec<InboxSeq>) -> impl Stream<Item =
 
 /// The chunk that begins at `offset`, and its image.
 async fn peek(
-    viewer: &mut Viewer,
+    view: &mut InboxView,
     seq: InboxSeq,
     offset: u64,
-    scope: Scope,
+    scope: ReadScope,
 ) -> Result<(Vec<u8>, WaitingImage), Problem> {
-    let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.permits.acquire().await) };
-    let Ok(_permits) = timeout(PATIENCE, permits).await else {
+    let permits = async { (view.caller.fetches.acquire().await, FETCHES.permits.acquire().await) };
+    let Ok(_permits) = timeout(CLUSTER_TIMEOUT, permits).await else {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
     };
-    let mut client = viewer.caller.client()?;
+    let mut client = view.caller.client()?;
     let (chunk, PlacedImage { inbox, image }) = match scope {
-        Scope::Waiting => client.peek_placed(&viewer.name, seq, offset).await?,
-        Scope::History => client.peek_history(&viewer.name, seq, offset).await?,
+        ReadScope::Waiting => client.peek_placed(&view.name, seq, offset).await?,
+        ReadScope::History => client.peek_history(&view.name, seq, offset).await?,
     };
-    viewer.meant.inbox = Some(viewer.meant.check(ClusterName::of(&client), &viewer.name, inbox)?);
+    view.expected.inbox = Some(view.expected.check(ClusterIdentity::from_client(&client), &view.name, inbox)?);
     Ok((chunk, image))
 }
 
-impl Reader {
+impl ImageReader {
     /// Of the bytes from `start` to `end`.
-    pub fn new(viewer: Viewer, image: WaitingImage, (start, end): (u64, u64)) -> Reader {
+    pub fn new(view: InboxView, image: WaitingImage, (start, end): (u64, u64)) -> ImageReader {
         let checksum = (end - start == image.fingerprint.length).then_some(CRC64_EMPTY);
-        Reader { viewer, image, scope: Scope::Waiting, at: start, end, checksum }
+        ImageReader { view, image, scope: ReadScope::Waiting, at: start, end, checksum }
     }
 
     /// The image may be a retained one.
-    pub fn with_history(self) -> Reader {
-        Reader { scope: Scope::History, ..self }
+    pub fn with_history(self) -> ImageReader {
+        ImageReader { scope: ReadScope::History, ..self }
     }
 
     /// The media type of the image, if it is a picture, and the bytes. The first of them are fetched already. `chunk` is the image's
@@ -128,7 +139,7 @@ impl Reader {
             Some(chunk) => chunk,
             None => self.fetch(0).await?,
         };
-        let kind = kinds::picture(&chunk);
+        let kind = kinds::sniff_image_type(&chunk);
         if self.at >= CHUNK_BYTES_MAX as u64 {
             drop(chunk);
             chunk = self.fetch(self.at).await?;
@@ -156,7 +167,7 @@ impl Reader {
 
     /// The chunk that has the byte `at`.
     async fn fetch(&mut self, at: u64) -> Result<Vec<u8>, Problem> {
-        let (chunk, _) = peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64, self.scope).await?;
+        let (chunk, _) = peek(&mut self.view, self.image.seq, at - at % CHUNK_BYTES_MAX as u64, self.scope).await?;
         Ok(chunk)
     }
 
@@ -169,7 +180,7 @@ impl Reader {
             return Err(replaced());
         }
         let (start, end) = ((self.at - offset) as usize, (self.end - offset).min(chunk.len() as u64) as usize);
-        let piece = match InMemory::of(chunk) {
+        let piece = match InMemory::try_from_vec(chunk) {
             Ok(chunk) => Bytes::from_owner(chunk).slice(start..end),
             Err(chunk) => Bytes::copy_from_slice(&chunk[start..end.min(start + SCARCE_BYTES)]),
         };
@@ -182,12 +193,12 @@ impl Reader {
 
 /// The start and the end of the bytes that a request asks for; if there are no such bytes, the start is not before the end. `None` for the
 /// whole image, which is also the answer to several ranges.
-pub fn range_of(asked: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
+pub fn requested_range(headers: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)> {
     // A range of another image would not fit. Neither may one under a condition that cannot be read.
-    if asked.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
+    if headers.typed_try_get::<IfRange>().ok()?.is_some_and(|known| known.is_modified(Some(tag), None)) {
         return None;
     }
-    let range = asked.typed_get::<Range>()?;
+    let range = headers.typed_get::<Range>()?;
     if range.satisfiable_ranges(u64::MAX).count() != 1 {
         return None;
     }

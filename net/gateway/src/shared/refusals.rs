@@ -2,12 +2,12 @@
 
 use axum::http::{Method, Request, StatusCode};
 use axum::response::Response;
-use client::shell::OwnNode;
+use client::shell::InProcessNode;
 use proto::error::Refusal;
 
 /// Whether an error counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Counting {
+pub enum RefusalCounting {
     /// A node has refused the image, and counted that.
     Done,
     /// If the request was to send an image.
@@ -18,25 +18,25 @@ pub enum Counting {
 
 /// Comes with each answer that is an error, unless another gateway made it.
 #[derive(Clone, Copy, Debug)]
-pub struct Cause {
+pub struct RefusalCause {
     /// As the HTTP API would answer. S3 has other statuses.
     pub status: StatusCode,
-    pub counting: Counting,
+    pub counting: RefusalCounting,
 }
 
 /// What a request is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum RequestPurpose {
     Sending,
     /// Further bytes of a resumable upload.
     Resuming,
     Other,
 }
 
-impl Purpose {
-    pub fn of<B>(request: &Request<B>, is_s3: bool) -> Purpose {
+impl RequestPurpose {
+    pub fn from_request<B>(request: &Request<B>, is_s3: bool) -> RequestPurpose {
         if ![Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
-            return Purpose::Other;
+            return RequestPurpose::Other;
         }
         let path = request.uri().path();
         let is_sending = if is_s3 {
@@ -44,30 +44,31 @@ impl Purpose {
             !parameters.any(|parameter| matches!(parameter, "delete" | "delete="))
                 && !request.headers().contains_key("x-amz-copy-source")
         } else if path.trim_end_matches('/').starts_with("/v1/uploads/") {
-            return Purpose::Resuming;
+            return RequestPurpose::Resuming;
         } else {
             ["/v1/images", "/v1/batch/images", "/v1/uploads"].iter().any(|start| path.starts_with(start))
         };
-        if is_sending { Purpose::Sending } else { Purpose::Other }
+        if is_sending { RequestPurpose::Sending } else { RequestPurpose::Other }
     }
 
     /// Counts the answer to such a request, if it refuses a sender.
-    pub fn on_answer(self, response: &Response) {
-        if let Some(cause) = response.extensions().get::<Cause>() {
+    pub fn on_response(self, response: &Response) {
+        if let Some(cause) = response.extensions().get::<RefusalCause>() {
             self.on_error(*cause);
         }
     }
 
     /// The same for an error inside an answer.
-    pub fn on_error(self, Cause { status, counting }: Cause) {
-        if counting == Counting::Done || counting == Counting::IfSending && self == Purpose::Other {
+    pub fn on_error(self, RefusalCause { status, counting }: RefusalCause) {
+        if counting == RefusalCounting::Done || counting == RefusalCounting::IfSending && self == RequestPurpose::Other
+        {
             return;
         }
-        OwnNode::count_refusal(match status.as_u16() {
+        InProcessNode::count_refusal(match status.as_u16() {
             // These repeat a node's answer, or tell the client where to go on. After 504 the image may still arrive.
             409 | 410 | 422 | 423 | 504 => return,
             // The connection broke, or the upload is gone and begins again.
-            400 | 404 | 408 if self == Purpose::Resuming => return,
+            400 | 404 | 408 if self == RequestPurpose::Resuming => return,
             401 | 403 => Refusal::NotPermitted,
             404 => Refusal::UnknownReceiver,
             413 => Refusal::ImageTooLarge,

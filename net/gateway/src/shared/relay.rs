@@ -23,11 +23,11 @@ use futures_lite::future::{self, or};
 use hyper::body::{Frame, SizeHint};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use proto::client::{ClientRequest, Target};
+use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Member;
-use proto::tunnel::name_of_node;
+use proto::tunnel::node_name;
 use proto::versions::Version as Protocol;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -38,49 +38,49 @@ use tokio_rustls::TlsConnector;
 
 use crate::shared::body::plain::check_plain_trailers;
 use crate::shared::callers::Caller;
-use crate::shared::limits::RELAY_PATIENCE;
+use crate::shared::limits::RELAY_CHECK_INTERVAL;
 use crate::shared::problem::Problem;
 
 /// What a gateway says to a node to reach that node's gateway.
-pub const MARK: &[u8] = b"uploads";
+pub const RELAY_MAGIC: &[u8] = b"uploads";
 
 /// Longest time to reach another gateway: connecting, the mark and TLS.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time in which a node that is up takes no byte and gives no answer. It may wait for the cluster several times.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes that are buffered for another gateway.
 const BUFFER_BYTES: usize = 64 << 10;
 /// The longest answer is a list of all multipart uploads of one client.
 pub const ANSWER_BYTES_MAX: usize = 2 << 20;
 
 /// Marks a request that was passed once. Gateways that dial the port for HTTP say so only by this header.
-const PASSED: HeaderName = HeaderName::from_static("heliograph-passed");
+const RELAYED_HEADER: HeaderName = HeaderName::from_static("heliograph-passed");
 
 /// Has the host and the address of a request to the S3 door, which are signed.
-const OF_S3: [HeaderName; 2] =
+const S3_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("heliograph-s3-host"), HeaderName::from_static("heliograph-s3-address")];
 
 /// Marks a request that came through the port for clients.
 #[derive(Clone)]
-pub struct Passed;
+pub struct Relayed;
 
 /// Whether a request may come through the port for clients.
 pub fn admits<B>(request: &axum::http::Request<B>) -> bool {
     request.uri().path().strip_prefix("/v1/uploads/").is_some_and(|name| !name.is_empty())
 }
 
-/// As `pass`, to the S3 door of that node, which checks the signature again.
-pub async fn pass_s3(caller: Arc<Caller>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
+/// As `forward`, to the S3 door of that node, which checks the signature again.
+pub async fn forward_s3(caller: Arc<Caller>, node: NodeId, mut request: Request) -> Result<Response, Problem> {
     let host = request.headers().get(header::HOST).cloned().unwrap_or(HeaderValue::from_static("localhost"));
     let address = request.uri().path_and_query().map_or("/", |address| address.as_str());
     let address = HeaderValue::try_from(address).map_err(Problem::bad)?;
-    request.headers_mut().extend(OF_S3.into_iter().zip([host, address]).map(|(name, value)| (Some(name), value)));
-    pass(caller, node, request).await
+    request.headers_mut().extend(S3_HEADERS.into_iter().zip([host, address]).map(|(name, value)| (Some(name), value)));
+    forward(caller, node, request).await
 }
 
-/// Makes a request that `pass_s3` sent what it was. Returns whether it is one.
+/// Makes a request that `forward_s3` sent what it was. Returns whether it is one.
 pub fn restore_s3(request: &mut Request) -> bool {
-    let [Some(host), Some(address)] = OF_S3.map(|name| request.headers_mut().remove(name)) else { return false };
+    let [Some(host), Some(address)] = S3_HEADERS.map(|name| request.headers_mut().remove(name)) else { return false };
     let uri = Uri::try_from(address.as_bytes())
         .ok()
         .filter(|uri| uri.query().is_some_and(|query| query.contains("uploadId=") || query.contains("uploads")));
@@ -89,8 +89,8 @@ pub fn restore_s3(request: &mut Request) -> bool {
 }
 
 /// Passes the request to the gateway of `node`. 409 if that is not possible: the client begins again, at a gateway that lives.
-pub async fn pass(caller: Arc<Caller>, node: NodeId, request: Request) -> Result<Response, Problem> {
-    if request.extensions().get::<Passed>().is_some() || request.headers().contains_key(PASSED) {
+pub async fn forward(caller: Arc<Caller>, node: NodeId, request: Request) -> Result<Response, Problem> {
+    if request.extensions().get::<Relayed>().is_some() || request.headers().contains_key(RELAYED_HEADER) {
         return Err(unreachable(node, "another node answers at its address"));
     }
     let Some(member) = member(caller.clone(), node).await? else {
@@ -98,16 +98,16 @@ pub async fn pass(caller: Arc<Caller>, node: NodeId, request: Request) -> Result
     };
     let config =
         caller.key().map(|key| key.load()?.client_config()).transpose().map_err(|error| unreachable(node, error))?;
-    let line = match timeout(CONNECT_PATIENCE, connect(&member, config)).await {
-        Ok(line) => line.map_err(|error| unreachable(node, error))?,
+    let stream = match timeout(CONNECT_TIMEOUT, connect(&member, config)).await {
+        Ok(stream) => stream.map_err(|error| unreachable(node, error))?,
         Err(_) => return Err(unreachable(node, "it does not answer")),
     };
-    let flow = Arc::new(Mutex::new(Flow { awaits_node_since: Some(Instant::now()), fault: None }));
-    let request = onward(request, &flow);
-    let answered = async { exchange(line, request).await.map_err(|error| unreachable(node, error)) };
-    let answer = or(answered, async { Err(until_silent(caller, node, &flow).await) }).await;
+    let progress = Arc::new(Mutex::new(BodyProgress { awaits_node_since: Some(Instant::now()), fault: None }));
+    let request = outgoing_request(request, &progress);
+    let answered = async { exchange(stream, request).await.map_err(|error| unreachable(node, error)) };
+    let answer = or(answered, async { Err(until_silent(caller, node, &progress).await) }).await;
     // If the client broke off, the node is not to blame.
-    answer.map_err(|problem| lock(&flow).fault.take().unwrap_or(problem))
+    answer.map_err(|problem| lock(&progress).fault.take().unwrap_or(problem))
 }
 
 fn unreachable(node: NodeId, why: impl std::fmt::Display) -> Problem {
@@ -122,61 +122,65 @@ async fn member(caller: Arc<Caller>, node: NodeId) -> Result<Option<Member>, Pro
 }
 
 /// A connection, encrypted or not.
-trait Line: AsyncRead + AsyncWrite + Send + Unpin {}
+trait RelayStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Line for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> RelayStream for T {}
 
-async fn connect(member: &Member, config: Option<Arc<ClientConfig>>) -> io::Result<Box<dyn Line>> {
+async fn connect(member: &Member, config: Option<Arc<ClientConfig>>) -> io::Result<Box<dyn RelayStream>> {
     let hello = ClientRequest::Hello {
         version_min: Protocol::BASE.0,
-        version_max: Protocol::OWN.0,
+        version_max: Protocol::CURRENT.0,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
-        credentials: MARK.to_vec(),
+        target: CoreSelector::Any,
+        credentials: RELAY_MAGIC.to_vec(),
     };
     let mut bytes = Vec::new();
     encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);
     let mut socket = TcpStream::connect(&member.client_address).await?;
     socket.set_nodelay(true)?;
     socket.write_all(&bytes).await?;
-    let mut answer = [0; MARK.len()];
+    let mut answer = [0; RELAY_MAGIC.len()];
     socket.read_exact(&mut answer).await?;
-    if answer != MARK {
+    if answer != RELAY_MAGIC {
         return Err(io::Error::other("it serves no HTTP"));
     }
     let Some(config) = config else { return Ok(Box::new(socket)) };
-    let name = ServerName::try_from(name_of_node(member.node)).map_err(io::Error::other)?;
+    let name = ServerName::try_from(node_name(member.node)).map_err(io::Error::other)?;
     Ok(Box::new(TlsConnector::from(config).connect(name, socket).await?))
 }
 
 /// The request as the other gateway gets it. Host, origin and query were judged here.
-fn onward(request: Request, flow: &Arc<Mutex<Flow>>) -> Request<Watched> {
+fn outgoing_request(request: Request, progress: &Arc<Mutex<BodyProgress>>) -> Request<MonitoredBody> {
     let (mut head, body) = request.into_parts();
     head.version = Version::HTTP_11;
     head.uri = Uri::try_from(head.uri.path()).expect("it is the path of an address");
-    remove_own(&mut head.headers, [header::ORIGIN, header::UPGRADE, header::TE]);
-    if head.headers.get(header::EXPECT).is_some_and(|wish| wish.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
+    remove_hop_by_hop(&mut head.headers, [header::ORIGIN, header::UPGRADE, header::TE]);
+    if head
+        .headers
+        .get(header::EXPECT)
+        .is_some_and(|expectation| expectation.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+    {
         head.headers.remove(header::EXPECT);
     }
     head.headers.insert(header::HOST, HeaderValue::from_static("localhost"));
-    Request::from_parts(head, Watched { body, flow: flow.clone() })
+    Request::from_parts(head, MonitoredBody { body, progress: progress.clone() })
 }
 
 /// Removes the headers that concern only one connection, and `more`.
-fn remove_own<const N: usize>(headers: &mut HeaderMap, more: [HeaderName; N]) {
+fn remove_hop_by_hop<const N: usize>(headers: &mut HeaderMap, more: [HeaderName; N]) {
     for name in [header::CONNECTION, HeaderName::from_static("keep-alive")].into_iter().chain(more) {
         headers.remove(name);
     }
 }
 
 /// Sends the request, and reads the whole answer. Dropping the future closes the connection.
-async fn exchange(line: Box<dyn Line>, request: Request<Watched>) -> Result<Response, axum::BoxError> {
+async fn exchange(stream: Box<dyn RelayStream>, request: Request<MonitoredBody>) -> Result<Response, axum::BoxError> {
     let mut builder = http1::Builder::new();
-    let (mut sender, connection) = builder.max_buf_size(BUFFER_BYTES).handshake(TokioIo::new(line)).await?;
+    let (mut sender, connection) = builder.max_buf_size(BUFFER_BYTES).handshake(TokioIo::new(stream)).await?;
     let answered = async {
         let (mut head, body) = sender.send_request(request).await?.into_parts();
         let body = to_bytes(Body::new(body), ANSWER_BYTES_MAX).await?;
-        remove_own(&mut head.headers, [header::TRANSFER_ENCODING]);
+        remove_hop_by_hop(&mut head.headers, [header::TRANSFER_ENCODING]);
         Ok(Response::from_parts(head, Body::from(body)))
     };
     let carried = async {
@@ -188,47 +192,47 @@ async fn exchange(line: Box<dyn Line>, request: Request<Watched>) -> Result<Resp
 }
 
 /// Ends when the node is waited for in vain. A machine that loses power closes no connection, so the ring is asked.
-async fn until_silent(caller: Arc<Caller>, node: NodeId, flow: &Mutex<Flow>) -> Problem {
+async fn until_silent(caller: Arc<Caller>, node: NodeId, progress: &Mutex<BodyProgress>) -> Problem {
     loop {
-        sleep(RELAY_PATIENCE).await;
-        let silence = lock(flow).awaits_node_since.map_or(Duration::ZERO, |since| since.elapsed());
-        if silence >= SILENCE_MAX {
+        sleep(RELAY_CHECK_INTERVAL).await;
+        let silence = lock(progress).awaits_node_since.map_or(Duration::ZERO, |since| since.elapsed());
+        if silence >= RESPONSE_TIMEOUT {
             let text = format!("node {} does not answer: ask with HEAD how far the upload is", node.0);
             return Problem::new(StatusCode::GATEWAY_TIMEOUT, text);
         }
         let is_down = |member: Option<Member>| member.is_none_or(|member| !member.up);
-        if silence >= RELAY_PATIENCE && member(caller.clone(), node).await.is_ok_and(is_down) {
+        if silence >= RELAY_CHECK_INTERVAL && member(caller.clone(), node).await.is_ok_and(is_down) {
             return unreachable(node, "it is down");
         }
     }
 }
 
 /// How the body of a request moves.
-struct Flow {
+struct BodyProgress {
     awaits_node_since: Option<Instant>, // `None` while the client is waited for
     fault: Option<Problem>,             // of the client
 }
 
 /// A body that notes its flow.
-struct Watched {
+struct MonitoredBody {
     body: Body,
-    flow: Arc<Mutex<Flow>>,
+    progress: Arc<Mutex<BodyProgress>>,
 }
 
-impl HttpBody for Watched {
+impl HttpBody for MonitoredBody {
     type Data = Bytes;
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let polled = Pin::new(&mut self.body).poll_frame(context);
-        let mut flow = lock(&self.flow);
-        flow.awaits_node_since = polled.is_ready().then(Instant::now);
+        let mut progress = lock(&self.progress);
+        progress.awaits_node_since = polled.is_ready().then(Instant::now);
         let Some(frame) = std::task::ready!(polled) else { return Poll::Ready(None) };
         let frame = frame.map_err(|error| Problem::bad(format!("the rest did not arrive: {error}")));
         // Trailers that were not announced are not passed on, so they are judged here.
         let frame = frame.and_then(|frame| frame.trailers_ref().map_or(Ok(()), check_plain_trailers).map(|()| frame));
         Poll::Ready(Some(frame.map_err(|fault| {
-            flow.fault = Some(fault);
+            progress.fault = Some(fault);
             io::ErrorKind::ConnectionAborted.into()
         })))
     }
@@ -242,6 +246,6 @@ impl HttpBody for Watched {
     }
 }
 
-fn lock(flow: &Mutex<Flow>) -> MutexGuard<'_, Flow> {
-    flow.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(progress: &Mutex<BodyProgress>) -> MutexGuard<'_, BodyProgress> {
+    progress.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -19,23 +19,23 @@ use crate::shared::limits::DISK_RESERVE_BYTES;
 /// With so much room beside a body, the first folder is taken without a look at the others.
 const PLENTY_BYTES: u64 = 1 << 30;
 /// What bodies leave free on a drive that has no log.
-const DRIVE_FLOOR_BYTES: u64 = 8 << 20;
+const DRIVE_FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// Allocates temporary files for request bodies.
-pub struct Room {
-    first: Place,
-    drives: Vec<Place>,
-    stock_bytes: u64, // for images of the default size; 0 without a stock
-    stock: Mutex<Stock>,
+pub struct BodyFiles {
+    first: BodyFolder,
+    drives: Vec<BodyFolder>,
+    reserve_file_bytes: u64, // for images of the default size; 0 without a stock
+    reserve: Mutex<ReserveFile>,
 }
 
-struct Place {
+struct BodyFolder {
     folder: PathBuf,
-    floor_bytes: u64, // bodies leave so much free
+    free_bytes_min: u64, // bodies leave so much free
 }
 
 #[derive(Default)]
-struct Stock {
+struct ReserveFile {
     file: Option<File>,
     length: u64,
     lent: u64,
@@ -44,70 +44,75 @@ struct Stock {
 /// A file without a name.
 pub struct BodyFile {
     file: File,
-    floor_bytes: u64,
-    lender: Option<Arc<Room>>, // if it is beside the stock
+    free_bytes_min: u64,
+    lender: Option<Arc<BodyFiles>>, // if it is beside the stock
     borrowed: AtomicU64,
 }
 
-impl Room {
+impl BodyFiles {
     /// For a gateway without a node.
-    pub fn alone(folder: PathBuf) -> Room {
-        let first = Place { folder, floor_bytes: DISK_RESERVE_BYTES };
-        Room { first, drives: Vec::new(), stock_bytes: 0, stock: Mutex::default() }
+    pub fn standalone(folder: PathBuf) -> BodyFiles {
+        let first = BodyFolder { folder, free_bytes_min: DISK_RESERVE_BYTES };
+        BodyFiles { first, drives: Vec::new(), reserve_file_bytes: 0, reserve: Mutex::default() }
     }
 
     /// Bodies get a quarter of the node's reserve, and a stock of the same size.
-    pub fn beside_node(data: PathBuf, drives: Vec<PathBuf>, reserve_bytes: u64) -> Room {
-        Room {
-            first: Place { folder: data, floor_bytes: reserve_bytes / 4 * 3 },
-            drives: drives.into_iter().map(|folder| Place { folder, floor_bytes: DRIVE_FLOOR_BYTES }).collect(),
-            stock_bytes: (reserve_bytes / 4).min(PLENTY_BYTES),
-            stock: Mutex::default(),
+    pub fn beside_node(data: PathBuf, drives: Vec<PathBuf>, reserve_bytes: u64) -> BodyFiles {
+        BodyFiles {
+            first: BodyFolder { folder: data, free_bytes_min: reserve_bytes / 4 * 3 },
+            drives: drives
+                .into_iter()
+                .map(|folder| BodyFolder { folder, free_bytes_min: DRIVE_FREE_BYTES_MIN })
+                .collect(),
+            reserve_file_bytes: (reserve_bytes / 4).min(PLENTY_BYTES),
+            reserve: Mutex::default(),
         }
     }
 
     /// Allocates what the stock lacks, as far as that leaves half of the node's reserve. The node then makes room.
-    pub fn restock(&self, image_bytes_max: u64) {
-        let raised = Some(image_bytes_max).filter(|bytes| *bytes > IMAGE_BYTES_MAX_DEFAULT && self.stock_bytes > 0);
-        let mut stock = self.stock();
-        let wanted = self.stock_bytes.max(raised.unwrap_or(0));
-        let spare = free_bytes(&self.first.folder).saturating_sub(self.first.floor_bytes / 3 * 2);
-        let length = wanted.saturating_sub(stock.lent).min(stock.length + spare);
+    pub fn refill_reserve(&self, image_bytes_max: u64) {
+        let raised =
+            Some(image_bytes_max).filter(|bytes| *bytes > IMAGE_BYTES_MAX_DEFAULT && self.reserve_file_bytes > 0);
+        let mut reserve = self.reserve();
+        let wanted = self.reserve_file_bytes.max(raised.unwrap_or(0));
+        let spare = free_bytes(&self.first.folder).saturating_sub(self.first.free_bytes_min / 3 * 2);
+        let length = wanted.saturating_sub(reserve.lent).min(reserve.length + spare);
         // The next call tries again.
-        _ = stock.resize(&self.first.folder, length);
+        _ = reserve.resize(&self.first.folder, length);
     }
 
     /// A file for a body of about so many bytes.
-    pub fn file(self: &Arc<Room>, bytes: u64) -> io::Result<BodyFile> {
+    pub fn file(self: &Arc<BodyFiles>, bytes: u64) -> io::Result<BodyFile> {
         let beside_log = self.first.open(Some(self.clone()));
-        let room = beside_log.as_ref().map_or(0, BodyFile::room_bytes);
-        let roomier = (room < bytes.saturating_add(PLENTY_BYTES)).then(|| self.on_drive_with_more_than(room)).flatten();
-        let file = roomier.map_or(beside_log, Ok)?;
-        if file.room_bytes() < bytes { Err(io::ErrorKind::StorageFull.into()) } else { Ok(file) }
+        let available = beside_log.as_ref().map_or(0, BodyFile::available_bytes);
+        let emptier =
+            (available < bytes.saturating_add(PLENTY_BYTES)).then(|| self.on_drive_with_more_than(available)).flatten();
+        let file = emptier.map_or(beside_log, Ok)?;
+        if file.available_bytes() < bytes { Err(io::ErrorKind::StorageFull.into()) } else { Ok(file) }
     }
 
     fn on_drive_with_more_than(&self, bytes: u64) -> Option<BodyFile> {
-        let device = |place: &Place| fs::metadata(&place.folder).ok().map(|found| found.dev());
+        let device = |folder: &BodyFolder| fs::metadata(&folder.folder).ok().map(|found| found.dev());
         let apart = self.drives.iter().filter(|drive| device(drive) != device(&self.first));
-        let mut rooms =
-            Vec::from_iter(apart.map(|drive| (free_bytes(&drive.folder).saturating_sub(drive.floor_bytes), drive)));
-        rooms.sort_by_key(|(room, _)| *room);
-        rooms.iter().rev().filter(|(room, _)| *room > bytes).find_map(|(_, drive)| drive.open(None).ok())
+        let mut by_free_bytes =
+            Vec::from_iter(apart.map(|drive| (free_bytes(&drive.folder).saturating_sub(drive.free_bytes_min), drive)));
+        by_free_bytes.sort_by_key(|(free, _)| *free);
+        by_free_bytes.iter().rev().filter(|(free, _)| *free > bytes).find_map(|(_, drive)| drive.open(None).ok())
     }
 
-    fn stock(&self) -> MutexGuard<'_, Stock> {
-        self.stock.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reserve(&self) -> MutexGuard<'_, ReserveFile> {
+        self.reserve.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Place {
-    fn open(&self, lender: Option<Arc<Room>>) -> io::Result<BodyFile> {
+impl BodyFolder {
+    fn open(&self, lender: Option<Arc<BodyFiles>>) -> io::Result<BodyFile> {
         let file = tempfile::tempfile_in(&self.folder)?;
-        Ok(BodyFile { file, floor_bytes: self.floor_bytes, lender, borrowed: AtomicU64::new(0) })
+        Ok(BodyFile { file, free_bytes_min: self.free_bytes_min, lender, borrowed: AtomicU64::new(0) })
     }
 }
 
-impl Stock {
+impl ReserveFile {
     fn resize(&mut self, folder: &Path, length: u64) -> io::Result<()> {
         if length == self.length {
             return Ok(());
@@ -128,21 +133,21 @@ impl Stock {
 
 impl BodyFile {
     /// By how much it could grow now.
-    pub fn room_bytes(&self) -> u64 {
-        self.free_bytes() + self.lender.as_ref().map_or(0, |room| room.stock().length)
+    pub fn available_bytes(&self) -> u64 {
+        self.free_bytes() + self.lender.as_ref().map_or(0, |body_files| body_files.reserve().length)
     }
 
     /// Writes bytes at its end. Unless they come out of the stock, they must leave `spare` more bytes free.
     pub fn write_at(&self, bytes: &[u8], offset: u64, spare: u64) -> io::Result<()> {
         let length = bytes.len() as u64;
         if self.free_bytes() < length + spare {
-            let room = self.lender.as_ref().ok_or(io::ErrorKind::StorageFull)?;
-            let mut stock = room.stock();
-            let rest = stock.length.checked_sub(length).ok_or(io::ErrorKind::StorageFull)?;
+            let body_files = self.lender.as_ref().ok_or(io::ErrorKind::StorageFull)?;
+            let mut reserve = body_files.reserve();
+            let rest = reserve.length.checked_sub(length).ok_or(io::ErrorKind::StorageFull)?;
             // The filesystem needs some room for itself.
             let lent = length + if self.borrowed.load(Ordering::Relaxed) == 0 { rest.min(64 << 10) } else { 0 };
-            stock.resize(&room.first.folder, rest + length - lent)?;
-            stock.lent += lent;
+            reserve.resize(&body_files.first.folder, rest + length - lent)?;
+            reserve.lent += lent;
             self.borrowed.fetch_add(lent, Ordering::Relaxed);
         }
         self.file.write_all_at(bytes, offset)
@@ -154,7 +159,7 @@ impl BodyFile {
 
     fn free_bytes(&self) -> u64 {
         let free = fstatvfs(&self.file).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        free.saturating_sub(self.floor_bytes)
+        free.saturating_sub(self.free_bytes_min)
     }
 }
 
@@ -162,12 +167,12 @@ impl Drop for BodyFile {
     /// Returns what it has borrowed, before anybody else takes it.
     fn drop(&mut self) {
         let borrowed = *self.borrowed.get_mut();
-        if let Some(room) = self.lender.as_ref().filter(|_| borrowed > 0) {
-            let mut stock = room.stock();
-            stock.lent -= borrowed;
-            let length = stock.length + borrowed;
-            // `restock` tries again.
-            _ = self.file.set_len(0).and_then(|()| stock.resize(&room.first.folder, length));
+        if let Some(body_files) = self.lender.as_ref().filter(|_| borrowed > 0) {
+            let mut reserve = body_files.reserve();
+            reserve.lent -= borrowed;
+            let length = reserve.length + borrowed;
+            // `refill_reserve` tries again.
+            _ = self.file.set_len(0).and_then(|()| reserve.resize(&body_files.first.folder, length));
         }
     }
 }

@@ -11,34 +11,34 @@ use crate::shared::limits::{
 ///
 /// Gateways in one process share their memory for bodies and their pools. The largest one sets those.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sizes {
+pub struct GatewaySizes {
     threads: usize,
     memory_bytes: u64,
     body_memory_bytes: Option<usize>,
 }
 
-impl Default for Sizes {
-    fn default() -> Sizes {
-        Sizes::of(0, 0)
+impl Default for GatewaySizes {
+    fn default() -> GatewaySizes {
+        GatewaySizes::new(0, 0)
     }
 }
 
-impl Sizes {
+impl GatewaySizes {
     /// For a gateway that may use so many CPUs and so much memory.
-    pub fn of(cpus: usize, memory_bytes: u64) -> Sizes {
-        Sizes { threads: cpus.clamp(THREADS, THREADS * SCALE_MAX), memory_bytes, body_memory_bytes: None }
+    pub fn new(cpus: usize, memory_bytes: u64) -> GatewaySizes {
+        GatewaySizes { threads: cpus.clamp(THREADS, THREADS * SCALE_MAX), memory_bytes, body_memory_bytes: None }
     }
 
     /// With so many threads, at least one. The pools follow them.
     #[must_use]
-    pub fn with_threads(self, threads: usize) -> Sizes {
-        Sizes { threads: threads.max(1), ..self }
+    pub fn with_threads(self, threads: usize) -> GatewaySizes {
+        GatewaySizes { threads: threads.max(1), ..self }
     }
 
     /// With so much memory for bodies, at least 32 MiB.
     #[must_use]
-    pub fn with_body_memory(self, bytes: usize) -> Sizes {
-        Sizes { body_memory_bytes: Some(bytes.max(BODY_MEMORY_BYTES)), ..self }
+    pub fn with_body_memory(self, bytes: usize) -> GatewaySizes {
+        GatewaySizes { body_memory_bytes: Some(bytes.max(BODY_MEMORY_BYTES)), ..self }
     }
 
     /// Threads that serve connections.
@@ -107,17 +107,17 @@ mod tests {
 
     #[test]
     fn sizes_grow_only_with_both_threads_and_memory() {
-        let check = |sizes: Sizes, expected: [usize; 4]| {
+        let check = |sizes: GatewaySizes, expected: [usize; 4]| {
             let found = [sizes.threads(), sizes.body_memory_bytes() >> 20, sizes.connections(), sizes.decoders()];
             assert_eq!(found, expected, "{sizes:?}");
         };
-        check(Sizes::default(), [2, 32, 2048, 2]);
-        check(Sizes::of(2, 128 << 30), [2, 32, 2048, 2]);
-        check(Sizes::of(64, 256 << 20), [64, 32, 2048, 2]);
-        check(Sizes::of(32, 16 << 30), [32, 512, 8192, 8]);
-        check(Sizes::of(usize::MAX, u64::MAX), [64, 1024, 8192, 32]);
-        check(Sizes::of(32, 16 << 30).with_threads(0), [1, 32, 2048, 2]);
-        check(Sizes::default().with_body_memory(1 << 30), [2, 1024, 2048, 2]);
-        check(Sizes::default().with_body_memory(1), [2, 32, 2048, 2]);
+        check(GatewaySizes::default(), [2, 32, 2048, 2]);
+        check(GatewaySizes::new(2, 128 << 30), [2, 32, 2048, 2]);
+        check(GatewaySizes::new(64, 256 << 20), [64, 32, 2048, 2]);
+        check(GatewaySizes::new(32, 16 << 30), [32, 512, 8192, 8]);
+        check(GatewaySizes::new(usize::MAX, u64::MAX), [64, 1024, 8192, 32]);
+        check(GatewaySizes::new(32, 16 << 30).with_threads(0), [1, 32, 2048, 2]);
+        check(GatewaySizes::default().with_body_memory(1 << 30), [2, 1024, 2048, 2]);
+        check(GatewaySizes::default().with_body_memory(1), [2, 32, 2048, 2]);
     }
 }

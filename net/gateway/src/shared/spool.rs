@@ -20,45 +20,45 @@ use crate::shared::budgets::{self, MEMORY, WRITES};
 use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
-use crate::shared::room::{BodyFile, Room};
+use crate::shared::room::{BodyFile, BodyFiles};
 
 /// A buffer grows to so many times the bytes that it has.
 const GROWTH: usize = 4;
 
-const NOTHING: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
+const EMPTY: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
 
 /// Bytes in all `OnDisk`.
 static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// An image that waits.
 #[derive(Clone)]
-pub struct Spooled {
+pub struct SpooledImage {
     /// Its length and checksum.
     pub fingerprint: Fingerprint,
     /// Its bytes.
     pub source: Arc<dyn ImageSource>,
 }
 
-impl Spooled {
+impl SpooledImage {
     /// An image that is whole in a file.
-    pub fn of_file(file: Arc<BodyFile>, fingerprint: Fingerprint) -> Spooled {
-        let store = Arc::new(Store::Disk(OnDisk { file, length: 0 }));
-        Spooled { fingerprint, source: Arc::new(Slice { store, start: 0, length: fingerprint.length }) }
+    pub fn from_file(file: Arc<BodyFile>, fingerprint: Fingerprint) -> SpooledImage {
+        let store = Arc::new(SpoolStorage::Disk(OnDisk { file, length: 0 }));
+        SpooledImage { fingerprint, source: Arc::new(SpoolSlice { store, start: 0, length: fingerprint.length }) }
     }
 
     /// Whether its first bytes are these.
-    pub async fn begins_with(&self, mark: &'static [u8]) -> Result<bool, Problem> {
+    pub async fn begins_with(&self, magic: &'static [u8]) -> Result<bool, Problem> {
         if let Some(bytes) = self.source.in_memory() {
-            return Ok(bytes.starts_with(mark));
+            return Ok(bytes.starts_with(magic));
         }
-        let (source, mut start) = (self.source.clone(), vec![0; mark.len().min(self.fingerprint.length as usize)]);
-        offload(move || source.read_at(0, &mut start).map(|()| start == mark)).await?.map_err(no_room)
+        let (source, mut start) = (self.source.clone(), vec![0; magic.len().min(self.fingerprint.length as usize)]);
+        offload(move || source.read_at(0, &mut start).map(|()| start == magic)).await?.map_err(no_space)
     }
 }
 
 /// Takes the images of one request, one after the other.
 pub struct Spool {
-    room: Arc<Room>,
+    body_files: Arc<BodyFiles>,
     expected: u64,            // bytes that are probably coming; 0 if that is not known
     disk: Option<OnDisk>,     // the first bytes
     memory: InMemory,         // those after them
@@ -68,9 +68,9 @@ pub struct Spool {
 
 impl Spool {
     /// `expected` bytes are probably coming.
-    pub fn new(room: &Arc<Room>, expected: u64) -> Spool {
-        let (room, memory) = (room.clone(), InMemory::default());
-        Spool { room, expected, disk: None, memory, images: Vec::new(), image: NOTHING }
+    pub fn new(body_files: &Arc<BodyFiles>, expected: u64) -> Spool {
+        let (body_files, memory) = (body_files.clone(), InMemory::default());
+        Spool { body_files, expected, disk: None, memory, images: Vec::new(), image: EMPTY }
     }
 
     /// Adds bytes to the present image, which may have `bytes_max`.
@@ -95,39 +95,39 @@ impl Spool {
 
     /// Ends the present image, and tells whether it has any bytes. One without is not kept.
     pub fn end_image(&mut self) -> bool {
-        let image = std::mem::replace(&mut self.image, NOTHING);
+        let image = std::mem::replace(&mut self.image, EMPTY);
         self.images.extend((image.length > 0).then_some(image));
         image.length > 0
     }
 
     /// The images that have ended. Their room is free again when the last of them is dropped.
-    pub async fn finish(mut self) -> Result<Vec<Spooled>, Problem> {
+    pub async fn finish(mut self) -> Result<Vec<SpooledImage>, Problem> {
         if self.disk.is_some() && !self.memory.bytes.is_empty() {
             self.write(Bytes::new()).await?;
         }
-        let store = Arc::new(self.disk.map_or(Store::Memory(self.memory), Store::Disk));
+        let store = Arc::new(self.disk.map_or(SpoolStorage::Memory(self.memory), SpoolStorage::Disk));
         let mut end = 0;
         let spooled = |fingerprint: Fingerprint| {
-            let slice = Slice { store: store.clone(), start: end, length: fingerprint.length };
+            let slice = SpoolSlice { store: store.clone(), start: end, length: fingerprint.length };
             end += fingerprint.length;
-            Spooled { fingerprint, source: Arc::new(slice) }
+            SpooledImage { fingerprint, source: Arc::new(slice) }
         };
         Ok(self.images.into_iter().map(spooled).collect())
     }
 
     /// Moves what is in memory, and then `piece`, into the file.
     async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
-        let _turn = WRITES.permits.acquire().await;
+        let _permit = WRITES.permits.acquire().await;
         let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
-        let (room, expected) = (self.room.clone(), self.expected);
+        let (body_files, expected) = (self.body_files.clone(), self.expected);
         let written = offload(move || {
             let mut disk = match disk {
                 Some(disk) => disk,
-                None => OnDisk { file: Arc::new(room.file(expected)?), length: 0 },
+                None => OnDisk { file: Arc::new(body_files.file(expected)?), length: 0 },
             };
             [memory.as_ref(), &piece].into_iter().try_for_each(|bytes| disk.append(bytes)).map(|()| disk)
         });
-        self.disk = Some(written.await?.map_err(no_room)?);
+        self.disk = Some(written.await?.map_err(no_space)?);
         Ok(())
     }
 }
@@ -141,7 +141,7 @@ pub struct InMemory {
 
 impl InMemory {
     /// Gives the bytes back if there is no memory left for them.
-    pub fn of(bytes: Vec<u8>) -> Result<InMemory, Vec<u8>> {
+    pub fn try_from_vec(bytes: Vec<u8>) -> Result<InMemory, Vec<u8>> {
         match MEMORY.permits.try_acquire_many(bytes.capacity() as u32) {
             Ok(permit) => Ok(InMemory { bytes, permits: vec![permit] }),
             Err(_) => Err(bytes),
@@ -203,19 +203,19 @@ impl Drop for OnDisk {
     }
 }
 
-enum Store {
+enum SpoolStorage {
     Memory(InMemory),
     Disk(OnDisk),
 }
 
 /// One image of a spool.
-struct Slice {
-    store: Arc<Store>,
+struct SpoolSlice {
+    store: Arc<SpoolStorage>,
     start: u64,
     length: u64,
 }
 
-impl ImageSource for Slice {
+impl ImageSource for SpoolSlice {
     fn length(&self) -> u64 {
         self.length
     }
@@ -225,24 +225,24 @@ impl ImageSource for Slice {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         match &*self.store {
-            Store::Memory(memory) => {
+            SpoolStorage::Memory(memory) => {
                 buffer.copy_from_slice(&memory.bytes[(self.start + offset) as usize..][..buffer.len()]);
                 Ok(())
             }
-            Store::Disk(disk) => disk.file.read_at(buffer, self.start + offset),
+            SpoolStorage::Disk(disk) => disk.file.read_at(buffer, self.start + offset),
         }
     }
 
     fn in_memory(&self) -> Option<&[u8]> {
         match &*self.store {
-            Store::Memory(memory) => Some(&memory.bytes[self.start as usize..][..self.length as usize]),
-            Store::Disk(_) => None,
+            SpoolStorage::Memory(memory) => Some(&memory.bytes[self.start as usize..][..self.length as usize]),
+            SpoolStorage::Disk(_) => None,
         }
     }
 }
 
 /// There is no room for the image now.
-pub fn no_room(error: io::Error) -> Problem {
+pub fn no_space(error: io::Error) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, format!("this gateway has no room for the image now: {error}"))
 }
 

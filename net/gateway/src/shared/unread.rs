@@ -11,27 +11,27 @@ use crate::shared::problem::{Notes, Problem};
 const EMPTY_BODIES: [&str; 5] = ["", "{}", "[]", "null", "\"\""];
 
 /// Refuses a body that says anything, and preconditions.
-pub struct NothingUnread;
+pub struct NoIgnoredInput;
 
 /// The same refusal, for a route that deletes only with some of its parameters.
-pub struct Unread(pub Result<(), Problem>);
+pub struct IgnoredInput(pub Result<(), Problem>);
 
-impl<S: Send + Sync> FromRequest<S> for NothingUnread {
+impl<S: Send + Sync> FromRequest<S> for NoIgnoredInput {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<NothingUnread, Problem> {
-        Unread::from_request(request, state).await?.0.map(|()| NothingUnread)
+    async fn from_request(request: Request, state: &S) -> Result<NoIgnoredInput, Problem> {
+        IgnoredInput::from_request(request, state).await?.0.map(|()| NoIgnoredInput)
     }
 }
 
-impl<S: Send + Sync> FromRequest<S> for Unread {
+impl<S: Send + Sync> FromRequest<S> for IgnoredInput {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<Unread, Problem> {
+    async fn from_request(request: Request, state: &S) -> Result<IgnoredInput, Problem> {
         let (mut parts, body) = request.into_parts();
         let Ok(notes) = Notes::from_request_parts(&mut parts, state).await;
-        let text = unused::text_of(body, &notes).await?;
-        Ok(Unread(check_body(&text).and(check_preconditions(&parts))))
+        let text = unused::read_text(body, &notes).await?;
+        Ok(IgnoredInput(check_body(&text).and(check_preconditions(&parts))))
     }
 }
 

@@ -17,14 +17,14 @@ pub trait Expiring {
 }
 
 /// The unfinished uploads of one API, tus or S3, by name.
-pub struct Table<T> {
+pub struct UploadTable<T> {
     pub node: u64, // 0 for a gateway without one
     by_id: Mutex<BTreeMap<String, T>>,
 }
 
-impl<T: Expiring> Table<T> {
-    pub fn new(node: u64) -> Table<T> {
-        Table { node, by_id: Mutex::default() }
+impl<T: Expiring> UploadTable<T> {
+    pub fn new(node: u64) -> UploadTable<T> {
+        UploadTable { node, by_id: Mutex::default() }
     }
 
     /// An id that no upload has: the node, `infix`, and 32 hex digits.

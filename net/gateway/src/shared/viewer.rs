@@ -2,39 +2,39 @@
 
 use std::sync::Arc;
 
-use crate::shared::cluster_name::{ClusterName, inbox_id};
+use crate::shared::cluster_name::{ClusterIdentity, inbox_id};
 use axum::http::{HeaderMap, StatusCode};
 use client::{Details, Fate, Findings, FoundImage, Query};
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
-use proto::name::check_inner_name;
-use proto::pools::{self, Stage};
+use proto::name::check_internal_name;
+use proto::pools::{self, PoolStage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::Shown;
-use crate::shared::door::Door;
+use crate::shared::door::Gateway;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::shared::problem::{Problem, quoted};
-use crate::shared::proof::{Coverage, Seen, check_reached, proof_of, restored};
+use crate::shared::proof::{AckCoverage, ProofParams, check_reached, proof_text, restored};
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
 #[derive(Clone, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Meant {
+pub struct ExpectedInbox {
     /// The `inbox` of an earlier list. If the name has another inbox now, the answer is 409 and nothing happens.
     #[param(nullable = false)]
     pub inbox: Option<String>,
 }
 
-impl Meant {
+impl ExpectedInbox {
     /// The id of the inbox that was found, unless another one is meant.
-    pub fn check(&self, cluster: ClusterName, name: &str, found: InboxId) -> Result<String, Problem> {
+    pub fn check(&self, cluster: ClusterIdentity, name: &str, found: InboxId) -> Result<String, Problem> {
         let id = inbox_id(cluster, found);
-        if self.inbox.as_ref().is_none_or(|meant| *meant == id) {
+        if self.inbox.as_ref().is_none_or(|expected| *expected == id) {
             return Ok(id);
         }
         let text = format!(
@@ -85,12 +85,12 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub fn of(image: &WaitingImage) -> Facts {
+    pub fn from_image(image: &WaitingImage) -> Facts {
         Facts {
             id: image.image.to_string(),
             from: image.sender.clone(),
             name: image.name.clone(),
-            details: Shown::of(&image.details),
+            details: Shown::from_details(&image.details),
             bytes: image.fingerprint.length,
             checksum: format!("{:016x}", image.fingerprint.checksum),
             accepted_ms: image.accepted_ms,
@@ -114,7 +114,7 @@ struct Work {
 }
 
 /// A part of the images that wait.
-pub struct List {
+pub struct ImagePage {
     pub inbox: InboxStatus,
     pub images: Vec<Image>,
     /// The last place that was looked at, if more follow.
@@ -123,18 +123,23 @@ pub struct List {
 
 /// Somebody who looks at the images in one inbox.
 #[derive(Clone)]
-pub struct Viewer {
+pub struct InboxView {
     pub caller: Arc<Caller>,
     pub name: String,
-    pub meant: Meant, // after the first page, always its inbox
+    pub expected: ExpectedInbox, // after the first page, always its inbox
 }
 
-impl Viewer {
+impl InboxView {
     /// The one who makes a request.
-    pub fn of(door: &Door, headers: &HeaderMap, name: String, meant: Meant) -> Result<Viewer, Problem> {
-        let caller = door.callers.of(callers::token(headers)?)?;
-        check_inner_name(&name).map_err(|error| Problem::bad(format!("{}: {error}", quoted(&name))))?;
-        Ok(Viewer { caller, name, meant })
+    pub fn open(
+        gateway: &Gateway,
+        headers: &HeaderMap,
+        name: String,
+        expected: ExpectedInbox,
+    ) -> Result<InboxView, Problem> {
+        let caller = gateway.callers.get(callers::token(headers)?)?;
+        check_internal_name(&name).map_err(|error| Problem::bad(format!("{}: {error}", quoted(&name))))?;
+        Ok(InboxView { caller, name, expected })
     }
 
     /// The inbox, with everything that was committed before.
@@ -154,12 +159,13 @@ impl Viewer {
     pub async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
         let mut client = self.caller.client()?;
         let page = client.waiting(&self.name, after, is_fresh).await?;
-        self.meant.inbox = Some(self.meant.check(ClusterName::of(&client), &self.name, page.inbox.inbox)?);
+        self.expected.inbox =
+            Some(self.expected.check(ClusterIdentity::from_client(&client), &self.name, page.inbox.inbox)?);
         Ok(page)
     }
 
     /// At most `limit` images after a place that have the `wanted` labels. The search is bounded, so it may end before it finds any.
-    pub async fn list(&mut self, mut after: InboxSeq, wanted: &Details, limit: usize) -> Result<List, Problem> {
+    pub async fn list(&mut self, mut after: InboxSeq, wanted: &Details, limit: usize) -> Result<ImagePage, Problem> {
         let (mut images, mut bytes, mut pages) = (Vec::new(), 0, 0);
         loop {
             let page = self.page(after, true).await?;
@@ -178,7 +184,7 @@ impl Viewer {
             }
             let has_more = page.has_more() || page.images.last().is_some_and(|last| last.seq > after);
             if is_full || !has_more || pages == LIST_PAGES_MAX {
-                return Ok(List { inbox: page.inbox, images, next_after: has_more.then_some(after) });
+                return Ok(ImagePage { inbox: page.inbox, images, next_after: has_more.then_some(after) });
             }
         }
     }
@@ -195,13 +201,13 @@ impl Viewer {
     }
 
     /// Fails if the client saw another image at a place of this inbox, which was just listed.
-    pub async fn check_seen(&mut self, inbox: &InboxStatus, place: u64, seen: &Seen) -> Result<(), Problem> {
-        if seen.at(place)?.is_none() {
+    pub async fn check_proof(&mut self, inbox: &InboxStatus, place: u64, proofs: &ProofParams) -> Result<(), Problem> {
+        if proofs.at(place)?.is_none() {
             return Ok(());
         }
         check_reached(inbox, place)?;
         match self.find_in_history(place).await? {
-            Some(image) if !is_erased(&image) && seen.contradicts(&image)? => Err(restored(&self.name)),
+            Some(image) if !is_erased(&image) && proofs.contradicts(&image)? => Err(restored(&self.name)),
             _ => Ok(()),
         }
     }
@@ -211,7 +217,7 @@ impl Viewer {
         let mut client = self.caller.client()?;
         let page = client.find(query).await?;
         let inbox = page.history.as_ref().map(|history| history.inbox).unwrap_or_default();
-        self.meant.inbox = Some(self.meant.check(ClusterName::of(&client), &self.name, inbox)?);
+        self.expected.inbox = Some(self.expected.check(ClusterIdentity::from_client(&client), &self.name, inbox)?);
         Ok(page)
     }
 
@@ -231,7 +237,7 @@ impl Viewer {
 
     /// As `find`, for an image that waits or is retained.
     pub async fn find_in_history(&mut self, place: u64) -> Result<Option<WaitingImage>, Problem> {
-        let first = |page: Findings| page.images.first().map(listed);
+        let first = |page: Findings| page.images.first().map(to_waiting_image);
         match self.query_at(place, LogIndex(1)).await.map(first) {
             Ok(Some(image)) => Ok(Some(image)),
             Err(problem) if problem.status.is_server_error() => Err(problem),
@@ -241,17 +247,17 @@ impl Viewer {
 
     /// An image of the last query, as answers show it.
     pub fn describe_found(&self, found: &FoundImage) -> Image {
-        let inbox = self.meant.inbox.as_ref().expect("the image is from a query");
-        Image { href: history_href(&self.name, found.place().0, inbox), ..self.describe(&listed(found)) }
+        let inbox = self.expected.inbox.as_ref().expect("the image is from a query");
+        Image { href: history_href(&self.name, found.place().0, inbox), ..self.describe(&to_waiting_image(found)) }
     }
 
     /// An image of the last page, as answers show it.
     pub fn describe(&self, image: &WaitingImage) -> Image {
-        let inbox = self.meant.inbox.as_ref().expect("the image is from a page");
+        let inbox = self.expected.inbox.as_ref().expect("the image is from a page");
         Image {
             place: image.seq.0,
-            proof: proof_of(image),
-            facts: Facts::of(image),
+            proof: proof_text(image),
+            facts: Facts::from_image(image),
             work: image.work.clone().map(|work| Work {
                 is_suspect: work.is_suspect(),
                 stage: work.stage.to_string(),
@@ -264,9 +270,13 @@ impl Viewer {
     }
 
     /// Gives waiting images their links for acknowledging, in the order in which the client gets them.
-    pub fn offer<'a>(&self, images: impl IntoIterator<Item = &'a mut Image>, coverage: Option<&mut Coverage>) {
+    pub fn add_ack_links<'a>(
+        &self,
+        images: impl IntoIterator<Item = &'a mut Image>,
+        coverage: Option<&mut AckCoverage>,
+    ) {
         let Some(coverage) = coverage else { return };
-        let inbox = self.meant.inbox.as_ref().expect("the images are from a page");
+        let inbox = self.expected.inbox.as_ref().expect("the images are from a page");
         for image in images {
             image.proof += &coverage.show(InboxSeq(image.place));
             image.ack = Some(format!("/v1/inboxes/{}/ack?inbox={inbox}&proof={}", self.name, image.proof));
@@ -280,15 +290,15 @@ pub fn history_href(name: &str, place: u64, inbox: &str) -> String {
 }
 
 /// An image that was found, as a list of its first inbox would have it.
-pub fn listed(found: &FoundImage) -> WaitingImage {
+pub fn to_waiting_image(found: &FoundImage) -> WaitingImage {
     let work = found.receivers.first().and_then(|at| {
         let stage = match at.fate {
-            Fate::Leased => Stage::Leased,
-            Fate::Failed => Stage::Failed,
-            Fate::Waiting if at.attempts > 0 => Stage::Waiting,
+            Fate::Leased => PoolStage::Leased,
+            Fate::Failed => PoolStage::Failed,
+            Fate::Waiting if at.attempts > 0 => PoolStage::Waiting,
             _ => return None,
         };
-        Some(pools::Work { stage, attempts: at.attempts, reason: at.reason.clone() })
+        Some(pools::WorkStatus { stage, attempts: at.attempts, reason: at.reason.clone() })
     });
     WaitingImage {
         seq: found.place(),

@@ -11,32 +11,32 @@ use crate::shared::problem::Problem;
 const SHARE: usize = 3;
 
 /// Bounds the long polls and streams of receivers and workers. It counts descriptors.
-pub struct Waiting {
+pub struct WaitBudget {
     pub descriptors_max: usize,
-    counts: Mutex<Counts>,
+    counts: Mutex<WaitCounts>,
 }
 
 #[derive(Default)]
-struct Counts {
+struct WaitCounts {
     clients: usize,
     descriptors: usize,
     by_owner: BTreeMap<String, usize>,
 }
 
 /// The right of one client to wait.
-pub struct Permit {
-    waiting: Arc<Waiting>,
+pub struct WaitPermit {
+    waiting: Arc<WaitBudget>,
     owner: String,
     descriptors: usize,
 }
 
-impl Waiting {
-    pub fn new(descriptors_max: usize) -> Arc<Waiting> {
-        Arc::new(Waiting { descriptors_max, counts: Mutex::default() })
+impl WaitBudget {
+    pub fn new(descriptors_max: usize) -> Arc<WaitBudget> {
+        Arc::new(WaitBudget { descriptors_max, counts: Mutex::default() })
     }
 
     /// `owner` is a token. Without keys, each inbox has a share instead.
-    pub fn permit(self: &Arc<Waiting>, owner: String, descriptors: usize) -> Result<Permit, Problem> {
+    pub fn permit(self: &Arc<WaitBudget>, owner: String, descriptors: usize) -> Result<WaitPermit, Problem> {
         let mut counts = self.counts();
         let free = self.descriptors_max - counts.descriptors;
         if free < descriptors || counts.by_owner.get(&owner).is_some_and(|own| *own >= free.saturating_mul(SHARE)) {
@@ -46,7 +46,7 @@ impl Waiting {
         counts.clients += 1;
         counts.descriptors += descriptors;
         *counts.by_owner.entry(owner.clone()).or_default() += descriptors;
-        Ok(Permit { waiting: self.clone(), owner, descriptors })
+        Ok(WaitPermit { waiting: self.clone(), owner, descriptors })
     }
 
     /// How many wait.
@@ -54,12 +54,12 @@ impl Waiting {
         self.counts().clients
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, WaitCounts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Permit {
+impl Drop for WaitPermit {
     fn drop(&mut self) {
         let mut counts = self.waiting.counts();
         counts.clients -= 1;
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn each_greedy_key_leaves_a_quarter_of_what_it_found() {
-        let waiting = Waiting::new(64);
+        let waiting = WaitBudget::new(64);
         let all = |owner: &str| Vec::from_iter(std::iter::from_fn(|| waiting.permit(owner.to_owned(), 1).ok()));
         assert_eq!(["a", "b", "c", "d", "e"].map(all).map(|permits| permits.len()), [48, 12, 3, 1, 0]);
         assert_eq!((waiting.clients(), all("e").len()), (0, 48));

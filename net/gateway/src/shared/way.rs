@@ -11,49 +11,49 @@ use proto::inboxes::WaitingImage;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use proto::pools::PoolPlace;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 use tokio::time::timeout;
 
 use crate::shared::budgets::{BUFFERS, UPLOADS};
 use crate::shared::callers::Caller;
-use crate::shared::description::Described;
-use crate::shared::limits::{KEY_BYTES_MAX, PATIENCE};
+use crate::shared::description::ResolvedDescription;
+use crate::shared::limits::{CLUSTER_TIMEOUT, KEY_BYTES_MAX};
 use crate::shared::problem::{Notes, Problem, quoted};
-use crate::shared::spool::{self, Spooled};
+use crate::shared::spool::{self, SpooledImage};
 
 /// Who sends an image to whom, and what it says about it.
-pub struct Sending {
+pub struct Envelope {
     pub from: String,
     /// Names, separated by commas.
     pub to: String,
-    pub described: Described,
+    pub described: ResolvedDescription,
 }
 
 /// The way of one image to the cluster. It has no session until the image is sent.
 #[derive(Clone)]
-pub struct Way {
+pub struct Submission {
     caller: Arc<Caller>,
     from: String,
     receivers: Vec<String>,
-    described: Described,
+    described: ResolvedDescription,
     key: Option<String>,
-    after: Option<ImageId>,     // the last image under that key
-    input: Option<PoolPlace>,   // whose result it is
-    witness: Option<Witness>,   // of that image
-    output: Option<NonZeroU32>, // or which further output
+    after: Option<ImageId>,          // the last image under that key
+    input: Option<PoolPlace>,        // whose result it is
+    image_proof: Option<ImageProof>, // of that image
+    output: Option<NonZeroU32>,      // or which further output
     bytes_max: u64,
 }
 
-impl Way {
+impl Submission {
     /// Checks the names, and that the cluster admits the caller. With a key, the image is sent once, however often this is repeated.
-    pub async fn open(caller: Arc<Caller>, sending: Sending, key: Option<String>) -> Result<Way, Problem> {
+    pub async fn open(caller: Arc<Caller>, envelope: Envelope, key: Option<String>) -> Result<Submission, Problem> {
         key.as_deref().map(check_key).transpose()?;
-        let Sending { from, to, described } = sending;
+        let Envelope { from, to, described } = envelope;
         check_from(&from)?;
-        let receivers = receivers_of(&to)?;
+        let receivers = parse_receivers(&to)?;
         let name = described.description.name();
         check_file_name(name).map_err(|error| Problem::bad(format!("file name {}: {error}", quoted(name))))?;
-        Ok(Way {
+        Ok(Submission {
             bytes_max: caller.image_bytes_max().await?,
             caller,
             from,
@@ -62,47 +62,47 @@ impl Way {
             key,
             after: None,
             input: None,
-            witness: None,
+            image_proof: None,
             output: None,
         })
     }
 
     /// The way of the file with that index in a form. Each file has a key of its own; the first one has that of the request.
-    pub fn of_file(mut self, index: usize) -> Way {
+    pub fn for_form_file(mut self, index: usize) -> Submission {
         // No header can have a line break, so this is no other request's key.
         self.key = self.key.map(|key| if index == 0 { key } else { format!("{key}\n{index}") });
         self
     }
 
     /// The way of an image that follows another one under its key.
-    pub fn after(self, after: Option<ImageId>) -> Way {
-        Way { after, ..self }
+    pub fn after(self, after: Option<ImageId>) -> Submission {
+        Submission { after, ..self }
     }
 
     /// What goes this way is made of this image, and of no other that a restored cluster has at its place.
-    pub fn for_input(self, image: &WaitingImage) -> Way {
-        Way { witness: Some(Witness::of(image)), ..self }
+    pub fn for_input(self, image: &WaitingImage) -> Submission {
+        Submission { image_proof: Some(ImageProof::from_image(image)), ..self }
     }
 
     /// The way of a result. It has no idempotency key: its input is one.
-    pub fn of_result(self, input: PoolPlace) -> Way {
-        Way { input: Some(input), key: None, ..self }
+    pub fn for_result(self, input: PoolPlace) -> Submission {
+        Submission { input: Some(input), key: None, ..self }
     }
 
     /// Refuses now a path or labels that would be refused once the bytes are here.
     pub async fn check_details(&self) -> Result<(), Problem> {
-        if !self.described.is_demanded {
+        if !self.described.is_explicit {
             return Ok(());
         }
         self.check_not_sealed().await
     }
 
     /// Ensures that no details lie open beside bytes that their sender has sealed. A gateway never seals, so it cannot put them inside.
-    pub async fn hide_details(&mut self, image: &Spooled, notes: &Notes) -> Result<(), Problem> {
+    pub async fn hide_details(&mut self, image: &SpooledImage, notes: &Notes) -> Result<(), Problem> {
         if self.described.description.details().is_empty() || !image.begins_with(seal::MAGIC).await? {
             return Ok(());
         }
-        if self.described.is_demanded {
+        if self.described.is_explicit {
             self.check_not_sealed().await?;
             notes.add("the bytes are encrypted, but the cluster can read their path, time, content type and labels");
         } else {
@@ -127,14 +127,14 @@ impl Way {
     }
 
     /// Waits for its turn, and then until the image is accepted.
-    pub async fn send(self, image: Spooled) -> Result<Receipt, Problem> {
-        let problem_of = if self.after.is_some() { problem_of_follower } else { Problem::from };
-        self.offer(image).await?.map_err(problem_of)
+    pub async fn send(self, image: SpooledImage) -> Result<Receipt, Problem> {
+        let problem_of = if self.after.is_some() { problem_of_chained } else { Problem::from };
+        self.submit(image).await?.map_err(problem_of)
     }
 
     /// As `send`, for an image with an ETag. `None` if it repeats one that was accepted a short while ago.
-    pub async fn send_unless_repeated(self, image: Spooled) -> Result<Option<Receipt>, Problem> {
-        match self.offer(image).await? {
+    pub async fn send_unless_repeated(self, image: SpooledImage) -> Result<Option<Receipt>, Problem> {
+        match self.submit(image).await? {
             Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
             outcome => Ok(Some(outcome?)),
         }
@@ -144,10 +144,10 @@ impl Way {
     pub async fn send_output(
         self,
         (input, number): (PoolPlace, NonZeroU32),
-        image: Spooled,
+        image: SpooledImage,
     ) -> Result<Option<Receipt>, Problem> {
-        let way = Way { output: Some(number), ..self.of_result(input) };
-        match way.offer(image).await? {
+        let submission = Submission { output: Some(number), ..self.for_result(input) };
+        match submission.submit(image).await? {
             Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
             Err(SendError::Refused { refusal: Refusal::Withdrawn, .. }) => Err(Problem::new(
                 StatusCode::UNPROCESSABLE_ENTITY,
@@ -160,7 +160,7 @@ impl Way {
     /// Makes an image of a pool its own result. `None` if its bytes must be copied for that.
     pub async fn pass_on(&self, input: PoolPlace, fingerprint: Fingerprint) -> Result<Option<Receipt>, Problem> {
         let sender = self.caller.sender(&self.from).await?;
-        let outcome = async { sender.start(self.passed(input, fingerprint)).await?.await }.await;
+        let outcome = async { sender.start(self.passed_image(input, fingerprint)).await?.await }.await;
         match outcome {
             Ok(_) => self.caller.on_admitted(),
             Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) => {
@@ -173,26 +173,26 @@ impl Way {
     }
 
     /// What `pass_on` sends.
-    pub fn passed(&self, input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        let image = self.witness.into_iter().fold(Image::passed_on(input, fingerprint), Image::input_seen);
+    pub fn passed_image(&self, input: PoolPlace, fingerprint: Fingerprint) -> Image {
+        let image = self.image_proof.into_iter().fold(Image::passed_on(input, fingerprint), Image::input_seen);
         image.to(&self.receivers).description(self.described.description.clone())
     }
 
     /// The inner result is the cluster's answer.
-    async fn offer(self, image: Spooled) -> Result<Result<Receipt, SendError>, Problem> {
+    async fn submit(self, image: SpooledImage) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
-        let turn = async {
+        let acquire = async {
             let permits = (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await);
-            (permits, self.caller.pace().slot().await)
+            (permits, self.caller.send_window().slot().await)
         };
-        let Ok((permits, slot)) = timeout(PATIENCE, turn).await else {
+        let Ok((permits, slot)) = timeout(CLUSTER_TIMEOUT, acquire).await else {
             let text = "too many images are being sent here; try again";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
         // The image goes on if its client leaves, so the permits must outlive the request.
         let sent = tokio::spawn(async move {
             let _permits = permits;
-            let outcome = self.hand_over(image).await;
+            let outcome = self.send_pooled(image).await;
             if let Ok(Ok(_)) = outcome {
                 slot.on_accepted();
             }
@@ -201,16 +201,16 @@ impl Way {
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn hand_over(mut self, image: Spooled) -> Result<Result<Receipt, SendError>, Problem> {
+    async fn send_pooled(mut self, image: SpooledImage) -> Result<Result<Receipt, SendError>, Problem> {
         let outcome = if self.key.is_some() {
             // It has the connection for itself, so it waits for no other image, and a repetition of the request may be under way
             // beside it.
             let is_sealed = image.begins_with(seal::MAGIC).await?;
-            let known = self.caller.lend(&self.from).await?;
-            let outcome = self.send_on(&known.sender, image).await;
+            let pooled = self.caller.check_out(&self.from).await?;
+            let outcome = self.send_on(&pooled.sender, image).await;
             // A sender remembers its receivers' public keys, which may have changed by the next request.
             if outcome.is_ok() && !is_sealed {
-                self.caller.give_back(known);
+                self.caller.check_in(pooled);
             }
             outcome
         } else {
@@ -227,12 +227,12 @@ impl Way {
         Ok(outcome)
     }
 
-    async fn send_on(&mut self, sender: &AsyncSender, spooled: Spooled) -> Result<Receipt, SendError> {
+    async fn send_on(&mut self, sender: &AsyncSender, spooled: SpooledImage) -> Result<Receipt, SendError> {
         self.start_on(sender, spooled).await?.await
     }
 
     /// Hands the image to that sender, and does not wait until it is accepted.
-    pub async fn start_on(&mut self, sender: &AsyncSender, spooled: Spooled) -> Result<PendingImage, SendError> {
+    pub async fn start_on(&mut self, sender: &AsyncSender, spooled: SpooledImage) -> Result<PendingImage, SendError> {
         let mut image = Image::new(spooled.source)
             .fingerprint(spooled.fingerprint)
             .to(&self.receivers)
@@ -249,12 +249,12 @@ impl Way {
                 None => image.result_of(input),
             };
         }
-        sender.start(self.witness.into_iter().fold(image, Image::input_seen)).await
+        sender.start(self.image_proof.into_iter().fold(image, Image::input_seen)).await
     }
 }
 
 /// An image that follows another has one id, and the cluster refuses an id for good. So only a new key can help then.
-fn problem_of_follower(error: SendError) -> Problem {
+fn problem_of_chained(error: SendError) -> Problem {
     match error {
         SendError::Refused { refusal: Refusal::AlreadyFinished, .. } => Problem::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -281,11 +281,11 @@ pub fn check_from(from: &str) -> Result<(), Problem> {
 }
 
 /// Names of receivers that are separated by commas, each once.
-pub fn receivers_of(text: &str) -> Result<Vec<String>, Problem> {
+pub fn parse_receivers(text: &str) -> Result<Vec<String>, Problem> {
     let mut names: Vec<String> = Vec::new();
     for name in text.split(',').map(str::trim) {
         check_receiver(name).map_err(|error| Problem::bad(format!("to: {}: {error}", quoted(name))))?;
-        if !names.iter().any(|known| known == name) {
+        if !names.iter().any(|pooled| pooled == name) {
             names.push(name.to_owned());
         }
         if names.len() > RECEIVERS_MAX {

@@ -1,36 +1,36 @@
-//! The header `Upload-Checksum`: what the bytes of one request must add up to.
+//! The header `Upload-PatchChecksum`: what the bytes of one request must add up to.
 
 use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::wish::single;
-use crate::shared::checksums::{Algorithm, Sum};
+use crate::shared::checksums::{Algorithm, RunningChecksum};
 use crate::shared::problem::Problem;
 
-/// The value of `Tus-Checksum-Algorithm`.
+/// The value of `Tus-PatchChecksum-Algorithm`.
 pub const ALGORITHMS: &str = "sha1,sha256,sha512,md5";
 
 const HEADER: &str = "upload-checksum";
 
 /// A checksum that a client has announced, and that of the bytes so far.
-pub struct Checksum {
+pub struct PatchChecksum {
     expected: Vec<u8>,
-    found: Sum,
+    found: RunningChecksum,
 }
 
-impl Checksum {
+impl PatchChecksum {
     /// Takes it out of the headers, if there is one.
-    pub fn take(headers: &mut HeaderMap) -> Result<Option<Checksum>, Problem> {
+    pub fn take(headers: &mut HeaderMap) -> Result<Option<PatchChecksum>, Problem> {
         let Some(text) = single(headers, HEADER)? else { return Ok(None) };
         let malformed =
             || Problem::bad(format!("Upload-Checksum is one of {ALGORITHMS}, a space, and the sum in base64"));
         let (algorithm, sum) = text.split_once(' ').ok_or_else(malformed)?;
         let offered = ALGORITHMS.split(',').find(|offered| *offered == algorithm);
-        let found = Sum::new(offered.and_then(Algorithm::named).ok_or_else(malformed)?);
+        let found = RunningChecksum::new(offered.and_then(Algorithm::from_name).ok_or_else(malformed)?);
         let expected = BASE64_STANDARD.decode(sum).map_err(|_| malformed())?;
         headers.remove(HEADER);
-        Ok(Some(Checksum { expected, found }))
+        Ok(Some(PatchChecksum { expected, found }))
     }
 
     /// The next bytes of the body.

@@ -11,45 +11,45 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use proto::ids::NodeId;
 
-use super::upload::Upload;
+use super::upload::TusUpload;
 use crate::shared::limits::{RESUMABLE_IDLE, RESUMABLE_MAX};
 use crate::shared::problem::Problem;
-use crate::shared::uploads::{Expiring, Table};
+use crate::shared::uploads::{Expiring, UploadTable};
 
 /// An upload that is idle for so long no longer counts as under way.
 const STALE: Duration = Duration::from_secs(60);
 
 /// The uploads of this gateway.
-pub struct Resumables {
+pub struct TusUploads {
     port: u16,
-    table: Table<Entry>,
+    table: UploadTable<OwnedUpload>,
 }
 
-type Open = BTreeMap<String, Entry>;
+type UploadMap = BTreeMap<String, OwnedUpload>;
 
-struct Entry {
+struct OwnedUpload {
     client: String,
-    upload: Arc<Upload>,
+    upload: Arc<TusUpload>,
 }
 
-impl Expiring for Entry {
+impl Expiring for OwnedUpload {
     fn has_expired(&mut self) -> bool {
         self.upload.idle() >= RESUMABLE_IDLE
     }
 }
 
 /// Where an upload lives, by its name: `NODE.PORT.RANDOM`. The port only tells gateways without a node apart.
-pub enum Home {
+pub enum UploadLocation {
     Here,
     Node(NodeId),
     /// Another gateway that has no node.
-    Lone,
+    OtherStandalone,
 }
 
-impl Resumables {
+impl TusUploads {
     /// `node` is 0 for a gateway without one.
-    pub fn new(node: u64, port: u16) -> Resumables {
-        Resumables { port, table: Table::new(node) }
+    pub fn new(node: u64, port: u16) -> TusUploads {
+        TusUploads { port, table: UploadTable::new(node) }
     }
 
     /// A name that no upload has.
@@ -58,16 +58,16 @@ impl Resumables {
     }
 
     /// `None` if no gateway makes such names.
-    pub(super) fn home_of(&self, name: &str) -> Option<Home> {
+    pub(super) fn locate(&self, name: &str) -> Option<UploadLocation> {
         let mut parts = name.splitn(3, '.');
         let (node, port) = (parts.next()?.parse::<u64>().ok()?, parts.next()?.parse::<u16>().ok()?);
         Some(match node {
-            0 if self.table.node != 0 || port != self.port => Home::Lone,
-            _ => self.table.other_node_of(name).map_or(Home::Here, Home::Node),
+            0 if self.table.node != 0 || port != self.port => UploadLocation::OtherStandalone,
+            _ => self.table.other_node_of(name).map_or(UploadLocation::Here, UploadLocation::Node),
         })
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<Arc<Upload>> {
+    pub(super) fn find(&self, name: &str) -> Option<Arc<TusUpload>> {
         self.lock().get(name).map(|entry| entry.upload.clone())
     }
 
@@ -76,13 +76,19 @@ impl Resumables {
     }
 
     /// Adds an upload of `client`. The disk has `free_bytes` for bodies now.
-    pub(super) fn add(&self, name: &str, client: String, upload: Arc<Upload>, free_bytes: u64) -> Result<(), Problem> {
-        let new = Entry { client, upload };
+    pub(super) fn add(
+        &self,
+        name: &str,
+        client: String,
+        upload: Arc<TusUpload>,
+        free_bytes: u64,
+    ) -> Result<(), Problem> {
+        let new = OwnedUpload { client, upload };
         let mut open = self.lock();
         // The other half is for the node, which stores each image again, and for plain requests.
         let spooled: u64 = unfinished(&open).map(|entry| entry.upload.arrived()).sum();
         let bytes_max = (free_bytes + spooled) / 2;
-        let bytes = |entry: &Entry| if entry.upload.is_accepted() { 0 } else { entry.upload.wish.length };
+        let bytes = |entry: &OwnedUpload| if entry.upload.is_accepted() { 0 } else { entry.upload.spec.length };
         while open.values().chain([&new]).map(bytes).sum::<u64>() > bytes_max {
             if !evict(&mut open, &new, bytes) {
                 // Everybody may have one, if the disk has room for it.
@@ -100,28 +106,28 @@ impl Resumables {
     }
 
     /// The uploads that have not expired.
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, UploadMap> {
         self.table.sweep();
         self.table.lock()
     }
 }
 
-fn unfinished(open: &Open) -> impl Iterator<Item = &Entry> {
+fn unfinished(open: &UploadMap) -> impl Iterator<Item = &OwnedUpload> {
     open.values().filter(|entry| !entry.upload.is_accepted())
 }
 
 /// Ends one upload to make room for `new`, if that is fair. `cost` says how much of the scarce thing an upload takes.
-fn evict(open: &mut Open, new: &Entry, cost: impl Fn(&Entry) -> u64) -> bool {
+fn evict(open: &mut UploadMap, new: &OwnedUpload, cost: impl Fn(&OwnedUpload) -> u64) -> bool {
     let mut held: HashMap<&str, u64> = HashMap::new();
     open.values().for_each(|entry| *held.entry(&entry.client).or_default() += cost(entry));
     let own = held.get(&*new.client).copied().unwrap_or(0);
-    let may_go = |entry: &Entry| {
+    let may_go = |entry: &OwnedUpload| {
         let (upload, theirs) = (&entry.upload, held[&*entry.client]);
         let is_unused = upload.idle() >= STALE || upload.arrived() == 0 && entry.client == new.client;
         let has_more = theirs > cost(entry) && theirs > own + cost(new);
         cost(entry) > 0 && (upload.is_accepted() || is_unused && theirs >= own || has_more)
     };
-    let rank = |entry: &Entry| (entry.upload.is_accepted(), held[&*entry.client], entry.upload.idle());
+    let rank = |entry: &OwnedUpload| (entry.upload.is_accepted(), held[&*entry.client], entry.upload.idle());
     let chosen = open.iter().filter(|(_, entry)| may_go(entry)).max_by_key(|(_, entry)| rank(entry));
     let name = chosen.map(|(name, _)| name.clone());
     name.and_then(|name| open.remove(&name)).map(|entry| entry.upload.interrupt()).is_some()
@@ -140,31 +146,31 @@ mod tests {
     use axum::body::Body;
 
     use super::*;
-    use crate::tus::wish::Wish;
+    use crate::tus::wish::UploadSpec;
 
     /// Leaves 1,000 bytes for uploads.
     const FREE_BYTES: u64 = 2000;
 
-    fn add(table: &Resumables, client: &str, length: u64) -> Result<String, StatusCode> {
-        let upload = Upload::new(
+    fn add(table: &TusUploads, client: &str, length: u64) -> Result<String, StatusCode> {
+        let upload = TusUpload::new(
             None,
-            Wish { length, ..Wish::default() },
-            Arc::new(crate::shared::room::Room::alone(std::env::temp_dir())).file(0).unwrap(),
+            UploadSpec { length, ..UploadSpec::default() },
+            Arc::new(crate::shared::room::BodyFiles::standalone(std::env::temp_dir())).file(0).unwrap(),
         );
         let name = table.new_name().unwrap();
         table.add(&name, client.to_owned(), Arc::new(upload), FREE_BYTES).map_err(|problem| problem.status)?;
         Ok(name)
     }
 
-    fn begin(table: &Resumables, name: &str) {
+    fn begin(table: &TusUploads, name: &str) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let upload = table.find(name).unwrap();
         runtime.block_on(async { upload.take_over().await.unwrap().append(Body::from("a"), None).await.unwrap() });
     }
 
     #[test]
-    fn client_that_fills_the_disk_makes_room_for_others_and_not_for_itself() {
-        let table = Resumables::new(1, 7480);
+    fn client_that_fills_the_disk_is_evicted_for_others_and_not_for_itself() {
+        let table = TusUploads::new(1, 7480);
         let modest = add(&table, "modest", 100).unwrap();
         let greedy = [300; 3].map(|length| add(&table, "greedy", length).unwrap());
         greedy.iter().for_each(|name| begin(&table, name));
@@ -176,7 +182,7 @@ mod tests {
 
     #[test]
     fn only_upload_of_a_client_is_neither_refused_nor_ended_for_its_size() {
-        let table = Resumables::new(1, 7480);
+        let table = TusUploads::new(1, 7480);
         let large = add(&table, "large", 1500).unwrap();
         add(&table, "small", 10).unwrap();
         assert!(table.find(&large).is_some());

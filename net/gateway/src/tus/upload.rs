@@ -19,46 +19,46 @@ use proto::ids::Fingerprint;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
-use super::checksum::Checksum;
-use super::wish::Wish;
+use super::checksum::PatchChecksum;
+use super::wish::UploadSpec;
 use crate::shared::body::plain::check_plain_trailers;
-use crate::shared::limits::PATIENCE;
+use crate::shared::limits::CLUSTER_TIMEOUT;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 use crate::shared::room::BodyFile;
-use crate::shared::spool::{self, Spooled};
+use crate::shared::spool::{self, SpooledImage};
 
 /// An upload that was created here.
-pub struct Upload {
+pub struct TusUpload {
     /// Only requests with this token see it.
     pub token: Option<String>,
-    pub wish: Wish,
+    pub spec: UploadSpec,
     used: Mutex<Instant>,
     offset: AtomicU64,          // bytes in the file; the length only once the image is accepted
     newest: watch::Sender<u64>, // the number of the last request
-    progress: Arc<tokio::sync::Mutex<Progress>>,
+    progress: Arc<tokio::sync::Mutex<UploadProgress>>,
 }
 
-struct Progress {
+struct UploadProgress {
     file: Option<Arc<BodyFile>>, // until the image is accepted
     kept: Fingerprint,           // kept.length < length
     receipt: Option<Receipt>,
 }
 
 /// The right of one request to change an upload.
-pub struct Turn {
-    upload: Arc<Upload>,
+pub struct UploadGuard {
+    upload: Arc<TusUpload>,
     number: u64,
-    progress: OwnedMutexGuard<Progress>,
+    progress: OwnedMutexGuard<UploadProgress>,
 }
 
-impl Upload {
+impl TusUpload {
     /// Its bytes will wait in `file`.
-    pub fn new(token: Option<String>, wish: Wish, file: BodyFile) -> Upload {
+    pub fn new(token: Option<String>, spec: UploadSpec, file: BodyFile) -> TusUpload {
         let kept = Fingerprint { length: 0, checksum: CRC64_EMPTY };
-        let progress = Progress { file: Some(Arc::new(file)), kept, receipt: None };
+        let progress = UploadProgress { file: Some(Arc::new(file)), kept, receipt: None };
         let (used, progress) = (Mutex::new(Instant::now()), Arc::new(tokio::sync::Mutex::new(progress)));
-        Upload { token, wish, used, offset: AtomicU64::new(0), newest: watch::Sender::new(0), progress }
+        TusUpload { token, spec, used, offset: AtomicU64::new(0), newest: watch::Sender::new(0), progress }
     }
 
     /// The time since its last request or byte.
@@ -73,7 +73,7 @@ impl Upload {
 
     /// Whether the cluster has accepted its image.
     pub fn is_accepted(&self) -> bool {
-        self.arrived() == self.wish.length
+        self.arrived() == self.spec.length
     }
 
     /// Ends the request that waits for bytes, if there is one. Returns a number that no request had.
@@ -87,13 +87,13 @@ impl Upload {
     }
 
     /// Takes the upload over from earlier requests.
-    pub async fn take_over(self: &Arc<Upload>) -> Result<Turn, Problem> {
+    pub async fn take_over(self: &Arc<TusUpload>) -> Result<UploadGuard, Problem> {
         let number = self.interrupt();
-        let Ok(progress) = timeout(PATIENCE, self.progress.clone().lock_owned()).await else {
+        let Ok(progress) = timeout(CLUSTER_TIMEOUT, self.progress.clone().lock_owned()).await else {
             return Err(Problem::new(StatusCode::LOCKED, "this upload is being sent to the cluster; try again"));
         };
         self.touch();
-        Ok(Turn { upload: self.clone(), number, progress })
+        Ok(UploadGuard { upload: self.clone(), number, progress })
     }
 
     /// Notes that it is in use.
@@ -102,10 +102,10 @@ impl Upload {
     }
 }
 
-impl Turn {
+impl UploadGuard {
     /// The next byte that the client must send.
     pub fn offset(&self) -> u64 {
-        if self.progress.file.is_some() { self.progress.kept.length } else { self.upload.wish.length }
+        if self.progress.file.is_some() { self.progress.kept.length } else { self.upload.spec.length }
     }
 
     /// The proof that the image is accepted.
@@ -122,10 +122,14 @@ impl Turn {
     ///
     /// What arrived of a body that breaks off is kept, unless it has a checksum. Nothing is kept of a body that is refused. The caller
     /// must not drop the future: a write that is under way could overtake that of the next request.
-    pub async fn append(&mut self, mut body: Body, mut sum: Option<Checksum>) -> Result<Option<Spooled>, Problem> {
-        let length = self.upload.wish.length;
+    pub async fn append(
+        &mut self,
+        mut body: Body,
+        mut sum: Option<PatchChecksum>,
+    ) -> Result<Option<SpooledImage>, Problem> {
+        let length = self.upload.spec.length;
         let (mut kept, mut whole) = (self.progress.kept, None);
-        let mut room = length - self.offset();
+        let mut bytes_left = length - self.offset();
         let outcome = loop {
             let frame = match or(self.until_taken_over(), async { Ok(body.frame().await) }).await {
                 Ok(Some(Ok(frame))) => frame,
@@ -135,16 +139,16 @@ impl Turn {
             };
             frame.trailers_ref().map_or(Ok(()), check_plain_trailers)?;
             let Some(piece) = frame.into_data().ok().filter(|piece| !piece.is_empty()) else { continue };
-            room = room.checked_sub(piece.len() as u64).ok_or_else(|| too_long(length))?;
+            bytes_left = bytes_left.checked_sub(piece.len() as u64).ok_or_else(|| too_long(length))?;
             if let Err(problem) = self.write(piece.clone(), kept.length).await {
                 break Err(problem);
             }
             if let Some(sum) = &mut sum {
                 sum.add(&piece);
             }
-            let (head, last) = piece.split_at(piece.len() - usize::from(room == 0));
+            let (head, last) = piece.split_at(piece.len() - usize::from(bytes_left == 0));
             kept = extended(kept, head);
-            whole = (room == 0).then(|| extended(kept, last));
+            whole = (bytes_left == 0).then(|| extended(kept, last));
             self.upload.offset.store(kept.length, Ordering::Relaxed);
             self.upload.touch();
         };
@@ -155,13 +159,13 @@ impl Turn {
                 outcome?;
             }
         }
-        Ok(self.progress.file.clone().zip(whole).map(|(file, whole)| Spooled::of_file(file, whole)))
+        Ok(self.progress.file.clone().zip(whole).map(|(file, whole)| SpooledImage::from_file(file, whole)))
     }
 
     /// The cluster has accepted the image.
     pub fn on_accepted(&mut self, receipt: Receipt) {
         (self.progress.file, self.progress.receipt) = (None, Some(receipt));
-        self.upload.offset.store(self.upload.wish.length, Ordering::Relaxed);
+        self.upload.offset.store(self.upload.spec.length, Ordering::Relaxed);
     }
 
     async fn until_taken_over<T>(&self) -> Result<T, Problem> {
@@ -174,7 +178,7 @@ impl Turn {
     async fn write(&self, piece: Bytes, at: u64) -> Result<(), Problem> {
         let file = self.progress.file.clone().expect("an accepted upload has no room for bytes");
         let write = move || file.write_at(&piece, at, 0);
-        offload(write).await?.map_err(spool::no_room)
+        offload(write).await?.map_err(spool::no_space)
     }
 }
 

@@ -8,26 +8,26 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
 
-use crate::shared::description::{Asked, Described, LABEL_PREFIX, Offered};
+use crate::shared::description::{ExplicitDetails, FileHints, LABEL_PREFIX, ResolvedDescription};
 use crate::shared::problem::{Notes, Problem, quoted};
 
 /// The metadata that nobody has taken yet.
-type Pairs = BTreeMap<String, Vec<u8>>;
+type Metadata = BTreeMap<String, Vec<u8>>;
 
 /// The query of a creation. Clients that remember uploads by their endpoint say it here.
 #[derive(Deserialize)]
-pub struct Endpoint {
+pub struct CreationQuery {
     pub from: Option<String>,
     pub to: Option<String>,
 }
 
 /// The image that an upload is to become.
 #[derive(Default)]
-pub struct Wish {
+pub struct UploadSpec {
     pub length: u64,
     pub from: String,
     pub to: String,
-    pub described: Described,
+    pub described: ResolvedDescription,
     /// What was left out when the image was sent. Every later answer repeats it, since the first one may be lost.
     pub notes: Notes,
     /// Its idempotency key.
@@ -40,24 +40,29 @@ pub struct Wish {
     ///
     /// Uppy remembers the address of a finished upload by file and endpoint, whatever the metadata. Given the same file for another
     /// receiver, it asks that address, and reports success without sending anything. After a 404 it sends the file.
-    pub is_told_once: bool,
+    pub is_reported_once: bool,
 }
 
-impl Wish {
+impl UploadSpec {
     /// Reads the request. `notes` is told what is changed or ignored.
-    pub fn read(headers: &HeaderMap, endpoint: Endpoint, asked: Asked, notes: &Notes) -> Result<Wish, Problem> {
+    pub fn from_request(
+        headers: &HeaderMap,
+        query: CreationQuery,
+        explicit: ExplicitDetails,
+        notes: &Notes,
+    ) -> Result<UploadSpec, Problem> {
         let Some(length) = number(headers, "upload-length")?.filter(|length| *length > 0) else {
             return Err(Problem::bad("expected the header Upload-Length, at least 1"));
         };
         let lines: Vec<&[u8]> = headers.get_all("upload-metadata").iter().map(HeaderValue::as_bytes).collect();
         let metadata = lines.join(&b',');
         let mut pairs = pairs(&metadata, notes)?;
-        let is_of_uppy = ["name", "type", "filename", "filetype"].iter().all(|key| pairs.contains_key(*key));
-        let is_told_once = is_of_uppy && endpoint.to.is_none();
+        let is_from_uppy = ["name", "type", "filename", "filetype"].iter().all(|key| pairs.contains_key(*key));
+        let is_reported_once = is_from_uppy && query.to.is_none();
         // Before the notes on other metadata, which may crowd it out.
-        let described = describe(&mut pairs, asked, notes)?;
-        let from = either("from", take(&mut pairs, "from")?, endpoint.from)?;
-        let to = either("to", take(&mut pairs, "to")?, endpoint.to)?;
+        let described = describe(&mut pairs, explicit, notes)?;
+        let from = either("from", take(&mut pairs, "from")?, query.from)?;
+        let to = either("to", take(&mut pairs, "to")?, query.to)?;
         let (key, in_header) = (take(&mut pairs, "key")?, single(headers, "idempotency-key")?);
         if key.as_deref().zip(in_header).is_some_and(|(key, in_header)| key != in_header) {
             notes.add("Idempotency-Key was ignored: the metadata has a key");
@@ -72,7 +77,17 @@ impl Wish {
         }
         let key = key.or(in_header.map(str::to_owned));
         let metadata = HeaderValue::from_bytes(&metadata).ok().filter(|metadata| !metadata.is_empty());
-        Ok(Wish { length, from, to, described, notes: Notes::default(), key, checksum, metadata, is_told_once })
+        Ok(UploadSpec {
+            length,
+            from,
+            to,
+            described,
+            notes: Notes::default(),
+            key,
+            checksum,
+            metadata,
+            is_reported_once,
+        })
     }
 }
 
@@ -88,15 +103,15 @@ pub fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>,
 
 /// A header that is a number. One that is too large becomes the largest.
 pub fn number(headers: &HeaderMap, name: &str) -> Result<Option<u64>, Problem> {
-    let read = |text: &str| match !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+    let from_request = |text: &str| match !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         true => Ok(text.parse().unwrap_or(u64::MAX)),
         false => Err(Problem::bad(format!("the header {name} must be a number of bytes"))),
     };
-    single(headers, name)?.map(read).transpose()
+    single(headers, name)?.map(from_request).transpose()
 }
 
 /// Pairs of a key and a value in base64, separated by commas. Values may be any bytes.
-fn pairs(metadata: &[u8], notes: &Notes) -> Result<Pairs, Problem> {
+fn pairs(metadata: &[u8], notes: &Notes) -> Result<Metadata, Problem> {
     let mut pairs = BTreeMap::new();
     for pair in String::from_utf8_lossy(metadata).split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once(' ').unwrap_or((pair, ""));
@@ -115,21 +130,25 @@ fn pairs(metadata: &[u8], notes: &Notes) -> Result<Pairs, Problem> {
     Ok(pairs)
 }
 
-fn take(pairs: &mut Pairs, key: &str) -> Result<Option<String>, Problem> {
+fn take(pairs: &mut Metadata, key: &str) -> Result<Option<String>, Problem> {
     let malformed = |_| Problem::bad(format!("{key:?} in the header Upload-Metadata must be UTF-8, in base64"));
     pairs.remove(key).map(String::from_utf8).transpose().map_err(malformed)
 }
 
 /// Takes the first of several keys that clients use for one thing, and those that repeat it. Bytes that are not UTF-8 are replaced.
-fn take_any(pairs: &mut Pairs, keys: &[&str]) -> Option<String> {
+fn take_any(pairs: &mut Metadata, keys: &[&str]) -> Option<String> {
     let value = keys.iter().find_map(|key| pairs.get(*key))?.clone();
     pairs.retain(|key, other| !keys.contains(&key.as_str()) || *other != value);
     Some(String::from_utf8_lossy(&value).into_owned())
 }
 
 /// Takes all that describes the image.
-fn describe(pairs: &mut Pairs, mut asked: Asked, notes: &Notes) -> Result<Described, Problem> {
-    let mut file = Offered::named(&take_any(pairs, &["filename", "name"]).unwrap_or_default(), notes);
+fn describe(
+    pairs: &mut Metadata,
+    mut explicit: ExplicitDetails,
+    notes: &Notes,
+) -> Result<ResolvedDescription, Problem> {
+    let mut file = FileHints::from_name(&take_any(pairs, &["filename", "name"]).unwrap_or_default(), notes);
     // Uppy writes out that a file has no path or type.
     let mut given = |keys| take_any(pairs, keys).filter(|text| !matches!(&**text, "" | "null" | "undefined"));
     if let Some(path) = given(&["relativePath"]) {
@@ -139,17 +158,17 @@ fn describe(pairs: &mut Pairs, mut asked: Asked, notes: &Notes) -> Result<Descri
         file.path = Some(path);
     }
     if let Some(kind) = given(&["content_type", "filetype", "contentType", "type"]) {
-        file.offer_type(&kind);
+        file.hint_type(&kind);
     }
     if let Some(time) = given(&["modified"]) {
-        file.offer_time(&time, notes);
+        file.hint_time(&time, notes);
     } else if let Some(time) = given(&["lastModified"]) {
-        file.offer_time_ms(&time, notes);
+        file.hint_time_ms(&time, notes);
     }
     for (key, value) in pairs.extract_if(.., |key, _| key.starts_with(LABEL_PREFIX)) {
-        asked.add(&key, &value, notes)?;
+        explicit.add(&key, &value, notes)?;
     }
-    asked.describe(&file, notes)
+    explicit.describe(&file, notes)
 }
 
 /// Many programs send a checksum of another kind under this name.

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use futures_lite::future;
 use glommio::io::DmaBuffer;
 use link::{
-    BufferSource, Connection, ConnectionEnd, FreshBuffers, OutBody, Outbox, OutboxLimits, ReadError, ReadStats,
+    BufferSource, Connection, ConnectionEnd, FreshBuffers, OutBody, ReadError, ReadStats, SendQueue, SendQueueLimits,
 };
 use proto::checksum::{crc32, crc64};
 use proto::client::ClientRequest;
@@ -42,9 +42,9 @@ const SIZES: [usize; 19] = [
     3,
 ];
 
-fn send(outbox: &Outbox, request: &ClientRequest, body: Option<OutBody>) {
+fn send(send_queue: &SendQueue, request: &ClientRequest, body: Option<OutBody>) {
     let bytes = body.as_ref().map_or(0, |body| body.length() as usize);
-    let sent = outbox.try_send(body, |out| out.extend_from_slice(&encode(request, bytes)));
+    let sent = send_queue.try_send(body, |out| out.extend_from_slice(&encode(request, bytes)));
     assert_eq!(sent, Ok(()));
 }
 
@@ -72,15 +72,15 @@ async fn both<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> (
 fn bodies_of_every_size_arrive_intact_between_small_frames() {
     run(async {
         let (dialled, accepted) = ends();
-        let outbox = Outbox::new(OutboxLimits::CLIENT);
+        let send_queue = SendQueue::new(SendQueueLimits::CLIENT);
         for (place, size) in SIZES.into_iter().enumerate() {
             let bytes = payload(size, place as u64);
-            send(&outbox, &chunk(place as u64 * CHUNK, &bytes), Some(body(&bytes).await));
+            send(&send_queue, &chunk(place as u64 * CHUNK, &bytes), Some(body(&bytes).await));
             for _ in 0..place % 3 {
-                send(&outbox, &ClientRequest::Ping, None);
+                send(&send_queue, &ClientRequest::Ping, None);
             }
         }
-        outbox.close();
+        send_queue.close();
         let mut place = 0;
         let mut pings = 0;
         let reading = read_all(accepted, FreshBuffers, |request, body| match request {
@@ -99,12 +99,12 @@ fn bodies_of_every_size_arrive_intact_between_small_frames() {
             }
             other => panic!("{other:?}"),
         });
-        let (end, stats) = both(dialled.serve(&outbox, future::pending()), reading).await;
+        let (end, stats) = both(dialled.serve(&send_queue, future::pending()), reading).await;
         assert!(matches!(end, ConnectionEnd::Finished), "{end:?}");
         assert_eq!(place, SIZES.len());
         assert_eq!(stats.frames, (place + pings) as u64);
         assert_eq!(stats.body_bytes, SIZES.iter().sum::<usize>() as u64);
-        assert_eq!((outbox.queued_bytes(), outbox.queued_frames()), (0, 0));
+        assert_eq!((send_queue.queued_bytes(), send_queue.queued_frames()), (0, 0));
     });
 }
 
@@ -128,7 +128,7 @@ fn relay_sends_each_body_from_the_buffer_it_was_received_into() {
     run(async {
         let (first, relay_in) = ends();
         let (relay_out, last) = ends();
-        let (sent, passed_on) = (Outbox::new(OutboxLimits::CHUNKS), Outbox::new(OutboxLimits::CHUNKS));
+        let (sent, passed_on) = (SendQueue::new(SendQueueLimits::CHUNKS), SendQueue::new(SendQueueLimits::CHUNKS));
         let bytes = payload(CHUNK_BYTES_MAX, 1);
         for place in 0..CHUNKS {
             send(&sent, &chunk(place as u64 * CHUNK, &bytes), Some(body(&bytes).await));
@@ -197,12 +197,12 @@ fn message_with_the_largest_meta_arrives() {
         });
         let (from, to) = (crate::support::address(1, 0), crate::support::address(2, 0));
         let (dialled, accepted) = ends();
-        let outbox = Outbox::new(OutboxLimits::CONTROL);
+        let send_queue = SendQueue::new(SendQueueLimits::CONTROL);
         let mut encoder = Encoder::new();
         for _ in 0..3 {
-            outbox.try_send(None, |out| encode_peer_message(&mut encoder, from, to, &message, 0, out)).unwrap();
+            send_queue.try_send(None, |out| encode_peer_message(&mut encoder, from, to, &message, 0, out)).unwrap();
         }
-        outbox.close();
+        send_queue.close();
         let reading = async {
             let mut reader = accepted.reader(FrameLimits::PEER);
             for _ in 0..3 {
@@ -212,6 +212,6 @@ fn message_with_the_largest_meta_arrives() {
             }
             drop((reader, accepted));
         };
-        both(dialled.serve(&outbox, future::pending()), reading).await;
+        both(dialled.serve(&send_queue, future::pending()), reading).await;
     });
 }

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use futures_lite::future::{or, poll_once};
 use glommio::io::PollableFd;
-use link::limits::{BREATH_BYTES, LONG_BREATH_BYTES, OVERTIME, PIECE_BYTES};
-use link::{Busy, breathe, within};
+use link::limits::{OVERTIME, PIECE_BYTES, YIELD_BYTES, YIELD_BYTES_MAX};
+use link::{YieldBudget, with_timeout, yield_to_io};
 
 use crate::support::run;
 
 /// The task of a connection is woken for its credit and its outbox, too, while its reader breathes.
 #[test]
-fn task_that_is_woken_while_it_breathes_still_lets_io_happen() {
+fn task_that_is_woken_while_it_yields_still_lets_io_happen() {
     run(async {
         let (mut near, far) = UnixStream::pair().unwrap();
         near.write_all(b"x").unwrap();
@@ -35,7 +35,7 @@ fn task_that_is_woken_while_it_breathes_still_lets_io_happen() {
                 wakes.next().inspect(|_| context.waker().wake_by_ref());
                 Poll::Pending
             });
-            or(breathe(), disturbance).await;
+            or(yield_to_io(), disturbance).await;
         }
         assert!(is_seen.get());
     });
@@ -45,7 +45,8 @@ fn task_that_is_woken_while_it_breathes_still_lets_io_happen() {
 #[test]
 fn every_deadline_of_a_crowded_core_passes() {
     run(async {
-        let wait = |number: u64| within(Duration::from_micros(20_000 + 37 * number), std::future::pending::<()>());
+        let wait =
+            |number: u64| with_timeout(Duration::from_micros(20_000 + 37 * number), std::future::pending::<()>());
         let tasks = Vec::from_iter((0..1000).map(|number| glommio::spawn_local(wait(number))));
         for task in tasks {
             let lost = async {
@@ -58,20 +59,20 @@ fn every_deadline_of_a_crowded_core_passes() {
 }
 
 /// Moves one piece. Returns whether the task yielded.
-async fn yields(busy: &mut Busy, tasks: usize) -> bool {
-    busy.add(PIECE_BYTES);
-    let mut breath = pin!(busy.breathe_if_due(tasks));
-    let is_due = poll_once(&mut breath).await.is_none();
+async fn yields(yield_budget: &mut YieldBudget, tasks: usize) -> bool {
+    yield_budget.add(PIECE_BYTES);
+    let mut yielding = pin!(yield_budget.yield_if_due(tasks));
+    let is_due = poll_once(&mut yielding).await.is_none();
     if is_due {
-        breath.await;
+        yielding.await;
     }
     is_due
 }
 
 async fn yields_in_16_mib(tasks: usize) -> usize {
-    let (mut busy, mut count) = (Busy::default(), 0);
+    let (mut yield_budget, mut count) = (YieldBudget::default(), 0);
     for _ in 0..(16 << 20) / PIECE_BYTES {
-        count += usize::from(yields(&mut busy, tasks).await);
+        count += usize::from(yields(&mut yield_budget, tasks).await);
     }
     count
 }
@@ -90,15 +91,15 @@ fn sixteen_mib_move_in_eight_batches_and_writers_share_them() {
 #[test]
 fn tasks_of_a_slow_core_share_one_overtime_until_io_is_polled() {
     run(async {
-        let mut first = Busy::default();
-        first.add(BREATH_BYTES);
+        let mut first = YieldBudget::default();
+        first.add(YIELD_BYTES);
         assert!(!yields(&mut first, 1).await);
         std::thread::sleep(OVERTIME);
-        let mut second = Busy::default();
+        let mut second = YieldBudget::default();
         assert!(!yields(&mut second, 1).await, "each task may move BREATH_BYTES");
         assert!(yields(&mut second, 1).await);
-        breathe().await;
-        second.add(LONG_BREATH_BYTES / 2);
+        yield_to_io().await;
+        second.add(YIELD_BYTES_MAX / 2);
         assert!(!yields(&mut second, 1).await, "the overtime begins anew");
     });
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use futures_lite::future;
-use link::{Accepted, FreshBuffers, Listener, ReadError};
+use link::{AcceptedConnection, FreshBuffers, Listener, ReadError};
 use proto::frame::{FRAME_HEADER_BYTES, FrameLimits};
 
 use crate::support::{chunk_frame, encode, ends, hello, listener, payload, run, until};
@@ -68,7 +68,7 @@ fn with_listener(client: impl FnOnce(SocketAddr) + Send + 'static) -> usize {
         let client = std::thread::spawn(move || client(address));
         let serving = async {
             listener
-                .run(move |_accepted: Accepted| {
+                .run(move |_accepted: AcceptedConnection| {
                     counted.set(counted.get() + 1);
                     future::ready(())
                 })
@@ -164,14 +164,14 @@ fn frame_that_stalls_is_ended_but_silence_between_frames_is_not() {
 }
 
 #[test]
-fn frame_that_crawls_in_is_waited_for_and_causes_pulses() {
+fn frame_that_crawls_in_is_waited_for_and_causes_keepalives() {
     const TIMEOUT: Duration = Duration::from_secs(1);
     run(async {
         let (dialled, accepted) = ends();
-        let (frame, pulses) = (chunk_frame(0, &payload(600, 1)), Rc::new(Cell::new(0)));
-        let counted = Rc::clone(&pulses);
+        let (frame, keepalives) = (chunk_frame(0, &payload(600, 1)), Rc::new(Cell::new(0)));
+        let counted = Rc::clone(&keepalives);
         let reader = accepted.reader(FrameLimits::CLIENT_REQUEST).with_frame_timeout(TIMEOUT);
-        let mut reader = reader.with_pulse(move |_| counted.set(counted.get() + 1));
+        let mut reader = reader.with_keepalive(move |_| counted.set(counted.get() + 1));
         let sending = async {
             for piece in frame.chunks(frame.len() / 20) {
                 dialled.write_first(piece).await.unwrap();
@@ -180,7 +180,7 @@ fn frame_that_crawls_in_is_waited_for_and_causes_pulses() {
         };
         let (frame, ()) = future::zip(reader.next(&FreshBuffers), sending).await;
         assert_eq!(frame.unwrap().body.unwrap().length, 600);
-        assert!(pulses.get() > 0);
+        assert!(keepalives.get() > 0);
     });
 }
 
@@ -189,8 +189,8 @@ fn body_that_omits_what_nobody_kept_is_refused() {
     run(async {
         let bytes = payload(600, 1);
         let mut frame = chunk_frame(0, &bytes);
-        let kept = proto::frame::Kept { length: 600, crc32: proto::checksum::crc32(&bytes), bytes: 100 };
-        assert!(!proto::frame::Kept { crc32: !kept.crc32, ..kept }.omit_from(&mut frame), "another body");
+        let kept = proto::frame::BodyPrefix { length: 600, crc32: proto::checksum::crc32(&bytes), bytes: 100 };
+        assert!(!proto::frame::BodyPrefix { crc32: !kept.crc32, ..kept }.omit_from(&mut frame), "another body");
         assert!(kept.omit_from(&mut frame));
         let error = error_of(&frame).await;
         assert!(matches!(error, ReadError::Frame(proto::frame::FrameError::Omitted { found: 100, .. })), "{error:?}");

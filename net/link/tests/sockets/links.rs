@@ -8,14 +8,14 @@ use futures_lite::future;
 use glommio::io::DmaBuffer;
 use link::limits::CONNECT_TIMEOUT;
 use link::{
-    Accepted, Bound, ConnectionEnd, FreshBuffers, IncomingLink, LinkMessage, Listener, PeerEvent, PeerIdentity, Peers,
-    SendError, Tasks, breathe,
+    AcceptedConnection, BoundPort, ConnectionEnd, FreshBuffers, IncomingMessage, IncomingPeer, Listener, PeerEvent,
+    PeerIdentity, Peers, SendQueueError, TaskSet, yield_to_io,
 };
 use proto::checksum::crc32;
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, Fingerprint, Incarnation, NodeId, RequestId};
+use proto::ids::{ClusterId, CoreAddress, Fingerprint, Incarnation, NodeId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, LANE_CREDIT_BYTES};
-use proto::peer::{Lane, LeaderAnswer, PeerHello, PeerMessage, PeerWelcome};
+use proto::peer::{Lane, LeaderReply, PeerHello, PeerMessage, PeerWelcome};
 
 use crate::support::{address, body, image, loopback, pause, payload, run, until};
 
@@ -24,11 +24,11 @@ const HERE: u64 = 1;
 const THERE: u64 = 2;
 
 fn identity() -> PeerIdentity {
-    PeerIdentity { source: address(HERE, 0), cluster: ClusterId::UNKNOWN, incarnation: Incarnation(4), start: 99 }
+    PeerIdentity { source: address(HERE, 0), cluster: ClusterId::UNKNOWN, incarnation: Incarnation(4), boot_id: 99 }
 }
 
 fn note(request: u64) -> PeerMessage {
-    PeerMessage::Answer { request: RequestId(request), body: LeaderAnswer::Noted }
+    PeerMessage::Reply { request: RequestId(request), body: LeaderReply::Noted }
 }
 
 fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
@@ -37,7 +37,7 @@ fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
         fingerprint: Fingerprint { length: 1, checksum: 7 },
         offset: place * CHUNK,
         crc32: crc32(bytes),
-        leaves: false,
+        is_outbound: false,
         is_batched: false,
     }
 }
@@ -45,8 +45,8 @@ fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
 /// A node that accepts links and keeps the messages that arrive.
 struct Taker {
     listener: Rc<Listener>,
-    tasks: Tasks,
-    taken: Rc<RefCell<Vec<LinkMessage<DmaBuffer>>>>,
+    tasks: TaskSet,
+    taken: Rc<RefCell<Vec<IncomingMessage<DmaBuffer>>>>,
     ends: Rc<RefCell<Vec<ConnectionEnd>>>,
 }
 
@@ -62,17 +62,17 @@ impl Taker {
         cluster: ClusterId,
         check: impl Fn(&PeerHello) -> Option<Refusal> + 'static,
     ) -> Taker {
-        let listener = Rc::new(Bound::bind(at).unwrap().adopt(64, None).unwrap());
-        let taker = Taker { listener, tasks: Tasks::new(), taken: Rc::default(), ends: Rc::default() };
+        let listener = Rc::new(BoundPort::bind(at).unwrap().adopt(64, None).unwrap());
+        let taker = Taker { listener, tasks: TaskSet::new(), taken: Rc::default(), ends: Rc::default() };
         let (taken, ends, check) = (Rc::clone(&taker.taken), Rc::clone(&taker.ends), Rc::new(check));
-        let handle = move |accepted: Accepted| {
+        let handle = move |accepted: AcceptedConnection| {
             let (taken, ends, check) = (Rc::clone(&taken), Rc::clone(&ends), Rc::clone(&check));
             async move {
                 let welcome = |hello: &PeerHello| match check(hello) {
                     None => PeerWelcome::Welcome { version: 2, cluster, credit: window },
                     Some(refusal) => PeerWelcome::Refused { refusal, text: "no".to_owned() },
                 };
-                let Ok(link) = IncomingLink::welcome(accepted, welcome).await else { return };
+                let Ok(link) = IncomingPeer::welcome(accepted, welcome).await else { return };
                 let (end, _) = link.run(&FreshBuffers, async |message| taken.borrow_mut().push(message)).await;
                 ends.borrow_mut().push(end);
             }
@@ -100,13 +100,13 @@ impl Taker {
 /// Links to `THERE`, and the events that they report.
 fn peers(at: SocketAddr) -> (Peers, Rc<RefCell<Vec<PeerEvent>>>) {
     let events = Rc::new(RefCell::new(Vec::new()));
-    let told = Rc::clone(&events);
-    let peers = Peers::new(identity(), None, move |event| told.borrow_mut().push(event));
+    let reported = Rc::clone(&events);
+    let peers = Peers::new(identity(), None, move |event| reported.borrow_mut().push(event));
     peers.set_address(NodeId(THERE), &at.to_string());
     (peers, events)
 }
 
-fn there() -> Address {
+fn there() -> CoreAddress {
     address(THERE, 3)
 }
 
@@ -124,7 +124,7 @@ fn messages_arrive_in_order_and_name_their_sender() {
         for (request, message) in taker.taken.borrow().iter().enumerate() {
             assert_eq!(message.message, note(request as u64));
             assert_eq!((message.from, message.incarnation), (address(HERE, 0), Incarnation(4)));
-            assert!(message.link >= 1 && message.body.is_none());
+            assert!(message.connection_number >= 1 && message.body.is_none());
         }
         assert_eq!(*events.borrow(), [PeerEvent::Connected { to: there(), lane: Lane::Control }]);
         peers.stop().await;
@@ -187,8 +187,8 @@ fn small_bodies_flow_for_ever_through_the_smallest_window() {
         let sending = async {
             for place in 0..BODIES {
                 let message = chunk(place % 1000, &bytes);
-                while peers.send(there(), Lane::Fetch, &message, Some(shared.clone())) == Err(SendError::Full) {
-                    breathe().await;
+                while peers.send(there(), Lane::Fetch, &message, Some(shared.clone())) == Err(SendQueueError::Full) {
+                    yield_to_io().await;
                 }
             }
         };
@@ -204,7 +204,7 @@ fn small_bodies_flow_for_ever_through_the_smallest_window() {
 }
 
 #[test]
-fn full_queue_refuses_messages_and_reports_when_there_is_room() {
+fn full_queue_refuses_messages_and_reports_when_it_is_writable() {
     run(async {
         let taker = Taker::start(loopback(), CHUNK, |_| None);
         let (peers, events) = peers(taker.address());
@@ -216,13 +216,13 @@ fn full_queue_refuses_messages_and_reports_when_there_is_room() {
         }
         assert!((32..=33).contains(&sent), "{sent}");
         assert_eq!(peers.stats().refused_full, 1);
-        assert_eq!(peers.send(there(), Lane::Store, &note(1), None), Err(SendError::Full));
+        assert_eq!(peers.send(there(), Lane::Store, &note(1), None), Err(SendQueueError::Full));
         // Each lane has its own queue.
         assert_eq!(peers.send(there(), Lane::Control, &note(1), None), Ok(()));
-        let room = PeerEvent::Room { to: there(), lane: Lane::Store };
+        let writable = PeerEvent::Writable { to: there(), lane: Lane::Store };
         until(|| {
             taker.taken.borrow_mut().iter_mut().for_each(|message| drop(message.body.take()));
-            events.borrow().contains(&room)
+            events.borrow().contains(&writable)
         })
         .await;
         assert!(peers.queued_bytes(there(), Lane::Store) < 16 * CHUNK);
@@ -239,7 +239,7 @@ fn unreachable_peer_is_reported_and_found_again_after_its_restart() {
         let (peers, events) = peers(at);
         peers.send(there(), Lane::Control, &note(1), None).unwrap();
         until(|| taker.count() == 1).await;
-        let first_link = taker.taken.borrow()[0].link;
+        let first_link = taker.taken.borrow()[0].connection_number;
         taker.stop().await;
         // The lost connection is noticed without another message, and the new dial is refused.
         until(|| events.borrow().len() >= 2).await;
@@ -260,7 +260,7 @@ fn unreachable_peer_is_reported_and_found_again_after_its_restart() {
         })
         .await;
         assert_eq!(taker.taken.borrow()[0].message, note(3));
-        assert!(taker.taken.borrow()[0].link > first_link, "a later link has a larger number");
+        assert!(taker.taken.borrow()[0].connection_number > first_link, "a later link has a larger number");
         assert_eq!(peers.stats().connected, 2);
         peers.stop().await;
         taker.stop().await;
@@ -268,7 +268,7 @@ fn unreachable_peer_is_reported_and_found_again_after_its_restart() {
 }
 
 #[test]
-fn refused_link_is_reported_with_its_reason_and_not_as_unreachable() {
+fn refused_connection_is_reported_with_its_reason_and_not_as_unreachable() {
     run(async {
         let taker = Taker::start(loopback(), 0, |_| Some(Refusal::NotMember));
         let (peers, events) = peers(taker.address());
@@ -290,8 +290,8 @@ fn node_of_another_cluster_is_sent_nothing() {
         peers.reset(ClusterId(7), Incarnation(4));
         peers.send(there(), Lane::Control, &note(1), None).unwrap();
         until(|| !events.borrow().is_empty()).await;
-        let told = events.borrow()[0].clone();
-        assert!(matches!(told, PeerEvent::Refused { refusal: Refusal::WrongCluster, .. }), "{told:?}");
+        let reported = events.borrow()[0].clone();
+        assert!(matches!(reported, PeerEvent::Refused { refusal: Refusal::WrongCluster, .. }), "{reported:?}");
         until(|| taker.ends.borrow().len() == 1).await;
         assert_eq!((taker.count(), peers.stats().dropped), (0, 1));
         // The same node gets messages once this one belongs to its cluster.
@@ -305,7 +305,7 @@ fn node_of_another_cluster_is_sent_nothing() {
 }
 
 #[test]
-fn reset_opens_links_again_with_the_new_identity() {
+fn reset_reconnects_with_the_new_identity() {
     run(async {
         let seen = Rc::new(RefCell::new(Vec::new()));
         let hellos = Rc::clone(&seen);
@@ -331,7 +331,7 @@ fn reset_opens_links_again_with_the_new_identity() {
 fn message_to_a_node_without_an_address_is_refused() {
     run(async {
         let (peers, events) = peers(loopback());
-        assert_eq!(peers.send(address(9, 0), Lane::Control, &note(1), None), Err(SendError::Closed));
+        assert_eq!(peers.send(address(9, 0), Lane::Control, &note(1), None), Err(SendQueueError::Closed));
         assert_eq!(peers.stats().refused_unknown, 1);
         peers.stop().await;
         assert!(events.borrow().is_empty());
@@ -339,7 +339,7 @@ fn message_to_a_node_without_an_address_is_refused() {
 }
 
 #[test]
-fn body_on_a_lane_without_credit_for_bodies_ends_the_link() {
+fn body_on_a_lane_without_credit_for_bodies_ends_the_connection() {
     run(async {
         let taker = Taker::start(loopback(), 0, |_| None);
         let connection = link::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
@@ -349,7 +349,7 @@ fn body_on_a_lane_without_credit_for_bodies_ends_the_link() {
             cluster: ClusterId::UNKNOWN,
             source: address(HERE, 0),
             incarnation: Incarnation(1),
-            start: 1,
+            boot_id: 1,
             target: there(),
             lane: Lane::Control,
             address: String::new(),
@@ -370,7 +370,7 @@ fn body_on_a_lane_without_credit_for_bodies_ends_the_link() {
 }
 
 #[test]
-fn message_for_another_shard_ends_the_link() {
+fn message_for_another_shard_ends_the_connection() {
     run(async {
         let taker = Taker::start(loopback(), LANE_CREDIT_BYTES, |_| None);
         let connection = link::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
@@ -382,7 +382,7 @@ fn message_for_another_shard_ends_the_link() {
             cluster: ClusterId::UNKNOWN,
             source: address(HERE, 0),
             incarnation: Incarnation(1),
-            start: 1,
+            boot_id: 1,
             target: there(),
             lane: Lane::Store,
             address: String::new(),

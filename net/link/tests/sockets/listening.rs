@@ -8,19 +8,21 @@ use std::sync::mpsc;
 use std::thread;
 
 use futures_lite::future;
-use link::{Accepted, Bound, FreshBuffers, ListenError, Outbox, OutboxLimits, ReadError, breathe, mesh};
+use link::{
+    AcceptedConnection, BoundPort, FreshBuffers, ListenError, ReadError, SendQueue, SendQueueLimits, mesh, yield_to_io,
+};
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
 use proto::frame::FrameLimits;
 use proto::ids::CoreId;
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::support::{PATIENCE, chunk_frame, encode, hello, listener, loopback, pause, payload, run, until};
+use crate::support::{TIMEOUT, chunk_frame, encode, hello, listener, loopback, pause, payload, run, until};
 
 #[test]
 fn error_about_a_port_in_use_names_the_remedy() {
-    let first = Bound::bind(loopback()).unwrap();
-    let error = Bound::bind(first.address()).err().unwrap();
+    let first = BoundPort::bind(loopback()).unwrap();
+    let error = BoundPort::bind(first.address()).err().unwrap();
     assert!(matches!(error, ListenError::PortTaken { address } if address == first.address()));
     let text = error.to_string();
     assert!(text.contains(&first.address().to_string()) && text.contains("configure another port"), "{text}");
@@ -28,13 +30,13 @@ fn error_about_a_port_in_use_names_the_remedy() {
     let address = first.address();
     run(async {
         let listener = first.adopt(1, None).unwrap();
-        assert!(matches!(Bound::bind(address), Err(ListenError::PortTaken { .. })));
+        assert!(matches!(BoundPort::bind(address), Err(ListenError::PortTaken { .. })));
         drop(listener);
         for _ in 0..1000 {
-            if Bound::bind(address).is_ok() {
+            if BoundPort::bind(address).is_ok() {
                 return;
             }
-            breathe().await;
+            yield_to_io().await;
         }
         panic!("the port stays taken");
     });
@@ -42,22 +44,22 @@ fn error_about_a_port_in_use_names_the_remedy() {
 
 #[test]
 fn address_of_another_machine_is_refused() {
-    let error = Bound::bind("192.0.2.1:0".parse().unwrap()).err().unwrap();
+    let error = BoundPort::bind("192.0.2.1:0".parse().unwrap()).err().unwrap();
     assert!(matches!(error, ListenError::NotOurs { .. }), "{error:?}");
 }
 
 #[test]
-fn connections_over_the_limit_are_closed_and_closed_ones_make_room() {
+fn connections_over_the_limit_are_closed_and_closed_ones_free_their_place() {
     run(async {
         let listener = listener(2);
         let address = listener.address();
         let held = Rc::new(RefCell::new(Vec::new()));
         let holding = Rc::clone(&held);
-        let serving = listener.run(move |accepted: Accepted| {
+        let serving = listener.run(move |accepted: AcceptedConnection| {
             holding.borrow_mut().push(accepted);
             future::ready(())
         });
-        let (told, client_told) = mpsc::channel();
+        let (reported, client_reported) = mpsc::channel();
         let (client_tells, tells) = mpsc::channel();
         let client = thread::spawn(move || {
             let dial = || {
@@ -66,16 +68,16 @@ fn connections_over_the_limit_are_closed_and_closed_ones_make_room() {
                 stream
             };
             let kept = [dial(), dial()];
-            client_told.recv().unwrap(); // The listener holds both.
+            client_reported.recv().unwrap(); // The listener holds both.
             client_tells.send(dial().read(&mut [0]).unwrap_or(0)).unwrap();
-            client_told.recv().unwrap(); // It has dropped one.
+            client_reported.recv().unwrap(); // It has dropped one.
             let third = dial();
-            client_told.recv().unwrap(); // It holds the third instead.
+            client_reported.recv().unwrap(); // It holds the third instead.
             drop((kept, third));
         });
         let controlling = async {
             until(|| held.borrow().len() == 2).await;
-            told.send(()).unwrap();
+            reported.send(()).unwrap();
             let mut read = None;
             until(|| {
                 read = tells.try_recv().ok();
@@ -86,9 +88,9 @@ fn connections_over_the_limit_are_closed_and_closed_ones_make_room() {
             assert_eq!((held.borrow().len(), listener.connections()), (2, 2));
             let dropped = held.borrow_mut().pop();
             drop(dropped);
-            told.send(()).unwrap();
+            reported.send(()).unwrap();
             until(|| held.borrow().len() == 2).await;
-            told.send(()).unwrap();
+            reported.send(()).unwrap();
             until(|| client.is_finished()).await;
         };
         future::or(serving, controlling).await;
@@ -104,7 +106,7 @@ fn panic_in_a_handler_ends_only_its_connection() {
     run(async {
         let listener = listener(8);
         let address = listener.address();
-        let serving = listener.run(|accepted: Accepted| async move {
+        let serving = listener.run(|accepted: AcceptedConnection| async move {
             let number = accepted.number;
             let connection = accepted.into_connection().unwrap();
             let mut reader = connection.reader(FrameLimits::CLIENT_REQUEST);
@@ -137,7 +139,7 @@ fn panic_in_a_handler_ends_only_its_connection() {
 #[test]
 fn connection_moves_to_another_core_without_losing_a_byte() {
     const FRAMES: usize = 12;
-    let mut seats = mesh::<Option<Box<Accepted>>>(2);
+    let mut seats = mesh::<Option<Box<AcceptedConnection>>>(2);
     let (there, here) = (seats.pop().unwrap(), seats.pop().unwrap());
 
     let other = executor::spawn("other", move || async move {
@@ -156,10 +158,10 @@ fn connection_moves_to_another_core_without_losing_a_byte() {
                     }
                 };
                 assert!(matches!(error, ReadError::Closed), "{error:?}");
-                let outbox = Outbox::new(OutboxLimits::CLIENT);
-                outbox.try_send(None, |out| out.extend_from_slice(&encode(&ClientRequest::Ping, 0))).unwrap();
-                outbox.close();
-                connection.serve(&outbox, future::pending()).await;
+                let send_queue = SendQueue::new(SendQueueLimits::CLIENT);
+                send_queue.try_send(None, |out| out.extend_from_slice(&encode(&ClientRequest::Ping, 0))).unwrap();
+                send_queue.close();
+                connection.serve(&send_queue, future::pending()).await;
             }
         }
     })
@@ -172,7 +174,7 @@ fn connection_moves_to_another_core_without_losing_a_byte() {
         let seat = Rc::clone(&here);
         let client = thread::spawn(move || {
             let mut stream = TcpStream::connect(address).unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             let mut bytes = encode(&hello(), 0);
             let mut sums = Vec::new();
             for place in 0..FRAMES {
@@ -187,7 +189,7 @@ fn connection_moves_to_another_core_without_losing_a_byte() {
             assert_eq!(answer, encode(&ClientRequest::Ping, 0));
             sums
         });
-        let serving = listener.run(move |accepted: Accepted| {
+        let serving = listener.run(move |accepted: AcceptedConnection| {
             let seat = Rc::clone(&seat);
             async move {
                 // More of the stream arrives meanwhile.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use link::limits::MESH_ITEMS_MAX;
+use link::limits::MESH_LOSSY_ITEMS_MAX;
 use link::{MeshError, mesh};
 use proto::ids::CoreId;
 
@@ -25,7 +25,7 @@ fn items_of_each_pair_of_cores_arrive_in_order() {
                             sending.send(CoreId(core), item).unwrap();
                         }
                         if item % 64 == 0 {
-                            link::breathe().await;
+                            link::yield_to_io().await;
                         }
                     }
                 });
@@ -53,15 +53,15 @@ fn items_of_each_pair_of_cores_arrive_in_order() {
 fn full_and_closed_give_the_item_back() {
     let mut seats = mesh::<u32>(2);
     let (there, here) = (seats.pop().unwrap(), seats.pop().unwrap());
-    for _ in 0..MESH_ITEMS_MAX {
-        here.offer(CoreId(1), 1).unwrap();
+    for _ in 0..MESH_LOSSY_ITEMS_MAX {
+        here.send_lossy(CoreId(1), 1).unwrap();
     }
-    assert_eq!(here.offer(CoreId(1), 2), Err(MeshError::Full(2)));
+    assert_eq!(here.send_lossy(CoreId(1), 2), Err(MeshError::Full(2)));
     here.send(CoreId(1), 3).unwrap();
     let mut items = VecDeque::new();
-    assert_eq!(there.take(&mut items), MESH_ITEMS_MAX + 1);
+    assert_eq!(there.take(&mut items), MESH_LOSSY_ITEMS_MAX + 1);
     assert_eq!(items.back(), Some(&(CoreId(0), 3)));
-    here.offer(CoreId(1), 4).unwrap();
+    here.send_lossy(CoreId(1), 4).unwrap();
     drop(there);
     assert_eq!(here.send(CoreId(1), 5), Err(MeshError::Closed(5)));
 }

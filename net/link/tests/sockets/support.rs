@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use glommio::io::DmaBuffer;
 use glommio::timer::sleep;
-use link::{Bound, BufferSource, Connection, FreshBuffers, Listener, OutBody, within};
+use link::{BoundPort, BufferSource, Connection, FreshBuffers, Listener, OutBody, with_timeout};
 use proto::checksum::crc32;
-use proto::client::{ChunkHead, ClientRequest, Target};
+use proto::client::{ChunkHead, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
-use proto::ids::{Address, ClusterId, CoreId, ImageId, NodeId, Sequence, SessionId};
+use proto::ids::{ClusterId, CoreAddress, CoreId, ImageId, NodeId, Sequence, SessionId};
 use proto::limits::CHUNK_HEADER_BYTES;
 
 /// Far longer than any test here takes, so that a test that hangs fails instead.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs `future` on an executor of this thread, for `PATIENCE` at most.
+/// Runs `future` on an executor of this thread, for `TIMEOUT` at most.
 pub fn run<T>(future: impl Future<Output = T>) -> T {
-    executor::run("test", async { within(PATIENCE, future).await.expect("the test hangs") }).unwrap()
+    executor::run("test", async { with_timeout(TIMEOUT, future).await.expect("the test hangs") }).unwrap()
 }
 
 pub fn loopback() -> SocketAddr {
@@ -28,11 +28,11 @@ pub fn loopback() -> SocketAddr {
 }
 
 pub fn listener(connections_max: usize) -> Listener {
-    Bound::bind(loopback()).unwrap().adopt(connections_max, None).unwrap()
+    BoundPort::bind(loopback()).unwrap().adopt(connections_max, None).unwrap()
 }
 
-pub fn address(node: u64, core: u16) -> Address {
-    Address { node: NodeId(node), core: CoreId(core) }
+pub fn address(node: u64, core: u16) -> CoreAddress {
+    CoreAddress { node: NodeId(node), core: CoreId(core) }
 }
 
 pub fn hello() -> ClientRequest {
@@ -40,7 +40,7 @@ pub fn hello() -> ClientRequest {
         version_min: 2,
         version_max: 2,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
+        target: CoreSelector::Any,
         credentials: Vec::new(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::reader::{Order, Reader, Stop};
+use super::reader::{ByteOrder, WalkError, WindowedReader};
 
 /// Tags with offsets of data, and those with its lengths: strips, tiles and a JPEG.
 const DATA_TAGS: [(u64, u64); 3] = [(273, 279), (324, 325), (513, 514)];
@@ -14,7 +14,7 @@ const BIG_TIFF: u64 = 43;
 
 /// The header of a TIFF, or of an index in the Multi-Picture Format.
 pub struct Tiff {
-    pub order: Order,
+    pub order: ByteOrder,
     /// The offset of the first directory.
     pub first: u64,
     /// Offsets count from here.
@@ -22,25 +22,25 @@ pub struct Tiff {
     word_bytes: u64,
 }
 
-pub struct Directory {
+pub struct Ifd {
     /// By their tags.
-    pub fields: BTreeMap<u64, Field>,
+    pub fields: BTreeMap<u64, IfdEntry>,
     next: u64,
 }
 
 /// Where the values of a tag are in the file.
 #[derive(Clone, Copy)]
-pub struct Field {
+pub struct IfdEntry {
     pub at: u64,
     pub count: u64,
     value_bytes: u64,
 }
 
-pub fn follow(reader: &mut Reader<'_>) -> Result<(), Stop> {
+pub fn follow(reader: &mut WindowedReader<'_>) -> Result<(), WalkError> {
     let tiff = Tiff::new(reader, 0)?;
     // A writer may leave this offset for last.
     if tiff.first == 0 || tiff.directory(reader, tiff.first)?.fields.is_empty() {
-        return Err(Stop::Missing("first page"));
+        return Err(WalkError::Missing("first page"));
     }
     let mut waiting = vec![tiff.first];
     let mut seen = BTreeSet::from([0]);
@@ -64,22 +64,22 @@ pub fn follow(reader: &mut Reader<'_>) -> Result<(), Stop> {
             waiting.extend(tiff.values(reader, &directory, tag)?);
         }
         if seen.len() + waiting.len() > DIRECTORIES_MAX {
-            return Err(Stop::TooComplex);
+            return Err(WalkError::TooComplex);
         }
     }
     Ok(())
 }
 
 impl Tiff {
-    pub fn new(reader: &mut Reader<'_>, base: u64) -> Result<Tiff, Stop> {
-        let order = if reader.has(base, b"I")? { Order::Little } else { Order::Big };
+    pub fn new(reader: &mut WindowedReader<'_>, base: u64) -> Result<Tiff, WalkError> {
+        let order = if reader.has(base, b"I")? { ByteOrder::Little } else { ByteOrder::Big };
         let word_bytes = if reader.number(order, base + 2, 2)? == BIG_TIFF { 8 } else { 4 };
         let first = reader.number(order, base + word_bytes, word_bytes)?;
         Ok(Tiff { order, first, base, word_bytes })
     }
 
     /// It has a count, entries, and the next offset. An entry has tag, type, count, and values or their offset.
-    pub fn directory(&self, reader: &mut Reader<'_>, offset: u64) -> Result<Directory, Stop> {
+    pub fn directory(&self, reader: &mut WindowedReader<'_>, offset: u64) -> Result<Ifd, WalkError> {
         let Tiff { order, base, word_bytes, .. } = *self;
         let count_bytes = if word_bytes == 8 { 8 } else { 2 };
         let entry_bytes = 4 + 2 * word_bytes;
@@ -96,17 +96,17 @@ impl Tiff {
                 if count.saturating_mul(value_bytes) > word_bytes {
                     place = base.saturating_add(reader.number(order, place, word_bytes)?);
                 }
-                fields.insert(tag, Field { at: place, count, value_bytes });
+                fields.insert(tag, IfdEntry { at: place, count, value_bytes });
             }
             at += entry_bytes;
         }
-        Ok(Directory { fields, next: reader.number(order, at, word_bytes)? })
+        Ok(Ifd { fields, next: reader.number(order, at, word_bytes)? })
     }
 
-    fn values(&self, reader: &mut Reader<'_>, directory: &Directory, tag: u64) -> Result<Vec<u64>, Stop> {
-        let Some(&Field { at, count, value_bytes }) = directory.fields.get(&tag) else { return Ok(Vec::new()) };
+    fn values(&self, reader: &mut WindowedReader<'_>, directory: &Ifd, tag: u64) -> Result<Vec<u64>, WalkError> {
+        let Some(&IfdEntry { at, count, value_bytes }) = directory.fields.get(&tag) else { return Ok(Vec::new()) };
         if count > VALUES_MAX {
-            return Err(Stop::TooComplex);
+            return Err(WalkError::TooComplex);
         }
         (0..count).map(|number| reader.number(self.order, at + number * value_bytes, value_bytes)).collect()
     }

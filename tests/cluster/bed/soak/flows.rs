@@ -8,16 +8,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, Routing, Sender};
-use cluster::ledger::Findings;
+use cluster::ledger::LedgerFindings;
 use cluster::random::Random;
-use cluster::{Problem, Received, problem};
+use cluster::{ArrivedImage, Problem, problem};
 use proto::ids::InboxSeq;
-use proto::links::queue_of;
+use proto::links::inbox_for;
 use proto::ring::Ring;
 
 use super::meter::{Meter, Route};
 use super::routes::{self, Receiver, Web};
-use super::shelves::{self, Shelf, Shelves};
+use super::shelves::{self, Backlogs, WaitingImages};
 use crate::hosts::Site;
 use crate::nodes::{CLIENT_PORT, Nodes, User, name_at};
 use crate::pictures::judge;
@@ -54,7 +54,7 @@ enum Kind<'a> {
     /// Sends under the name `from` over a link, and receives in the other cluster.
     Link { route: Route, from: String, to: String, receiver: User<'a> },
     /// Reads the node's shelf, by peek and by HTTP.
-    Browse { shelf: Arc<Mutex<Shelf>> },
+    Browse { backlog: Arc<Mutex<WaitingImages>> },
 }
 
 /// Makes the keys and inboxes of all flows.
@@ -62,7 +62,7 @@ pub fn prepare<'a>(
     west: &mut Nodes<'a>,
     east: &Nodes<'a>,
     site: &Site,
-    shelves: &Shelves<'_>,
+    backlogs: &Backlogs<'_>,
     plan: Plan,
 ) -> Result<Vec<Flow<'a>>, Problem> {
     let ring = west.wait_ready()?.ring;
@@ -89,7 +89,7 @@ pub fn prepare<'a>(
             (local.clone(), Kind::Http { inboxes: http }),
             (user.clone(), Kind::Link { route: Route::LinkOut, from, to: to_east, receiver: abroad.clone() }),
             (abroad, Kind::Link { route: Route::LinkIn, from: key, to: to_west, receiver: user }),
-            (local, Kind::Browse { shelf: shelves.of(node) }),
+            (local, Kind::Browse { backlog: backlogs.not_stored_on(node) }),
         ];
         flows.extend(kinds.map(|(user, kind)| Flow { node, user, kind, plan }));
     }
@@ -104,7 +104,7 @@ fn home(ring: &Ring, name: &str) -> u64 {
 fn sender_through(ring: &Ring, to: &str, node: u64) -> Result<String, Problem> {
     let mut names = (0..1000).map(|number| format!("camera-{number}"));
     names
-        .find(|name| home(ring, &queue_of(to, name)) == node)
+        .find(|name| home(ring, &inbox_for(to, name)) == node)
         .ok_or_else(|| Problem(format!("node {node} has no outbox")))
 }
 
@@ -116,7 +116,7 @@ impl Flow<'_> {
             Kind::Native { inboxes } => self.native(meter, inboxes),
             Kind::Http { inboxes } => self.http(meter, inboxes),
             Kind::Link { route, from, to, receiver } => self.link(meter, *route, (from, to), receiver),
-            Kind::Browse { shelf } => self.browse(meter, shelf),
+            Kind::Browse { backlog } => self.browse(meter, backlog),
         }
     }
 
@@ -164,18 +164,18 @@ impl Flow<'_> {
         })
     }
 
-    fn browse(&self, meter: &Meter, shelf: &Mutex<Shelf>) -> Result<(), Problem> {
+    fn browse(&self, meter: &Meter, backlog: &Mutex<WaitingImages>) -> Result<(), Problem> {
         let web = Web::new(&self.user, self.node)?;
         let mut client = Client::new(self.fixed()).map_err(problem("client"))?;
         self.rounds(meter, "browse", |round, _| {
-            let shelf = shelves::lock(shelf);
-            let before = round * 2 % shelf.ledger.sent().len();
+            let backlog = shelves::lock(backlog);
+            let before = round * 2 % backlog.ledger.sent().len();
             let since = Instant::now();
-            let peeked = routes::peek(meter, &mut client, &shelf.name, InboxSeq(before as u64))?;
+            let peeked = routes::peek(meter, &mut client, &backlog.name, InboxSeq(before as u64))?;
             meter.note(Route::PeekFar, self.node, since);
-            meter.on_checked(compare(&shelf, before, Some(&peeked)))?;
-            let (read, _) = web.read(meter, Route::HttpReadFar, &shelf.name, InboxSeq(before as u64 + 1), 1)?;
-            meter.on_checked(compare(&shelf, before + 1, read.first()))
+            meter.on_checked(compare(&backlog, before, Some(&peeked)))?;
+            let (read, _) = web.read(meter, Route::HttpReadFar, &backlog.name, InboxSeq(before as u64 + 1), 1)?;
+            meter.on_checked(compare(&backlog, before + 1, read.first()))
         })
     }
 
@@ -220,14 +220,16 @@ fn draw_length(random: &mut Random) -> usize {
 }
 
 /// Whether `copy` is the image with this index on the shelf.
-fn compare(shelf: &Shelf, index: usize, copy: Option<&Received>) -> Findings {
-    let sent = &shelf.ledger.sent()[index];
-    let wrong = |what: &str| Some(format!("{}: {} {what}", shelf.name, sent.name));
+fn compare(backlog: &WaitingImages, index: usize, copy: Option<&ArrivedImage>) -> LedgerFindings {
+    let sent = &backlog.ledger.sent()[index];
+    let wrong = |what: &str| Some(format!("{}: {} {what}", backlog.name, sent.name));
     match copy.filter(|copy| copy.name == sent.name) {
-        None => Findings { lost: 1, first: wrong("is not at its place"), ..Findings::default() },
-        Some(copy) if copy.bytes != *sent.bytes => {
-            Findings { wrong_bytes: 1, first: wrong("has other bytes than were sent"), ..Findings::default() }
-        }
-        Some(_) => Findings::default(),
+        None => LedgerFindings { lost: 1, first: wrong("is not at its place"), ..LedgerFindings::default() },
+        Some(copy) if copy.bytes != *sent.bytes => LedgerFindings {
+            wrong_bytes: 1,
+            first: wrong("has other bytes than were sent"),
+            ..LedgerFindings::default()
+        },
+        Some(_) => LedgerFindings::default(),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cluster::Problem;
-use cluster::ledger::Findings;
+use cluster::ledger::LedgerFindings;
 
 /// The longest that a route may make no progress.
 const STALL_MAX: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ struct Seen {
     downs: BTreeMap<u64, (Instant, Option<Instant>)>,
     sent_images: u64,
     sent_bytes: u64,
-    findings: Findings,
+    findings: LedgerFindings,
     errors: u64,
     is_stopped: bool,
 }
@@ -114,7 +114,7 @@ impl Meter {
     }
 
     /// Notes what a check of images found. Fails if anything is wrong.
-    pub fn on_checked(&self, found: Findings) -> Result<(), Problem> {
+    pub fn on_checked(&self, found: LedgerFindings) -> Result<(), Problem> {
         let first = found.first.clone();
         self.seen().findings.add(found);
         first.map_or(Ok(()), |first| Err(Problem(first)))
@@ -170,7 +170,7 @@ impl Meter {
             }
             println!();
         }
-        let Findings { lost, twice, out_of_order, .. } = seen.findings;
+        let LedgerFindings { lost, twice, out_of_order, .. } = seen.findings;
         let otherwise = seen.findings.wrong() - lost - twice - out_of_order;
         let (images, megabytes, errors) = (seen.sent_images, seen.sent_bytes / 1_000_000, seen.errors);
         println!("\nsent {images} images, {megabytes} MB; errors {errors}");

@@ -7,13 +7,13 @@ use client::{Client, Image, Inbox, MemorySource, Receipt, Routing, Sender};
 use cluster::http::{self, Answer};
 use cluster::keyring::token_in;
 use cluster::wait::poll;
-use cluster::{Ledger, Problem, Received, problem};
+use cluster::{ArrivedImage, Ledger, Problem, problem};
 use proto::ids::{ImageId, InboxSeq};
 use serde_json::Value;
 
 use super::HTTP_ADDRESS;
 use super::meter::{Meter, Route};
-use crate::nodes::{PATIENCE, User};
+use crate::nodes::{TIMEOUT, User};
 use crate::{ensure, pictures};
 
 /// Between two attempts at a request.
@@ -30,17 +30,17 @@ pub fn send(
     let mut ledger = Ledger::new();
     // In its own cluster, `gallery@east` is `gallery`.
     let receivers = [to.split('@').next().unwrap_or(to).to_owned()];
-    let mut flying = Vec::new();
+    let mut in_flight = Vec::new();
     let mut since = Instant::now();
     for &length in lengths {
         let number = pictures::make(&mut ledger, length, &receivers);
         let sent = &ledger.sent()[number];
         let source = Arc::new(MemorySource(sent.bytes.clone()));
-        flying.push(
+        in_flight.push(
             sender.start(Image::new(source).named(&sent.name).to([to])).map_err(problem(format!("sending to {to}")))?,
         );
     }
-    for (number, pending) in flying.into_iter().enumerate() {
+    for (number, pending) in in_flight.into_iter().enumerate() {
         let receipt = pending.wait().map_err(problem(format!("sending to {to}")))?;
         note(since, &receipt);
         since = Instant::now();
@@ -74,11 +74,11 @@ impl Receiver {
         while received.len() < ledger.sent().len() {
             let since = Instant::now();
             // An image that does not come counts as lost.
-            let Some(delivery) = self.inbox.receive(PATIENCE).map_err(problem(name))? else { break };
+            let Some(delivery) = self.inbox.receive(TIMEOUT).map_err(problem(name))? else { break };
             meter.note(self.route, self.node, since);
             let head = delivery.head;
             self.inbox.acknowledge(head.seq).map_err(problem(name))?;
-            received.push(Received {
+            received.push(ArrivedImage {
                 seq: head.seq,
                 image: head.image,
                 name: head.name,
@@ -89,14 +89,14 @@ impl Receiver {
         meter.on_checked(pictures::judge(ledger, name, self.upto, &received))?;
         self.upto.0 += received.len() as u64;
         let since = Instant::now();
-        let is_flushed = self.inbox.flush(PATIENCE).map_err(problem(name))?;
+        let is_flushed = self.inbox.flush(TIMEOUT).map_err(problem(name))?;
         meter.note_many(self.route, self.node, since, 0);
-        ensure(is_flushed, || format!("{name}: acknowledgements are not committed within {PATIENCE:?}"))
+        ensure(is_flushed, || format!("{name}: acknowledgements are not committed within {TIMEOUT:?}"))
     }
 }
 
 /// Copies the image after the place `before` as `helio peek` does, through the one node that `client` knows.
-pub fn peek(meter: &Meter, client: &mut Client, name: &str, before: InboxSeq) -> Result<Received, Problem> {
+pub fn peek(meter: &Meter, client: &mut Client, name: &str, before: InboxSeq) -> Result<ArrivedImage, Problem> {
     let mut copy = || {
         let page = client.waiting(name, before, true).map_err(problem(format!("listing {name}")))?;
         let image = page.images.into_iter().next().ok_or_else(|| Problem(format!("{name}: nothing after {before}")))?;
@@ -106,14 +106,14 @@ pub fn peek(meter: &Meter, client: &mut Client, name: &str, before: InboxSeq) ->
             ensure(!piece.is_empty(), || format!("peek at {name}: an empty piece"))?;
             bytes.extend(piece);
         }
-        Ok(Received { seq: image.seq, image: image.image, name: image.name, bytes, at: Instant::now() })
+        Ok(ArrivedImage { seq: image.seq, image: image.image, name: image.name, bytes, at: Instant::now() })
     };
     // The library repeats what may be repeated, so each error counts.
     retry(|| copy().inspect_err(|problem| meter.on_error(problem)))
 }
 
 fn retry<T>(attempt: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
-    poll(PATIENCE, RETRY_GAP, attempt, Result::is_ok)
+    poll(TIMEOUT, RETRY_GAP, attempt, Result::is_ok)
 }
 
 /// A program that speaks HTTP to a node. Its thread must be on the node's host, since HTTP is served on loopback.
@@ -150,7 +150,7 @@ impl Web {
         name: &str,
         before: InboxSeq,
         limit: usize,
-    ) -> Result<(Vec<Received>, Option<String>), Problem> {
+    ) -> Result<(Vec<ArrivedImage>, Option<String>), Problem> {
         let list = self.ask(
             meter,
             Route::HttpList,
@@ -166,7 +166,7 @@ impl Web {
                 return Err(Problem(format!("not an image: {image}")));
             };
             let bytes = self.ask(meter, route, &format!("GET {href}"), None, &[])?;
-            Ok(Received {
+            Ok(ArrivedImage {
                 seq: InboxSeq(place),
                 image: ImageId::default(),
                 name: file.to_owned(),

@@ -9,7 +9,7 @@ use super::user::User;
 #[test]
 fn images_are_found_by_every_filter_and_saved_without_replacing_a_file() {
     let user = User::new();
-    user.site
+    user.fixture
         .shell("touch -d 2020-05-01T10:00:00Z b; helio send a b --from camera --label serial=4711 --to gallery")
         .ok();
     user.hears("find gallery", &["no received image is retained", "2 images found"]);
@@ -33,16 +33,16 @@ fn images_are_found_by_every_filter_and_saved_without_replacing_a_file() {
     );
     user.helio("find gallery --since 01/02/2026").fails(2, "ambiguous");
     user.helio("find gallery --since 2026-01-01 --until 2026-01-01").fails(2, "must be later");
-    user.site.shell("TZ=Europe/Nowhere helio find gallery --since today").fails(2, "TZ=");
+    user.fixture.shell("TZ=Europe/Nowhere helio find gallery --since today").fails(2, "TZ=");
 
-    user.site.shell("mkdir found; printf x >found/000000000001-a; ln -s ../outside found/000000000002-b").ok();
+    user.fixture.shell("mkdir found; printf x >found/000000000001-a; ln -s ../outside found/000000000002-b").ok();
     (0..2).for_each(|_| user.hears("find gallery --out found", &["3 of 3 images saved"]));
     assert_eq!(
         ["1-a", "1~2-a", "2~2-b", "3-c"].map(|name| user.read(&format!("found/00000000000{name}"))),
         ["x", "a", "b", "c"]
     );
-    assert_eq!(fs::read_dir(user.site.home.join("found")).unwrap().count(), 5);
-    assert!(!user.site.home.join("outside").exists());
+    assert_eq!(fs::read_dir(user.fixture.home.join("found")).unwrap().count(), 5);
+    assert!(!user.fixture.home.join("outside").exists());
     assert_eq!(user.column("peek gallery", "name"), "c");
 }
 
@@ -55,7 +55,7 @@ fn sealed_image_is_found_by_time_and_sender_and_stays_sealed() {
     user.hears("find vault --label serial=1", &["sealing hides", "0 images found"]);
     user.helio("find vault --out found").fails(18, "0 of 1");
     let kept = user.column("find vault --out found --keep-sealed", "file");
-    assert!(fs::read(user.site.home.join(kept)).unwrap().starts_with(seal::MAGIC));
+    assert!(fs::read(user.fixture.home.join(kept)).unwrap().starts_with(seal::MAGIC));
     assert_eq!(user.json("find vault --out found --seal-key own")["labels"], json!({ "serial": "1" }));
     assert_eq!(user.read("found/000000000001-a"), "a");
     user.helio("replay vault --to gallery").fails(3, "same public key");
@@ -83,8 +83,11 @@ fn fate_of_an_image_is_told_by_each_of_its_ids() {
         "retry pool --all; helio work pool --result-to gallery -- cat; helio replay gallery --place 1 --to pool",
     )
     .ok();
-    let told = user.json(&format!("where {id}"));
-    assert_eq!([&told["results"][0]["receivers"][0]["place"], &told["forwards"][0]["receivers"][0]["place"]], [2, 2]);
+    let report = user.json(&format!("where {id}"));
+    assert_eq!(
+        [&report["results"][0]["receivers"][0]["place"], &report["forwards"][0]["receivers"][0]["place"]],
+        [2, 2]
+    );
     assert_eq!(user.json("where gallery 2")["inputs"][0]["image"], id);
     user.helio("drop gallery 1 --yes; helio drop pool 1 --yes; helio drop pool 2 --yes").ok();
     assert!(user.helio(&format!("where {id}")).fails(15, "cannot tell").stderr.contains("as its input"));

@@ -3,17 +3,18 @@
 use std::fs;
 
 use client::{Forward, Image, Query, Routing};
-use cluster::Process;
+use cluster::NodeProcess;
 use cluster::wait::soon;
 use serde_json::json;
 
 use super::user::User;
-use crate::setup::{PATIENCE, one_node};
+use crate::setup::{TIMEOUT, one_node};
 
 /// Starts a replay, and returns when it waits for its receiver.
-fn stalled(user: &User, words: &str, log: &str) -> Process {
+fn stalled(user: &User, words: &str, log: &str) -> NodeProcess {
     let process =
-        Process::start(&mut user.site.command(&format!("exec helio {words}")), &user.site.home.join(log)).unwrap();
+        NodeProcess::start(&mut user.fixture.command(&format!("exec helio {words}")), &user.fixture.home.join(log))
+            .unwrap();
     assert!(soon(|| user.read(log).contains("Waiting: ")), "{}", user.read(log));
     process
 }
@@ -36,11 +37,11 @@ fn killed_replay_continues_without_duplicates_and_lists_what_went_meanwhile() {
     stalled(&user, REPLAY, "second").kill().unwrap();
     let mut third = stalled(&user, REPLAY, "third");
     user.helio("register gallery --max-images 0").ok();
-    assert_eq!(third.wait(PATIENCE).unwrap().unwrap().code(), Some(16));
+    assert_eq!(third.wait(TIMEOUT).unwrap().unwrap().code(), Some(16));
     let said = user.read("third");
     assert!(said.contains("4 images replayed to gallery, 2 of them by an earlier run\nmissing: place 2\n"), "{said}");
     assert_eq!(user.finds("gallery"), "a c a b");
-    assert_eq!(fs::read_dir(user.site.home.join(".local/state/heliograph/replays")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(user.fixture.home.join(".local/state/heliograph/replays")).unwrap().count(), 0);
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn keyed_replay_counts_only_what_its_receiver_has_got() {
 }
 
 #[test]
-fn repeated_replay_into_its_own_inbox_sends_each_picture_once() {
+fn repeated_replay_into_its_own_inbox_sends_each_image_once() {
     let user = User::new();
     user.helio("send a b a --from camera --to gallery; helio replay gallery --path b --to gallery --from anna").ok();
     for _ in 0..2 {

@@ -8,10 +8,10 @@ use tempfile::TempDir;
 use cluster::Setup;
 
 use crate::setup::{Ran, shaped, start};
-use crate::target_site::Site;
+use crate::target_site::Fixture;
 
 pub struct User {
-    pub site: Site,
+    pub fixture: Fixture,
     home: TempDir,
 }
 
@@ -21,11 +21,11 @@ impl User {
         ["a", "b", "c"].into_iter().for_each(|name| fs::write(home.path().join(name), name).unwrap());
         // The tests search at once for what they sent, and a follower might lag.
         let cluster = start(Setup { nodes: 1, has_history: true, ..shaped() }, &[]);
-        User { site: Site::on(cluster, home.path()), home }
+        User { fixture: Fixture::on(cluster, home.path()), home }
     }
 
     pub fn helio(&self, words: &str) -> Ran {
-        self.site.shell(&format!("TZ=CET-1 helio {words}"))
+        self.fixture.shell(&format!("TZ=CET-1 helio {words}"))
     }
 
     /// The command succeeds, and prints all of these.
@@ -52,7 +52,7 @@ impl User {
 
     /// Empties an inbox into the folder of its name.
     pub fn receive(&self, receiver: &str) {
-        self.site.receive(receiver, receiver).ok();
+        self.fixture.receive(receiver, receiver).ok();
     }
 
     pub fn read(&self, path: &str) -> String {

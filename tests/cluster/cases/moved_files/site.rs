@@ -50,7 +50,7 @@ pub enum Times {
     AtLeastOnce,
 }
 
-pub struct Site {
+pub struct Fixture {
     cluster: Cluster,
     home: PathBuf,
     _folder: TempDir,
@@ -58,9 +58,9 @@ pub struct Site {
     flags: &'static str,
 }
 
-impl Site {
+impl Fixture {
     /// `inbox` are flags of `helio register`, and `flags` those of `helio inbox`.
-    pub fn new(inbox: &str, flags: &'static str) -> Site {
+    pub fn new(inbox: &str, flags: &'static str) -> Fixture {
         // Only the receiver fails.
         let cluster = one_node();
         let is_overlay = statfs(cluster.folder()).unwrap().f_type == OVERLAYFS;
@@ -71,10 +71,10 @@ impl Site {
         }
         fs::write(cluster.folder().join("steps.c"), include_str!("steps.c")).unwrap();
         run(Command::new("cc").args(["-o", "steps", "steps.c"]).current_dir(cluster.folder())).ok();
-        let site = Site { cluster, out: home.join("out"), home, _folder: folder, flags };
-        run(site.command(HELIO, &format!("register gallery {inbox}"))).ok();
-        site.receive();
-        site
+        let fixture = Fixture { cluster, out: home.join("out"), home, _folder: folder, flags };
+        run(fixture.command(HELIO, &format!("register gallery {inbox}"))).ok();
+        fixture.receive();
+        fixture
     }
 
     /// For each step in turn: sends images, lets `disturb` run a receiver, moves its files away, receives the rest, and

@@ -12,7 +12,7 @@ use proto::ids::ClusterId;
 use serde_json::Value;
 
 use super::OldNode;
-use crate::setup::{PATIENCE, is_full, receive_and_check};
+use crate::setup::{TIMEOUT, is_full, receive_and_check};
 
 const DUMP: &str = "helio log dump node1 --client gallery";
 const STAT: &str = "helio log stat node1";
@@ -108,7 +108,7 @@ fn compare_with_start(node: &mut OldNode, what: &str) {
         let key = cluster.administrator();
         let lost = |cluster: &cluster::Cluster| {
             let report =
-                client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, PATIENCE).unwrap();
+                client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).unwrap();
             report.status.damaged + report.condition.stranded
         };
         cluster.until(&what, lost, |lost| *lost == missing);

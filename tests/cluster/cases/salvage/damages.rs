@@ -9,10 +9,10 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use cluster::random::Random;
-use logic::group::log::{Reader, used_bytes};
+use logic::group::log::{SegmentReader, used_bytes};
 use memchr::memmem;
 
-use super::site::{Names, Site, files, overwrite, text};
+use super::site::{Fixture, Names, files, overwrite, text};
 
 const SECTOR: usize = 512;
 const CHUNK: usize = 1 << 20;
@@ -77,14 +77,14 @@ impl Original {
 }
 
 /// Pictures wait right after received ones, so that one shifted place shows.
-fn fill(site: &mut Site, round: &str) {
-    site.send(&format!("{round}-both"), &["gallery", "album"], &[3000, 100, 9000]);
-    site.send(&format!("{round}-taken"), &["gallery", "detect"], &[5000, 4096]);
-    site.send(&format!("{round}-more"), &["gallery"], &[3584]);
-    site.receive("gallery");
-    site.receive("detect");
-    site.send(&format!("{round}-left"), &["gallery"], &[700, 20_000]);
-    site.send(&format!("{round}-work"), &["detect"], &[2000, 6000]);
+fn fill(fixture: &mut Fixture, round: &str) {
+    fixture.send(&format!("{round}-both"), &["gallery", "album"], &[3000, 100, 9000]);
+    fixture.send(&format!("{round}-taken"), &["gallery", "detect"], &[5000, 4096]);
+    fixture.send(&format!("{round}-more"), &["gallery"], &[3584]);
+    fixture.receive("gallery");
+    fixture.receive("detect");
+    fixture.send(&format!("{round}-left"), &["gallery"], &[700, 20_000]);
+    fixture.send(&format!("{round}-work"), &["detect"], &[2000, 6000]);
 }
 
 /// Any write changes a file's ctime, and any new or removed file that of its folder.
@@ -99,7 +99,7 @@ fn has_both_copies_of_pages(files: &[&Original]) -> bool {
     with_ending("-a.pages").any(|stem| with_ending("-b.pages").any(|other| other == stem))
 }
 
-fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
+fn run_trials(fixture: &Fixture, directories: &[PathBuf], parity: u64) {
     let seeds = std::env::var("HELIO_SALVAGE_SEEDS").unwrap_or("0..48".to_owned());
     let (first, end) = seeds.split_once("..").expect("HELIO_SALVAGE_SEEDS is like 0..1000");
     let originals: Vec<Original> = directories.iter().flat_map(|path| files(path)).map(Original::read).collect();
@@ -113,11 +113,14 @@ fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
         });
         found.map(|(file, at)| (file, at - SECTOR..at + chunk.len())).collect()
     };
-    let chunks: BTreeMap<&String, Vec<Copies<'_>>> =
-        site.waiting.iter().map(|(_, path)| (path, site.sent[path].chunks(CHUNK).map(copies_of).collect())).collect();
+    let chunks: BTreeMap<&String, Vec<Copies<'_>>> = fixture
+        .waiting
+        .iter()
+        .map(|(_, path)| (path, fixture.sent[path].chunks(CHUNK).map(copies_of).collect()))
+        .collect();
     assert!(chunks.values().flatten().all(|copies| !copies.is_empty()));
-    let saved = site.salvage(directories, &[]);
-    assert!(saved.ran.code == 0 && saved.all == site.waiting && saved.certain == site.waiting, "{saved:#?}");
+    let saved = fixture.salvage(directories, &[]);
+    assert!(saved.ran.code == 0 && saved.all == fixture.waiting && saved.certain == fixture.waiting, "{saved:#?}");
 
     let mut codes = BTreeMap::<i32, u32>::new();
     let mut due = 0;
@@ -154,22 +157,22 @@ fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
                 damaged.push(file);
             }
         }
-        let before = stamps(site.cluster.folder());
+        let before = stamps(fixture.cluster.folder());
         let names = if has_both_copies_of_pages(&damaged) { Names::MayBeLost } else { Names::Kept };
-        let salvage = std::panic::AssertUnwindSafe(|| site.salvage_with(&left, &[], names));
+        let salvage = std::panic::AssertUnwindSafe(|| fixture.salvage_with(&left, &[], names));
         let saved = std::panic::catch_unwind(salvage).expect(&story);
-        assert_eq!(stamps(site.cluster.folder()), before, "{story}");
+        assert_eq!(stamps(fixture.cluster.folder()), before, "{story}");
         // A log that has lost its end together with the last round identifiers may look whole.
         let is_hit = |kind| damaged.iter().any(|file| text(&file.path).ends_with(kind));
         let can_know = !(is_hit("rounds") && is_hit(".seg"));
-        for picture in &site.waiting {
+        for picture in &fixture.waiting {
             let has_copy =
                 |copies: &Copies<'_>| copies.iter().any(|(file, range)| is_left(file) && file.is_intact(range));
             let is_due = can_know && saved.ran.code == 0 || chunks[&picture.1].iter().all(has_copy);
             assert!(!is_due || saved.has(picture), "{picture:?} is missed: {story}\n{saved:?}");
             due += u32::from(is_due);
         }
-        let mut received = saved.certain.difference(&site.waiting);
+        let mut received = saved.certain.difference(&fixture.waiting);
         assert!(
             !can_know || received.all(|(name, _)| name.starts_with("unknown-")),
             "a received one is not marked: {story}\n{saved:?}"
@@ -186,58 +189,62 @@ fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
 
 #[test]
 fn seeded_damages_of_a_single_node_with_a_moved_drive() {
-    let mut site = Site::new(1);
-    fill(&mut site, "early");
-    site.stop();
-    let drive = site.path("drive");
-    site.cluster.bring_up(1, &["--drive", text(&drive)]);
-    site.send("large", &["album"], &[2 * CHUNK + 500]);
-    fill(&mut site, "late");
-    site.stop();
-    assert_eq!(site.salvage(&site.directories(), &[]).all, site.waiting, "a drive in its place need not be named");
-    fs::rename(drive, site.path("moved")).unwrap();
-    assert!(!site.salvage(&[site.path("moved")], &[]).all.is_empty());
-    run_trials(&site, &[site.cluster.data_path(1), site.path("moved")], 0);
+    let mut fixture = Fixture::new(1);
+    fill(&mut fixture, "early");
+    fixture.stop();
+    let drive = fixture.path("drive");
+    fixture.cluster.bring_up(1, &["--drive", text(&drive)]);
+    fixture.send("large", &["album"], &[2 * CHUNK + 500]);
+    fill(&mut fixture, "late");
+    fixture.stop();
+    assert_eq!(
+        fixture.salvage(&fixture.directories(), &[]).all,
+        fixture.waiting,
+        "a drive in its place need not be named"
+    );
+    fs::rename(drive, fixture.path("moved")).unwrap();
+    assert!(!fixture.salvage(&[fixture.path("moved")], &[]).all.is_empty());
+    run_trials(&fixture, &[fixture.cluster.data_path(1), fixture.path("moved")], 0);
 }
 
 #[test]
 fn seeded_damages_of_three_nodes_with_snapshots() {
-    let mut site = Site::new(3);
-    site.send("large", &["album"], &[2 * CHUNK + 500]);
+    let mut fixture = Fixture::new(3);
+    fixture.send("large", &["album"], &[2 * CHUNK + 500]);
     for round in ["first", "second", "third"] {
-        fill(&mut site, round);
-        site.fill_log();
+        fill(&mut fixture, round);
+        fixture.fill_log();
     }
     // A start writes the tables of the chunk files.
-    site.stop();
-    site.start(&[1, 2, 3]);
-    fill(&mut site, "late");
-    site.stop();
-    assert!(!site.path("node1/log/0000000000000001.seg").exists(), "snapshots have replaced the first records");
-    run_trials(&site, &site.directories(), 1);
+    fixture.stop();
+    fixture.start(&[1, 2, 3]);
+    fill(&mut fixture, "late");
+    fixture.stop();
+    assert!(!fixture.path("node1/log/0000000000000001.seg").exists(), "snapshots have replaced the first records");
+    run_trials(&fixture, &fixture.directories(), 1);
 }
 
 #[test]
 fn each_lost_record_costs_only_what_it_concerns() {
-    let mut site = Site::new(1);
-    site.send("taken", &["gallery", "album"], &[1000; 5]);
-    site.send("left", &["album", "detect"], &[1000; 2]);
-    site.receive("gallery");
-    site.send("next", &["gallery"], &[1000; 3]);
-    site.stop();
-    let segment = Original::read(site.path("node1/log/0000000000000001.seg"));
-    let entries = Reader::new(&segment.bytes).unwrap().resync(0).map(|found| {
+    let mut fixture = Fixture::new(1);
+    fixture.send("taken", &["gallery", "album"], &[1000; 5]);
+    fixture.send("left", &["album", "detect"], &[1000; 2]);
+    fixture.receive("gallery");
+    fixture.send("next", &["gallery"], &[1000; 3]);
+    fixture.stop();
+    let segment = Original::read(fixture.path("node1/log/0000000000000001.seg"));
+    let entries = SegmentReader::new(&segment.bytes).unwrap().resync(0).map(|found| {
         let record = proto::codec::decode_record(found.payload);
         (found.offset as usize, record.map(|record| format!("{:?}", record.body)).unwrap_or_default())
     });
     for (at, record) in entries.chain([(0, "the header".to_owned())]) {
         overwrite(&segment.path, at, &[!segment.bytes[at]]);
-        let saved = site.salvage(&site.directories(), &[]);
+        let saved = fixture.salvage(&fixture.directories(), &[]);
         assert_eq!(saved.ran.code == 0, at == 0, "{record}: {saved:?}");
-        for picture @ (receiver, path) in site.waiting.difference(&saved.all) {
+        for picture @ (receiver, path) in fixture.waiting.difference(&saved.all) {
             assert!(saved.has(picture) && (record.contains(receiver) || record.contains(path)), "{record}: {saved:?}");
         }
-        let again = saved.all.difference(&site.waiting).filter(|(receiver, _)| receiver == "gallery");
+        let again = saved.all.difference(&fixture.waiting).filter(|(receiver, _)| receiver == "gallery");
         assert!(again.count() <= 1 || record.starts_with("Acked"), "{record}: {saved:?}");
         segment.restore();
     }
@@ -245,16 +252,16 @@ fn each_lost_record_costs_only_what_it_concerns() {
 
 #[test]
 fn cut_log_is_noticed_without_its_last_round_identifiers() {
-    let mut site = Site::new(1);
-    site.send("taken", &["gallery"], &[1000]);
-    site.stop();
-    let rounds = Original::read(site.path("node1/log/rounds"));
-    let segment = Original::read(site.path("node1/log/0000000000000001.seg"));
-    site.start(&[1]);
-    site.receive("gallery");
-    site.stop();
+    let mut fixture = Fixture::new(1);
+    fixture.send("taken", &["gallery"], &[1000]);
+    fixture.stop();
+    let rounds = Original::read(fixture.path("node1/log/rounds"));
+    let segment = Original::read(fixture.path("node1/log/0000000000000001.seg"));
+    fixture.start(&[1]);
+    fixture.receive("gallery");
+    fixture.stop();
     rounds.restore();
     File::options().write(true).open(&segment.path).unwrap().set_len(used_bytes(&segment.bytes) as u64 + 30).unwrap();
-    let saved = site.salvage(&site.directories(), &[]);
+    let saved = fixture.salvage(&fixture.directories(), &[]);
     assert!(saved.ran.code == 12 && saved.all.len() == 1 && saved.certain.is_empty(), "{saved:?}");
 }

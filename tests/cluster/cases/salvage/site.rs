@@ -10,41 +10,41 @@ pub use cluster::files::files;
 use cluster::random::Random;
 use cluster::{Cluster, Setup, json_lines};
 
-use crate::setup::{PATIENCE, Ran, helio, names, run, shaped, start, wait_settled};
+use crate::setup::{Ran, TIMEOUT, helio, names, run, shaped, start, wait_settled};
 
 pub const MODIFIED_NS: i64 = 1_500_000_000_123_456_789;
 
 /// Receivers and paths.
 pub type Pictures = BTreeSet<(String, String)>;
 
-pub struct Site {
+pub struct Fixture {
     pub cluster: Cluster,
     /// By path.
     pub sent: BTreeMap<String, Vec<u8>>,
     pub waiting: Pictures,
 }
 
-impl Site {
+impl Fixture {
     /// Has the receivers `gallery` and `album`, and the pool `detect`.
-    pub fn new(nodes: u64) -> Site {
-        Site::bare(nodes).with_receivers()
+    pub fn new(nodes: u64) -> Fixture {
+        Fixture::bare(nodes).with_receivers()
     }
 
     /// One node that retains what was received, with the same receivers.
-    pub fn retaining() -> Site {
-        Site::start_bare(Setup { nodes: 1, has_history: true, ..shaped() }).with_receivers()
+    pub fn retaining() -> Fixture {
+        Fixture::start_bare(Setup { nodes: 1, has_history: true, ..shaped() }).with_receivers()
     }
 
-    pub fn bare(nodes: u64) -> Site {
-        Site::start_bare(Setup { nodes, ..shaped() })
+    pub fn bare(nodes: u64) -> Fixture {
+        Fixture::start_bare(Setup { nodes, ..shaped() })
     }
 
     /// The tests damage and move data directories as whole nodes. Those that need a further drive add it themselves.
-    fn start_bare(setup: Setup) -> Site {
-        Site { cluster: start(Setup { drives: 1, ..setup }, &[]), sent: BTreeMap::new(), waiting: Pictures::new() }
+    fn start_bare(setup: Setup) -> Fixture {
+        Fixture { cluster: start(Setup { drives: 1, ..setup }, &[]), sent: BTreeMap::new(), waiting: Pictures::new() }
     }
 
-    fn with_receivers(self) -> Site {
+    fn with_receivers(self) -> Fixture {
         self.helio(&["register", "gallery", "album"]).ok();
         self.helio(&["register", "detect", "--pool"]).ok();
         self
@@ -124,7 +124,7 @@ impl Site {
 
     pub fn start(&mut self, numbers: &[u64]) {
         numbers.iter().for_each(|number| self.cluster.start_node(*number).unwrap());
-        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster.wait_ready(TIMEOUT).unwrap();
     }
 
     /// Salvages into a new folder, and checks that each file is a picture that was sent, with its details.

@@ -7,17 +7,17 @@ use cluster::Setup;
 use proto::checksum::{crc32, crc64};
 
 use super::*;
-use crate::setup::{PATIENCE, shaped, wait_enabled};
+use crate::setup::{TIMEOUT, shaped, wait_enabled};
 
 const NOTHING: [&str; 0] = [];
 
-impl Ground {
+impl Fixture {
     /// One data directory is the whole cluster, so that another can take its place.
-    fn of_one_node() -> Ground {
-        let ground = Ground(crate::setup::start(Setup { nodes: 1, drives: 1, ..shaped() }, &[]));
-        register(&ground.0, &["archive", "other"]);
-        ground.write("a.jpg", "one", 1);
-        ground
+    fn of_one_node() -> Fixture {
+        let fixture = Fixture(crate::setup::start(Setup { nodes: 1, drives: 1, ..shaped() }, &[]));
+        register(&fixture.0, &["archive", "other"]);
+        fixture.write("a.jpg", "one", 1);
+        fixture
     }
 
     /// Another cluster takes the address. The present one is kept as `keep`, and `take` comes back if it was kept.
@@ -31,8 +31,8 @@ impl Ground {
         register(&self.0, &["archive"]);
     }
 
-    fn start(&self, words: &str) -> Process {
-        Process::start(&mut self.command(words), &self.path("watcher.txt")).unwrap()
+    fn start(&self, words: &str) -> NodeProcess {
+        NodeProcess::start(&mut self.command(words), &self.path("watcher.txt")).unwrap()
     }
 
     fn watch_until(&mut self, flags: &str, metric: &str, value: u32) {
@@ -43,7 +43,7 @@ impl Ground {
 
     fn empty_with(&mut self, flags: &str) {
         let watcher = self.watch(flags);
-        self.until("it is empty", |ground| ground.left("in").is_empty());
+        self.until("it is empty", |fixture| fixture.left("in").is_empty());
         end(watcher);
     }
 
@@ -56,267 +56,267 @@ impl Ground {
 
 #[test]
 fn what_another_cluster_got_counts_as_unsent() {
-    let mut ground = Ground::of_one_node();
-    ground.watch_until("", "accepted_total", 1);
-    ground.swap_cluster("trial", "real");
-    ground.empty_with("--remove");
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    let mut fixture = Fixture::of_one_node();
+    fixture.watch_until("", "accepted_total", 1);
+    fixture.swap_cluster("trial", "real");
+    fixture.empty_with("--remove");
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
 }
 
 #[test]
 fn cluster_that_is_replaced_under_a_watcher_gets_the_files_and_the_first_is_remembered() {
-    let mut ground = Ground::of_one_node();
-    let watcher = ground.watch("");
-    ground.until_metric("accepted_total", 1);
-    ground.swap_cluster("first", "second");
-    ground.until_metric("accepted_total", 2);
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    let mut fixture = Fixture::of_one_node();
+    let watcher = fixture.watch("");
+    fixture.until_metric("accepted_total", 1);
+    fixture.swap_cluster("first", "second");
+    fixture.until_metric("accepted_total", 2);
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
     end(watcher);
-    ground.swap_cluster("second", "first");
-    ground.empty_with("--remove --from somebody-else");
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    fixture.swap_cluster("second", "first");
+    fixture.empty_with("--remove --from somebody-else");
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
 }
 
 #[test]
 fn entry_without_a_cluster_prevents_sending_and_justifies_no_removal() {
-    let mut ground = Ground::of_one_node();
+    let mut fixture = Fixture::of_one_node();
     let version = [3, 1_000_000_000, 0, crc64(b"one")].map(u64::to_le_bytes);
     let sent = [b"\x02\x05\0a.jpg", version.as_flattened()].concat();
     let frame = [&b"HWJ1"[..], &(sent.len() as u64).to_le_bytes(), &crc32(&sent).to_le_bytes(), &sent].concat();
-    fs::create_dir(ground.path("journal")).unwrap();
-    fs::write(ground.path("journal/journal"), frame).unwrap();
+    fs::create_dir(fixture.path("journal")).unwrap();
+    fs::write(fixture.path("journal/journal"), frame).unwrap();
     // The first run records the file's present stamp, which must prove nothing to the second.
     for flags in ["--remove", "--move-to sent"] {
-        ground.watch_until(flags, "passed_over_files", 1);
+        fixture.watch_until(flags, "passed_over_files", 1);
     }
-    assert!(ground.said().contains("which cluster got it; add --resend-unproven"));
-    assert_eq!(ground.arrived(), NOTHING);
-    ground.empty_with("--remove --resend-unproven");
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    assert!(fixture.said().contains("which cluster got it; add --resend-unproven"));
+    assert_eq!(fixture.arrived(), NOTHING);
+    fixture.empty_with("--remove --resend-unproven");
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
 }
 
 #[test]
 fn file_stays_if_a_receiver_is_new_or_was_registered_anew() {
-    let mut ground = Ground::of_one_node();
-    ground.watch_until("", "accepted_total", 1);
-    ground.watch_until("--remove --to other", "passed_over_files", 1);
-    let mut client = ground.0.client();
+    let mut fixture = Fixture::of_one_node();
+    fixture.watch_until("", "accepted_total", 1);
+    fixture.watch_until("--remove --to other", "passed_over_files", 1);
+    let mut client = fixture.0.client();
     let inbox = client.inbox("archive").unwrap();
     client.unregister(&inbox, true, |_| {}).unwrap();
     client.register("archive").unwrap();
-    ground.watch_until("--remove", "passed_over_files", 1);
-    ground.watch_until("--resend-unproven --to other", "accepted_total", 1);
-    ground.empty_with("--remove");
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    fixture.watch_until("--remove", "passed_over_files", 1);
+    fixture.watch_until("--resend-unproven --to other", "accepted_total", 1);
+    fixture.empty_with("--remove");
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
 }
 
 #[test]
 fn leftover_of_a_killed_removal_needs_proof_like_any_file() {
-    let mut ground = Ground::of_one_node();
-    ground.watch_until("", "accepted_total", 1);
-    ground.write("b.jpg", "unsent", 1);
+    let mut fixture = Fixture::of_one_node();
+    fixture.watch_until("", "accepted_total", 1);
+    fixture.write("b.jpg", "unsent", 1);
     for name in ["a.jpg", "b.jpg"] {
-        let path = ground.path("in").join(name);
+        let path = fixture.path("in").join(name);
         let metadata = path.metadata().unwrap();
         let parts = [std::os::unix::fs::MetadataExt::ino(&metadata), metadata.len(), 1_000_000_000];
         let tag = crc64(parts.map(u64::to_le_bytes).as_flattened());
-        fs::rename(path, ground.path(&format!("in/.heliograph-leaving-{tag:016x}-{name}"))).unwrap();
+        fs::rename(path, fixture.path(&format!("in/.heliograph-leaving-{tag:016x}-{name}"))).unwrap();
     }
-    ground.write("a.jpg", "two", 2);
-    ground.empty_with("--remove");
-    let mut arrived = ground.arrived();
+    fixture.write("a.jpg", "two", 2);
+    fixture.empty_with("--remove");
+    let mut arrived = fixture.arrived();
     arrived.sort();
     assert_eq!(arrived, ["a.jpg=one", "a.jpg=two", "b.jpg=unsent"]);
 }
 
 #[test]
 fn file_on_a_share_is_removed_long_after_it_was_sent() {
-    let mut ground = Ground::of_one_node();
-    let watcher = ground.watch("--remove --cache-time 0");
-    ground.until_metric("awaiting_removal_files", 1);
-    assert_eq!(ground.left("in"), ["a.jpg"]);
-    ground.write("a.jpg", "all", 1);
-    ground.until_metric("accepted_total", 2);
+    let mut fixture = Fixture::of_one_node();
+    let watcher = fixture.watch("--remove --cache-time 0");
+    fixture.until_metric("awaiting_removal_files", 1);
+    assert_eq!(fixture.left("in"), ["a.jpg"]);
+    fixture.write("a.jpg", "all", 1);
+    fixture.until_metric("accepted_total", 2);
     end(watcher);
-    assert!(ground.said().contains("after 15 minutes"));
-    ground.empty_with("--remove --cache-time 0 --remove-after 300ms");
-    assert_eq!(ground.arrived(), ["a.jpg=one", "a.jpg=all"]);
+    assert!(fixture.said().contains("after 15 minutes"));
+    fixture.empty_with("--remove --cache-time 0 --remove-after 300ms");
+    assert_eq!(fixture.arrived(), ["a.jpg=one", "a.jpg=all"]);
 }
 
 #[test]
 fn second_watcher_is_refused_and_nested_ones_send_each_file_once() {
-    let mut ground = Ground::of_one_node();
-    fs::create_dir(ground.path("in/sub")).unwrap();
+    let mut fixture = Fixture::of_one_node();
+    fs::create_dir(fixture.path("in/sub")).unwrap();
     let flags = "-r --remove --remove-after 500ms";
-    let outer = ground.watch(flags);
-    let inner = ground.start(&format!("send in/sub --watch --to archive --journal inner --settle 100ms {flags}"));
-    ground.until("both run", |ground| ground.said().matches("helio: watching").count() == 2);
-    ground.helio("send in -r --watch --to archive --journal twin --move-to sent").fails(5, "already empties");
+    let outer = fixture.watch(flags);
+    let inner = fixture.start(&format!("send in/sub --watch --to archive --journal inner --settle 100ms {flags}"));
+    fixture.until("both run", |fixture| fixture.said().matches("helio: watching").count() == 2);
+    fixture.helio("send in -r --watch --to archive --journal twin --move-to sent").fails(5, "already empties");
     for number in 0..20 {
         // Removing one name of a file changes the stamp of the other.
-        ground.write(".new", "linked", 2);
-        fs::hard_link(ground.path("in/.new"), ground.path(&format!("in/sub/{number}.jpg"))).unwrap();
-        fs::rename(ground.path("in/.new"), ground.path(&format!("in/sub/{number}.png"))).unwrap();
+        fixture.write(".new", "linked", 2);
+        fs::hard_link(fixture.path("in/.new"), fixture.path(&format!("in/sub/{number}.jpg"))).unwrap();
+        fs::rename(fixture.path("in/.new"), fixture.path(&format!("in/sub/{number}.png"))).unwrap();
     }
-    ground.until("all are gone", |ground| ground.left("in/sub").is_empty() && ground.left("in") == ["sub"]);
+    fixture.until("all are gone", |fixture| fixture.left("in/sub").is_empty() && fixture.left("in") == ["sub"]);
     end(outer);
     end(inner);
-    assert_eq!(ground.arrived().len(), 41, "{}", ground.said());
+    assert_eq!(fixture.arrived().len(), 41, "{}", fixture.said());
 }
 
 #[test]
 fn own_output_is_not_sent_in_circles() {
-    let mut ground = Ground::of_one_node();
-    ground.helio("send in --to other").ok();
-    ground.watch_until("-r --move-to in/sent", "accepted_total", 1);
-    ground.helio("inbox archive --out in/back --keep-paths").ok();
-    ground.helio("inbox other --out in/relay --keep-paths").ok();
-    let watcher = ground.watch("-r --remove");
-    ground.until_idle();
+    let mut fixture = Fixture::of_one_node();
+    fixture.helio("send in --to other").ok();
+    fixture.watch_until("-r --move-to in/sent", "accepted_total", 1);
+    fixture.helio("inbox archive --out in/back --keep-paths").ok();
+    fixture.helio("inbox other --out in/relay --keep-paths").ok();
+    let watcher = fixture.watch("-r --remove");
+    fixture.until_idle();
     end(watcher);
-    let watcher = ground.start("send in/back --watch --remove --to archive --journal back --settle 100ms");
-    ground.until("it is passed over", |ground| ground.said().contains("so it would be sent in circles"));
+    let watcher = fixture.start("send in/back --watch --remove --to archive --journal back --settle 100ms");
+    fixture.until("it is passed over", |fixture| fixture.said().contains("so it would be sent in circles"));
     end(watcher);
-    assert_eq!(ground.arrived(), ["relay/a.jpg=one"]);
+    assert_eq!(fixture.arrived(), ["relay/a.jpg=one"]);
     for folder in ["in/back", "in/sent"] {
-        assert!(ground.path(folder).join("a.jpg").exists() && ground.said().contains(&format!("{folder}: left out")));
+        assert!(fixture.path(folder).join("a.jpg").exists() && fixture.said().contains(&format!("{folder}: left out")));
     }
 }
 
 #[test]
 fn patterns_work_as_typed_and_one_that_matches_nothing_is_reported() {
-    let mut ground = Ground::of_one_node();
-    ground.write("Личное/b.jpg", "private", 2);
-    let flags = format!("-r --include *.jpg,*.pgn --exclude {}", ground.path("in/личное").display());
+    let mut fixture = Fixture::of_one_node();
+    fixture.write("Личное/b.jpg", "private", 2);
+    let flags = format!("-r --include *.jpg,*.pgn --exclude {}", fixture.path("in/личное").display());
     let report = "--include '*.pgn' matches nothing";
-    assert!(ground.helio(&format!("send in --to archive {flags}")).ok().stderr.contains(report));
-    let watcher = ground.watch(&format!("--remove {flags}"));
-    ground.until_idle();
+    assert!(fixture.helio(&format!("send in --to archive {flags}")).ok().stderr.contains(report));
+    let watcher = fixture.watch(&format!("--remove {flags}"));
+    fixture.until_idle();
     end(watcher);
-    assert!(ground.said().contains(report) && ground.metric("unmatched_patterns") == Some(1.0));
-    assert_eq!(ground.arrived(), ["a.jpg=one"; 2]);
+    assert!(fixture.said().contains(report) && fixture.metric("unmatched_patterns") == Some(1.0));
+    assert_eq!(fixture.arrived(), ["a.jpg=one"; 2]);
 }
 
 #[test]
 fn removal_that_fails_shows_in_the_metrics_and_is_retried_when_the_file_changes() {
-    let mut ground = Ground::of_one_node();
+    let mut fixture = Fixture::of_one_node();
     // Every name that it could get is taken, which shows only after the file was set aside.
-    fs::create_dir(ground.path("sent")).unwrap();
-    fs::write(ground.path("sent/a.jpg"), "older").unwrap();
+    fs::create_dir(fixture.path("sent")).unwrap();
+    fs::write(fixture.path("sent/a.jpg"), "older").unwrap();
     for number in 1..=10_000 {
-        fs::hard_link(ground.path("sent/a.jpg"), ground.path(&format!("sent/a~{number}.jpg"))).unwrap();
+        fs::hard_link(fixture.path("sent/a.jpg"), fixture.path(&format!("sent/a~{number}.jpg"))).unwrap();
     }
-    let watcher = ground.watch("--move-to sent");
-    ground.until_metric("passed_over_files", 1);
-    ground.until_idle();
-    let failures = ground.metric("removal_failures_total");
-    ground.until_idle();
-    assert!(failures >= Some(1.0) && ground.metric("removal_failures_total") == failures);
-    fs::remove_file(ground.path("sent/a.jpg")).unwrap();
-    fs::set_permissions(ground.path("in/a.jpg"), fs::Permissions::from_mode(0o600)).unwrap();
-    ground.until("it is moved", |ground| ground.path("sent/a.jpg").exists());
-    ground.until_metric("passed_over_files", 0);
+    let watcher = fixture.watch("--move-to sent");
+    fixture.until_metric("passed_over_files", 1);
+    fixture.until_idle();
+    let failures = fixture.metric("removal_failures_total");
+    fixture.until_idle();
+    assert!(failures >= Some(1.0) && fixture.metric("removal_failures_total") == failures);
+    fs::remove_file(fixture.path("sent/a.jpg")).unwrap();
+    fs::set_permissions(fixture.path("in/a.jpg"), fs::Permissions::from_mode(0o600)).unwrap();
+    fixture.until("it is moved", |fixture| fixture.path("sent/a.jpg").exists());
+    fixture.until_metric("passed_over_files", 0);
     end(watcher);
-    assert_eq!(ground.arrived(), ["a.jpg=one"]);
+    assert_eq!(fixture.arrived(), ["a.jpg=one"]);
 }
 
 #[test]
 fn nothing_is_moved_into_a_folder_that_took_the_place_of_the_target() {
-    let mut ground = Ground::of_one_node();
-    ground.link("sent", "drive");
-    let watcher = ground.watch("-r --move-to sent");
-    ground.until("it is moved", |ground| ground.left("drive") == ["a.jpg"]);
-    ground.link("sent", "bare");
-    ground.write("b.jpg", "two", 2);
-    ground.until_metric("passed_over_files", 1);
-    ground.until_metric("move_to_missing", 1);
-    ground.link("sent", "drive");
-    ground.until("it is moved", |ground| ground.left("drive") == ["a.jpg", "b.jpg"]);
-    symlink("../in/sub", ground.path("drive/sub")).unwrap();
-    ground.write("sub/c.jpg", "three", 3);
-    ground.until("the circle is found", |ground| ground.said().contains("leads back"));
+    let mut fixture = Fixture::of_one_node();
+    fixture.link("sent", "drive");
+    let watcher = fixture.watch("-r --move-to sent");
+    fixture.until("it is moved", |fixture| fixture.left("drive") == ["a.jpg"]);
+    fixture.link("sent", "bare");
+    fixture.write("b.jpg", "two", 2);
+    fixture.until_metric("passed_over_files", 1);
+    fixture.until_metric("move_to_missing", 1);
+    fixture.link("sent", "drive");
+    fixture.until("it is moved", |fixture| fixture.left("drive") == ["a.jpg", "b.jpg"]);
+    symlink("../in/sub", fixture.path("drive/sub")).unwrap();
+    fixture.write("sub/c.jpg", "three", 3);
+    fixture.until("the circle is found", |fixture| fixture.said().contains("leads back"));
     end(watcher);
-    ground.link("sent", "bare");
-    ground
+    fixture.link("sent", "bare");
+    fixture
         .helio("send in --watch --to archive --journal journal --move-to sent")
         .fails(10, "If the change is intended");
-    assert_eq!(ground.left("bare"), NOTHING);
+    assert_eq!(fixture.left("bare"), NOTHING);
 }
 
 #[test]
 fn source_behind_a_changed_link_is_reported_and_its_files_need_their_own_proof() {
-    let mut ground = Ground::of_one_node();
-    fs::rename(ground.path("in"), ground.path("first")).unwrap();
-    ground.link("in", "first");
-    let watcher = ground.watch("");
-    ground.until_metric("accepted_total", 1);
-    ground.link("in", "second");
-    ground.until_metric("folder_changes_total", 1);
-    ground.write("a.jpg", "two", 1);
-    ground.until_metric("accepted_total", 1);
+    let mut fixture = Fixture::of_one_node();
+    fs::rename(fixture.path("in"), fixture.path("first")).unwrap();
+    fixture.link("in", "first");
+    let watcher = fixture.watch("");
+    fixture.until_metric("accepted_total", 1);
+    fixture.link("in", "second");
+    fixture.until_metric("folder_changes_total", 1);
+    fixture.write("a.jpg", "two", 1);
+    fixture.until_metric("accepted_total", 1);
     end(watcher);
     for card in ["six", "ten"] {
-        ground.link("in", card);
-        ground.write("a.jpg", card, 1);
-        ground.watch_until("--move-to in/sent", "accepted_total", 1);
-        assert_eq!(ground.metric("folder_changes_total"), Some(1.0));
-        assert_eq!(ground.left("in/sent"), ["a.jpg"]);
+        fixture.link("in", card);
+        fixture.write("a.jpg", card, 1);
+        fixture.watch_until("--move-to in/sent", "accepted_total", 1);
+        assert_eq!(fixture.metric("folder_changes_total"), Some(1.0));
+        assert_eq!(fixture.left("in/sent"), ["a.jpg"]);
     }
-    assert_eq!(ground.arrived(), ["a.jpg=one", "a.jpg=two", "a.jpg=six", "a.jpg=ten"]);
+    assert_eq!(fixture.arrived(), ["a.jpg=one", "a.jpg=two", "a.jpg=six", "a.jpg=ten"]);
 }
 
 #[test]
 fn journal_and_metrics_overwrite_no_file_of_the_user() {
-    let ground = Ground::of_one_node();
-    ground.write("diary/journal", "one", 1);
-    ground.helio("send in --watch --to archive --journal in/diary").fails(5, "not a watcher's journal");
-    ground
+    let fixture = Fixture::of_one_node();
+    fixture.write("diary/journal", "one", 1);
+    fixture.helio("send in --watch --to archive --journal in/diary").fails(5, "not a watcher's journal");
+    fixture
         .helio("send in --watch --to archive --journal journal --metrics-file in/a.jpg")
         .fails(10, "would be overwritten");
     for name in ["in/a.jpg", "in/diary/journal"] {
-        assert_eq!(fs::read_to_string(ground.path(name)).unwrap(), "one");
+        assert_eq!(fs::read_to_string(fixture.path(name)).unwrap(), "one");
     }
 }
 
 #[test]
 fn sender_tidies_only_its_own_files_among_kept_images() {
-    let ground = Ground::of_one_node();
-    ground.helio("register archive --seal").ok();
+    let fixture = Fixture::of_one_node();
+    fixture.helio("register archive --seal").ok();
     let own = format!("{:032x}-{:016x}.{:016x}.age", 10, 11, 12);
-    ground.write(&own, "old", 1);
-    let mut options = ground.0.options(Routing::Any, PATIENCE);
+    fixture.write(&own, "old", 1);
+    let mut options = fixture.0.options(Routing::Any, TIMEOUT);
     options.idempotency_key = Some("key".to_owned());
-    options.seals.kept = Some(ground.path("in"));
+    options.seals.kept = Some(fixture.path("in"));
     Sender::connect(options, "camera").unwrap().send(Image::from_bytes(vec![1], "b.jpg").to(["archive"])).unwrap();
-    assert!(ground.path("in/a.jpg").exists() && !ground.left("in").contains(&own));
+    assert!(fixture.path("in/a.jpg").exists() && !fixture.left("in").contains(&own));
 }
 
 #[test]
 fn empty_idempotency_key_is_refused() {
-    let ran = Ground::of_one_node().helio("send in --to archive --idempotency-key=");
+    let ran = Fixture::of_one_node().helio("send in --to archive --idempotency-key=");
     assert!(ran.code == 2 && ran.stderr.contains("a value is required for '--idempotency-key"), "{ran:?}");
 }
 
 #[test]
 fn image_that_is_dropped_or_erased_does_not_count_as_received() {
     for order in ["drop archive 2 --yes", "erase archive 2 --yes"] {
-        let mut ground = Ground::of_one_node();
-        ground.helio("send in --to archive").ok();
-        let mut sending = ground.start("send in --to archive --wait received");
-        ground.until("it is accepted", |ground| ground.said().contains("accepted as"));
-        ground.helio(order).ok();
-        ground.helio("inbox archive --out out --wait 0");
-        assert_eq!(sending.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(17), "{order}");
-        assert!(ground.said().contains("deleted"), "{order}: {}", ground.said());
+        let mut fixture = Fixture::of_one_node();
+        fixture.helio("send in --to archive").ok();
+        let mut sending = fixture.start("send in --to archive --wait received");
+        fixture.until("it is accepted", |fixture| fixture.said().contains("accepted as"));
+        fixture.helio(order).ok();
+        fixture.helio("inbox archive --out out --wait 0");
+        assert_eq!(sending.wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(17), "{order}");
+        assert!(fixture.said().contains("deleted"), "{order}: {}", fixture.said());
     }
 }
 
 #[test]
 fn another_cluster_cannot_confirm_that_an_image_was_received() {
-    let mut ground = Ground::of_one_node();
-    let mut sending = ground.start("send in --to archive --wait received");
-    ground.until("it is accepted", |ground| ground.said().contains("accepted as"));
-    ground.swap_cluster("first", "second");
-    assert_eq!(sending.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(17));
-    assert!(ground.said().contains("not known whether it was received"));
+    let mut fixture = Fixture::of_one_node();
+    let mut sending = fixture.start("send in --to archive --wait received");
+    fixture.until("it is accepted", |fixture| fixture.said().contains("accepted as"));
+    fixture.swap_cluster("first", "second");
+    assert_eq!(sending.wait(TIMEOUT).unwrap().and_then(|status| status.code()), Some(17));
+    assert!(fixture.said().contains("not known whether it was received"));
 }

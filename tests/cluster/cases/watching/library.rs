@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use watch::{AfterSending, Error, Event, JournalError, JournalPlace, Settings};
 
-use super::{Ground, end};
-use crate::setup::PATIENCE;
+use super::{Fixture, end};
+use crate::setup::TIMEOUT;
 
 /// Watches until one file is accepted, and returns the names of all that were.
 fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String>, Error> {
@@ -17,7 +17,7 @@ fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String
     std::thread::scope(|scope| {
         let (accepted, first) = channel();
         scope.spawn(move || {
-            let _ = first.recv_timeout(PATIENCE);
+            let _ = first.recv_timeout(TIMEOUT);
             stop.store(true, Ordering::Relaxed);
         });
         watch::run(cluster, settings, stop, |event| {
@@ -33,15 +33,15 @@ fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String
 
 #[test]
 fn library_continues_the_journal_of_the_command_and_removes_nothing_without_receivers() {
-    let mut ground = Ground::new(&[]);
-    let cluster = ground.0.options(client::Routing::Home, PATIENCE);
-    let mut settings = Settings::new(ground.path("in"), ["archive"], JournalPlace::In(ground.path("journal")));
+    let mut fixture = Fixture::new(&[]);
+    let cluster = fixture.0.options(client::Routing::Home, TIMEOUT);
+    let mut settings = Settings::new(fixture.path("in"), ["archive"], JournalPlace::In(fixture.path("journal")));
     settings.settle = Duration::from_millis(50);
     settings.remove_after = Some(Duration::ZERO);
 
-    ground.write("a.jpg", "one", 1);
-    let command = ground.watch("");
-    ground.until_metric("accepted_total", 1);
+    fixture.write("a.jpg", "one", 1);
+    let command = fixture.watch("");
+    fixture.until_metric("accepted_total", 1);
     assert!(matches!(send_one(&cluster, &settings), Err(Error::Journal(JournalError::InUse(_)))));
     end(command);
 
@@ -49,13 +49,13 @@ fn library_continues_the_journal_of_the_command_and_removes_nothing_without_rece
     let mut for_nobody = settings.clone();
     for_nobody.to.clear();
     assert!(matches!(send_one(&cluster, &for_nobody), Err(Error::Setting("--to", _))));
-    assert_eq!(ground.left("in"), ["a.jpg"]);
+    assert_eq!(fixture.left("in"), ["a.jpg"]);
 
     // The second run needs the locks of the first.
     for name in ["b.jpg", "c.jpg"] {
-        ground.write(name, "more", 2);
+        fixture.write(name, "more", 2);
         assert_eq!(send_one(&cluster, &settings).unwrap(), [name]);
     }
-    assert!(!ground.path("in/a.jpg").exists());
-    assert_eq!(ground.arrived(), ["a.jpg=one", "b.jpg=more", "c.jpg=more"]);
+    assert!(!fixture.path("in/a.jpg").exists());
+    assert_eq!(fixture.arrived(), ["a.jpg=one", "b.jpg=more", "c.jpg=more"]);
 }

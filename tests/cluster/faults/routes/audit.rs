@@ -16,7 +16,7 @@ pub struct Arrival {
 }
 
 impl Arrival {
-    pub fn of(Delivery { head, bytes }: &Delivery) -> Result<Arrival, Problem> {
+    pub fn from_delivery(Delivery { head, bytes }: &Delivery) -> Result<Arrival, Problem> {
         let item = Item::named(&head.name).ok_or_else(|| Problem(format!("nobody sent {head:?}")))?;
         let is_intact = *bytes == item.bytes() && head.details.label("class") == Some(&item.class().to_string());
         Ok(Arrival { item, record: head.index.0, place: head.seq.0, is_intact })
@@ -32,7 +32,7 @@ pub fn judge(outcome: &mut Outcome, images: u64, arrivals: &[Vec<Arrival>], revi
         findings.out_of_order += arrivals.windows(2).filter(|pair| pair[0].record > pair[1].record).count();
         for (place, arrival) in (1..).zip(arrivals) {
             let (record, inboxes) = came.entry(arrival.item).or_insert((arrival.record, BTreeSet::new()));
-            findings.twice += usize::from(!inboxes.insert(inbox) || *record != arrival.record);
+            findings.duplicates += usize::from(!inboxes.insert(inbox) || *record != arrival.record);
             findings.wrong_bytes += usize::from(!arrival.is_intact);
             findings.gaps += usize::from(arrival.place != place);
             if findings.wrong() > 0 {
@@ -55,7 +55,7 @@ pub fn judge(outcome: &mut Outcome, images: u64, arrivals: &[Vec<Arrival>], revi
         let (revision, expected) = revisions.at(*record, item);
         used.insert(revision);
         findings.lost += expected.difference(inboxes).count();
-        findings.strange += inboxes.difference(&expected).count();
+        findings.unexpected += inboxes.difference(&expected).count();
         findings.out_of_order += usize::from(*record <= previous);
         if findings.wrong() > 0 {
             findings.first.get_or_insert_with(|| {

@@ -6,7 +6,7 @@ use std::{io, thread};
 
 use client::shell::worker::{Outcome, Output};
 use client::{Fault, Job, KeySource, Options, Worker};
-use cluster::{Cluster, Problem, Process, problem};
+use cluster::{Cluster, NodeProcess, Problem, problem};
 
 use super::rules::{Item, POOL, Part, SORTED};
 use crate::case::Case;
@@ -15,15 +15,15 @@ use crate::case::Case;
 const JOBS: usize = 12;
 const LOG: &str = "workers.log";
 
-pub fn start(case: &Case, cluster: &Cluster) -> Result<Process, Problem> {
+pub fn start(case: &Case, cluster: &Cluster) -> Result<NodeProcess, Problem> {
     // A build may have replaced the program's file.
     let mut command = Command::new("/proc/self/exe");
     command.arg(format!("--work={}", cluster.client_addresses().join(",")));
     command.env_remove("HELIO_KEY").envs(cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
-    Process::start(&mut command, &case.path(LOG)).map_err(problem("worker"))
+    NodeProcess::start(&mut command, &case.path(LOG)).map_err(problem("worker"))
 }
 
-pub fn check_alive(case: &Case, workers: &mut [Process]) -> Result<(), Problem> {
+pub fn check_alive(case: &Case, workers: &mut [NodeProcess]) -> Result<(), Problem> {
     for worker in workers {
         if let Some(status) = worker.ended().map_err(problem("worker"))? {
             let said = std::fs::read_to_string(case.path(LOG)).unwrap_or_default();

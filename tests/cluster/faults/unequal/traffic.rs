@@ -8,12 +8,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use client::{Image, Inbox, MemorySource, Options, Routing, Sender};
-use cluster::ledger::{Findings, bytes_of};
+use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::random::Random;
-use cluster::{Cluster, Ledger, Problem, Received, problem};
+use cluster::{ArrivedImage, Cluster, Ledger, Problem, problem};
 
 use crate::case::Outcome;
-use crate::load::PATIENCE;
+use crate::load::TIMEOUT;
 
 pub const ROUTE: &str = "line";
 pub const POOL: &str = "detect";
@@ -59,18 +59,18 @@ impl fmt::Display for Awaited {
 }
 
 #[derive(Default)]
-struct Books {
+struct Ledgers {
     ledger: Ledger,
     // By image and inbox: the image's number in the ledger.
     awaited: HashMap<(String, String), usize>,
-    received: HashMap<String, Vec<Received>>,
+    received: HashMap<String, Vec<ArrivedImage>>,
     // The first error of a camera or a receiver.
     problem: Option<Problem>,
 }
 
 #[derive(Default)]
 struct Shared {
-    books: Mutex<Books>,
+    ledgers: Mutex<Ledgers>,
     stops_cameras: AtomicBool,
     stops_receivers: AtomicBool,
 }
@@ -87,7 +87,7 @@ impl Traffic {
     pub fn start(near: &Cluster, far: &Cluster, gap: Duration, random: &mut Random) -> Traffic {
         let shared = Arc::new(Shared::default());
         let receiver = |cluster: &Cluster, inbox: String| {
-            let options = cluster.options(Routing::Any, PATIENCE);
+            let options = cluster.options(Routing::Any, TIMEOUT);
             shared.spawn(move |shared| shared.receive(options, &inbox))
         };
         let mut receivers = vec![receiver(near, RESULTS.to_owned())];
@@ -95,7 +95,7 @@ impl Traffic {
         for camera in CAMERAS {
             receivers.extend([receiver(near, camera.archive()), receiver(far, camera.mirror())]);
             // Cameras take turns with the ways of choosing a node.
-            let mut options = near.options([Routing::Rotate, Routing::Home, Routing::Any][camera.0 % 3], PATIENCE);
+            let mut options = near.options([Routing::Rotate, Routing::Home, Routing::Any][camera.0 % 3], TIMEOUT);
             options.nodes.rotate_left(camera.0 / 2 % 3);
             let random = Random::new(random.number(), "camera");
             cameras.push(shared.spawn(move |shared| shared.send(options, camera, gap, random)));
@@ -105,14 +105,14 @@ impl Traffic {
 
     /// The image that has been on its way for longest. Fails if a camera or a receiver has.
     pub fn oldest(&self) -> Result<Option<Awaited>, Problem> {
-        let books = self.shared.books();
-        if let Some(problem) = &books.problem {
+        let ledgers = self.shared.ledgers();
+        if let Some(problem) = &ledgers.problem {
             return Err(problem.clone());
         }
-        Ok(books.awaited.iter().min_by_key(|(_, number)| **number).map(|((image, inbox), number)| {
-            let sent = &books.ledger.sent()[*number];
+        Ok(ledgers.awaited.iter().min_by_key(|(_, number)| **number).map(|((image, inbox), number)| {
+            let sent = &ledgers.ledger.sent()[*number];
             let is_accepted = sent.accepted.is_some();
-            Awaited { image: image.clone(), inbox: inbox.clone(), begun: sent.begun, is_accepted }
+            Awaited { image: image.clone(), inbox: inbox.clone(), begun: sent.started, is_accepted }
         }))
     }
 
@@ -121,18 +121,18 @@ impl Traffic {
         self.shared.stops_cameras.store(true, Ordering::Release);
         join(&mut self.cameras)?;
         // Images that do not come are counted as lost.
-        while self.oldest()?.is_some_and(|oldest| oldest.begun.elapsed() < PATIENCE) {
+        while self.oldest()?.is_some_and(|oldest| oldest.begun.elapsed() < TIMEOUT) {
             thread::sleep(LISTEN);
         }
         self.shared.stops_receivers.store(true, Ordering::Release);
         join(&mut self.receivers)?;
         self.oldest()?;
 
-        let books = self.shared.books();
-        outcome.accepted += books.ledger.sent().len();
-        outcome.findings.add(books.judge_results());
+        let ledgers = self.shared.ledgers();
+        outcome.accepted += ledgers.ledger.sent().len();
+        outcome.findings.add(ledgers.judge_results());
         for inbox in CAMERAS.into_iter().flat_map(|camera| [camera.archive(), camera.mirror()]) {
-            outcome.findings.add(books.judge_in_order(&inbox));
+            outcome.findings.add(ledgers.judge_in_order(&inbox));
         }
         Ok(())
     }
@@ -145,21 +145,21 @@ impl Drop for Traffic {
     }
 }
 
-impl Books {
-    fn received(&self, inbox: &str) -> &[Received] {
+impl Ledgers {
+    fn received(&self, inbox: &str) -> &[ArrivedImage] {
         self.received.get(inbox).map_or(&[], Vec::as_slice)
     }
 
     /// A pool keeps no order.
-    fn judge_results(&self) -> Findings {
-        let findings = Findings { out_of_order: 0, ..self.ledger.judge(RESULTS, self.received(RESULTS)) };
-        Findings { first: findings.first.clone().filter(|_| findings.wrong() > 0), ..findings }
+    fn judge_results(&self) -> LedgerFindings {
+        let findings = LedgerFindings { out_of_order: 0, ..self.ledger.findings(RESULTS, self.received(RESULTS)) };
+        LedgerFindings { first: findings.first.clone().filter(|_| findings.wrong() > 0), ..findings }
     }
 
     /// The inbox has one camera, whose order also holds among the images that it sends at once.
-    fn judge_in_order(&self, inbox: &str) -> Findings {
+    fn judge_in_order(&self, inbox: &str) -> LedgerFindings {
         let received = self.received(inbox);
-        let mut findings = self.ledger.judge(inbox, received);
+        let mut findings = self.ledger.findings(inbox, received);
         let swapped = Vec::from_iter(received.windows(2).filter(|pair| pair[0].name > pair[1].name));
         findings.out_of_order = swapped.len();
         if let Some(pair) = swapped.first() {
@@ -170,15 +170,15 @@ impl Books {
 }
 
 impl Shared {
-    fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    fn ledgers(&self) -> MutexGuard<'_, Ledgers> {
+        self.ledgers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn spawn(self: &Arc<Self>, work: impl FnOnce(&Shared) -> Result<(), Problem> + Send + 'static) -> JoinHandle<()> {
         let shared = self.clone();
         thread::spawn(move || {
             if let Err(problem) = work(&shared) {
-                shared.books().problem.get_or_insert(problem);
+                shared.ledgers().problem.get_or_insert(problem);
             }
         })
     }
@@ -188,18 +188,18 @@ impl Shared {
         let sender = Sender::connect(options, &camera.name()).map_err(problem(camera.name()))?;
         let mut names = (0..).map(|count: u64| format!("{}-{count:06}", camera.name()));
         while !self.stops_cameras.load(Ordering::Acquire) {
-            let mut flying = Vec::new();
+            let mut in_flight = Vec::new();
             for name in names.by_ref().take(random.between(1, 3) as usize) {
                 // A few have several chunks.
                 let length_max = if random.percent(2) { 2_500_000 } else { 30_000 };
                 let bytes = bytes_of(random.number(), random.between(1, length_max) as usize);
                 let number = self.begin(&name, camera, bytes.clone());
                 let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to([ROUTE]));
-                flying.push((number, pending.map_err(problem(&name))?));
+                in_flight.push((number, pending.map_err(problem(&name))?));
             }
-            for (number, pending) in flying {
+            for (number, pending) in in_flight {
                 pending.wait().map_err(problem(camera.name()))?;
-                self.books().ledger.accepted(number);
+                self.ledgers().ledger.accepted(number);
             }
             thread::sleep(gap * random.between(50, 150) as u32 / 100);
         }
@@ -208,9 +208,9 @@ impl Shared {
 
     fn begin(&self, name: &str, camera: Camera, bytes: Arc<Vec<u8>>) -> usize {
         let inboxes = [camera.archive(), camera.mirror(), RESULTS.to_owned()];
-        let mut books = self.books();
-        let number = books.ledger.begin(name, &inboxes, bytes);
-        books.awaited.extend(inboxes.map(|inbox| ((name.to_owned(), inbox), number)));
+        let mut ledgers = self.ledgers();
+        let number = ledgers.ledger.begin(name, &inboxes, bytes);
+        ledgers.awaited.extend(inboxes.map(|inbox| ((name.to_owned(), inbox), number)));
         number
     }
 
@@ -221,11 +221,11 @@ impl Shared {
             match inbox.receive(LISTEN).map_err(problem(name))? {
                 Some(client::Delivery { head, bytes }) => {
                     inbox.acknowledge(head.seq).map_err(problem(name))?;
-                    let mut books = self.books();
-                    books.awaited.remove(&(head.name.clone(), name.to_owned()));
+                    let mut ledgers = self.ledgers();
+                    ledgers.awaited.remove(&(head.name.clone(), name.to_owned()));
                     let image =
-                        Received { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
-                    books.received.entry(name.to_owned()).or_default().push(image);
+                        ArrivedImage { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
+                    ledgers.received.entry(name.to_owned()).or_default().push(image);
                 }
                 None if is_last => return Ok(()),
                 None => {}

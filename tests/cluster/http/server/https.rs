@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use rcgen::{CertificateParams, TlsConfigs, date_time_ymd};
 
 use super::site::{Site, connect, connect_tls, connect_version, exchange, until};
 use crate::http::ground::Judge;
@@ -14,7 +14,7 @@ fn words(words: &[&str]) -> Vec<String> {
 
 /// A certificate that signs itself, and its private key.
 fn own_certificate(host: &str, last_year: i32) -> (String, String) {
-    let (mut params, pair) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+    let (mut params, pair) = (CertificateParams::new([host.to_owned()]).unwrap(), TlsConfigs::generate().unwrap());
     params.not_after = date_time_ymd(last_year, 1, 1);
     (params.self_signed(&pair).unwrap().pem(), pair.serialize_pem())
 }

@@ -39,17 +39,17 @@ fn probe_tells_of_its_own_node() {
     let leader = site.cluster.wait_leader(PATIENCE).unwrap().0;
     let (silent, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let door = |number: u64| site.doors[number as usize - 1];
-    let (of_leader, of_other) = (door(leader), door(other));
+    let (of_leader, dialable) = (door(leader), door(other));
     site.cluster.process(silent).pause().unwrap();
     // It takes longer to give up a silent node than a probe waits. So no attempt succeeds if that node is asked.
-    for door in [of_leader, of_other, alone] {
+    for door in [of_leader, dialable, alone] {
         for request in READINESS {
             until(request, || succeeds_in_time(door, request));
         }
     }
 
     site.cluster.kill(leader).unwrap();
-    for door in [of_other, alone] {
+    for door in [dialable, alone] {
         until("a node without a majority is not ready", || status(door, READINESS[0]) == 503);
         READINESS.into_iter().for_each(|request| assert_eq!(status(door, request), 503, "{request}"));
         READINESS[2..].iter().for_each(|request| assert_eq!(status(door, &request.replace("ready", "live")), 200));

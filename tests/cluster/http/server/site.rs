@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cluster::address::free_ports;
 use cluster::http::Answer;
 use cluster::keyring::token_in;
-use cluster::nodes::READY_PATIENCE;
+use cluster::nodes::READY_TIMEOUT;
 pub use cluster::wait::until;
 use cluster::{Cluster, Process, Setup};
 use rustls::pki_types::pem::PemObject;
@@ -40,7 +40,7 @@ impl Site {
         site.keys(&["init", "--nodes", &nodes.to_string()]).ok();
         let more = prepare(&site);
         (1..=nodes).for_each(|number| site.start_node(number, &more));
-        site.cluster.wait_ready(READY_PATIENCE).unwrap();
+        site.cluster.wait_ready(READY_TIMEOUT).unwrap();
         site.helio(&["register", "gallery"]).ok();
         site.helio(&[
             "keys",
@@ -171,7 +171,7 @@ pub fn head(stream: &mut impl Read) -> Answer {
 pub fn bytes_until_closed(stream: &mut impl Read) -> usize {
     let mut bytes = Vec::new();
     let outcome = stream.read_to_end(&mut bytes).map_err(|error| error.kind());
-    assert_ne!(outcome, Err(std::io::ErrorKind::WouldBlock), "the connection is still open");
+    assert_ne!(outcome, Err(std::io::NodeErrorKind::WouldBlock), "the connection is still open");
     bytes.len()
 }
 

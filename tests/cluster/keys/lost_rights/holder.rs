@@ -19,20 +19,20 @@ use crate::ground::ensure;
 /// In the inbox, the first half is retained. In the pool, each is leased by the lease with the number of its place.
 const IMAGES: u64 = 10;
 
-pub struct Holder {
+pub struct KeyOwner {
     pub name: String,
     signer: Signer,
     words: Vec<(&'static str, String)>, // what stands for each `{word}` in the table
 }
 
-impl Holder {
+impl KeyOwner {
     /// `key_file` is the administrator's with which it signs in.
-    pub fn prepare(site: &Site, name: &str, key_file: &str) -> Result<Holder, Problem> {
-        let ground = &site.ground;
-        let options = ground.client(name, &["--admin"])?;
-        let token = token_in(ground.file(&format!("{name}.pem")))?;
+    pub fn prepare(site: &Site, name: &str, key_file: &str) -> Result<KeyOwner, Problem> {
+        let fixture = &site.fixture;
+        let options = fixture.client(name, &["--admin"])?;
+        let token = token_in(fixture.file(&format!("{name}.pem")))?;
         let bytes = hex::FromHex::from_hex(&token).map_err(problem("token"))?;
-        let credentials = S3Secret::load(&ground.file("s3.secret")).and_then(|it| it.credentials("camera", &bytes));
+        let credentials = S3Secret::load(&fixture.file("s3.secret")).and_then(|it| it.credentials("camera", &bytes));
         let (id, secret) = credentials.map_err(problem("credentials"))?;
 
         let [session, link] = [(); 2].map(|()| SignInKey::random());
@@ -42,7 +42,7 @@ impl Holder {
             ("{token}", token),
             ("{session}", session.reveal()),
             ("{link}", link.reveal()),
-            ("{key file}", fs::read_to_string(ground.file(key_file)).map_err(problem("read"))?),
+            ("{key file}", fs::read_to_string(fixture.file(key_file)).map_err(problem("read"))?),
             ("{inbox}", "/v1/inboxes/{name}".to_owned()),
             ("{pool}", "/v1/pools/{name}-pool".to_owned()),
             ("{bucket}", "/{name}-pool".to_owned()),
@@ -50,13 +50,13 @@ impl Holder {
             ("{name}", name.to_owned()),
             ("{checksum}", format!("{:016x}", crc64(b"cat"))),
         ];
-        let mut holder = Holder { name: name.to_owned(), signer: Signer::new(id, secret), words };
-        ground.run("admin", &holder.filled("register {name} --retain-for 1d"))?;
-        ground.run("admin", &holder.filled("register {name}-pool --pool --retain-for 1d"))?;
-        ground.run("admin", &holder.filled("route add {name}-route --to {name}"))?;
-        holder.send_images(site)?;
-        holder.begin_uploads(site)?;
-        Ok(holder)
+        let mut owner = KeyOwner { name: name.to_owned(), signer: Signer::new(id, secret), words };
+        fixture.run("admin", &owner.filled("register {name} --retain-for 1d"))?;
+        fixture.run("admin", &owner.filled("register {name}-pool --pool --retain-for 1d"))?;
+        fixture.run("admin", &owner.filled("route add {name}-route --to {name}"))?;
+        owner.send_images(site)?;
+        owner.begin_uploads(site)?;
+        Ok(owner)
     }
 
     /// The request of the table, with this holder's credentials.

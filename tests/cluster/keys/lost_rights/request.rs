@@ -8,7 +8,7 @@ use cluster::http::Answer;
 use cluster::{Problem, problem};
 use socket2::{Domain, Socket, Type};
 
-use crate::ground::{PATIENCE, ensure};
+use crate::ground::{TIMEOUT, ensure};
 
 /// So the kernel takes little of a stream that nobody reads.
 const RECEIVE_BUFFER_BYTES: usize = 128 << 10;
@@ -50,7 +50,7 @@ impl Request {
         let Request { address, line, body, .. } = self;
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).map_err(problem(line))?;
         socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES).map_err(problem(line))?;
-        socket.set_read_timeout(Some(PATIENCE)).map_err(problem(line))?;
+        socket.set_read_timeout(Some(TIMEOUT)).map_err(problem(line))?;
         socket.connect(&(*address).into()).map_err(problem(line))?;
         let mut socket = TcpStream::from(socket);
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
@@ -88,7 +88,7 @@ impl Open {
         let began = Instant::now();
         let mut events = String::new();
         while self.socket.read_line(&mut events).map_err(problem(&self.line))? > 0 {
-            ensure(began.elapsed() < PATIENCE, || format!("{} does not end", self.line))?;
+            ensure(began.elapsed() < TIMEOUT, || format!("{} does not end", self.line))?;
         }
         Ok(events)
     }

@@ -135,12 +135,12 @@ impl Drive {
         self.shared.changed.notify_all();
     }
 
-    /// Waits until a flush is held. `false` if none came within `patience`.
-    pub fn wait_held(&self, patience: Duration) -> bool {
+    /// Waits until a flush is held. `false` if none came within `timeout`.
+    pub fn wait_held(&self, timeout: Duration) -> bool {
         let start = Instant::now();
         let mut state = self.lock();
         while state.hold != Hold::Held {
-            let Some(left) = patience.checked_sub(start.elapsed()) else { return false };
+            let Some(left) = timeout.checked_sub(start.elapsed()) else { return false };
             (state, _) = self.shared.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner);
         }
         true

@@ -73,7 +73,7 @@ impl Disk {
 
     /// Files that were cut off get their old length when they are opened, before anything is written. The missing part of the
     /// ring is unreadable from then on; a ring that is missing completely is made anew.
-    fn mend_lengths(&mut self) {
+    fn fixup_lengths(&mut self) {
         for bytes in self.segments.values_mut() {
             let stated = Reader::new(bytes).map_or(0, |reader| reader.header().segment_bytes as usize);
             bytes.resize(bytes.len().max(stated), 0);
@@ -84,7 +84,7 @@ impl Disk {
 
     /// A power cut while `writes` are under way: `survives` says for each sector whether it is new.
     pub fn write_some(&mut self, writes: &[LogWrite], mut survives: impl FnMut() -> bool) {
-        self.mend_lengths();
+        self.fixup_lengths();
         for write in writes {
             let begin = write.offset as usize;
             let file = self.file(write.file);

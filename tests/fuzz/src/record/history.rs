@@ -126,7 +126,7 @@ impl Cluster {
                 source: (inbox, upto),
                 previous: InboxSeq(upto.0.saturating_sub(script.below(16) as u64)),
                 receivers: receivers(script).map(str::to_owned).collect(),
-                is_guest: upto.0.is_multiple_of(2),
+                is_send_only: upto.0.is_multiple_of(2),
             }),
             19..=21 => self.change_route(script, name),
             22 if script.below(4) == 0 => RecordBody::Register { name: name.to_owned(), seal: "age1x".to_owned() },

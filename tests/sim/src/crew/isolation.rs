@@ -8,17 +8,17 @@ use super::ATTEMPT_MS;
 const ALONE_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(super) struct Isolation {
-    calls: Vec<Call>,
+pub(super) struct IsolationChecks {
+    calls: Vec<FunctionCall>,
 }
 
 #[derive(Debug)]
-struct Call {
+struct FunctionCall {
     until: Duration,
     suspect_since: Option<Duration>,
 }
 
-impl Isolation {
+impl IsolationChecks {
     /// A function begins to run for `time`. A suspect image comes with the time at which its worker got it.
     pub fn on_call(&mut self, now: Duration, time: Duration, suspect_since: Option<Duration>) {
         self.calls.retain(|call| call.until > now);
@@ -31,6 +31,6 @@ impl Isolation {
             assert!(may_overlap, "a suspect image is not alone: {suspect_since:?} beside {other:?}");
         }
         // Nobody waits for one that hangs.
-        self.calls.push(Call { until: now + time.min(Duration::from_millis(ATTEMPT_MS)), suspect_since });
+        self.calls.push(FunctionCall { until: now + time.min(Duration::from_millis(ATTEMPT_MS)), suspect_since });
     }
 }

@@ -8,28 +8,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::worker::Request;
-use client::{Job, Taken};
-use proto::batches::leases_from;
+use client::worker::PoolRequest;
+use client::{Job, LeaseGrant};
+use proto::batches::lease_ids;
 use proto::ids::InboxSeq;
-use proto::pools::{Back, InboxAction};
+use proto::pools::{GiveBackKind, InboxAction};
 
 /// Checks a worker's requests against what its function has done.
 #[derive(Default)]
-pub(super) struct Ledger {
-    leases: BTreeMap<u64, Lease>,
+pub(super) struct WorkerChecks {
+    leases: BTreeMap<u64, ObservedLease>,
     done: BTreeSet<InboxSeq>,
     committed: BTreeSet<InboxSeq>,
 }
 
 #[derive(Debug)]
-struct Lease {
+struct ObservedLease {
     place: InboxSeq,
     renewed: Duration,
     is_tried: bool,
 }
 
-impl Ledger {
+impl WorkerChecks {
     pub fn on_tried(&mut self, job: &Job) {
         self.leases.values_mut().for_each(|lease| lease.is_tried |= lease.place == job.head.seq);
     }
@@ -42,28 +42,31 @@ impl Ledger {
         self.leases.retain(|_, lease| lease.place != place);
     }
 
-    pub fn on_request(&mut self, request: &Request) {
+    pub fn on_request(&mut self, request: &PoolRequest) {
         match request.action {
             InboxAction::Done { ref places } => places.iter().for_each(|place| self.on_finish(*place, request)),
             InboxAction::Lease { done, .. } if done.0 > 0 => self.on_finish(done, request),
             InboxAction::GiveBack { lease, how, .. } => {
-                for lease in leases_from(lease, request.worker.batch).filter_map(|id| self.leases.remove(&id)) {
-                    assert!(lease.is_tried || how == Back::Untouched, "a worker charges the untouched {lease:?}");
+                for lease in lease_ids(lease, request.worker.batch).filter_map(|id| self.leases.remove(&id)) {
+                    assert!(
+                        lease.is_tried || how == GiveBackKind::Untouched,
+                        "a worker charges the untouched {lease:?}"
+                    );
                 }
             }
             _ => {}
         }
     }
 
-    pub fn on_answer(&mut self, now: Duration, request: &Request, taken: Option<&Taken>) {
+    pub fn on_answer(&mut self, now: Duration, request: &PoolRequest, taken: Option<&LeaseGrant>) {
         for leased in taken.iter().flat_map(|taken| &taken.images) {
-            self.leases.insert(leased.lease, Lease { place: leased.image.seq, renewed: now, is_tried: false });
+            self.leases.insert(leased.lease, ObservedLease { place: leased.image.seq, renewed: now, is_tried: false });
         }
         if let (InboxAction::Done { places }, Some(_)) = (&request.action, taken) {
             self.committed.extend(places);
         }
         let InboxAction::Renew { lease, .. } = request.action else { return };
-        for id in leases_from(lease, request.worker.batch) {
+        for id in lease_ids(lease, request.worker.batch) {
             self.leases.entry(id).and_modify(|lease| lease.renewed = now);
             if taken.is_some_and(|taken| taken.is_over) {
                 self.leases.remove(&id);
@@ -86,10 +89,10 @@ impl Ledger {
         assert!(self.leases.is_empty(), "a stopped worker keeps {:?}", self.leases);
     }
 
-    fn on_finish(&mut self, place: InboxSeq, request: &Request) {
+    fn on_finish(&mut self, place: InboxSeq, request: &PoolRequest) {
         assert!(self.done.contains(&place), "a worker finishes place {place}, which is not done");
         let is_held = self.leases.values().any(|lease| lease.place == place);
-        let is_named = request.worker.witnesses.iter().any(|witness| witness.place == place);
+        let is_named = request.worker.proofs.iter().any(|receipt| receipt.place == place);
         assert!(is_named || !is_held, "{request:?} has no witness for place {place}");
         self.on_gone(place);
     }

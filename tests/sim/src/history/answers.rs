@@ -5,10 +5,10 @@ use proto::finding::{Fate, Findings, FoundImage, Query};
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxSeq, LogIndex};
 
-use super::model::{Image, Model, Stay};
+use super::model::{HistoryModel, ModelImage, Stay};
 use crate::query_checks::meaning;
 
-impl Model {
+impl HistoryModel {
     /// Forwards that were accepted.
     pub fn forwards(&self) -> u64 {
         self.forwarded.values().map(|places| places.len() as u64).sum()
@@ -90,7 +90,7 @@ impl Model {
         }
     }
 
-    fn was_erased(&self, image: &Image, applied: LogIndex) -> bool {
+    fn was_erased(&self, image: &ModelImage, applied: LogIndex) -> bool {
         self.erased.get(&image.owner).is_some_and(|erased| *erased <= applied)
     }
 }
@@ -104,7 +104,7 @@ impl Stay {
 }
 
 /// Simulated queries have whole seconds, and their paths have `*` at both ends.
-fn fits(query: &Query, record: LogIndex, image: &Image) -> bool {
+fn fits(query: &Query, record: LogIndex, image: &ModelImage) -> bool {
     let details = image.description.details();
     let is_within = |ms: Option<i64>, since_ms: Option<i64>, until_ms: Option<i64>| {
         since_ms <= ms && until_ms.is_none_or(|until_ms| ms.is_some_and(|ms| ms < until_ms))

@@ -1,18 +1,18 @@
 //! What the historian does in a seed. Each task is made for an image that the cluster has, so that few come to nothing.
 //!
-//! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Book`.
+//! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Oracle`.
 
-use client::request::Question;
+use client::request::Rpc;
 use proto::finding::{Fate, Query};
-use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, Original, Retention};
+use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, OriginalImage, Retention};
 use proto::ids::{InboxId, LogIndex};
 use proto::inboxes::InboxDrop;
 use proto::pools::{InboxAction, InboxChange};
-use proto::postponing::Tally;
+use proto::postponing::DeletionPreview;
 use proto::rules::Rules;
 
-use super::model::{Image, Place};
-use super::tasks::Task;
+use super::model::{ModelImage, Place};
+use super::tasks::HistoryTask;
 use crate::checks::Checks;
 use crate::crew::POOLS;
 use crate::random::Random;
@@ -24,7 +24,7 @@ pub(crate) const TRIAGE: &str = "triage";
 pub(crate) const OWN: [&str; 3] = [ARCHIVE, ATTIC, TRIAGE];
 
 /// `None` if the draw does not suit its image.
-pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
+pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<HistoryTask> {
     let model = &checks.history;
     let state = checks.state();
     let is_open = |name: &str| OWN.contains(&name) || POOLS.contains(&name);
@@ -40,101 +40,105 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     Some(match random.within(0, 37) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
-            Task::change_cluster(HistoryAction::RetainByDefault { for_ms })
+            HistoryTask::change_cluster(HistoryAction::RetainByDefault { for_ms })
         }
         1..=3 => {
             let for_ms = random.chance(60).then(|| random.within(0, 10) * 1000);
             let bytes = random.chance(40).then(|| random.within(0, 6) * image.fingerprint.length);
             let retention = random.chance(80).then_some(Retention::new(for_ms, bytes));
-            let retention = retention.map(|own| own.check_meaning(None).map_or(Retention::OFF, |()| own));
-            Task::change(name, inbox, HistoryAction::Retain { retention })
+            let retention = retention.map(|own| own.check_consistent(None).map_or(Retention::OFF, |()| own));
+            HistoryTask::change(name, inbox, HistoryAction::Retain { retention })
         }
-        4 => Task::Ask(Question::Histories(InboxId(0))),
-        5 => Task::change(name, inbox, HistoryAction::DeleteRetained { upto }),
-        6 | 7 if [ARCHIVE, ATTIC].contains(&name) => Task::change(name, inbox, HistoryAction::DeleteWaiting { upto }),
-        8 | 9 if may_delete(&place) => {
-            Task::change(name, inbox, HistoryAction::Erase { record: model.stays[&place].record, original: owner.id })
+        4 => HistoryTask::Ask(Rpc::Histories(InboxId(0))),
+        5 => HistoryTask::change(name, inbox, HistoryAction::DeleteRetained { upto }),
+        6 | 7 if [ARCHIVE, ATTIC].contains(&name) => {
+            HistoryTask::change(name, inbox, HistoryAction::DeleteWaiting { upto })
         }
+        8 | 9 if may_delete(&place) => HistoryTask::change(
+            name,
+            inbox,
+            HistoryAction::Erase { record: model.stays[&place].record, original: owner.id },
+        ),
         10 | 11 if owner.places.iter().all(may_delete) => {
-            Task::change_cluster(HistoryAction::Erase { record: image.owner, original: owner.id })
+            HistoryTask::change_cluster(HistoryAction::Erase { record: image.owner, original: owner.id })
         }
-        12 if OWN.contains(&name) => Task::configure(name, name == TRIAGE, draw_rules(random)),
+        12 if OWN.contains(&name) => HistoryTask::configure(name, name == TRIAGE, draw_rules(random)),
         13..=16 => receive(name, place)?,
-        17..=20 => Task::read(name, place),
-        21 => Task::Find(draw_query(random, "", InboxId(0), image), None),
-        22..=24 => Task::Find(draw_query(random, name, inbox, image), None),
+        17..=20 => HistoryTask::read(name, place),
+        21 => HistoryTask::Find(draw_query(random, "", InboxId(0), image), None),
+        22..=24 => HistoryTask::Find(draw_query(random, name, inbox, image), None),
         31 | 32 => {
             let takes_derived = random.chance(70);
             let record = owner.parent.filter(|_| takes_derived).unwrap_or(image.owner);
             let mut places = model.family_of(record).into_iter().flat_map(|member| &model.images[&member].places);
-            let originals = vec![Original { record, image: model.images[&record].id }];
+            let originals = vec![OriginalImage { record, image: model.images[&record].id }];
             let order = format!("order {}", random.within(0, 2));
             places
                 .all(may_delete)
-                .then(|| Task::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order }))?
+                .then(|| HistoryTask::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order }))?
         }
-        33 | 34 if name == TRIAGE => Task::review(name, place, random.draw() | 1),
+        33 | 34 if name == TRIAGE => HistoryTask::review(name, place, random.draw() | 1),
         35 if random.chance(50) => {
             let order = format!("archive {}", random.within(0, 2));
-            Task::change_cluster(HistoryAction::NoteErasure { order, images: random.within(0, 3) })
+            HistoryTask::change_cluster(HistoryAction::NoteErasure { order, images: random.within(0, 3) })
         }
         35 if POOLS.contains(&name) => {
             let id = random.within(0, 3);
             let address = format!("s3://plant/{id}");
             match random.chance(70) {
-                true => Task::change(name, inbox, HistoryAction::NoteArchive { address, id }),
-                false => Task::change_cluster(HistoryAction::ForgetArchive { address }),
+                true => HistoryTask::change(name, inbox, HistoryAction::NoteArchive { address, id }),
+                false => HistoryTask::change_cluster(HistoryAction::ForgetArchive { address }),
             }
         }
-        35 => Task::Ask(Question::Audit(LogIndex(0))),
+        35 => HistoryTask::Ask(Rpc::Audit(LogIndex(0))),
         36 => {
             let change =
                 HistoryLimit { retention: Some(Retention::new(None, Some(image.fingerprint.length))), keep_ms: None };
-            Task::Ask(Question::PreviewHistory(name.to_owned(), change, Tally::default()))
+            HistoryTask::Ask(Rpc::PreviewHistory(name.to_owned(), change, DeletionPreview::default()))
         }
         25..=30 => {
             let same = if is_open(name) { name } else { ARCHIVE };
             let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];
             receivers.extend(random.chance(30).then_some(ARCHIVE));
             receivers.dedup();
-            Task::replay(draw_query(random, name, inbox, image), random.draw(), &receivers)
+            HistoryTask::replay(draw_query(random, name, inbox, image), random.draw(), &receivers)
         }
         _ => return None,
     })
 }
 
 /// Reviews an image, or undoes one of the last decisions: perhaps again, or with a mistake.
-pub(super) fn draw_review(random: &mut Random, checks: &Checks) -> Option<Task> {
+pub(super) fn draw_review(random: &mut Random, checks: &Checks) -> Option<HistoryTask> {
     let model = &checks.history;
     let inboxes = checks.state().inboxes();
     let (pool, _) = inboxes.inbox_of(TRIAGE)?;
     if random.chance(50) {
         let place = model.waiting.iter().rfind(|place| place.0 == pool)?;
-        return Some(Task::review(TRIAGE, *place, random.draw() | 1));
+        return Some(HistoryTask::review(TRIAGE, *place, random.draw() | 1));
     }
     let age = *random.pick(&[0, 0, 0, 1, 2]);
     let (&place, decision) = model.decisions.iter().filter(|(place, _)| place.0 == pool).nth_back(age)?;
     let mut undo = model.undo_of(place)?;
-    if let HistoryAction::Undo { reviewer, result, witness, .. } = &mut undo {
+    if let HistoryAction::Undo { reviewer, result, proof: receipt, .. } = &mut undo {
         match random.within(0, 12) {
             0 => reviewer.push('2'),
             1 => *result = None,
             2 => *result = Some(model.image_at(place).id),
-            3 => *witness ^= 1,
+            3 => *receipt ^= 1,
             _ => {}
         }
     }
     let mut sent_to = decision.result.iter().flat_map(|result| &model.images[result].places);
     let is_own = sent_to.all(|place| inboxes.name_of(place.0).is_some_and(|name| OWN.contains(&name)));
-    is_own.then(|| Task::change(TRIAGE, pool, undo))
+    is_own.then(|| HistoryTask::change(TRIAGE, pool, undo))
 }
 
 /// Receives an image, if nobody else does.
-pub(super) fn receive(name: &str, (inbox, upto): Place) -> Option<Task> {
+pub(super) fn receive(name: &str, (inbox, upto): Place) -> Option<HistoryTask> {
     let body = InboxAction::Discard { places: vec![upto], is_received: true, lease: 0 };
-    Some(Task::Ask(match name {
-        ATTIC => Question::Drop(InboxDrop { name: name.to_owned(), inbox, upto, unregister: false }),
-        TRIAGE => Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }),
+    Some(HistoryTask::Ask(match name {
+        ATTIC => Rpc::Drop(InboxDrop { name: name.to_owned(), inbox, upto, unregister: false }),
+        TRIAGE => Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }),
         _ => return None,
     }))
 }
@@ -149,7 +153,7 @@ fn draw_rules(random: &mut Random) -> Rules {
     }
 }
 
-fn draw_query(random: &mut Random, name: &str, inbox: InboxId, like: &Image) -> Box<Query> {
+fn draw_query(random: &mut Random, name: &str, inbox: InboxId, like: &ModelImage) -> Box<Query> {
     let mut query = Box::new(Query::of(name));
     let details = like.description.details();
     query.inbox = inbox;

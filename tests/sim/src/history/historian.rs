@@ -5,26 +5,26 @@ use std::collections::VecDeque;
 
 use client::session::Routing;
 use proto::ids::LogIndex;
-use proto::pools::{PoolPlace, Stage};
+use proto::pools::{PoolPlace, PoolStage};
 use proto::rules::Rules;
 use proto::versions::Version;
 
 use super::draws::{ARCHIVE, OWN, TRIAGE, draw_review, draw_task, receive};
 use super::model::Place;
-use super::tasks::Task;
-use crate::caller::Caller;
+use super::tasks::HistoryTask;
+use crate::caller::SimCaller;
 use crate::checks::Checks;
 use crate::random::Random;
-use crate::routes::administrator::LINE;
+use crate::routes::administrator::ROUTE;
 use crate::user::{InboxUser, SenderUser};
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 /// Above the contents of the crew's images.
 const CONTENT_FIRST: u64 = 1 << 24;
 
 /// Where new tasks come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub(crate) enum TaskSource {
     Drawing,
     /// From a schedule. The receiver stays away.
     Directed,
@@ -33,14 +33,14 @@ pub(crate) enum Mode {
 }
 
 /// A simulated operator who searches, replays and erases history.
-pub(crate) struct Historian {
-    pub mode: Mode,
-    pub(super) tasks: VecDeque<Task>,
+pub(crate) struct HistoryUser {
+    pub mode: TaskSource,
+    pub(super) tasks: VecDeque<HistoryTask>,
     /// Each replay as it was planned, for repeating it.
-    pub(super) replays: Vec<Task>,
+    pub(super) replays: Vec<HistoryTask>,
     random: Random,
     next_us: u64,
-    processes: [Process; 2],
+    processes: [HistoryProcess; 2],
     sender: SenderUser,
     reviewer: Option<SenderUser>,
     content: u64,
@@ -48,22 +48,26 @@ pub(crate) struct Historian {
     is_away: bool,
 }
 
-struct Process {
-    caller: Caller,
-    task: Option<Task>,
+struct HistoryProcess {
+    caller: SimCaller,
+    task: Option<HistoryTask>,
     asked_at: LogIndex,
 }
 
-impl Historian {
-    pub fn new(world: &mut World, mode: Mode) -> Historian {
+impl HistoryUser {
+    pub fn new(world: &mut World, mode: TaskSource) -> HistoryUser {
         let sender = SenderUser::new(world, "scanner", Routing::Any);
-        Historian {
+        HistoryUser {
             mode,
             tasks: VecDeque::new(),
             replays: Vec::new(),
             random: Random::new(world.plan.seed ^ 0x6869_7374),
             next_us: 0,
-            processes: [(); 2].map(|()| Process { caller: Caller::new(world), task: None, asked_at: LogIndex(0) }),
+            processes: [(); 2].map(|()| HistoryProcess {
+                caller: SimCaller::new(world),
+                task: None,
+                asked_at: LogIndex(0),
+            }),
             sender: if world.plan.seed % 5 < 2 { sender.with_keys() } else { sender },
             reviewer: None,
             content: CONTENT_FIRST,
@@ -96,17 +100,17 @@ impl Historian {
         self.content - CONTENT_FIRST
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
         for sender in std::iter::once(&mut self.sender).chain(&mut self.reviewer) {
-            heard.iter().for_each(|heard| sender.hear(world, heard));
+            client_events.iter().for_each(|client_events| sender.hear(world, client_events));
             sender.tick(world);
             sender.outcomes.clear();
         }
         if let Some(receiver) = self.receiver.as_mut().filter(|_| !self.is_away) {
-            for heard in heard {
+            for client_events in client_events {
                 let (inbox, _) = world.checks.state().inboxes().inbox_of(ARCHIVE).expect("it stays registered");
                 receiver.dropped_upto = world.checks.history.deleted_upto.get(&inbox).copied().unwrap_or_default();
-                receiver.hear(world, heard);
+                receiver.hear(world, client_events);
             }
             receiver.tick(world);
         }
@@ -115,13 +119,13 @@ impl Historian {
             self.decide(world);
         }
         for process in &mut self.processes {
-            process.caller.listen(world, heard);
+            process.caller.listen(world, client_events);
             let rest = process.take_answer(&mut world.checks, &mut self.replays);
             if process.task.is_none()
                 && let Some(task) = rest.or_else(|| self.tasks.pop_front())
             {
                 process.asked_at = world.checks.state().applied();
-                process.caller.ask(world, task.question());
+                process.caller.ask(world, task.query());
                 process.task = Some(task);
             }
         }
@@ -149,7 +153,7 @@ impl Historian {
         let checks = &world.checks;
         let held = waiting(checks).map(|(_, place)| place).find(|place| checks.state().leases().is_reviewed(*place));
         if let Some(place) = held
-            && checks.state().leases().work_at(place).is_some_and(|work| work.stage == Stage::Leased)
+            && checks.state().leases().work_at(place).is_some_and(|work| work.stage == PoolStage::Leased)
             && self.reviewer.iter().all(SenderUser::is_idle)
         {
             let receiver = *self.random.pick(&OWN);
@@ -165,19 +169,19 @@ impl Historian {
         match (self.mode, unknown) {
             _ if !self.tasks.is_empty() => {}
             // A route may have filled one inbox before he has registered the others.
-            (Mode::Ending, Some(_)) if waiting(checks).next().is_none() => {}
-            (Mode::Directed, None) => {}
-            (_, Some(name)) => self.tasks.push_back(Task::configure(name, name == TRIAGE, Rules::default())),
-            (Mode::Ending, None) => {
+            (TaskSource::Ending, Some(_)) if waiting(checks).next().is_none() => {}
+            (TaskSource::Directed, None) => {}
+            (_, Some(name)) => self.tasks.push_back(HistoryTask::configure(name, name == TRIAGE, Rules::default())),
+            (TaskSource::Ending, None) => {
                 self.tasks.extend(waiting(checks).filter_map(|(name, place)| receive(name, place)));
                 if self.is_away {
                     self.come_or_go(world);
                 }
             }
-            (Mode::Drawing, None) => match self.random.within(0, 30) {
+            (TaskSource::Drawing, None) => match self.random.within(0, 30) {
                 0 => self.come_or_go(world),
                 1 | 2 if self.sender.is_idle() => {
-                    let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1], &[LINE, ARCHIVE]]);
+                    let receivers = *self.random.pick(&[&OWN[..], &OWN[..2], &OWN[1..], &OWN[..1], &[ROUTE, ARCHIVE]]);
                     let length = *self.random.pick(&[1, 3000, 70_000, (1 << 20) + 1]);
                     self.send(world, receivers, length);
                 }
@@ -198,16 +202,16 @@ impl Historian {
     }
 }
 
-impl Process {
+impl HistoryProcess {
     /// Checks the answer, if it has come. Returns what is left of the task.
-    fn take_answer(&mut self, checks: &mut Checks, replays: &mut Vec<Task>) -> Option<Task> {
+    fn take_answer(&mut self, checks: &mut Checks, replays: &mut Vec<HistoryTask>) -> Option<HistoryTask> {
         let answer = self.caller.answer.take()?;
         let task = self.task.take().expect("an answer has its task");
         let answer = answer.inspect_err(|refusal| task.check_refusal(*refusal, checks)).ok()?;
-        let is_search = matches!(task, Task::Find(..));
+        let is_search = matches!(task, HistoryTask::Find(..));
         checks.queries.answers += u64::from(is_search);
         let rest = task.on_answer(answer, &self.caller, self.asked_at, &checks.history)?;
-        if is_search && matches!(rest, Task::Replay(_)) {
+        if is_search && matches!(rest, HistoryTask::Replay(_)) {
             replays.push(rest.clone());
         }
         Some(rest)

@@ -11,21 +11,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::state::{Outcome, State};
+use logic::group::state::{ApplyOutcome, State};
 use proto::description::Description;
-use proto::history::{DEFAULT_RETAIN_MS, Forward, HistoryAction, HistoryChange, Retention};
+use proto::history::{DEFAULT_RETAIN_MS, ForwardRecord, HistoryAction, HistoryChange, Retention};
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::limits::BLOCK_BYTES;
 use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
-use proto::timelines::digest_of;
+use proto::timelines::image_digest;
 
 pub(crate) type Place = (InboxId, InboxSeq);
 
 /// An accepted image, a forward, or the notice of a damaged one.
 #[derive(Clone, Debug)]
-pub(crate) struct Image {
+pub(crate) struct ModelImage {
     pub id: ImageId,
     pub owner: LogIndex,
     pub fingerprint: Fingerprint,
@@ -48,7 +48,7 @@ pub(crate) struct Stay {
 
 /// How a reviewer has finished an image.
 #[derive(Clone, Debug)]
-pub(crate) struct Decision {
+pub(crate) struct ReviewDecision {
     pub reviewer: String,
     pub result: Option<LogIndex>,
     pub is_undone: bool,
@@ -56,8 +56,8 @@ pub(crate) struct Decision {
 
 /// A reference model of waiting and retained images.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Model {
-    pub images: BTreeMap<LogIndex, Image>,
+pub(crate) struct HistoryModel {
+    pub images: BTreeMap<LogIndex, ModelImage>,
     pub stays: BTreeMap<Place, Stay>,
     pub waiting: BTreeSet<Place>,
     /// Since when, by log time.
@@ -69,7 +69,7 @@ pub(crate) struct Model {
     pub forwarded: BTreeMap<SessionId, Vec<InboxSeq>>,
     /// Images that workers have passed on.
     pub passed: u64,
-    pub decisions: BTreeMap<Place, Decision>,
+    pub decisions: BTreeMap<Place, ReviewDecision>,
     /// Results that were taken back, and whose bytes each had. Since then they count as erased owners.
     pub withdrawn: BTreeMap<LogIndex, LogIndex>,
     /// Owners, and the record that erased each.
@@ -86,18 +86,18 @@ pub(crate) struct Model {
     archives: BTreeSet<(String, String)>, // pool and address
 }
 
-impl Model {
+impl HistoryModel {
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &Record, outcome: &ApplyOutcome, state: &State) {
         let mut change = None;
         match (&record.body, outcome) {
             (RecordBody::Enable { is_new, .. }, _) => {
                 self.default_ms.get_or_insert(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
             }
-            (RecordBody::OpenSession { sender, .. }, Outcome::SessionOpened(session, ..)) => {
+            (RecordBody::OpenSession { sender, .. }, ApplyOutcome::SessionOpened(session, ..)) => {
                 self.senders.insert(*session, sender.clone());
             }
-            (RecordBody::ChangeHistory(applied), Outcome::History(..)) => {
+            (RecordBody::ChangeHistory(applied), ApplyOutcome::History(..)) => {
                 self.note_change(applied, state.applied());
                 self.note_erasures(applied, outcome, state);
                 self.note_undo(applied, outcome, state);
@@ -109,7 +109,7 @@ impl Model {
         }
         self.follow_waiting(&record.body, outcome, state);
         self.follow_retained(change, state);
-        if let (Some(change), Outcome::History(changed, ..)) = (change, outcome)
+        if let (Some(change), ApplyOutcome::History(changed, ..)) = (change, outcome)
             && !changed.is_unfinished
         {
             self.check_finished(change, state);
@@ -122,7 +122,7 @@ impl Model {
     }
 
     /// The image that is, or was, at a place.
-    pub fn image_at(&self, place: Place) -> &Image {
+    pub fn image_at(&self, place: Place) -> &ModelImage {
         &self.images[&self.stays[&place].record]
     }
 
@@ -144,9 +144,9 @@ impl Model {
 
     /// The request that takes back the decision at a place.
     pub fn undo_of(&self, place: Place) -> Option<HistoryAction> {
-        let Decision { reviewer, result, .. } = self.decisions.get(&place)?.clone();
+        let ReviewDecision { reviewer, result, .. } = self.decisions.get(&place)?.clone();
         let result = result.map(|record| self.images[&record].id);
-        Some(HistoryAction::Undo { place: place.1, reviewer, result, witness: self.witness_of(place) })
+        Some(HistoryAction::Undo { place: place.1, reviewer, result, proof: self.receipt_of(place) })
     }
 
     /// A retained image that should have gone by now.
@@ -187,9 +187,9 @@ impl Model {
         family
     }
 
-    fn note_erasures(&mut self, change: &HistoryChange, outcome: &Outcome, state: &State) {
+    fn note_erasures(&mut self, change: &HistoryChange, outcome: &ApplyOutcome, state: &State) {
         let HistoryAction::EraseAll { originals, takes_derived, .. } = &change.body else { return };
-        let Outcome::History(changed, ..) = outcome else { return };
+        let ApplyOutcome::History(changed, ..) = outcome else { return };
         let named = originals.iter().filter_map(|original| self.images.get(&original.record).map(|image| image.owner));
         let named: Vec<LogIndex> =
             named.filter(|owner| self.needed.contains_key(owner) || self.erased.contains_key(owner)).collect();
@@ -211,14 +211,14 @@ impl Model {
         assert_eq!(changed.images, count, "images that {change:?} has erased");
     }
 
-    fn witness_of(&self, place: Place) -> u64 {
+    fn receipt_of(&self, place: Place) -> u64 {
         let image = self.image_at(place);
-        digest_of(image.fingerprint.checksum, image.accepted_s * 1000)
+        image_digest(image.fingerprint.checksum, image.accepted_s * 1000)
     }
 
-    fn note_undo(&mut self, change: &HistoryChange, outcome: &Outcome, state: &State) {
-        let HistoryAction::Undo { place, ref reviewer, result, witness } = change.body else { return };
-        let Outcome::History(changed, ..) = outcome else { return };
+    fn note_undo(&mut self, change: &HistoryChange, outcome: &ApplyOutcome, state: &State) {
+        let HistoryAction::Undo { place, ref reviewer, result, proof: receipt } = change.body else { return };
+        let ApplyOutcome::History(changed, ..) = outcome else { return };
         let place = (change.inbox, place);
         let decision = self.decisions.get_mut(&place).expect("only a decision is undone");
         assert_eq!(changed.images, u64::from(!decision.is_undone), "{change:?} undoes {decision:?}");
@@ -228,9 +228,9 @@ impl Model {
         assert_eq!(*reviewer, decision.reviewer, "another reviewer undoes {place:?}");
         let sent = decision.result;
         assert!(self.is_available(place), "{change:?} counts without its image");
-        assert!([0, self.witness_of(place)].contains(&witness), "{change:?} means another image");
+        assert!([0, self.receipt_of(place)].contains(&receipt), "{change:?} means another image");
         let source = self.image_at(place);
-        let returned = Image {
+        let returned = ModelImage {
             id: ImageId { session: SessionId(state.applied().0), sequence: Sequence(place.1.0) },
             description: with_origin(&source.description, &source.sender),
             ..source.clone()
@@ -258,12 +258,12 @@ impl Model {
         }
     }
 
-    fn note_arrival(&mut self, record: &Record, outcome: &Outcome, state: &State) {
+    fn note_arrival(&mut self, record: &Record, outcome: &ApplyOutcome, state: &State) {
         let index = state.applied();
         let accepted_s = record.wall_ms() / 1000;
         match (&record.body, outcome.accepted(), outcome) {
             (RecordBody::Ready(ready), Some(inboxes), _) => {
-                let image = Image {
+                let image = ModelImage {
                     id: ready.image,
                     owner: index,
                     fingerprint: ready.fingerprint,
@@ -287,20 +287,20 @@ impl Model {
             (RecordBody::Forward(forward), Some(inboxes), _) => {
                 let names = inboxes.iter().filter_map(|&inbox| state.inboxes().name_of(inbox));
                 assert!(names.eq(&forward.receivers), "{forward:?} goes to {inboxes:?}");
-                let image = Image { accepted_s, ..self.forward(forward) };
+                let image = ModelImage { accepted_s, ..self.forward(forward) };
                 self.enter(image, inboxes, state);
             }
-            (_, _, Outcome::Lost(changed, Some(sender))) => {
+            (_, _, ApplyOutcome::Lost(changed, Some(sender))) => {
                 let damaged = changed.iter().find(|freed| state.images().holders_of(freed.index) == Some(&[]));
                 let damaged = &self.images[&damaged.expect("a sender is told of a damaged image").index];
-                self.enter(Image { owner: index, parent: None, ..damaged.clone() }, &[*sender], state);
+                self.enter(ModelImage { owner: index, parent: None, ..damaged.clone() }, &[*sender], state);
             }
             _ => {}
         }
     }
 
     /// Checks a forward that counts, and returns what its receivers must get.
-    fn forward(&mut self, forward: &Forward) -> Image {
+    fn forward(&mut self, forward: &ForwardRecord) -> ModelImage {
         let (_, place) = forward.source;
         assert!(self.is_available(forward.source), "{forward:?} counts without its source");
         let passed = self.forwarded.entry(forward.session).or_default();
@@ -309,7 +309,7 @@ impl Model {
         assert!(forward.previous <= last, "place {place} is forwarded, but {} before it was not", forward.previous);
         passed.push(place);
         let source = self.image_at(forward.source);
-        Image {
+        ModelImage {
             id: ImageId { session: forward.session, sequence: Sequence(place.0) },
             sender: self.senders[&forward.session].clone(),
             description: with_origin(&source.description, &source.sender),
@@ -318,16 +318,16 @@ impl Model {
     }
 
     /// The same for a result that shares the bytes of its input.
-    fn pass(&mut self, input: Place, result: Image) -> Image {
+    fn pass(&mut self, input: Place, result: ModelImage) -> ModelImage {
         assert!(self.waiting.contains(&input) && self.is_available(input), "{result:?} counts without its input");
         self.passed += 1;
         let owner = self.image_at(input).owner;
         let original = &self.images[&owner];
         assert_eq!(result.fingerprint, original.fingerprint, "{input:?} is passed on as other bytes");
-        Image { owner, description: with_origin(&result.description, &original.sender), ..result }
+        ModelImage { owner, description: with_origin(&result.description, &original.sender), ..result }
     }
 
-    fn enter(&mut self, image: Image, inboxes: &[InboxId], state: &State) {
+    fn enter(&mut self, image: ModelImage, inboxes: &[InboxId], state: &State) {
         let record = state.applied();
         let mut places = Vec::new();
         for &inbox in inboxes {
@@ -338,10 +338,10 @@ impl Model {
             *self.needed.entry(image.owner).or_default() += 1;
             places.push(place);
         }
-        self.images.insert(record, Image { places, log_ms: state.log_time_ms(), ..image });
+        self.images.insert(record, ModelImage { places, log_ms: state.log_time_ms(), ..image });
     }
 
-    fn follow_waiting(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+    fn follow_waiting(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
         let left: Vec<Place> =
             self.waiting.extract_if(.., |place| !state.inboxes().is_waiting(place.0, place.1)).collect();
         for place @ (inbox, seq) in left {
@@ -361,7 +361,7 @@ impl Model {
                 self.retained.insert(place, state.log_time_ms());
                 if let Some(reviewer) = state.history().finisher_of(place).cloned() {
                     let result = outcome.accepted().map(|_| state.applied());
-                    self.decisions.insert(place, Decision { reviewer, result, is_undone: false });
+                    self.decisions.insert(place, ReviewDecision { reviewer, result, is_undone: false });
                 }
                 self.stays.entry(place).and_modify(|stay| stay.retained = Some(state.applied()));
             } else {
@@ -369,7 +369,7 @@ impl Model {
             }
             if !is_received {
                 let is_newest = state.inboxes().last_of(inbox) == Some(seq);
-                let is_tidied = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::Tidy { .. }));
+                let is_tidied = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::EnforceLimits { .. }));
                 assert!(
                     !(is_newest && is_tidied) || has_expired,
                     "a full inbox has dropped its newest image, at {place:?}"
@@ -380,19 +380,20 @@ impl Model {
     }
 
     /// Whether a record that ends the wait of an image receives it, rather than deletes it.
-    fn is_received(&self, place: Place, record: &RecordBody, outcome: &Outcome) -> bool {
+    fn is_received(&self, place: Place, record: &RecordBody, outcome: &ApplyOutcome) -> bool {
         match (record, outcome) {
-            (RecordBody::Acked { .. } | RecordBody::Dropped { .. }, _) | (_, Outcome::Result(..)) => true,
-            (RecordBody::ChangeInbox(change, _), _) => {
-                !matches!(change.body, InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. })
-            }
+            (RecordBody::Acked { .. } | RecordBody::Dropped { .. }, _) | (_, ApplyOutcome::Result(..)) => true,
+            (RecordBody::ChangeInbox(change, _), _) => !matches!(
+                change.body,
+                InboxAction::EnforceLimits { .. } | InboxAction::Discard { is_received: false, .. }
+            ),
             (RecordBody::ChangeHistory(change), _) if self.is_named(place, change, true) => false,
             _ => panic!("the image that waited at {place:?} is gone by {record:?}"),
         }
     }
 
-    fn retains(&self, inbox: InboxId, image: &Image, state: &State) -> bool {
-        let fits = |room: u64| image.fingerprint.length <= room;
+    fn retains(&self, inbox: InboxId, image: &ModelImage, state: &State) -> bool {
+        let fits = |free_space: u64| image.fingerprint.length <= free_space;
         match self.retentions.get(&inbox) {
             Some(own) => own.for_ms != Some(0) && own.bytes != Some(0) && own.bytes.is_none_or(fits),
             None => {
@@ -460,9 +461,10 @@ impl Model {
         }
         // Only the default history gives way, and its oldest image first.
         let yielding = self.retained.iter().filter(|(other, _)| !self.retentions.contains_key(&other.0));
-        let room = yielding.clone().map(|(&other, _)| self.image_at(other).fingerprint.length + BLOCK_BYTES as u64);
+        let free_space =
+            yielding.clone().map(|(&other, _)| self.image_at(other).fingerprint.length + BLOCK_BYTES as u64);
         let room_max = state.histories_from(InboxId(0), None).0.default_bytes_max;
-        (wanted_bytes > 0 || room.sum::<u64>() > room_max) && is_oldest(place, yielding)
+        (wanted_bytes > 0 || free_space.sum::<u64>() > room_max) && is_oldest(place, yielding)
     }
 
     fn is_over_limit(&self, place @ (inbox, _): Place, state: &State) -> bool {
@@ -501,7 +503,7 @@ impl Model {
         }
     }
 
-    fn check_bytes(&mut self, outcome: &Outcome, state: &State) {
+    fn check_bytes(&mut self, outcome: &ApplyOutcome, state: &State) {
         for owner in self.released.drain(..) {
             let is_told = |has_holders: bool| has_holders || self.lost.contains(&owner);
             let is_freed =
@@ -510,8 +512,8 @@ impl Model {
         }
         match outcome {
             // These are about single copies, which `Checks` compares with the disks.
-            Outcome::Copying(..) | Outcome::Copied(_) => {}
-            Outcome::Lost(..) | Outcome::RingChanged | Outcome::Removed(_) => {
+            ApplyOutcome::Copying(..) | ApplyOutcome::Copied(_) => {}
+            ApplyOutcome::Lost(..) | ApplyOutcome::RingChanged | ApplyOutcome::Removed(_) => {
                 self.lost.extend(self.needed.keys().filter(|&&owner| state.images().holders_of(owner) == Some(&[])));
             }
             _ => {

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use proto::history::HistoryAction;
-use proto::ids::{Address, CoreId, InboxId, InboxSeq, NodeId, ObjectId};
+use proto::ids::{CoreAddress, CoreId, InboxId, InboxSeq, NodeId, ObjectId};
 
 use super::draws::{ATTIC, receive};
-use super::tasks::Task;
+use super::tasks::HistoryTask;
 use crate::faults::Fault;
-use crate::node::Done;
+use crate::node::DiskOperation;
 use crate::scenario::Run;
-use crate::world::{Event, Plan};
+use crate::world::{WorldEvent, WorldPlan};
 
 const SECOND_US: u64 = 1_000_000;
 /// What a running node is allowed.
@@ -32,8 +32,9 @@ impl Run {
     /// loses its power before it has overwritten anything. With tiny pages, it would remove the file instead.
     pub fn erased_bytes_go_despite_crashes(&mut self) {
         let seed = self.world.plan.seed;
-        *self = Run::new(Plan { cores: 1 + (seed % 2) as u16, segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) });
-        let [_, attic, _] = self.hire_historian();
+        *self =
+            Run::new(WorldPlan { cores: 1 + (seed % 2) as u16, segment_bytes: 16 << 10, ..WorldPlan::quiet(seed, 3) });
+        let [_, attic, _] = self.add_history_user();
         self.scan(&[ATTIC], &LENGTHS);
         self.carry_out(receive(ATTIC, (attic, InboxSeq(LENGTHS.len() as u64))));
         let large = self.world.checks.history.image_at((attic, InboxSeq(4))).owner;
@@ -45,11 +46,13 @@ impl Run {
         self.restarts.insert(away, u64::MAX);
         for place in [2, 6, 4] {
             let task = self.erasure_of(attic, place);
-            self.historian.as_mut().expect("he was hired").tasks.extend([task]);
+            self.history_user.as_mut().expect("he was hired").tasks.extend([task]);
         }
         let deadline_us = self.world.now_us + DEADLINE_US;
         // A torn log could not heal while the other node is down.
-        while !self.is_overwriting(struck) || self.under_way(struck).any(|done| matches!(done, Done::Flush { .. })) {
+        while !self.is_overwriting(struck)
+            || self.under_way(struck).any(|done| matches!(done, DiskOperation::Flush { .. }))
+        {
             assert!(self.world.now_us < deadline_us, "{struck} overwrites nothing");
             self.step();
         }
@@ -79,7 +82,7 @@ impl Run {
     fn check_starts_overwrite_nothing(&mut self, node: NodeId) {
         self.pass(DEADLINE_US);
         self.world.crash(node, Fault::Kill);
-        self.send_away(false);
+        self.set_receivers_away(false);
         let until_us = self.world.now_us + DEADLINE_US / 2;
         while self.world.now_us < until_us {
             self.step();
@@ -95,24 +98,24 @@ impl Run {
         }
     }
 
-    fn erasure_of(&self, inbox: InboxId, place: u64) -> Task {
+    fn erasure_of(&self, inbox: InboxId, place: u64) -> HistoryTask {
         let image = self.world.checks.history.image_at((inbox, InboxSeq(place)));
-        Task::change_cluster(HistoryAction::Erase { record: image.owner, original: image.id })
+        HistoryTask::change_cluster(HistoryAction::Erase { record: image.owner, original: image.id })
     }
 
     fn is_overwriting(&self, node: NodeId) -> bool {
-        self.under_way(node).any(|done| matches!(done, Done::Overwrite { .. }))
+        self.under_way(node).any(|done| matches!(done, DiskOperation::Overwrite { .. }))
     }
 
-    fn under_way(&self, node: NodeId) -> impl Iterator<Item = &Done> {
+    fn under_way(&self, node: NodeId) -> impl Iterator<Item = &DiskOperation> {
         self.world.events.values().filter_map(move |event| match event {
-            Event::Done { at, done, .. } if at.node == node => Some(done),
+            WorldEvent::Done { at, done, .. } if at.node == node => Some(done),
             _ => None,
         })
     }
 
     /// A core of a running member that has such bytes. Taking a result back is no erasure.
-    fn erased_trace(&self) -> Option<(Address, ObjectId)> {
+    fn erased_trace(&self) -> Option<(CoreAddress, ObjectId)> {
         let history = &self.world.checks.history;
         let owners = history.erased.keys().filter(|owner| !history.withdrawn.contains_key(owner));
         let images = owners.map(|owner| &history.images[owner]);
@@ -124,7 +127,7 @@ impl Run {
             node.cores.iter().zip((0..).map(CoreId)).find_map(|(disk, core)| {
                 let mut traces = disk.traces().filter(|(file, _)| !node.is_retired(core, *file));
                 let (_, object) = traces.find(|(_, object)| erased.contains(object))?;
-                Some((Address { node: id, core }, object))
+                Some((CoreAddress { node: id, core }, object))
             })
         })
     }

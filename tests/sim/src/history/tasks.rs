@@ -1,123 +1,131 @@
 //! What the historian does, question by question, and what must hold for each answer.
 
-use client::request::{Answer, Question};
+use client::request::{Rpc, RpcReply};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::error::Refusal;
 use proto::finding::Query;
-use proto::history::{Forwarded, Forwarding, HistoryAction, HistoryChange};
+use proto::history::{ForwardRequest, Forwarded, HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
-use proto::pools::{Back, InboxAction, InboxChange};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::rules::Rules;
 
-use super::model::{Model, Place};
-use crate::caller::Caller;
+use super::model::{HistoryModel, Place};
+use crate::caller::SimCaller;
 use crate::checks::Checks;
 
 /// Places in one request, and in one replay.
 const BATCH_PLACES: usize = 4;
 const REPLAY_PLACES_MAX: usize = 7;
 
-/// One operation of the `Historian`, with its progress.
+/// One operation of the `HistoryUser`, with its progress.
 #[derive(Clone, Debug)]
-pub(crate) enum Task {
+pub(crate) enum HistoryTask {
     /// The model judges its records.
-    Ask(Question),
+    Ask(Rpc),
     /// To its end, or until it has enough places for the replay.
-    Find(Box<Query>, Option<Replay>),
+    Find(Box<Query>, Option<ReplayTask>),
     /// Of this receiver, and what has come so far.
     Read(String, Place, Fingerprint),
     /// Opens the session, which fixes the end of the search.
-    Plan(Box<Query>, Replay),
-    Replay(Replay),
+    Plan(Box<Query>, ReplayTask),
+    Replay(ReplayTask),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Replay {
-    forwarding: Forwarding, // with all places
+pub(crate) struct ReplayTask {
+    forwarding: ForwardRequest, // with all places
     upto: InboxSeq,
     missing: Vec<InboxSeq>,
 }
 
-impl Task {
-    pub fn configure(name: &str, is_pool: bool, rules: Rules) -> Task {
+impl HistoryTask {
+    pub fn configure(name: &str, is_pool: bool, rules: Rules) -> HistoryTask {
         let body = InboxAction::Configure { is_pool, rules, seal: String::new() };
-        Task::Ask(Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }))
+        HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox: InboxId(0), body }))
     }
 
-    pub fn change(name: &str, inbox: InboxId, body: HistoryAction) -> Task {
-        Task::Ask(Question::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body }))
+    pub fn change(name: &str, inbox: InboxId, body: HistoryAction) -> HistoryTask {
+        HistoryTask::Ask(Rpc::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body }))
     }
 
-    pub fn change_cluster(body: HistoryAction) -> Task {
-        Task::Ask(Question::ChangeHistory(HistoryChange::of_cluster(body)))
+    pub fn change_cluster(body: HistoryAction) -> HistoryTask {
+        HistoryTask::Ask(Rpc::ChangeHistory(HistoryChange::for_cluster(body)))
     }
 
     /// A reviewer takes an image by its place. The lease's number says how that ends: see `decision`.
-    pub fn review(name: &str, (inbox, place): Place, lease: u64) -> Task {
+    pub fn review(name: &str, (inbox, place): Place, lease: u64) -> HistoryTask {
         let body = InboxAction::Lease { lease, lease_ms: 1000, place, done: InboxSeq(0), wait_ms: 0 };
-        Task::Ask(Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }))
+        HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }))
     }
 
-    pub fn read(name: &str, place: Place) -> Task {
-        Task::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
+    pub fn read(name: &str, place: Place) -> HistoryTask {
+        HistoryTask::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
     }
 
-    pub fn replay(query: Box<Query>, key: u64, receivers: &[&str]) -> Task {
-        let forwarding = Forwarding {
+    pub fn replay(query: Box<Query>, key: u64, receivers: &[&str]) -> HistoryTask {
+        let forwarding = ForwardRequest {
             sender: "historian".to_owned(),
             key: 1 << 64 | u128::from(key),
             name: query.name.clone(),
             inbox: query.inbox,
             places: Vec::new(),
             receivers: receivers.iter().map(ToString::to_string).collect(),
-            is_guest: false,
+            is_send_only: false,
         };
-        Task::Plan(query, Replay { forwarding, upto: InboxSeq(0), missing: Vec::new() })
+        HistoryTask::Plan(query, ReplayTask { forwarding, upto: InboxSeq(0), missing: Vec::new() })
     }
 
-    pub fn question(&self) -> Question {
+    pub fn query(&self) -> Rpc {
         match self {
-            Task::Ask(question) => question.clone(),
-            Task::Find(query, _) => Question::Query(query.clone()),
-            Task::Read(name, place, read) => Question::PeekHistory(name.clone(), place.1, read.length),
-            Task::Plan(_, replay) | Task::Replay(replay) => {
+            HistoryTask::Ask(request) => request.clone(),
+            HistoryTask::Find(query, _) => Rpc::Query(query.clone()),
+            HistoryTask::Read(name, place, read) => Rpc::PeekHistory(name.clone(), place.1, read.length),
+            HistoryTask::Plan(_, replay) | HistoryTask::Replay(replay) => {
                 let places = replay.left().take(BATCH_PLACES).collect();
-                Question::Forward(Forwarding { places, ..replay.forwarding.clone() })
+                Rpc::Forward(ForwardRequest { places, ..replay.forwarding.clone() })
             }
         }
     }
 
     /// Returns what is left to do. `asked_at` was committed before the question.
-    pub fn on_answer(self, answer: Answer, caller: &Caller, asked_at: LogIndex, model: &Model) -> Option<Task> {
+    pub fn on_answer(
+        self,
+        answer: RpcReply,
+        caller: &SimCaller,
+        asked_at: LogIndex,
+        model: &HistoryModel,
+    ) -> Option<HistoryTask> {
         match (self, answer) {
-            (Task::Ask(Question::ChangeInbox(change)), Answer::InboxChanged(changed)) if changed.leased.is_some() => {
-                Some(Task::Ask(Question::ChangeInbox(InboxChange { body: decision(&change.body)?, ..change })))
+            (HistoryTask::Ask(Rpc::ChangeInbox(change)), RpcReply::InboxChanged(changed))
+                if changed.leased.is_some() =>
+            {
+                Some(HistoryTask::Ask(Rpc::ChangeInbox(InboxChange { body: decision(&change.body)?, ..change })))
             }
-            (task @ Task::Ask(_), Answer::InboxChanged(changed)) => changed.is_unfinished.then_some(task),
-            (Task::Ask(_), _) => None,
-            (Task::Plan(mut query, replay), Answer::Forwarded(forwarded)) => {
+            (task @ HistoryTask::Ask(_), RpcReply::InboxChanged(changed)) => changed.is_unfinished.then_some(task),
+            (HistoryTask::Ask(_), _) => None,
+            (HistoryTask::Plan(mut query, replay), RpcReply::Forwarded(forwarded)) => {
                 query.seen = LogIndex(forwarded.session.0);
                 query.before = Some(query.seen);
-                Some(Task::Find(query, Some(replay)))
+                Some(HistoryTask::Find(query, Some(replay)))
             }
-            (Task::Find(query, replay), Answer::Findings(page)) => {
+            (HistoryTask::Find(query, replay), RpcReply::Findings(page)) => {
                 model.check_findings(&query, if query.seen.0 == 0 { asked_at } else { query.seen }, &page);
                 let rest = query.after(&page).map(Box::new);
-                let Some(mut replay) = replay else { return Some(Task::Find(rest?, None)) };
+                let Some(mut replay) = replay else { return Some(HistoryTask::Find(rest?, None)) };
                 let places = &mut replay.forwarding.places;
                 places.extend(page.images.iter().map(|image| image.place()));
                 places.truncate(REPLAY_PLACES_MAX);
                 places.sort_unstable();
                 match rest.filter(|_| places.len() < REPLAY_PLACES_MAX) {
-                    Some(rest) => Some(Task::Find(rest, Some(replay))),
-                    None => Some(Task::Replay(replay)),
+                    Some(rest) => Some(HistoryTask::Find(rest, Some(replay))),
+                    None => Some(HistoryTask::Replay(replay)),
                 }
             }
-            (Task::Replay(mut replay), Answer::Forwarded(forwarded)) => {
+            (HistoryTask::Replay(mut replay), RpcReply::Forwarded(forwarded)) => {
                 replay.note(forwarded, model);
-                (replay.left().count() > 0).then_some(Task::Replay(replay))
+                (replay.left().count() > 0).then_some(HistoryTask::Replay(replay))
             }
-            (Task::Read(name, place, mut read), Answer::Peeked) => {
+            (HistoryTask::Read(name, place, mut read), RpcReply::Peeked) => {
                 // The name may have another inbox on that node.
                 let placed = caller.placed.as_ref().filter(|placed| placed.inbox == place.0)?;
                 let facts = caller.facts.expect("a piece has bytes");
@@ -126,7 +134,7 @@ impl Task {
                 read.length += u64::from(facts.length);
                 read.checksum = crc64_combine(read.checksum, facts.crc64, facts.length.into());
                 if read.length < image.fingerprint.length {
-                    return Some(Task::Read(name, place, read));
+                    return Some(HistoryTask::Read(name, place, read));
                 }
                 assert_eq!(read, image.fingerprint, "wrong bytes were read at {place:?}");
                 None
@@ -138,19 +146,19 @@ impl Task {
     /// A refusal ends a task, and needs a reason.
     pub fn check_refusal(&self, refusal: Refusal, checks: &Checks) {
         let is_justified = match (self, refusal) {
-            (Task::Ask(Question::PreviewHistory(..)), Refusal::UnknownReceiver) => true,
+            (HistoryTask::Ask(Rpc::PreviewHistory(..)), Refusal::UnknownReceiver) => true,
             // A name that was registered anew may have a shorter image at the place (seed 554000541).
-            (_, Refusal::UnknownReceiver) | (Task::Read(..), Refusal::BadRequest) => {
+            (_, Refusal::UnknownReceiver) | (HistoryTask::Read(..), Refusal::BadRequest) => {
                 self.inbox().is_some_and(|inbox| checks.state().inboxes().name_of(inbox).is_none())
             }
-            (Task::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
+            (HistoryTask::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
                 !checks.history.is_available(*place) || checks.state().inboxes().name_of(place.0).is_none()
             }
-            (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
-            (Task::Ask(Question::ChangeHistory(change)), Refusal::VersionUnsupported) => {
-                change.needs() > proto::versions::Version::BASE
+            (HistoryTask::Ask(_) | HistoryTask::Plan(..) | HistoryTask::Replay(_), Refusal::NoSpace) => true,
+            (HistoryTask::Ask(Rpc::ChangeHistory(change)), Refusal::VersionUnsupported) => {
+                change.min_version() > proto::versions::Version::BASE
             }
-            (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest)
+            (HistoryTask::Ask(Rpc::ChangeHistory(change)), Refusal::BadRequest)
                 if let HistoryAction::Erase { record, .. } = change.body =>
             {
                 let may_wait_behind_others = !checks.state().inboxes().is_pool(change.inbox);
@@ -163,7 +171,7 @@ impl Task {
                     && (may_wait_behind_others || is_erased_forward || model.withdrawn.contains_key(&record))
             }
             (
-                Task::Ask(Question::ChangeHistory(change)),
+                HistoryTask::Ask(Rpc::ChangeHistory(change)),
                 Refusal::NotWaiting | Refusal::NotPermitted | Refusal::BadRequest,
             ) if let HistoryAction::Undo { place, result, .. } = change.body => {
                 let place = (change.inbox, place);
@@ -180,11 +188,11 @@ impl Task {
 
     fn inbox(&self) -> Option<InboxId> {
         match self {
-            Task::Ask(Question::ChangeHistory(change)) => Some(change.inbox),
-            Task::Ask(_) => None,
-            Task::Find(query, _) | Task::Plan(query, _) => Some(query.inbox),
-            Task::Read(_, place, _) => Some(place.0),
-            Task::Replay(replay) => Some(replay.forwarding.inbox),
+            HistoryTask::Ask(Rpc::ChangeHistory(change)) => Some(change.inbox),
+            HistoryTask::Ask(_) => None,
+            HistoryTask::Find(query, _) | HistoryTask::Plan(query, _) => Some(query.inbox),
+            HistoryTask::Read(_, place, _) => Some(place.0),
+            HistoryTask::Replay(replay) => Some(replay.forwarding.inbox),
         }
     }
 }
@@ -194,19 +202,19 @@ fn decision(lease: &InboxAction) -> Option<InboxAction> {
     let &InboxAction::Lease { lease, place, .. } = lease else { return None };
     match lease % 3 {
         0 => Some(InboxAction::Done { places: vec![place] }),
-        1 => Some(InboxAction::GiveBack { lease, how: Back::Reject, reason: "blurred".to_owned() }),
+        1 => Some(InboxAction::GiveBack { lease, how: GiveBackKind::Reject, reason: "blurred".to_owned() }),
         _ => None,
     }
 }
 
-impl Replay {
+impl ReplayTask {
     fn left(&self) -> impl Iterator<Item = InboxSeq> {
         self.forwarding.places.iter().copied().filter(|place| *place > self.upto && !self.missing.contains(place))
     }
 
     /// Another process may have the same plan, and may have left out what it found missing.
-    fn note(&mut self, told: Forwarded, model: &Model) {
-        let Forwarding { inbox, ref places, .. } = self.forwarding;
+    fn note(&mut self, told: Forwarded, model: &HistoryModel) {
+        let ForwardRequest { inbox, ref places, .. } = self.forwarding;
         let done = model.forwarded.get(&told.session).map_or(&[][..], Vec::as_slice);
         assert!(done.iter().all(|place| places.contains(place)), "{done:?} were forwarded for {self:?}");
         assert!(told.upto.0 == 0 || done.contains(&told.upto), "{told:?}, but only {done:?} were forwarded");

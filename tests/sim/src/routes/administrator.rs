@@ -1,20 +1,20 @@
 //! An administrator who makes, changes and removes routes, takes over names in use, and tries to unregister and seal a target.
 //! The images are those that other users send anyway.
 
-use client::request::{Answer, Question};
+use client::request::{Rpc, RpcReply};
 use proto::error::Refusal;
 use proto::ids::LogIndex;
 use proto::inboxes::InboxDrop;
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::versions::Version;
 
-use crate::caller::Caller;
+use crate::caller::SimCaller;
 use crate::checks::Checks;
 use crate::random::Random;
-use crate::world::{Heard, World};
+use crate::world::{ClientEvent, World};
 
 /// A route without an inbox of its name.
-pub(crate) const LINE: &str = "line";
+pub(crate) const ROUTE: &str = "line";
 /// The administrator's own inbox, which comes and goes.
 const SPARE: &str = "spare";
 
@@ -25,25 +25,33 @@ pub(crate) struct Administrator {
     inboxes: Vec<String>,
     remote: Option<String>,
     random: Random,
-    caller: Caller,
-    asked: Option<(Question, LogIndex)>, // with the revision at that time
+    caller: SimCaller,
+    asked: Option<(Rpc, LogIndex)>, // with the revision at that time
     next_us: u64,
 }
 
 impl Administrator {
     /// Routes take over these inboxes, and lead to them. With a `remote` receiver, each inbox keeps exactly the images that name it,
-    /// and `LINE` stands for that receiver.
+    /// and `ROUTE` stands for that receiver.
     pub fn new(world: &mut World, inboxes: Vec<String>, remote: Option<String>) -> Administrator {
         let random = Random::new(world.plan.seed ^ 0x726f_7574_6573);
-        Administrator { is_ending: false, inboxes, remote, random, caller: Caller::new(world), asked: None, next_us: 0 }
+        Administrator {
+            is_ending: false,
+            inboxes,
+            remote,
+            random,
+            caller: SimCaller::new(world),
+            asked: None,
+            next_us: 0,
+        }
     }
 
     pub fn is_settled(&self, world: &World) -> bool {
         self.asked.is_none() && drop_spare(&world.checks, false).is_none()
     }
 
-    pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
-        self.caller.listen(world, heard);
+    pub fn step_with(&mut self, world: &mut World, client_events: &[ClientEvent]) {
+        self.caller.listen(world, client_events);
         if let Some(answer) = self.caller.answer.take() {
             self.check(answer, &world.checks);
         }
@@ -51,43 +59,41 @@ impl Administrator {
             return;
         }
         self.next_us = world.now_us + self.random.within(0, 200_000);
-        let question = if self.is_ending { drop_spare(&world.checks, false) } else { self.draw(&world.checks) };
-        if let Some(question) = question {
-            self.asked = Some((question.clone(), world.checks.routes.revision));
-            self.caller.ask(world, question);
+        let query = if self.is_ending { drop_spare(&world.checks, false) } else { self.draw(&world.checks) };
+        if let Some(query) = query {
+            self.asked = Some((query.clone(), world.checks.routes.revision));
+            self.caller.ask(world, query);
         }
     }
 
     /// The model judges the records.
-    fn check(&mut self, answer: Result<Answer, Refusal>, checks: &Checks) {
-        let (question, revision) = self.asked.take().expect("an answer has its question");
-        match (&question, answer) {
-            (_, Ok(Answer::Routes(page))) => {
+    fn check(&mut self, answer: Result<RpcReply, Refusal>, checks: &Checks) {
+        let (query, revision) = self.asked.take().expect("an answer has its question");
+        match (&query, answer) {
+            (_, Ok(RpcReply::Routes(page))) => {
                 assert!(page.revision >= revision, "routes are listed as before revision {revision}: {page:?}");
                 for status in page.routes {
                     assert_eq!(*status.route, checks.routes.revisions[&status.revision], "a route is listed wrongly");
                 }
             }
-            (Question::ChangeRoute(change), Ok(Answer::InboxChanged(changed))) if !changed.is_unfinished => {
+            (Rpc::ChangeRoute(change), Ok(RpcReply::InboxChanged(changed))) if !changed.is_unfinished => {
                 assert!(checks.routes.revision > revision, "{change:?} is confirmed, but was not made");
             }
             (_, Ok(_) | Err(Refusal::BadRequest | Refusal::UnknownReceiver | Refusal::NoSpace)) => {}
-            (_, Err(refusal)) => panic!("{refusal:?} answers {question:?}"),
+            (_, Err(refusal)) => panic!("{refusal:?} answers {query:?}"),
         }
     }
 
-    fn draw(&mut self, checks: &Checks) -> Option<Question> {
-        let name = if self.random.chance(30) { LINE.to_owned() } else { self.random.pick(&self.inboxes).clone() };
+    fn draw(&mut self, checks: &Checks) -> Option<Rpc> {
+        let name = if self.random.chance(30) { ROUTE.to_owned() } else { self.random.pick(&self.inboxes).clone() };
         Some(match self.random.within(0, 20) {
-            _ if checks.state().inboxes().inbox_of(SPARE).is_none() => {
-                Question::Register(SPARE.to_owned(), String::new())
-            }
-            0 => Question::Register(SPARE.to_owned(), "age1spare".to_owned()),
+            _ if checks.state().inboxes().inbox_of(SPARE).is_none() => Rpc::Register(SPARE.to_owned(), String::new()),
+            0 => Rpc::Register(SPARE.to_owned(), "age1spare".to_owned()),
             1..=3 => drop_spare(checks, self.random.chance(70))?,
-            4 => Question::Routes(name, true),
+            4 => Rpc::Routes(name, true),
             // A route would keep its owner from registering it.
-            _ if name != LINE && checks.state().inboxes().inbox_of(&name).is_none() => return None,
-            _ => Question::ChangeRoute(self.draw_change(&name, checks)),
+            _ if name != ROUTE && checks.state().inboxes().inbox_of(&name).is_none() => return None,
+            _ => Rpc::ChangeRoute(self.draw_change(&name, checks)),
         })
     }
 
@@ -111,7 +117,7 @@ impl Administrator {
         let mut rule = RouteRule::to(self.draw_targets(name));
         let random = &mut self.random;
         match random.within(0, 6) {
-            0 | 1 if name != LINE && self.remote.is_some() => {
+            0 | 1 if name != ROUTE && self.remote.is_some() => {
                 // Only arrivals match, and those must not leave again.
                 rule.sender = "*@*".to_owned();
                 rule.to.extend(self.remote.clone());
@@ -130,8 +136,8 @@ impl Administrator {
 
     fn draw_targets(&mut self, name: &str) -> Vec<String> {
         let first = match &self.remote {
-            Some(remote) if name == LINE => remote,
-            None if name == LINE || self.random.chance(40) => self.random.pick(&self.inboxes),
+            Some(remote) if name == ROUTE => remote,
+            None if name == ROUTE || self.random.chance(40) => self.random.pick(&self.inboxes),
             _ => name,
         };
         [first].into_iter().chain(self.random.chance(20).then_some(SPARE)).map(str::to_owned).collect()
@@ -139,8 +145,8 @@ impl Administrator {
 }
 
 /// `None` if there is nothing to do.
-fn drop_spare(checks: &Checks, unregister: bool) -> Option<Question> {
+fn drop_spare(checks: &Checks, unregister: bool) -> Option<Rpc> {
     let (inbox, acked) = checks.state().inboxes().inbox_of(SPARE)?;
     let upto = checks.state().inboxes().last_of(inbox)?;
-    (unregister || acked < upto).then(|| Question::Drop(InboxDrop { name: SPARE.to_owned(), inbox, upto, unregister }))
+    (unregister || acked < upto).then(|| Rpc::Drop(InboxDrop { name: SPARE.to_owned(), inbox, upto, unregister }))
 }

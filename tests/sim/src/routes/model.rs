@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::state::{Outcome, Standing, State, content_of, with_input};
+use logic::group::state::{AcceptanceStatus, ApplyOutcome, State, content_checksum, with_input};
 use proto::client::Begin;
 use proto::description::Description;
 use proto::error::Refusal;
@@ -28,12 +28,12 @@ pub(crate) struct RouteModel {
     /// Records that a change has overtaken.
     pub outdated: u64,
     ignores_case: bool,
-    present: BTreeMap<String, Counts>,
+    present: BTreeMap<String, RouteCounts>,
     senders: BTreeMap<SessionId, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Counts {
+struct RouteCounts {
     id: InboxId,
     revision: LogIndex,
     matched: BTreeMap<u32, u64>, // by the rule's number
@@ -44,9 +44,9 @@ struct Counts {
 
 impl RouteModel {
     /// `state` has just applied the record.
-    pub fn after(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
+    pub fn after(&mut self, record: &RecordBody, outcome: &ApplyOutcome, state: &State) {
         match (record, outcome) {
-            (RecordBody::OpenSession { sender, .. }, Outcome::SessionOpened(session, ..)) => {
+            (RecordBody::OpenSession { sender, .. }, ApplyOutcome::SessionOpened(session, ..)) => {
                 self.senders.insert(*session, sender.clone());
             }
             (RecordBody::Enable { version, .. }, _) if *version >= Version::CASELESS_ROUTES && !self.ignores_case => {
@@ -55,7 +55,7 @@ impl RouteModel {
             }
             (RecordBody::ChangeRoute(change), _) => self.note_change(change, outcome, state),
             (RecordBody::Ready(ready), _) if self.is_outdated(ready, state) => {
-                assert_eq!(*outcome, Outcome::Ignored, "a record counts although a route has changed: {ready:?}");
+                assert_eq!(*outcome, ApplyOutcome::Ignored, "a record counts although a route has changed: {ready:?}");
                 self.outdated += 1;
             }
             (RecordBody::Ready(ready @ Ready { routed: Some(routed), .. }), _) if outcome.accepted().is_some() => {
@@ -102,10 +102,10 @@ impl RouteModel {
         }
     }
 
-    fn note_change(&mut self, change: &RouteChange, outcome: &Outcome, state: &State) {
+    fn note_change(&mut self, change: &RouteChange, outcome: &ApplyOutcome, state: &State) {
         let mut route = Route::clone(&change.route);
         let is_due = change.revision == self.revision && (change.is_removed || is_valid(&route, state));
-        let is_made = matches!(outcome, Outcome::Inbox(Ok(changed), _) if !changed.is_unfinished);
+        let is_made = matches!(outcome, ApplyOutcome::Inbox(Ok(changed), _) if !changed.is_unfinished);
         assert_eq!(is_made, is_due, "whether a change counts at revision {}: {change:?}", self.revision);
         if is_due {
             self.revision = state.applied();
@@ -118,7 +118,7 @@ impl RouteModel {
                 if taken.is_some() && route.default.is_empty() {
                     route.default = vec![route.name.clone()];
                 }
-                Counts { id: taken.unwrap_or(InboxId(self.revision.0)), ..Counts::default() }
+                RouteCounts { id: taken.unwrap_or(InboxId(self.revision.0)), ..RouteCounts::default() }
             });
             let kept = |rule: &RouteRule| (rule.number, counts.matched.get(&rule.number).copied().unwrap_or(0));
             counts.matched = route.rules.iter().map(kept).collect();
@@ -153,7 +153,7 @@ impl RouteModel {
             assert!(pool.is_none_or(|pool| !targets.contains(pool)), "a result returns to its pool: {ready:?}");
             for rule in &self.revisions[&counts.revision].rules {
                 let is_miss = !self.ignores_case
-                    && is_shouted(rule, &ready.description)
+                    && differs_by_case(rule, &ready.description)
                     && admits_but_for_labels(rule, &sender, &ready.description)
                     && reached(&rule.to, &sender).any(|target| !targets.contains(target));
                 if is_miss {
@@ -176,9 +176,10 @@ impl RouteModel {
         let later = self.accepted.range(image..).next().filter(|(other, _)| other.session == image.session);
         assert!(later.is_none(), "{image} is accepted twice or out of order, after {later:?}");
         self.accepted.insert(image, (state.applied(), names.to_vec()));
-        let content = content_of(&ready.description, names.iter().map(String::as_str), ready.origin.as_ref());
-        let retry = state.standing(image, ready.low_water, ready.fingerprint, Some(with_input(content, ready.input)));
-        assert!(matches!(retry, Standing::Ready { .. }), "a retry of {image} would be told {retry:?}");
+        let content = content_checksum(&ready.description, names.iter().map(String::as_str), ready.origin.as_ref());
+        let retry =
+            state.acceptance_status(image, ready.low_water, ready.fingerprint, Some(with_input(content, ready.input)));
+        assert!(matches!(retry, AcceptanceStatus::Ready { .. }), "a retry of {image} would be told {retry:?}");
     }
 
     fn check_status(&self, name: &str, state: &State) {
@@ -192,7 +193,7 @@ impl RouteModel {
         let matched = status.route.rules.iter().map(|rule| rule.number).zip(status.matched).collect();
         let case_misses = status.route.rules.iter().map(|rule| rule.number).zip(status.case_misses);
         let case_misses = case_misses.filter(|(_, images)| *images > 0).collect();
-        let told = Counts {
+        let told = RouteCounts {
             id: status.id,
             revision: status.revision,
             matched,
@@ -244,7 +245,7 @@ fn reached<'a>(targets: &'a [String], sender: &str) -> impl Iterator<Item = &'a 
 }
 
 /// Whether the image has the rule's verdict in capitals.
-fn is_shouted(rule: &RouteRule, description: &Description) -> bool {
+fn differs_by_case(rule: &RouteRule, description: &Description) -> bool {
     matches!(
         (rule.labels.label("verdict"), description.details().label("verdict")),
         (Some("true" | "True"), Some("TRUE"))

@@ -19,11 +19,11 @@ use crate::status::survey;
 pub const NODES_DEFAULT: &str = "127.0.0.1:7400";
 
 /// A command checks the state of the cluster after this long without progress.
-const QUIET: Duration = Duration::from_millis(300);
+const FIRST_CHECK_AFTER: Duration = Duration::from_millis(300);
 /// Time until the next check if the cluster has no problem.
-const QUIET_AGAIN: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Time until the next check after a problem was reported.
-const TOLD_AGAIN: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How to reach a cluster.
 #[derive(Args, Debug, Clone)]
@@ -43,71 +43,71 @@ pub struct Nodes {
 }
 
 /// Whether bytes have moved on a slow line since the last call.
-type Line = Box<dyn FnMut() -> bool + Send>;
+type TrafficProbe = Box<dyn FnMut() -> bool + Send>;
 
 /// As long as this value lives, it tells the user why a command makes no progress.
-pub struct Watch {
-    news: Sender<Option<Line>>,
+pub struct StallMonitor {
+    progress: Sender<Option<TrafficProbe>>,
     is_over: Arc<Mutex<bool>>,
 }
 
-impl Watch {
-    /// Watches a command that uses these nodes; `tell` prints a line.
-    pub fn start(nodes: &Nodes, tell: impl Fn(&str) + Send + 'static) -> Result<Watch, Failure> {
+impl StallMonitor {
+    /// Watches a command that uses these nodes; `report` prints a line.
+    pub fn start(nodes: &Nodes, report: impl Fn(&str) + Send + 'static) -> Result<StallMonitor, Failure> {
         let (options, is_over) = (options(nodes)?, Arc::new(Mutex::new(false)));
-        let (news, heard) = channel();
+        let (progress, received) = channel();
         let over = is_over.clone();
-        let tell = move |text: &str| {
+        let report = move |text: &str| {
             // Nothing may follow the last line of the command itself.
             let is_over = over.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_over {
-                tell(text);
+                report(text);
             }
         };
-        thread::spawn(move || watch(&options, &heard, tell));
-        Ok(Watch { news, is_over })
+        thread::spawn(move || monitor(&options, &received, report));
+        Ok(StallMonitor { progress, is_over })
     }
 
     /// Reports progress.
-    pub fn on_news(&self) {
+    pub fn on_progress(&self) {
         // The thread that listens ends only with this watch.
-        let _ = self.news.send(None);
+        let _ = self.progress.send(None);
     }
 
     /// From now on, bytes that move on the line of `sender` are progress, too. A check would only crowd that line, and time out.
     pub fn follow(&self, sender: &client::Sender) {
-        let _ = self.news.send(Some(Box::new(sender.watch_line())));
+        let _ = self.progress.send(Some(Box::new(sender.watch_transfer())));
     }
 }
 
-impl Drop for Watch {
+impl Drop for StallMonitor {
     fn drop(&mut self) {
         *self.is_over.lock().unwrap_or_else(PoisonError::into_inner) = true;
     }
 }
 
-fn watch(options: &Options, news: &Receiver<Option<Line>>, tell: impl Fn(&str)) {
-    let patience = options.deadline.unwrap_or(Duration::MAX);
-    let (mut since, mut wait) = (Instant::now(), QUIET);
-    let mut has_moved: Line = Box::new(|| false);
+fn monitor(options: &Options, progress: &Receiver<Option<TrafficProbe>>, report: impl Fn(&str)) {
+    let timeout = options.deadline.unwrap_or(Duration::MAX);
+    let (mut since, mut wait) = (Instant::now(), FIRST_CHECK_AFTER);
+    let mut has_moved: TrafficProbe = Box::new(|| false);
     loop {
-        match news.recv_timeout(wait) {
-            Ok(line) => (since, wait, has_moved) = (Instant::now(), QUIET, line.unwrap_or(has_moved)),
+        match progress.recv_timeout(wait) {
+            Ok(probe) => (since, wait, has_moved) = (Instant::now(), FIRST_CHECK_AFTER, probe.unwrap_or(has_moved)),
             Err(RecvTimeoutError::Disconnected) => return,
-            Err(RecvTimeoutError::Timeout) if has_moved() => (since, wait) = (Instant::now(), TOLD_AGAIN),
+            Err(RecvTimeoutError::Timeout) if has_moved() => (since, wait) = (Instant::now(), REPORT_INTERVAL),
             // The command gives up now, or has no deadline for what it does.
-            Err(RecvTimeoutError::Timeout) if since.elapsed() >= patience => wait = Duration::MAX,
-            Err(RecvTimeoutError::Timeout) => match survey::trouble(options).filter(|_| !has_moved()) {
+            Err(RecvTimeoutError::Timeout) if since.elapsed() >= timeout => wait = Duration::MAX,
+            Err(RecvTimeoutError::Timeout) => match survey::diagnose(options).filter(|_| !has_moved()) {
                 Some(failure) => {
-                    let left = patience.saturating_sub(since.elapsed()).as_secs_f64().ceil();
-                    if patience.as_secs() >= u32::MAX.into() {
-                        tell(&format!("helio: {failure}; trying again"));
+                    let left = timeout.saturating_sub(since.elapsed()).as_secs_f64().ceil();
+                    if timeout.as_secs() >= u32::MAX.into() {
+                        report(&format!("helio: {failure}; trying again"));
                     } else if left > 0.0 {
-                        tell(&format!("helio: {failure}; trying again for {left} s"));
+                        report(&format!("helio: {failure}; trying again for {left} s"));
                     }
-                    wait = TOLD_AGAIN;
+                    wait = REPORT_INTERVAL;
                 }
-                None => wait = QUIET_AGAIN,
+                None => wait = CHECK_INTERVAL,
             },
         }
     }
@@ -119,8 +119,8 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
     options.deadline = Some(Duration::from_secs(nodes.timeout.max(1)));
     options.key = key_file(nodes).map(KeySource::File);
     let named = std::env::var_os("HELIO_KNOWN_RECEIVERS").filter(|path| !path.is_empty()).map(PathBuf::from);
-    options.seals.known = named.or_else(|| Some(own_folder("XDG_CONFIG_HOME", ".config")?.join("known-receivers")));
-    options.seals.kept = own_folder("XDG_STATE_HOME", ".local/state").map(|folder| folder.join("sealed"));
+    options.seals.known = named.or_else(|| Some(user_folder("XDG_CONFIG_HOME", ".config")?.join("known-receivers")));
+    options.seals.kept = user_folder("XDG_STATE_HOME", ".local/state").map(|folder| folder.join("sealed"));
     options.check()?;
     if let Some(text) = &nodes.cluster {
         let Some(id) = known_clusters::parse_id(text) else {
@@ -147,25 +147,25 @@ pub fn key_file(nodes: &Nodes) -> Option<PathBuf> {
     if let Some(path) = &nodes.key {
         return (!path.as_os_str().is_empty()).then(|| path.clone());
     }
-    own_folder("XDG_CONFIG_HOME", ".config").map(|folder| folder.join("key.pem")).filter(|path| path.exists())
+    user_folder("XDG_CONFIG_HOME", ".config").map(|folder| folder.join("key.pem")).filter(|path| path.exists())
 }
 
 /// The folder of this program in the user's home.
-pub fn own_folder(variable: &str, usual: &str) -> Option<PathBuf> {
+pub fn user_folder(variable: &str, default: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable).filter(|folder| !folder.is_empty()).map(PathBuf::from);
-    let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(usual)))?;
+    let folder = folder.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(default)))?;
     Some(folder.join("heliograph"))
 }
 
 /// Where the private keys of a receiver are by default.
 pub fn seal_key_path(receiver: &str) -> Result<PathBuf, Failure> {
-    let folder = own_folder("XDG_CONFIG_HOME", ".config");
+    let folder = user_folder("XDG_CONFIG_HOME", ".config");
     let missing = || Failure::new(Cause::Usage, "you have no home folder: name the file with --seal-key");
     folder.map(|folder| folder.join(format!("{receiver}.seal-key"))).ok_or_else(missing)
 }
 
 /// The file with a receiver's private keys: the one that `--seal-key` names, or else the usual one, which need not exist.
-pub fn own_seal_key(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Failure> {
+pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<Option<PathBuf>, Failure> {
     match named {
         Some(path) if !path.exists() => {
             Err(Failure::new(Cause::File, format!("--seal-key {}: there is no such file", path.display())))
@@ -183,41 +183,41 @@ pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
 }
 
 /// As `options`, for the cluster that earlier commands found at these addresses. Fails if another has replaced it.
-pub fn known(nodes: &Nodes) -> Result<Options, Failure> {
-    checked(nodes, FirstUse::Remember)
+pub fn pinned_options(nodes: &Nodes) -> Result<Options, Failure> {
+    check_pin(nodes, FirstUse::Remember)
 }
 
 /// The same, but only on a machine that administers the cluster. A camera goes on with one that was rebuilt.
-pub fn known_if_administered(nodes: &Nodes) -> Result<Options, Failure> {
-    checked(nodes, FirstUse::Ignore)
+pub fn pinned_options_if_known(nodes: &Nodes) -> Result<Options, Failure> {
+    check_pin(nodes, FirstUse::Ignore)
 }
 
-fn checked(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
+fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
     let options = options(nodes)?;
     let named = std::env::var_os("HELIO_KNOWN_CLUSTERS").filter(|path| !path.is_empty()).map(PathBuf::from);
-    match named.or_else(|| Some(own_folder("XDG_CONFIG_HOME", ".config")?.join("known-clusters"))) {
+    match named.or_else(|| Some(user_folder("XDG_CONFIG_HOME", ".config")?.join("known-clusters"))) {
         Some(folder) => known_clusters::check(&folder, options, first_use),
         None => Ok(options),
     }
 }
 
-/// As `known`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
-pub fn settled(nodes: &Nodes) -> Result<Options, Failure> {
-    Ok(client::choose_cluster(known(nodes)?, None))
+/// As `pinned_options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
+pub fn verified_options(nodes: &Nodes) -> Result<Options, Failure> {
+    Ok(client::choose_cluster(pinned_options(nodes)?, None))
 }
 
 /// A client of the cluster.
 pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
-    Ok(Client::new(settled(nodes)?)?)
+    Ok(Client::new(verified_options(nodes)?)?)
 }
 
-/// A client, and a `Watch` for what it does.
-pub fn watched(nodes: &Nodes) -> Result<(Watch, Client), Failure> {
-    watched_for(nodes, None)
+/// A client, and a `StallMonitor` for what it does.
+pub fn monitored(nodes: &Nodes) -> Result<(StallMonitor, Client), Failure> {
+    monitored_for(nodes, None)
 }
 
 /// The same, for a command about `receiver` whose first question does not name it.
-pub fn watched_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(Watch, Client), Failure> {
-    let client = Client::new(client::choose_cluster(known(nodes)?, receiver.map(String::as_str)))?;
-    Ok((Watch::start(nodes, |text| note!("{text}"))?, client))
+pub fn monitored_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(StallMonitor, Client), Failure> {
+    let client = Client::new(client::choose_cluster(pinned_options(nodes)?, receiver.map(String::as_str)))?;
+    Ok((StallMonitor::start(nodes, |text| note!("{text}"))?, client))
 }

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use client::Options;
-use client::folder::shell_words;
+use client::folder::shell_quote;
 use proto::checksum::crc64;
 use proto::ids::ClusterId;
 use tempfile::NamedTempFile;
@@ -31,10 +31,11 @@ pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Res
     if options.cluster != ClusterId::UNKNOWN || is_unusable {
         return Ok(options);
     }
-    let (noted, new): (Vec<_>, Vec<_>) = notes_of(folder, &options).into_iter().partition(|note| read(note).is_some());
-    let known = noted.first().and_then(|note| read(note));
+    let (pinned, new): (Vec<_>, Vec<_>) =
+        pin_files(folder, &options).into_iter().partition(|pin_file| read(pin_file).is_some());
+    let known = pinned.first().and_then(|pin_file| read(pin_file));
     // The user has mixed the addresses of two clusters, so the receivers must decide.
-    if noted.iter().any(|note| read(note) != known) {
+    if pinned.iter().any(|pin_file| read(pin_file) != known) {
         return Ok(options);
     }
     if known.is_none() && (first_use == FirstUse::Ignore || fs::create_dir_all(folder).is_err()) {
@@ -46,14 +47,14 @@ pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Res
     let Some(cluster) = known.or(only) else { return Ok(options) };
     if found.contains_key(&cluster) {
         // A command must work without a home that it can write to.
-        let _ = new.iter().try_for_each(|note| write(folder, note, cluster));
+        let _ = new.iter().try_for_each(|pin_file| write(folder, pin_file, cluster));
     } else if let Some((other, addresses)) = found.first_key_value() {
         let text = format!(
             "{} belongs to cluster {other}, but earlier commands found cluster {cluster} there, so nothing was done. \
              A node may have started without its data: check its volume. To use the new cluster once, add \
              --cluster {other}. If the change is intended, run this and start again: rm {}",
             addresses.join(", "),
-            shell_words(&noted)
+            shell_quote(&pinned)
         );
         return Err(Failure::new(Cause::Refused, text));
     }
@@ -66,20 +67,20 @@ pub(super) fn parse_id(text: &str) -> Option<ClusterId> {
 }
 
 /// One for each address, whether it exists or not.
-fn notes_of(folder: &Path, options: &Options) -> Vec<PathBuf> {
+fn pin_files(folder: &Path, options: &Options) -> Vec<PathBuf> {
     let credentials = options.key.as_ref().and_then(|key| key.load().ok());
     let authority = credentials.as_ref().and_then(|credentials| credentials.authorities().first());
     let ending = authority.map(|authority| format!("-{:016x}", crc64(authority))).unwrap_or_default();
     options.nodes.iter().map(|address| folder.join(address.replace('/', "_") + &ending)).collect()
 }
 
-fn read(note: &Path) -> Option<ClusterId> {
-    parse_id(client::text_file::read(note).ok()?.trim())
+fn read(pin_file: &Path) -> Option<ClusterId> {
+    parse_id(client::text_file::read(pin_file).ok()?.trim())
 }
 
-fn write(folder: &Path, note: &Path, cluster: ClusterId) -> io::Result<()> {
+fn write(folder: &Path, pin_file: &Path, cluster: ClusterId) -> io::Result<()> {
     let mut file = NamedTempFile::new_in(folder)?;
     writeln!(file, "{cluster}")?;
     file.as_file().sync_all()?;
-    file.persist(note).map(drop).map_err(io::Error::from)
+    file.persist(pin_file).map(drop).map_err(io::Error::from)
 }

@@ -8,16 +8,16 @@ use clap::Args;
 use client::{Client, Options, Routing};
 use terminal::exit::{Cause, Failure};
 
-use super::connect::{self, Nodes, Watch};
-use crate::migration::progress::Progress;
-use crate::migration::transfer::{Choices, InDoubt, Outcome, Source, Transfer};
+use super::connect::{self, Nodes, StallMonitor};
+use crate::migration::progress::ProgressFolder;
+use crate::migration::transfer::{InDoubt, InboxTransfer, StoppedCluster, TransferOptions, TransferOutcome};
 
 /// Inboxes that are sent at a time. Each has one image under way, and one chunk in memory.
 const INBOXES_AT_ONCE: usize = 8;
 
 /// The new cluster, and how to go on there.
 #[derive(Args, Debug)]
-pub struct Destination {
+pub struct DestinationArguments {
     /// The folder that records what was sent [default: ~/.local/state/heliograph/migrations]
     #[arg(long, value_name = "DIR")]
     pub progress: Option<PathBuf>,
@@ -32,10 +32,11 @@ pub struct Destination {
 }
 
 /// As `send`, but only reads and checks the images.
-pub fn rehearse(source: &Source<'_>) -> Result<Vec<Failure>, Failure> {
+pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Failure>, Failure> {
     for (number, inbox) in source.inboxes.iter().enumerate() {
         for position in 0..inbox.images.len() {
-            let outcome = (source.bytes_of)(number, position)?.map_or(Outcome::Lost, |_| Outcome::Intact);
+            let outcome =
+                (source.bytes_of)(number, position)?.map_or(TransferOutcome::Lost, |_| TransferOutcome::Intact);
             (source.on_image)(number, position, outcome);
         }
     }
@@ -43,32 +44,33 @@ pub fn rehearse(source: &Source<'_>) -> Result<Vec<Failure>, Failure> {
 }
 
 /// Returns why inboxes are unfinished.
-pub fn send(source: &Source<'_>, destination: &Destination) -> Result<Vec<Failure>, Failure> {
-    let usual = || Some(connect::own_folder("XDG_STATE_HOME", ".local/state")?.join("migrations"));
-    let Some(folder) = destination.progress.clone().or_else(usual) else {
+pub fn send(source: &StoppedCluster<'_>, destination: &DestinationArguments) -> Result<Vec<Failure>, Failure> {
+    let default = || Some(connect::user_folder("XDG_STATE_HOME", ".local/state")?.join("migrations"));
+    let Some(folder) = destination.progress.clone().or_else(default) else {
         return Err(Failure::new(Cause::Usage, "you have no home folder: name a folder with --progress"));
     };
     check_outside(&folder, "--progress", source.paths)?;
-    let watch = Watch::start(&destination.nodes, |text| note!("{text}"))?;
+    let watch = StallMonitor::start(&destination.nodes, |text| note!("{text}"))?;
     // Each image has a connection of its own, so looking for the best node would cost more than it saves.
-    let mut options = Options { routing: Routing::Any, ..connect::known(&destination.nodes)? };
+    let mut options = Options { routing: Routing::Any, ..connect::pinned_options(&destination.nodes)? };
     let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
     options.cluster = status?.cluster;
     drop(watch);
-    let progress = Progress::open(&folder.join(format!("{}-{}", source.cluster, options.cluster)))?;
+    let progress = ProgressFolder::open(&folder.join(format!("{}-{}", source.cluster, options.cluster)))?;
     options.seals.kept = Some(progress.sealed_folder());
-    let choices = Choices { append: destination.append, in_doubt: destination.in_doubt };
+    let choices = TransferOptions { append: destination.append, in_doubt: destination.in_doubt };
     let numbers = Mutex::new(0..source.inboxes.len());
     let failures = Mutex::new(Vec::<Failure>::new());
     let failed = || failures.lock().unwrap_or_else(PoisonError::into_inner);
     let next = || {
         // Without a cluster, every further inbox would only wait for its timeout.
-        let is_hopeless = failed().iter().any(|failure| failure.cause == Cause::Unreachable);
-        numbers.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !is_hopeless)
+        let is_unreachable = failed().iter().any(|failure| failure.cause == Cause::Unreachable);
+        numbers.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !is_unreachable)
     };
     let work = || {
         while let Some(number) = next() {
-            if let Err(failure) = Transfer::begin(source, number, choices, &options, &progress).and_then(Transfer::run)
+            if let Err(failure) =
+                InboxTransfer::begin(source, number, choices, &options, &progress).and_then(InboxTransfer::run)
             {
                 failed().push(Failure::new(failure.cause, format!("{}: {failure}", source.inboxes[number].name)));
             }

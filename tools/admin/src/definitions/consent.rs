@@ -3,31 +3,31 @@
 use client::{Client, Options, Retention, Route, Rules};
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use ring::digest::{SHA256, digest};
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
 use terminal::table::counted;
 
-use super::plan::Plan;
-use super::present::{Inbox, Present};
-use super::step::{Step, change_between};
+use super::plan::ApplyPlan;
+use super::present::{CurrentDefinitions, InboxDefinition};
+use super::step::{ApplyStep, change_between};
 use crate::inboxes::history;
-use crate::inboxes::tightening::{Loss, explain_cluster_limits};
-use crate::routing::effects::{risk, starving};
+use crate::inboxes::tightening::{DeletionEstimate, explain_cluster_limits};
+use crate::routing::effects::{risk, starvation_warning};
 use crate::settings;
 
 /// A plan that took the rights of its own key could neither finish nor be repeated.
-pub fn check_own_key(plan: &Plan<'_>, options: &Options) -> Result<(), Failure> {
+pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Failure> {
     let Some(Ok(own)) = options.key.as_ref().map(|key| key.load()) else { return Ok(()) };
     let hash = digest(&SHA256, own.certificate().map_or(own.token(), |certificate| certificate.as_ref()));
     let is_own = |id: &KeyId| id.0 == hash.as_ref();
     for change in &plan.changes {
         let ends_own_key = match &change.step {
-            Step::Key(key) => {
+            ApplyStep::Key(key) => {
                 is_own(&key.grant.key) && (!key.grant.administer || (1..=now_ms()).contains(&key.grant.until_ms))
             }
-            Step::RemoveKey(id) => is_own(id),
+            ApplyStep::RemoveKey(id) => is_own(id),
             _ => false,
         };
         if ends_own_key {
@@ -40,13 +40,13 @@ pub fn check_own_key(plan: &Plan<'_>, options: &Options) -> Result<(), Failure> 
 }
 
 /// Each reason to ask first.
-pub fn risks(client: &mut Client, plan: &Plan<'_>, present: &Present) -> Result<Vec<String>, Failure> {
-    let mut set = Settings::default();
-    let mut default_ms = present.retain_ms;
+pub fn risks(client: &mut Client, plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<Vec<String>, Failure> {
+    let mut set = ClusterSettings::default();
+    let mut default_ms = current.retain_ms;
     for change in &plan.changes {
         match &change.step {
-            Step::Settings(more) => set = settings::changed(&set, more),
-            Step::DefaultRetention(ms) => default_ms = *ms,
+            ApplyStep::Settings(more) => set = settings::changed(&set, more),
+            ApplyStep::DefaultRetention(ms) => default_ms = *ms,
             _ => {}
         }
     }
@@ -56,30 +56,30 @@ pub fn risks(client: &mut Client, plan: &Plan<'_>, present: &Present) -> Result<
     let mut keys = 0;
     for change in &plan.changes {
         match &change.step {
-            Step::Inbox { name, before: Some(before), after } => {
+            ApplyStep::Inbox { name, before: Some(before), after } => {
                 images += over_limits(client, name, before, after, limits)?;
                 if !before.seal.is_empty() && before.seal != after.seal {
                     risks.push(format!("'{name}' would get another public key"));
                 }
             }
-            Step::RemoveInbox { name, seen } => {
+            ApplyStep::RemoveInbox { name, seen } => {
                 let inbox = client.inbox(name)?;
                 images += removed_with(client, seen.get_or_init(|| inbox))?;
             }
-            Step::Route { name, wanted, has_inbox, prunes } => {
-                let known = present.routes.get(*name);
+            ApplyStep::Route { name, desired, has_inbox, prunes } => {
+                let known = current.routes.get(*name);
                 let before = known.map_or_else(|| Route::new(name), |known| Route::clone(&known.route));
-                let after = wanted.applied_to(&before, *has_inbox, *prunes);
+                let after = desired.applied_to(&before, *has_inbox, *prunes);
                 risks.extend(known.and_then(|known| risk(known, &after)));
                 let is_fed = plan.is_in_use(name) && (known.is_none() || before.feeds_own_inbox());
                 if *has_inbox && is_fed && !after.feeds_own_inbox() {
-                    risks.push(starving(name));
+                    risks.push(starvation_warning(name));
                 }
             }
-            Step::RemoveRoute(name) if !plan.has_inbox(name) => {
-                risks.extend(risk(&present.routes[*name], &Route::new(name)));
+            ApplyStep::RemoveRoute(name) if !plan.has_inbox(name) => {
+                risks.extend(risk(&current.routes[*name], &Route::new(name)));
             }
-            Step::RemoveKey(_) => keys += 1,
+            ApplyStep::RemoveKey(_) => keys += 1,
             _ => {}
         }
     }
@@ -89,7 +89,13 @@ pub fn risks(client: &mut Client, plan: &Plan<'_>, present: &Present) -> Result<
 }
 
 /// What an inbox loses by its new limits. If it begins to drop, the cluster's new `limits` count, too.
-fn over_limits(client: &mut Client, name: &str, before: &Inbox, after: &Inbox, limits: Rules) -> Result<u64, Failure> {
+fn over_limits(
+    client: &mut Client,
+    name: &str,
+    before: &InboxDefinition,
+    after: &InboxDefinition,
+    limits: Rules,
+) -> Result<u64, Failure> {
     let mut change = change_between(before.rules, after.rules).limits();
     if change == Rules::default() {
         return Ok(0);
@@ -100,19 +106,19 @@ fn over_limits(client: &mut Client, name: &str, before: &Inbox, after: &Inbox, l
         change.max_bytes = lower(after.rules.max_bytes, limits.max_bytes).or(change.max_bytes);
     }
     let inbox = client.inbox(name)?;
-    let mut loss = Loss::default();
+    let mut loss = DeletionEstimate::default();
     loss.add(client, &inbox, change)?;
     loss.add_expiring(client, &inbox, change)?;
     Ok(loss.images + loss.retained())
 }
 
 /// What inboxes lose by their own new retention, or by the cluster's.
-fn trimmed(client: &mut Client, plan: &Plan<'_>, default_ms: u64) -> Result<u64, Failure> {
+fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64) -> Result<u64, Failure> {
     let all = client.histories()?;
-    let mut loss = Loss::default();
+    let mut loss = DeletionEstimate::default();
     for inbox in all.inboxes.iter().filter(|inbox| inbox.images > 0 && plan.has_inbox(&inbox.name)) {
         let planned = plan.changes.iter().find_map(|change| match &change.step {
-            Step::Inbox { name, after, .. } if *name == inbox.name => Some(after.retention),
+            ApplyStep::Inbox { name, after, .. } if *name == inbox.name => Some(after.retention),
             _ => None,
         });
         let after = planned.unwrap_or(inbox.retention);
@@ -128,7 +134,7 @@ fn trimmed(client: &mut Client, plan: &Plan<'_>, default_ms: u64) -> Result<u64,
 
 /// As for `helio unregister`, the default history needs no consent.
 fn removed_with(client: &mut Client, inbox: &InboxStatus) -> Result<u64, Failure> {
-    let history = history::of_inbox(client, &inbox.name)?.unwrap_or_default();
+    let history = history::for_inbox(client, &inbox.name)?.unwrap_or_default();
     if inbox.images + history.images > 0 {
         let retained = counted(history.images, "retained image");
         note!("{}: removing it deletes {} and {retained}.", inbox.name, counted(inbox.images, "waiting image"));

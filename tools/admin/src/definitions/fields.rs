@@ -10,39 +10,47 @@ pub type Table = BTreeMap<Spanned<String>, Value>;
 
 /// What is wrong, and at which byte of the file.
 #[derive(Debug)]
-pub struct Mistake {
+pub struct DefinitionError {
     pub offset: usize,
     pub text: String,
 }
 
 /// A table whose fields are asked for one by one. `finish` refuses those that nobody asked for.
-pub struct Fields {
+pub struct TableReader {
     offset: usize,
     fields: BTreeMap<String, (usize, Value)>,
     known: Vec<String>,
 }
 
-impl Fields {
-    pub fn new(offset: usize, table: Table) -> Fields {
+impl TableReader {
+    pub fn new(offset: usize, table: Table) -> TableReader {
         let fields = table.into_iter().map(|(name, value)| (name.get_ref().clone(), (name.span().start, value)));
-        Fields { offset, fields: fields.collect(), known: Vec::new() }
+        TableReader { offset, fields: fields.collect(), known: Vec::new() }
     }
 
     /// A mistake of the table as a whole.
-    pub fn mistake(&self, text: impl ToString) -> Mistake {
-        Mistake { offset: self.offset, text: text.to_string() }
+    pub fn error(&self, text: impl ToString) -> DefinitionError {
+        DefinitionError { offset: self.offset, text: text.to_string() }
     }
 
-    pub fn flag(&mut self, name: &str) -> Result<Option<bool>, Mistake> {
+    pub fn flag(&mut self, name: &str) -> Result<Option<bool>, DefinitionError> {
         self.read(name, |value| value.as_bool().ok_or_else(|| "write true or false, without quotes".to_owned()))
     }
 
-    pub fn one<T>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Mistake> {
+    pub fn one<T>(
+        &mut self,
+        name: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, DefinitionError> {
         self.read(name, |value| parse(&word_of(value)?))
     }
 
     /// One text counts as a list.
-    pub fn list(&mut self, name: &str, check: fn(&str) -> Result<(), String>) -> Result<Option<Vec<String>>, Mistake> {
+    pub fn list(
+        &mut self,
+        name: &str,
+        check: fn(&str) -> Result<(), String>,
+    ) -> Result<Option<Vec<String>>, DefinitionError> {
         self.read(name, |value| {
             let words = words_of(value)?;
             words.iter().try_for_each(|word| check(word).map_err(|error| format!("{word:?}: {error}")))?;
@@ -51,7 +59,7 @@ impl Fields {
     }
 
     /// The flags of a command, with `_` in place of `-`.
-    pub fn flags<T: Args>(&mut self) -> Result<T, Mistake> {
+    pub fn flags<T: Args>(&mut self) -> Result<T, DefinitionError> {
         let mut command = T::augment_args(Command::new("helio").no_binary_name(true).disable_help_flag(true));
         let flags: Vec<String> = command.get_arguments().filter_map(|flag| Some(flag.get_long()?.to_owned())).collect();
         let mut all = Vec::new();
@@ -64,10 +72,10 @@ impl Fields {
             all.extend(words.unwrap_or_default());
         }
         let parsed = command.try_get_matches_from(all).and_then(|matches| T::from_arg_matches(&matches));
-        parsed.map_err(|error| self.mistake(reason_of(&error)))
+        parsed.map_err(|error| self.error(reason_of(&error)))
     }
 
-    pub fn finish(&mut self) -> Result<(), Mistake> {
+    pub fn finish(&mut self) -> Result<(), DefinitionError> {
         let Some((name, (offset, _))) = self.fields.iter().find(|(name, _)| !self.known.contains(name)) else {
             return Ok(());
         };
@@ -77,13 +85,17 @@ impl Fields {
             Value::Table(_) => "put a name with a dot in quotes".to_owned(),
             _ => format!("use {}", self.known.join(", ")),
         };
-        Err(Mistake { offset: *offset, text: format!("unknown field `{name}`: {remedy}") })
+        Err(DefinitionError { offset: *offset, text: format!("unknown field `{name}`: {remedy}") })
     }
 
-    fn read<T>(&mut self, name: &str, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<Option<T>, Mistake> {
+    fn read<T>(
+        &mut self,
+        name: &str,
+        parse: impl FnOnce(&Value) -> Result<T, String>,
+    ) -> Result<Option<T>, DefinitionError> {
         self.known.push(name.to_owned());
         let Some((offset, value)) = self.fields.get(name) else { return Ok(None) };
-        parse(value).map(Some).map_err(|error| Mistake { offset: *offset, text: format!("{name}: {error}") })
+        parse(value).map(Some).map_err(|error| DefinitionError { offset: *offset, text: format!("{name}: {error}") })
     }
 }
 

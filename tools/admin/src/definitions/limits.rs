@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use client::{Options, Route, Rules};
-use proto::capacity::ITEM_COST;
+use proto::capacity::ITEM_COST_BYTES;
 use proto::client::ClientRequest;
 use proto::ids::{InboxId, RequestId};
 use proto::limits::{GRANTS_MAX, LINKS_MAX};
@@ -15,9 +15,9 @@ use proto::pools::{InboxAction, InboxChange, POOLS_MAX};
 use proto::routes::ROUTES_MAX;
 use terminal::exit::{Cause, Failure};
 
-use super::plan::Plan;
-use super::present::Present;
-use super::step::{Step, change_between};
+use super::plan::ApplyPlan;
+use super::present::CurrentDefinitions;
+use super::step::{ApplyStep, change_between};
 use crate::status::survey;
 
 /// How many of each thing a plan adds.
@@ -30,47 +30,47 @@ struct Added {
     keys: usize,
 }
 
-pub fn check(plan: &Plan<'_>, present: &Present, options: &Options) -> Result<(), Failure> {
+pub fn check(plan: &ApplyPlan<'_>, current: &CurrentDefinitions, options: &Options) -> Result<(), Failure> {
     for change in &plan.changes {
         let subject = &change.subject;
-        if let Some(fault) = fault_of_values(&change.step, present) {
-            return Err(unchanged(Cause::Refused, &format!("{subject}: {fault}")));
+        if let Some(reason) = validate_step(&change.step, current) {
+            return Err(unchanged(Cause::Refused, &format!("{subject}: {reason}")));
         }
     }
-    check_links(plan, present)?;
-    let added = Added::by(plan, present);
-    added.check_counts(present)?;
+    check_links(plan, current)?;
+    let added = Added::from_plan(plan, current);
+    added.check_counts(current)?;
     added.check_memory(options)
 }
 
 impl Added {
-    fn by(plan: &Plan<'_>, present: &Present) -> Added {
+    fn from_plan(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Added {
         let mut added = Added::default();
         for change in &plan.changes {
             match &change.step {
-                Step::Inbox { before: None, after, .. } => {
+                ApplyStep::Inbox { before: None, after, .. } => {
                     added.inboxes += 1;
                     added.pools += usize::from(after.is_pool);
                 }
-                Step::Route { name, .. } if !present.routes.contains_key(*name) => added.routes += 1,
-                Step::Link(_, link) if !present.links.contains_key(&link.name) => added.links += 1,
-                Step::Key(key) if !present.keys.contains_key(&key.grant.key) => added.keys += 1,
+                ApplyStep::Route { name, .. } if !current.routes.contains_key(*name) => added.routes += 1,
+                ApplyStep::Link(_, link) if !current.links.contains_key(&link.name) => added.links += 1,
+                ApplyStep::Key(key) if !current.keys.contains_key(&key.grant.key) => added.keys += 1,
                 _ => {}
             }
         }
         added
     }
 
-    fn check_counts(&self, present: &Present) -> Result<(), Failure> {
-        let pools = present.inboxes.values().filter(|inbox| inbox.is_pool).count();
-        for (what, count, most, remedy) in [
+    fn check_counts(&self, current: &CurrentDefinitions) -> Result<(), Failure> {
+        let pools = current.inboxes.values().filter(|inbox| inbox.is_pool).count();
+        for (what, count, limit, remedy) in [
             ("pools", pools + self.pools, POOLS_MAX, ", or unregister others first"),
-            ("routes", present.routes.len() + self.routes, ROUTES_MAX, ", or remove others first"),
-            ("links", present.links.len() + self.links, LINKS_MAX, "; removed links count, too"),
-            ("keys", present.keys.len() + present.sign_ins + self.keys, GRANTS_MAX, ", or revoke others first"),
+            ("routes", current.routes.len() + self.routes, ROUTES_MAX, ", or remove others first"),
+            ("links", current.links.len() + self.links, LINKS_MAX, "; removed links count, too"),
+            ("keys", current.keys.len() + current.sign_ins + self.keys, GRANTS_MAX, ", or revoke others first"),
         ] {
-            if count > most {
-                let text = format!("that makes {count} {what}, and a cluster has up to {most}: add fewer{remedy}");
+            if count > limit {
+                let text = format!("that makes {count} {what}, and a cluster has up to {limit}: add fewer{remedy}");
                 return Err(unchanged(Cause::Refused, &text));
             }
         }
@@ -83,42 +83,42 @@ impl Added {
             return Ok(());
         }
         // No node may have answered in time.
-        let Some(memory) = survey::look_briefly(options).findings().memory() else { return Ok(()) };
-        let used_bytes = memory.image_bytes + self.links as u64 * OUTBOXES * ITEM_COST;
-        let room = memory.image_bytes_max.saturating_sub(used_bytes).div_ceil(ITEM_COST);
-        if self.inboxes as u64 <= room {
+        let Some(memory) = survey::collect_bounded(options).findings().memory() else { return Ok(()) };
+        let used_bytes = memory.image_bytes + self.links as u64 * OUTBOXES * ITEM_COST_BYTES;
+        let capacity = memory.image_bytes_max.saturating_sub(used_bytes).div_ceil(ITEM_COST_BYTES);
+        if self.inboxes as u64 <= capacity {
             return Ok(());
         }
         let text = format!(
-            "the cluster's memory has room for {room} of {} new inboxes: add fewer, receive or drop images, or raise \
+            "the cluster's memory has room for {capacity} of {} new inboxes: add fewer, receive or drop images, or raise \
              `memory_bytes`, on node {} first",
             self.inboxes, memory.node.0
         );
-        Err(unchanged(Cause::NoRoom, &text))
+        Err(unchanged(Cause::NoSpace, &text))
     }
 }
 
 /// What a node would say to the step's request.
-fn fault_of_values(step: &Step<'_>, present: &Present) -> Option<String> {
+fn validate_step(step: &ApplyStep<'_>, current: &CurrentDefinitions) -> Option<String> {
     let request = RequestId(1);
     let checked = match step {
-        Step::Settings(settings) if settings.copies.map(usize::from) > Some(present.staying_nodes) => {
+        ApplyStep::Settings(settings) if settings.copies.map(usize::from) > Some(current.staying_nodes) => {
             return Some("`copies` needs as many nodes that stay: add nodes first, or lower it in the file".to_owned());
         }
-        Step::Settings(settings) => {
+        ApplyStep::Settings(settings) => {
             ClientRequest::ChangeCluster { request, change: ClusterChange::Set(*settings) }.check()
         }
-        Step::Link(action, link) => {
+        ApplyStep::Link(action, link) => {
             ClientRequest::ChangeLink { request, change: LinkChange { action: *action, link: link.clone() } }.check()
         }
-        Step::Inbox { name, before, after } if after.rules != Rules::default() => {
+        ApplyStep::Inbox { name, before, after } if after.rules != Rules::default() => {
             let rules = change_between(before.map(|before| before.rules).unwrap_or_default(), after.rules);
             let body = InboxAction::Configure { is_pool: after.is_pool, rules, seal: after.seal.clone() };
             InboxChange { name: (*name).to_owned(), inbox: InboxId(0), body }.check()
         }
         // A route that takes over an inbox's name begins with a default, which counts as a target.
-        Step::Route { name, wanted, has_inbox: true, prunes } if !present.routes.contains_key(*name) => {
-            let mut first = wanted.applied_to(&Route::new(name), true, *prunes);
+        ApplyStep::Route { name, desired, has_inbox: true, prunes } if !current.routes.contains_key(*name) => {
+            let mut first = desired.applied_to(&Route::new(name), true, *prunes);
             if first.default.is_empty() {
                 first.default.push((*name).to_owned());
             }
@@ -130,19 +130,19 @@ fn fault_of_values(step: &Step<'_>, present: &Present) -> Option<String> {
 }
 
 /// Each link leads to another cluster.
-fn check_links(plan: &Plan<'_>, present: &Present) -> Result<(), Failure> {
-    let mut names: BTreeMap<_, _> = present.links.values().map(|link| (link.cluster, &link.name)).collect();
+fn check_links(plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<(), Failure> {
+    let mut names: BTreeMap<_, _> = current.links.values().map(|link| (link.cluster, &link.name)).collect();
     for change in &plan.changes {
-        let Step::Link(LinkAction::Add, link) = &change.step else { continue };
+        let ApplyStep::Link(LinkAction::Add, link) = &change.step else { continue };
         let first = *names.entry(link.cluster).or_insert(&link.name);
-        let fault = if link.cluster == present.cluster {
+        let reason = if link.cluster == current.cluster {
             "it leads to this cluster itself: name another one".to_owned()
         } else if *first != link.name {
             format!("the link {first} already leads to that cluster: use that name")
         } else {
             continue;
         };
-        return Err(unchanged(Cause::Refused, &format!("{}: {fault}", change.subject)));
+        return Err(unchanged(Cause::Refused, &format!("{}: {reason}", change.subject)));
     }
     Ok(())
 }

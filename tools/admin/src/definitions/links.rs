@@ -12,75 +12,75 @@ use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::{Link, link_of};
 use terminal::exit::{Cause, Failure};
 
-use super::present::Present;
-use super::wanted::{Wanted, WantedLink};
+use super::present::CurrentDefinitions;
+use super::wanted::{DesiredDefinitions, DesiredLink};
 
 /// For each address of another cluster.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct FarSides {
+pub struct RemoteClusters {
     /// The links that are new or change.
     pub links: BTreeMap<String, Link>,
     /// The public keys that new receivers have in their clusters; empty for plain ones.
     pub seals: BTreeMap<String, String>,
 }
 
-impl FarSides {
-    pub fn ask(wanted: &Wanted, present: &Present) -> Result<FarSides, Failure> {
-        let mut sides = FarSides::default();
-        let mut away = Vec::new();
-        for (name, entry) in &wanted.links {
-            let known = present.links.get(name);
+impl RemoteClusters {
+    pub fn query(desired: &DesiredDefinitions, current: &CurrentDefinitions) -> Result<RemoteClusters, Failure> {
+        let mut remotes = RemoteClusters::default();
+        let mut unreachable = Vec::new();
+        for (name, entry) in &desired.links {
+            let known = current.links.get(name);
             if known.is_some_and(|known| entry.cluster.is_some_and(|cluster| cluster != known.cluster)) {
                 note!("link {name}: it leads to another cluster than the file says, and stays as it is.");
             } else if !known.is_some_and(|known| is_satisfied(entry, known)) {
                 let located =
-                    |failure: Failure| wanted.failure(failure.cause, entry.offset, &format!("link {name}: {failure}"));
+                    |failure: Failure| desired.failure(failure.cause, entry.offset, &format!("link {name}: {failure}"));
                 let (link, has_answered) = link_for(name, entry, known).map_err(located)?;
-                away.extend((!has_answered).then_some(name.as_str()));
-                sides.links.insert(name.clone(), link);
+                unreachable.extend((!has_answered).then_some(name.as_str()));
+                remotes.links.insert(name.clone(), link);
             }
         }
-        for (receiver, entry) in wanted.inboxes.iter().filter(|(name, _)| !present.inboxes.contains_key(*name)) {
-            let Some(name) = link_of(receiver).filter(|name| !away.contains(name)) else { continue };
-            let Some(link) = sides.links.get(name).or(present.links.get(name)) else { continue };
-            match seal_there(link, receiver) {
+        for (receiver, entry) in desired.inboxes.iter().filter(|(name, _)| !current.inboxes.contains_key(*name)) {
+            let Some(name) = link_of(receiver).filter(|name| !unreachable.contains(name)) else { continue };
+            let Some(link) = remotes.links.get(name).or(current.links.get(name)) else { continue };
+            match remote_seal(link, receiver) {
                 Ok(seal) if entry.seal.as_ref().is_some_and(|own| *own != seal) => {
                     note!("{receiver} has another public key there: `helio register {receiver}` fetches it.");
                 }
-                Ok(seal) => _ = sides.seals.insert(receiver.clone(), seal),
+                Ok(seal) => _ = remotes.seals.insert(receiver.clone(), seal),
                 Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => {
                     let text = format!("the cluster '{name}' does not know {receiver}: register it there first");
-                    return Err(wanted.failure(Cause::Refused, entry.offset, &text));
+                    return Err(desired.failure(Cause::Refused, entry.offset, &text));
                 }
                 // An interrupted rebuild continues, too.
-                Err(error) if wanted.links.get(name).is_some_and(|link| link.cluster.is_some()) => {
+                Err(error) if desired.links.get(name).is_some_and(|link| link.cluster.is_some()) => {
                     note!("link {name}: its receivers are registered unchecked: {error}");
-                    away.push(name);
+                    unreachable.push(name);
                 }
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(sides)
+        Ok(remotes)
     }
 }
 
 /// A link learns further addresses from the other cluster, so the file need not have them all.
-fn is_satisfied(entry: &WantedLink, known: &Link) -> bool {
+fn is_satisfied(entry: &DesiredLink, known: &Link) -> bool {
     known.is_open
         && entry.addresses.iter().all(|address| known.addresses.contains(address))
         && entry.image_bytes_max.is_none_or(|bytes| bytes == known.image_bytes_max)
 }
 
 /// Also returns whether the other cluster has answered.
-fn link_for(name: &str, entry: &WantedLink, known: Option<&Link>) -> Result<(Link, bool), Failure> {
+fn link_for(name: &str, entry: &DesiredLink, known: Option<&Link>) -> Result<(Link, bool), Failure> {
     let access = match known {
         Some(known) => known.access.clone(),
         None => read_access(name, entry)?,
     };
     let cluster = entry.cluster.or(known.map(|known| known.cluster));
-    let mut found = Err(Failure::said(Cause::Unreachable));
+    let mut found = Err(Failure::already_printed(Cause::Unreachable));
     for address in &entry.addresses {
         found = found.or_else(|_| match find_link(name, address, &access, CONTACT_TIMEOUT)? {
             link if cluster.is_none_or(|cluster| cluster == link.cluster) => Ok(link),
@@ -105,7 +105,7 @@ fn link_for(name: &str, entry: &WantedLink, known: Option<&Link>) -> Result<(Lin
     Ok((Link { addresses, name: name.to_owned(), cluster, key, image_bytes_max, is_open: true, access }, found.is_ok()))
 }
 
-fn read_access(name: &str, entry: &WantedLink) -> Result<String, Failure> {
+fn read_access(name: &str, entry: &DesiredLink) -> Result<String, Failure> {
     let Some(path) = &entry.access else { return Ok(String::new()) };
     let unusable = |error: String| {
         let remedy = format!("name the key file that '{name}' made for this cluster with --access {name}=FILE");
@@ -117,7 +117,7 @@ fn read_access(name: &str, entry: &WantedLink) -> Result<String, Failure> {
     Ok(text)
 }
 
-fn seal_there(link: &Link, receiver: &str) -> Result<String, ClientError> {
+fn remote_seal(link: &Link, receiver: &str) -> Result<String, ClientError> {
     let mut options = Options::new(link.addresses.clone());
     options.key = (!link.access.is_empty()).then(|| KeySource::Text(Arc::from(link.access.as_str())));
     options.cluster = link.cluster;

@@ -7,29 +7,29 @@ use client::{Client, ClientError, Route, Rules};
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction};
-use proto::members::{ClusterChange, Settings};
+use proto::members::{ClusterChange, ClusterSettings};
 use proto::reasons::Reason;
 use terminal::exit::{Cause, Failure};
 
-use super::present::{Inbox, Key};
-use super::wanted::WantedRoute;
+use super::present::{InboxDefinition, KeyDefinition};
+use super::wanted::DesiredRoute;
 
-pub enum Step<'a> {
-    Settings(Settings),
+pub enum ApplyStep<'a> {
+    Settings(ClusterSettings),
     DefaultRetention(u64),
     Link(LinkAction, Link),
     Inbox {
         name: &'a str,
-        before: Option<&'a Inbox>,
-        after: Inbox,
+        before: Option<&'a InboxDefinition>,
+        after: InboxDefinition,
     },
     Route {
         name: &'a str,
-        wanted: &'a WantedRoute,
+        desired: &'a DesiredRoute,
         has_inbox: bool,
         prunes: bool,
     },
-    Key(Key),
+    Key(KeyDefinition),
     RemoveRoute(&'a str),
     /// `seen` is the inbox as it was when consent was asked for.
     RemoveInbox {
@@ -40,25 +40,27 @@ pub enum Step<'a> {
 }
 
 #[derive(PartialEq, Eq)]
-pub enum Outcome {
-    Made,
+pub enum StepOutcome {
+    Applied,
     StaysRevoked,
 }
 
-impl Step<'_> {
-    pub fn make(&self, client: &mut Client) -> Result<Outcome, Failure> {
+impl ApplyStep<'_> {
+    pub fn apply(&self, client: &mut Client) -> Result<StepOutcome, Failure> {
         match self {
-            Step::Settings(settings) => client.change_cluster(ClusterChange::Set(*settings))?,
-            Step::DefaultRetention(ms) => client.retain_by_default(Duration::from_millis(*ms))?,
-            Step::Link(action, link) => client.change_link(*action, link.clone())?,
-            Step::Inbox { name, before, after } => change_inbox(client, name, *before, after)?,
-            Step::Route { name, wanted, has_inbox, prunes } => change_route(client, name, wanted, *has_inbox, *prunes)?,
-            Step::Key(key) => return grant(client, key),
-            Step::RemoveRoute(name) => client.remove_route(name)?,
-            Step::RemoveInbox { seen, .. } => unregister(client, seen.get().expect("consent comes first"))?,
-            Step::RemoveKey(key) => client.change_cluster(ClusterChange::Revoke(*key))?,
+            ApplyStep::Settings(settings) => client.change_cluster(ClusterChange::Set(*settings))?,
+            ApplyStep::DefaultRetention(ms) => client.retain_by_default(Duration::from_millis(*ms))?,
+            ApplyStep::Link(action, link) => client.change_link(*action, link.clone())?,
+            ApplyStep::Inbox { name, before, after } => change_inbox(client, name, *before, after)?,
+            ApplyStep::Route { name, desired, has_inbox, prunes } => {
+                change_route(client, name, desired, *has_inbox, *prunes)?
+            }
+            ApplyStep::Key(key) => return grant(client, key),
+            ApplyStep::RemoveRoute(name) => client.remove_route(name)?,
+            ApplyStep::RemoveInbox { seen, .. } => unregister(client, seen.get().expect("consent comes first"))?,
+            ApplyStep::RemoveKey(key) => client.change_cluster(ClusterChange::Revoke(*key))?,
         }
-        Ok(Outcome::Made)
+        Ok(StepOutcome::Applied)
     }
 }
 
@@ -79,7 +81,12 @@ pub fn change_between(before: Rules, after: Rules) -> Rules {
     }
 }
 
-fn change_inbox(client: &mut Client, name: &str, before: Option<&Inbox>, after: &Inbox) -> Result<(), Failure> {
+fn change_inbox(
+    client: &mut Client,
+    name: &str,
+    before: Option<&InboxDefinition>,
+    after: &InboxDefinition,
+) -> Result<(), Failure> {
     let is_new = before.is_none();
     let before = before.cloned().unwrap_or_default();
     let change = change_between(before.rules, after.rules);
@@ -103,20 +110,20 @@ fn change_inbox(client: &mut Client, name: &str, before: Option<&Inbox>, after: 
 fn change_route(
     client: &mut Client,
     name: &str,
-    wanted: &WantedRoute,
+    desired: &DesiredRoute,
     has_inbox: bool,
     prunes: bool,
 ) -> Result<(), ClientError> {
     // A route that takes over an inbox's name cannot begin without a default.
-    let mut first = wanted.applied_to(&Route::new(name), has_inbox, prunes);
+    let mut first = desired.applied_to(&Route::new(name), has_inbox, prunes);
     if has_inbox && first.default.is_empty() && client.route(name)?.is_none() {
         first.default.push(name.to_owned());
         client.divert_route(name, |route| route.clone_from(&first))?;
     }
-    client.divert_route(name, |route| *route = wanted.applied_to(route, has_inbox, prunes))
+    client.divert_route(name, |route| *route = desired.applied_to(route, has_inbox, prunes))
 }
 
-fn grant(client: &mut Client, key: &Key) -> Result<Outcome, Failure> {
+fn grant(client: &mut Client, key: &KeyDefinition) -> Result<StepOutcome, Failure> {
     let granted = if key.is_restricted {
         client.grant_restricted(key.grant.clone())
     } else {
@@ -124,8 +131,8 @@ fn grant(client: &mut Client, key: &Key) -> Result<Outcome, Failure> {
     };
     match granted {
         // Nothing else tells a revoked token from an unknown one.
-        Err(error) if error.reason() == Some(Reason::KeyRevoked) => Ok(Outcome::StaysRevoked),
-        granted => Ok(granted.map(|()| Outcome::Made)?),
+        Err(error) if error.reason() == Some(Reason::KeyRevoked) => Ok(StepOutcome::StaysRevoked),
+        granted => Ok(granted.map(|()| StepOutcome::Applied)?),
     }
 }
 

@@ -8,54 +8,54 @@ use client::file_name::printable;
 use client::utc;
 use client::{Route, RouteRule};
 use proto::links::Link;
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use terminal::moment;
 
-use super::present::{Inbox, Key, Present};
-use crate::inboxes::rules::time_of;
+use super::present::{CurrentDefinitions, InboxDefinition, KeyDefinition};
+use crate::inboxes::rules::format_duration;
 use crate::settings::named;
 
 /// The first line of an export.
-pub const HEAD: &str = "# Definitions of a Heliograph cluster, for `helio definitions apply`. They hold no secret.\n";
+pub const HEADER: &str = "# Definitions of a Heliograph cluster, for `helio definitions apply`. They hold no secret.\n";
 
 /// Names, with their values in TOML.
-pub type Fields = Vec<(&'static str, String)>;
+pub type TomlFields = Vec<(&'static str, String)>;
 
 /// The whole file.
-pub fn of(present: &Present) -> String {
-    let mut text = HEAD.to_owned();
-    let mut table = |head: &str, fields: Fields| {
+pub fn to_toml(current: &CurrentDefinitions) -> String {
+    let mut text = HEADER.to_owned();
+    let mut table = |head: &str, fields: TomlFields| {
         let _ = writeln!(text, "\n{head}");
         fields.iter().for_each(|(name, value)| _ = writeln!(text, "{name} = {value}"));
     };
     // The one copy of a single node must not become a setting of three.
-    let voters = present.nodes.min(present.settings.voters.unwrap_or_default().into());
-    let copies = present.settings.copies.filter(|copies| usize::from(*copies) != voters.div_ceil(2));
-    table("[settings]", of_settings(&Settings { copies, ..present.settings }, Some(present.retain_ms)));
-    for link in present.links.values().filter(|link| link.is_open) {
-        let mut fields = of_link(link);
+    let voters = current.nodes.min(current.settings.voters.unwrap_or_default().into());
+    let copies = current.settings.copies.filter(|copies| usize::from(*copies) != voters.div_ceil(2));
+    table("[settings]", settings_fields(&ClusterSettings { copies, ..current.settings }, Some(current.retain_ms)));
+    for link in current.links.values().filter(|link| link.is_open) {
+        let mut fields = link_fields(link);
         fields.extend((!link.access.is_empty()).then(|| ("access", quoted(&format!("link-{}.pem", link.name)))));
         table(&format!("[link.{}]", bare(&link.name)), fields);
     }
-    for (name, inbox) in present.inboxes.iter().filter(|(name, _)| present.reaches(name)) {
-        table(&format!("[inbox.{}]", bare(name)), of_inbox(inbox));
+    for (name, inbox) in current.inboxes.iter().filter(|(name, _)| current.reaches(name)) {
+        table(&format!("[inbox.{}]", bare(name)), inbox_fields(inbox));
     }
-    for (name, status) in &present.routes {
-        table(&format!("[route.{}]", bare(name)), of_default(&status.route));
+    for (name, status) in &current.routes {
+        table(&format!("[route.{}]", bare(name)), default_fields(&status.route));
         for rule in &status.route.rules {
-            table(&format!("[[route.{}.rule]]", bare(name)), of_rule(rule));
+            table(&format!("[[route.{}.rule]]", bare(name)), rule_fields(rule));
         }
     }
-    let mut keys: Vec<&Key> = present.keys.values().collect();
+    let mut keys: Vec<&KeyDefinition> = current.keys.values().collect();
     keys.sort_by_key(|key| (&key.grant.name, key.grant.key));
     for key in keys {
         let identity = vec![("name", quoted(&key.grant.name)), ("id", quoted(&key.grant.key.to_string()))];
-        table("[[key]]", [identity, of_rights(key)].concat());
+        table("[[key]]", [identity, rights_fields(key)].concat());
     }
     text
 }
 
-pub fn of_settings(settings: &Settings, retain_ms: Option<u64>) -> Fields {
+pub fn settings_fields(settings: &ClusterSettings, retain_ms: Option<u64>) -> TomlFields {
     let shown = |name: &str, value: u64| match name {
         _ if name.contains("bytes") => size(value),
         _ if name.ends_with("seconds") => duration(value * 1000),
@@ -65,7 +65,7 @@ pub fn of_settings(settings: &Settings, retain_ms: Option<u64>) -> Fields {
     given(fields.chain([("retain_for", retain_ms.map(duration))]))
 }
 
-pub fn of_link(link: &Link) -> Fields {
+pub fn link_fields(link: &Link) -> TomlFields {
     vec![
         ("addresses", list(&link.addresses)),
         ("cluster", quoted(&link.cluster.to_string())),
@@ -73,8 +73,8 @@ pub fn of_link(link: &Link) -> Fields {
     ]
 }
 
-pub fn of_inbox(inbox: &Inbox) -> Fields {
-    let Inbox { is_pool, seal, rules, retention } = inbox;
+pub fn inbox_fields(inbox: &InboxDefinition) -> TomlFields {
+    let InboxDefinition { is_pool, seal, rules, retention } = inbox;
     given([
         ("pool", flag(*is_pool)),
         ("seal", unless_empty(seal)),
@@ -91,11 +91,11 @@ pub fn of_inbox(inbox: &Inbox) -> Fields {
     ])
 }
 
-pub fn of_default(route: &Route) -> Fields {
+pub fn default_fields(route: &Route) -> TomlFields {
     vec![("default", list(&route.default))]
 }
 
-fn of_rule(rule: &RouteRule) -> Fields {
+fn rule_fields(rule: &RouteRule) -> TomlFields {
     let labels: Vec<String> = rule.labels.labels().map(|(key, value)| format!("{key}={value}")).collect();
     given([
         ("number", Some(rule.number.to_string())),
@@ -110,7 +110,7 @@ fn of_rule(rule: &RouteRule) -> Fields {
     ])
 }
 
-pub fn of_rights(key: &Key) -> Fields {
+pub fn rights_fields(key: &KeyDefinition) -> TomlFields {
     let grant = &key.grant;
     if grant.is_revoked() {
         return given([("revoked", flag(true))]);
@@ -126,13 +126,13 @@ pub fn of_rights(key: &Key) -> Fields {
         ("read", (!read.is_empty()).then(|| list(&read))),
         ("audit", flag(grant.may_audit())),
         ("no_manage", flag(key.is_restricted)),
-        ("expires", (grant.until_ms > 0).then(|| quoted(&moment::show(grant.until_ms)))),
+        ("expires", (grant.until_ms > 0).then(|| quoted(&moment::format(grant.until_ms)))),
     ])
 }
 
 /// The fields that differ, for the plan.
-pub fn differences(before: &Fields, after: &Fields) -> Vec<String> {
-    let value_in = |fields: &Fields, name| fields.iter().find(|field| field.0 == name).map(|field| field.1.clone());
+pub fn differences(before: &TomlFields, after: &TomlFields) -> Vec<String> {
+    let value_in = |fields: &TomlFields, name| fields.iter().find(|field| field.0 == name).map(|field| field.1.clone());
     let set = after.iter().filter(|field| !before.contains(field)).map(|(name, value)| match value_in(before, *name) {
         Some(former) => format!("{name} = {value} (was {former})"),
         None => format!("{name} = {value}"),
@@ -141,7 +141,7 @@ pub fn differences(before: &Fields, after: &Fields) -> Vec<String> {
     set.chain(gone.map(|(name, former)| format!("no {name} (was {former})"))).collect()
 }
 
-fn given(fields: impl IntoIterator<Item = (&'static str, Option<String>)>) -> Fields {
+fn given(fields: impl IntoIterator<Item = (&'static str, Option<String>)>) -> TomlFields {
     fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
@@ -166,7 +166,7 @@ fn size(bytes: u64) -> String {
 }
 
 fn duration(ms: u64) -> String {
-    if ms == 0 { quoted("off") } else { quoted(&time_of(ms)) }
+    if ms == 0 { quoted("off") } else { quoted(&format_duration(ms)) }
 }
 
 fn time(ms: i64) -> String {

@@ -9,34 +9,34 @@ use proto::grants::{Grant, KeyId};
 use proto::ids::{ClusterId, RequestId};
 use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::is_remote;
-use proto::members::{ClusterChange, Settings};
+use proto::members::{ClusterChange, ClusterSettings};
 use proto::name::{check_link_name, check_name, check_prefix, check_receiver, is_address};
 use serde::Deserialize;
 use terminal::exit::{Cause, Failure};
 use terminal::moment;
 use toml::Spanned;
 
-use super::fields::{Fields, Mistake, Table};
-use super::present::{Inbox, Key, normal};
+use super::fields::{DefinitionError, Table, TableReader};
+use super::present::{InboxDefinition, KeyDefinition, normalize_retention};
 use crate::inboxes::retention::RetentionArguments;
-use crate::inboxes::rules::{RuleArguments, parse_time};
+use crate::inboxes::rules::{RuleArguments, parse_duration};
 use crate::routing::conditions::Conditions;
 use crate::settings::SettingFlags;
 
 /// Each entry has the offset of its table in the file.
 #[derive(Default)]
-pub struct Wanted {
+pub struct DesiredDefinitions {
     path: PathBuf,
     text: String,
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     pub retain_ms: Option<u64>,
-    pub links: BTreeMap<String, WantedLink>,
-    pub inboxes: BTreeMap<String, WantedInbox>,
-    pub routes: BTreeMap<String, WantedRoute>,
-    pub keys: Vec<(usize, Key)>,
+    pub links: BTreeMap<String, DesiredLink>,
+    pub inboxes: BTreeMap<String, DesiredInbox>,
+    pub routes: BTreeMap<String, DesiredRoute>,
+    pub keys: Vec<(usize, KeyDefinition)>,
 }
 
-pub struct WantedLink {
+pub struct DesiredLink {
     pub offset: usize,
     pub addresses: Vec<String>,
     pub cluster: Option<ClusterId>,
@@ -44,7 +44,7 @@ pub struct WantedLink {
     pub access: Option<PathBuf>,
 }
 
-pub struct WantedInbox {
+pub struct DesiredInbox {
     pub offset: usize,
     pub is_pool: Option<bool>,
     pub seal: Option<String>,
@@ -52,7 +52,7 @@ pub struct WantedInbox {
     retention: RetentionArguments,
 }
 
-pub struct WantedRoute {
+pub struct DesiredRoute {
     pub offset: usize,
     default: Option<Vec<String>>,
     rules: Vec<RouteRule>, // number 0: the file gives none
@@ -75,12 +75,12 @@ struct RouteTables {
     rule: Vec<Spanned<Table>>,
 }
 
-impl Wanted {
-    pub fn parse(path: &Path, text: String) -> Result<Wanted, Failure> {
-        let mut wanted = Wanted { path: path.to_owned(), text, ..Wanted::default() };
-        match wanted.read() {
-            Ok(()) => Ok(wanted),
-            Err(Mistake { offset, text }) => Err(wanted.failure(Cause::Usage, offset, &text)),
+impl DesiredDefinitions {
+    pub fn parse(path: &Path, text: String) -> Result<DesiredDefinitions, Failure> {
+        let mut desired = DesiredDefinitions { path: path.to_owned(), text, ..DesiredDefinitions::default() };
+        match desired.read() {
+            Ok(()) => Ok(desired),
+            Err(DefinitionError { offset, text }) => Err(desired.failure(Cause::Usage, offset, &text)),
         }
     }
 
@@ -90,38 +90,41 @@ impl Wanted {
         Failure::new(cause, format!("{}, line {line}: {text}", self.path.display()))
     }
 
-    fn read(&mut self) -> Result<(), Mistake> {
-        let tables: Tables = toml::from_str(&self.text).map_err(|error| Mistake {
+    fn read(&mut self) -> Result<(), DefinitionError> {
+        let tables: Tables = toml::from_str(&self.text).map_err(|error| DefinitionError {
             offset: error.span().map_or(0, |span| span.start),
             text: error.message().to_owned(),
         })?;
         let Tables { settings, link, inbox, route, key } = tables;
         if settings.is_empty() && link.is_empty() && inbox.is_empty() && route.is_empty() && key.is_empty() {
-            return Err(Mistake { offset: 0, text: "it defines nothing: add a table such as [inbox.NAME]".to_owned() });
+            return Err(DefinitionError {
+                offset: 0,
+                text: "it defines nothing: add a table such as [inbox.NAME]".to_owned(),
+            });
         }
-        let mut fields = Fields::new(0, settings);
-        self.retain_ms = fields.one("retain_for", parse_time)?;
+        let mut fields = TableReader::new(0, settings);
+        self.retain_ms = fields.one("retain_for", parse_duration)?;
         fields.one("inbox_bytes_max", positive_size)?;
         self.settings = fields.flags::<SettingFlags>()?.change();
         fields.finish()?;
         for (name, table) in link {
-            let link = WantedLink::read(&name, table, self.path.parent().unwrap_or(Path::new("")))?;
+            let link = DesiredLink::read(&name, table, self.path.parent().unwrap_or(Path::new("")))?;
             self.links.insert(name.into_inner(), link);
         }
         for (name, table) in inbox {
-            let inbox = WantedInbox::read(&name, table)?;
+            let inbox = DesiredInbox::read(&name, table)?;
             self.inboxes.insert(name.into_inner(), inbox);
         }
         for (name, tables) in route {
-            let route = WantedRoute::read(&name, tables)?;
+            let route = DesiredRoute::read(&name, tables)?;
             self.routes.insert(name.into_inner(), route);
         }
         let mut ids = BTreeSet::new();
         for table in key {
             let offset = table.span().start;
-            let key = read_key(Fields::new(offset, table.into_inner()))?;
+            let key = read_key(TableReader::new(offset, table.into_inner()))?;
             if !ids.insert(key.grant.key) {
-                return Err(Mistake { offset, text: "an earlier key has the same id: remove one".to_owned() });
+                return Err(DefinitionError { offset, text: "an earlier key has the same id: remove one".to_owned() });
             }
             self.keys.push((offset, key));
         }
@@ -129,12 +132,12 @@ impl Wanted {
     }
 }
 
-impl WantedLink {
-    fn read(name: &Spanned<String>, table: Table, folder: &Path) -> Result<WantedLink, Mistake> {
-        let mut fields = Fields::new(name.span().start, table);
-        check_link_name(name.get_ref()).map_err(|error| fields.mistake(error))?;
+impl DesiredLink {
+    fn read(name: &Spanned<String>, table: Table, folder: &Path) -> Result<DesiredLink, DefinitionError> {
+        let mut fields = TableReader::new(name.span().start, table);
+        check_link_name(name.get_ref()).map_err(|error| fields.error(error))?;
         let check_address = |text: &str| is_address(text).then_some(()).ok_or_else(|| "write HOST:PORT".to_owned());
-        let link = WantedLink {
+        let link = DesiredLink {
             offset: name.span().start,
             addresses: fields.list("addresses", check_address)?.unwrap_or_default(),
             cluster: fields.one("cluster", |text| hex(text).map(u128::from_be_bytes).map(ClusterId))?,
@@ -146,29 +149,33 @@ impl WantedLink {
         };
         fields.finish()?;
         if !(1..=LINK_ADDRESSES_MAX).contains(&link.addresses.len()) {
-            return Err(fields.mistake(format!("a link needs 1 to {LINK_ADDRESSES_MAX} `addresses`, as HOST:PORT")));
+            return Err(fields.error(format!("a link needs 1 to {LINK_ADDRESSES_MAX} `addresses`, as HOST:PORT")));
         }
         Ok(link)
     }
 }
 
-impl WantedInbox {
+impl DesiredInbox {
     /// The inbox afterwards. Its kind and its public key cannot be pruned.
-    pub fn applied_to(&self, before: &Inbox, prunes: bool) -> Inbox {
+    pub fn applied_to(&self, before: &InboxDefinition, prunes: bool) -> InboxDefinition {
         let rules = if prunes { Rules::default() } else { before.rules };
         let retention = before.retention.filter(|_| !prunes);
-        Inbox {
+        InboxDefinition {
             is_pool: self.is_pool.unwrap_or(before.is_pool),
             seal: self.seal.clone().unwrap_or_else(|| before.seal.clone()),
             rules: rules.changed_by(self.rules),
-            retention: if self.retention.is_given() { normal(self.retention.applied_to(retention)) } else { retention },
+            retention: if self.retention.is_given() {
+                normalize_retention(self.retention.applied_to(retention))
+            } else {
+                retention
+            },
         }
     }
 
-    fn read(name: &Spanned<String>, table: Table) -> Result<WantedInbox, Mistake> {
-        let mut fields = Fields::new(name.span().start, table);
-        check_receiver(name.get_ref()).map_err(|error| fields.mistake(error))?;
-        let inbox = WantedInbox {
+    fn read(name: &Spanned<String>, table: Table) -> Result<DesiredInbox, DefinitionError> {
+        let mut fields = TableReader::new(name.span().start, table);
+        check_receiver(name.get_ref()).map_err(|error| fields.error(error))?;
+        let inbox = DesiredInbox {
             offset: name.span().start,
             is_pool: fields.flag("pool")?,
             // The message must not repeat a private key that was pasted here.
@@ -180,16 +187,16 @@ impl WantedInbox {
             retention: fields.flags()?,
         };
         fields.finish()?;
-        inbox.retention.check().map_err(|failure| fields.mistake(failure))?;
+        inbox.retention.check().map_err(|failure| fields.error(failure))?;
         let has_rules = inbox.is_pool.is_some() || inbox.rules != Rules::default() || inbox.retention.is_given();
         if is_remote(name.get_ref()) && has_rules {
-            return Err(fields.mistake("a receiver in another cluster has only `seal` here: set its rules there"));
+            return Err(fields.error("a receiver in another cluster has only `seal` here: set its rules there"));
         }
         Ok(inbox)
     }
 }
 
-impl WantedRoute {
+impl DesiredRoute {
     /// The route afterwards. A rule with a number replaces the rule of that number. Applying it twice changes nothing.
     pub fn applied_to(&self, before: &Route, has_inbox: bool, prunes: bool) -> Route {
         let mut route = before.clone();
@@ -211,12 +218,12 @@ impl WantedRoute {
         route
     }
 
-    fn read(name: &Spanned<String>, tables: RouteTables) -> Result<WantedRoute, Mistake> {
+    fn read(name: &Spanned<String>, tables: RouteTables) -> Result<DesiredRoute, DefinitionError> {
         let offset = name.span().start;
-        check_name(name.get_ref()).map_err(|error| Mistake { offset, text: error.to_string() })?;
-        let mut route = WantedRoute { offset, default: tables.default, rules: Vec::new() };
+        check_name(name.get_ref()).map_err(|error| DefinitionError { offset, text: error.to_string() })?;
+        let mut route = DesiredRoute { offset, default: tables.default, rules: Vec::new() };
         for table in tables.rule {
-            let mut fields = Fields::new(table.span().start, table.into_inner());
+            let mut fields = TableReader::new(table.span().start, table.into_inner());
             let number = fields.one("number", |text| {
                 text.parse().ok().filter(|number| *number > 0).ok_or_else(|| "write a number from 1 on".to_owned())
             })?;
@@ -225,16 +232,16 @@ impl WantedRoute {
             fields.finish()?;
             let mut targets = targets.unwrap_or_default();
             if targets.is_empty() {
-                return Err(fields.mistake("the rule has no target: add `to = [\"INBOX\"]`"));
+                return Err(fields.error("the rule has no target: add `to = [\"INBOX\"]`"));
             }
             if route.rules.iter().any(|rule| Some(rule.number) == number) {
-                return Err(fields.mistake("an earlier rule has the same number: change it, or leave it out"));
+                return Err(fields.error("an earlier rule has the same number: change it, or leave it out"));
             }
             // As `helio route add` does, so that another order makes no second rule.
             if number.is_none() {
                 targets.sort_unstable();
             }
-            let mut rule = conditions.rule(targets).map_err(|failure| fields.mistake(failure))?;
+            let mut rule = conditions.rule(targets).map_err(|failure| fields.error(failure))?;
             rule.number = number.unwrap_or(0);
             route.rules.push(rule);
         }
@@ -242,7 +249,7 @@ impl WantedRoute {
     }
 }
 
-fn read_key(mut fields: Fields) -> Result<Key, Mistake> {
+fn read_key(mut fields: TableReader) -> Result<KeyDefinition, DefinitionError> {
     let check_pattern = |text: &str| text.split('*').try_for_each(check_prefix).map_err(|error| error.to_string());
     let name =
         fields.one("name", |text| check_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string()))?;
@@ -258,10 +265,10 @@ fn read_key(mut fields: Fields) -> Result<Key, Mistake> {
     let is_revoked = fields.flag("revoked")? == Some(true);
     fields.finish()?;
     let Some((name, key)) = name.zip(id) else {
-        return Err(fields.mistake("a key needs `name` and `id`: `helio definitions export` shows them"));
+        return Err(fields.error("a key needs `name` and `id`: `helio definitions export` shows them"));
     };
     if is_revoked {
-        return Ok(Key { grant: Grant { name, ..Grant::revoked(key) }, is_restricted: false });
+        return Ok(KeyDefinition { grant: Grant { name, ..Grant::revoked(key) }, is_restricted: false });
     }
     // The same defaults as `helio keys client` has.
     let sends = send_as.iter().chain(&send_to).any(|patterns| !patterns.is_empty());
@@ -271,15 +278,15 @@ fn read_key(mut fields: Fields) -> Result<Key, Mistake> {
     // The cluster would take that for a revocation, which cannot be undone.
     if grant.is_revoked() {
         return Err(
-            fields.mistake("the key has no rights: add `send_to`, `receive`, `read`, `admin` or `revoked = true`")
+            fields.error("the key has no rights: add `send_to`, `receive`, `read`, `admin` or `revoked = true`")
         );
     }
     if administer && is_restricted {
-        return Err(fields.mistake("`admin` and `no_manage` contradict each other: remove one"));
+        return Err(fields.error("`admin` and `no_manage` contradict each other: remove one"));
     }
     let request = ClientRequest::ChangeCluster { request: RequestId(1), change: ClusterChange::Grant(grant.clone()) };
-    request.check().map_err(|error| fields.mistake(error))?;
-    Ok(Key { grant, is_restricted })
+    request.check().map_err(|error| fields.error(error))?;
+    Ok(KeyDefinition { grant, is_restricted })
 }
 
 fn positive_size(text: &str) -> Result<u64, String> {

@@ -2,55 +2,55 @@
 
 use std::collections::BTreeSet;
 
-use archive::{Archive, Damage, Error, Family, Intent, ObjectName, Reached, Row};
+use archive::{Archive, Damage, ErasureReach, Error, Family, IndexRow, ObjectName, OpenMode};
 use client::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 use terminal::table::counted;
 
-use super::cluster::InCluster;
+use super::cluster::ClusterErasure;
 use super::counterparts;
 use super::report::ArchiveReport;
-use super::request::Request;
+use super::request::ErasureOptions;
 use crate::access::archives;
 use crate::inboxes::filters;
 
 /// What arrives during an erasure was accepted after its start, by a clock that may be this far behind.
 const CLOCK_SLACK_MS: u64 = 3_600_000;
 
-pub struct Erased {
-    pub cluster: Option<InCluster>,
+pub struct ArchiveErasure {
+    pub cluster: Option<ClusterErasure>,
     pub reports: Vec<ArchiveReport>,
     pub overturned: Vec<Overturned>,
     pub damage: Damage,
 }
 
-/// Changes nothing before `ask` has agreed to the number of images. One that cluster and archives have counts once.
+/// Changes nothing before `confirm` has agreed to the number of images. One that cluster and archives have counts once.
 pub fn with_archives(
-    request: &Request<'_>,
+    request: &ErasureOptions<'_>,
     query: Query,
-    ask: impl FnOnce(u64, &[Overturned]) -> Result<(), Failure>,
-) -> Result<Erased, Failure> {
+    confirm: impl FnOnce(u64, &[Overturned]) -> Result<(), Failure>,
+) -> Result<ArchiveErasure, Failure> {
     let began_ms = now_ms();
-    let opened = request.archive.iter().map(|address| archives::open(address, Intent::Open, request.nodes));
+    let opened = request.archive.iter().map(|address| archives::open(address, OpenMode::Open, request.nodes));
     let mut opened = opened.collect::<Result<Vec<_>, _>>()?;
     let mut names = BTreeSet::new();
     opened.retain(|archive| names.insert(archive.name().to_owned()));
     if !request.everywhere {
         filters::echo_times("archive", &query);
     }
-    let Selection { mut cluster, mut plans, known, overturned, spared } = select(request, &query, &opened)?;
+    let ErasureSelection { mut cluster, mut plans, known, overturned, spared } = select(request, &query, &opened)?;
     let all = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.rounds.iter().flatten()));
     if !request.all {
         check_id(&all, &query)?;
     }
-    let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.pictures());
+    let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.distinct_images());
     let images = in_cluster + (all.len() - known) as u64;
-    ask(images, &overturned)?;
+    confirm(images, &overturned)?;
     if !request.dry_run {
-        carry_out(request, &query, &mut plans, cluster.as_mut())?;
+        execute(request, &query, &mut plans, cluster.as_mut())?;
         plans
             .iter_mut()
             .try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms, &spared))
@@ -62,14 +62,14 @@ pub fn with_archives(
         opened.iter().try_for_each(|archive| archives::check_path(archive, &query))?;
     }
     let damage = Damage::from_iter(plans.iter().flat_map(|plan| plan.damage.clone()));
-    let reports = Vec::from_iter(plans.into_iter().map(Plan::into_report));
-    Ok(Erased { cluster, reports, overturned, damage })
+    let reports = Vec::from_iter(plans.into_iter().map(ArchivePlan::into_report));
+    Ok(ArchiveErasure { cluster, reports, overturned, damage })
 }
 
 /// What an erasure takes, and which pictures it keeps.
-struct Selection<'a> {
-    cluster: Option<InCluster>,
-    plans: Vec<Plan<'a>>,
+struct ErasureSelection<'a> {
+    cluster: Option<ClusterErasure>,
+    plans: Vec<ArchivePlan<'a>>,
     /// How many images the cluster erases.
     known: usize,
     overturned: Vec<Overturned>,
@@ -78,21 +78,25 @@ struct Selection<'a> {
 }
 
 /// Only a complete family shows which pictures are overturned. If there are some, it is made again without them.
-fn select<'a>(request: &Request<'_>, query: &Query, archives: &'a [Archive]) -> Result<Selection<'a>, Failure> {
+fn select<'a>(
+    request: &ErasureOptions<'_>,
+    query: &Query,
+    archives: &'a [Archive],
+) -> Result<ErasureSelection<'a>, Failure> {
     let mut overturned = Vec::new();
     let mut spared = BTreeSet::<ObjectName>::new();
     loop {
         let ids = BTreeSet::from_iter(spared.iter().map(|name| (name.image(), name.checksum())));
-        let may_go = |image: &FoundImage| !ids.contains(&(image.image, image.fingerprint.checksum));
+        let is_erasable = |image: &FoundImage| !ids.contains(&(image.image, image.fingerprint.checksum));
         // Images move from the cluster to an archive, so in this order no image passes between the searches.
-        let cluster = request.everywhere.then(|| InCluster::search_among(request, query.clone(), may_go));
+        let cluster = request.everywhere.then(|| ClusterErasure::search_among(request, query.clone(), is_erasable));
         let mut cluster = cluster.transpose()?;
         let mut family = Family::new(archives, request.derived).with_labels(&query.details);
         let (plans, known) = plan(request, query, archives, &spared, &mut family, cluster.as_mut())?;
         let contradictions = family.overturned();
         if contradictions.is_empty() {
             overturned.extend(cluster.iter().flat_map(|cluster| cluster.overturned.clone()));
-            return Ok(Selection { cluster, plans, known, overturned, spared });
+            return Ok(ErasureSelection { cluster, plans, known, overturned, spared });
         }
         let is_repeated = !spared.is_empty();
         for contradiction in contradictions {
@@ -113,15 +117,16 @@ fn select<'a>(request: &Request<'_>, query: &Query, archives: &'a [Archive]) -> 
 
 /// Also returns how many images the cluster erases.
 fn plan<'a>(
-    request: &Request<'_>,
+    request: &ErasureOptions<'_>,
     query: &Query,
     archives: &'a [Archive],
     spared: &BTreeSet<ObjectName>,
     family: &mut Family<'_>,
-    mut cluster: Option<&mut InCluster>,
-) -> Result<(Vec<Plan<'a>>, usize), Failure> {
+    mut cluster: Option<&mut ClusterErasure>,
+) -> Result<(Vec<ArchivePlan<'a>>, usize), Failure> {
     let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, family))?;
-    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, spared, family));
+    let plans =
+        archives.iter().enumerate().map(|(at, archive)| ArchivePlan::search(archive, at, query, spared, family));
     let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
     family.complete()?;
     // Either side can lead to more relatives on the other.
@@ -130,7 +135,7 @@ fn plan<'a>(
         && let more = counterparts::unplanned(cluster, family, &mut settled)?
         && !more.is_empty()
     {
-        cluster.add(more, request, &client::order_of(query)?)?;
+        cluster.add(more, request, &client::describe_query(query)?)?;
         known = counterparts::take_planned(cluster, family)?;
         settled.extend(&known);
         family.complete()?;
@@ -151,16 +156,16 @@ fn plan<'a>(
 }
 
 /// The audit trail gets one event before anything is erased, and one when an archive is finished.
-fn carry_out(
-    request: &Request<'_>,
+fn execute(
+    request: &ErasureOptions<'_>,
     query: &Query,
-    plans: &mut [Plan<'_>],
-    mut cluster: Option<&mut InCluster>,
+    plans: &mut [ArchivePlan<'_>],
+    mut cluster: Option<&mut ClusterErasure>,
 ) -> Result<(), Failure> {
     let derived = if request.derived { "--derived " } else { "" };
-    let audit = |cluster: &mut Option<&mut InCluster>, plan: &Plan<'_>, state: &str, images| {
-        let Some(InCluster { client, .. }) = cluster else { return Ok(()) };
-        let order = format!("{derived}{} --archive {}", client::order_of(query)?, plan.archive.name());
+    let audit = |cluster: &mut Option<&mut ClusterErasure>, plan: &ArchivePlan<'_>, state: &str, images| {
+        let Some(ClusterErasure { client, .. }) = cluster else { return Ok(()) };
+        let order = format!("{derived}{} --archive {}", client::describe_query(query)?, plan.archive.name());
         client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images)
     };
     for plan in &*plans {
@@ -171,9 +176,9 @@ fn carry_out(
     for round in (0..plans[0].rounds.len()).rev() {
         plans.iter().try_for_each(|plan| plan.archive.list_as_erased(&plan.rounds[round])).map_err(unfinished)?;
     }
-    cluster.as_deref_mut().map_or(Ok(()), InCluster::carry_out)?;
+    cluster.as_deref_mut().map_or(Ok(()), ClusterErasure::execute)?;
     for plan in plans {
-        plan.carry_out().map_err(unfinished)?;
+        plan.execute().map_err(unfinished)?;
         let state = match (plan.damage.is_empty(), plan.archive.store().has_versions()) {
             (false, _) => "incomplete",
             (true, true) => "hidden, not destroyed",
@@ -203,14 +208,14 @@ fn unfinished(error: impl Into<Failure>) -> Failure {
 }
 
 /// For one archive.
-struct Plan<'a> {
+struct ArchivePlan<'a> {
     archive: &'a Archive,
     rounds: Vec<Vec<ObjectName>>, // see `Reached`
     damage: Damage,
     report: ArchiveReport,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ArchivePlan<'a> {
     /// Adds the rows that fit to the family, in which the archive has this position.
     fn search(
         archive: &'a Archive,
@@ -218,7 +223,7 @@ impl<'a> Plan<'a> {
         query: &Query,
         spared: &BTreeSet<ObjectName>,
         family: &mut Family<'_>,
-    ) -> Result<Plan<'a>, Error> {
+    ) -> Result<ArchivePlan<'a>, Error> {
         let mut report =
             ArchiveReport { name: archive.name().to_owned(), id: archive.id(), ..ArchiveReport::default() };
         let mut search = archive.search(query)?.with_erased();
@@ -234,11 +239,11 @@ impl<'a> Plan<'a> {
             }
         }
         report.sealed = search.has_hidden();
-        Ok(Plan { archive, rounds: Vec::new(), damage: search.damage().clone(), report })
+        Ok(ArchivePlan { archive, rounds: Vec::new(), damage: search.damage().clone(), report })
     }
 
     /// `known` are the cluster's images, which may be archived at any moment.
-    fn extend(&mut self, reached: Reached, known: &BTreeSet<ObjectName>) -> Result<(), Error> {
+    fn extend(&mut self, reached: ErasureReach, known: &BTreeSet<ObjectName>) -> Result<(), Error> {
         let ids = |names: &[ObjectName]| names.iter().map(|name| name.image().to_string()).collect();
         self.report.results = ids(&reached.results);
         self.report.suspected = ids(&reached.suspects);
@@ -266,10 +271,10 @@ impl<'a> Plan<'a> {
         self.rounds.iter().flatten().fold(0, |sum, name| sum.wrapping_add(crc64(name.to_string().as_bytes()) as u32))
     }
 
-    fn carry_out(&mut self) -> Result<(), Error> {
+    fn execute(&mut self) -> Result<(), Error> {
         // An earlier run may have listed results that only the cluster knew.
         let days = self.archive.unfinished_days()?;
-        let mut steps = Steps::new(days.len() as u64, "day", "of the archive done");
+        let mut steps = ProgressMeter::new(days.len() as u64, "day", "of the archive done");
         for (done, day) in days.into_iter().enumerate() {
             match self.archive.finish_erasures(day) {
                 Ok(damage) => self.damage.extend(damage),
@@ -297,6 +302,6 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn is_exact(row: &Row, query: &Query) -> bool {
+fn is_exact(row: &IndexRow, query: &Query) -> bool {
     row.description.details().has_exact_labels_of(&query.details)
 }

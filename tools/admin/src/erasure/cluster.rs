@@ -6,24 +6,24 @@ use client::{Client, Erasure, FoundImage, Overturned, Query};
 use proto::archives::KnownArchive;
 use proto::ids::ImageId;
 use terminal::exit::Failure;
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 use terminal::table::counted;
 
-use super::request::Request;
-use crate::access::connect::{self, Watch};
+use super::request::ErasureOptions;
+use crate::access::connect::{self, StallMonitor};
 use crate::inboxes::filters;
-use crate::inboxes::relatives::{Separated, Traits};
+use crate::inboxes::relatives::{RelativeSearch, Separated};
 
 /// An erasure that is planned.
-pub struct InCluster {
+pub struct ClusterErasure {
     pub(super) client: Client,
     pub erasure: Erasure,
     pub overturned: Vec<Overturned>,
     pub(super) orphans: Orphans,
-    watch: Watch,
+    monitor: StallMonitor,
     query: Option<Query>,
     sealed: Vec<String>, // the inboxes whose images the filters cannot see
-    traits: Traits,
+    search: RelativeSearch,
 }
 
 /// Images that stay, and whose relative only an archive has.
@@ -33,7 +33,7 @@ pub(super) struct Orphans {
     pub suspects: Vec<ImageId>,
 }
 
-pub struct Outcome {
+pub struct ErasureOutcome {
     pub erasure: Erasure,
     /// The results and outputs that stay.
     pub results: Vec<ImageId>,
@@ -46,53 +46,53 @@ pub struct Outcome {
     pub archives: Vec<KnownArchive>,
 }
 
-impl InCluster {
+impl ClusterErasure {
     /// The caller asks for consent.
-    pub fn search(request: &Request<'_>, query: Query) -> Result<InCluster, Failure> {
-        let mut cluster = InCluster::search_among(request, query.clone(), |_| true)?;
+    pub fn search(request: &ErasureOptions<'_>, query: Query) -> Result<ClusterErasure, Failure> {
+        let mut cluster = ClusterErasure::search_among(request, query.clone(), |_| true)?;
         if cluster.erasure.left() == 0 {
             cluster.client.check_path(&query)?;
         }
         Ok(cluster)
     }
 
-    /// Takes only the matches that `may_go`. It accepts a path that matches nothing here, since an archive may have it.
+    /// Takes only the matches that `is_erasable`. It accepts a path that matches nothing here, since an archive may have it.
     pub(super) fn search_among(
-        request: &Request<'_>,
+        request: &ErasureOptions<'_>,
         mut query: Query,
-        may_go: impl Fn(&FoundImage) -> bool,
-    ) -> Result<InCluster, Failure> {
-        let (watch, mut client) = connect::watched(request.nodes)?;
+        is_erasable: impl Fn(&FoundImage) -> bool,
+    ) -> Result<ClusterErasure, Failure> {
+        let (monitor, mut client) = connect::monitored(request.nodes)?;
         if !request.everywhere {
             query.inbox = client.inbox(&query.name)?.inbox;
         }
-        client::order_of(&query)?; // Refuses an empty filter before the search.
+        client::describe_query(&query)?; // Refuses an empty filter before the search.
         let sealed = filters::explain(&mut client, &query)?;
         let mut matches = client.find_all_to_erase(&query)?;
-        matches.retain(may_go);
+        matches.retain(is_erasable);
         let erasure = client.plan_erasure_among(&query, &matches, request.reach())?;
         erasure.check_inbox()?;
         for (name, places) in places_by_inbox(&erasure) {
             note!("{name}: {}", counted(places, "image"));
         }
-        let traits = Traits::of(&mut client, &erasure)?;
+        let search = RelativeSearch::new(&mut client, &erasure)?;
         let overturned = erasure.overturned().to_vec();
         let orphans = Orphans::default();
-        Ok(InCluster { client, erasure, overturned, orphans, watch, query: Some(query), sealed, traits })
+        Ok(ClusterErasure { client, erasure, overturned, orphans, monitor, query: Some(query), sealed, search })
     }
 
     /// For an erasure that the caller has planned.
-    pub fn of(watch: Watch, mut client: Client, erasure: Erasure) -> Result<InCluster, Failure> {
-        let traits = Traits::of(&mut client, &erasure)?;
-        Ok(InCluster {
+    pub fn new(monitor: StallMonitor, mut client: Client, erasure: Erasure) -> Result<ClusterErasure, Failure> {
+        let search = RelativeSearch::new(&mut client, &erasure)?;
+        Ok(ClusterErasure {
             client,
             erasure,
             overturned: Vec::new(),
             orphans: Orphans::default(),
-            watch,
+            monitor,
             query: None,
             sealed: Vec::new(),
-            traits,
+            search,
         })
     }
 
@@ -101,7 +101,7 @@ impl InCluster {
     pub(super) fn add(
         &mut self,
         mut images: Vec<FoundImage>,
-        request: &Request<'_>,
+        request: &ErasureOptions<'_>,
         order: &str,
     ) -> Result<(), Failure> {
         images.extend(self.erasure.images().cloned());
@@ -111,13 +111,13 @@ impl InCluster {
             let taken = BTreeSet::from_iter(self.erasure.images().map(|image| image.image));
             self.overturned.retain(|stage| !taken.contains(&stage.image));
         }
-        self.traits = Traits::of(&mut self.client, &self.erasure)?;
+        self.search = RelativeSearch::new(&mut self.client, &self.erasure)?;
         Ok(())
     }
 
-    pub fn carry_out(&mut self) -> Result<(), Failure> {
+    pub fn execute(&mut self) -> Result<(), Failure> {
         let all = self.erasure.left();
-        let mut steps = Steps::new(all, "image", "erased");
+        let mut steps = ProgressMeter::new(all, "image", "erased");
         while self.erasure.left() > 0 {
             if let Err(failure) = self.client.continue_erasure(&mut self.erasure).map_err(Failure::from) {
                 let left = counted(self.erasure.left(), "image");
@@ -126,23 +126,23 @@ impl InCluster {
                     format!("{failure}; up to {left} left: the same command continues"),
                 ));
             }
-            self.watch.on_news();
+            self.monitor.on_progress();
             steps.show(all.saturating_sub(self.erasure.left()));
         }
         Ok(())
     }
 
     /// Looks for what the erasure leaves behind.
-    pub fn finish(self) -> Result<Outcome, Failure> {
-        let InCluster { mut client, erasure, orphans, query, sealed, traits, .. } = self;
+    pub fn finish(self) -> Result<ErasureOutcome, Failure> {
+        let ClusterErasure { mut client, erasure, orphans, query, sealed, search, .. } = self;
         let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
         let mut results = Vec::from_iter(erasure.remaining().map(|image| image.image));
-        let mut separated = traits.find_separated(&mut client);
+        let mut separated = search.find_separated(&mut client);
         let mut named = BTreeSet::from_iter(results.iter().copied());
         results.extend(orphans.results.into_iter().filter(|image| named.insert(*image)));
         separated.images.extend(orphans.suspects);
         separated.images.retain(|image| named.insert(*image));
-        Ok(Outcome { erasure, results, sealed, other_spelling, separated, archives: client.archives()? })
+        Ok(ErasureOutcome { erasure, results, sealed, other_spelling, separated, archives: client.archives()? })
     }
 }
 

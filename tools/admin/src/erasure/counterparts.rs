@@ -2,21 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use archive::{Family, ObjectName, Row};
+use archive::{Family, IndexRow, ObjectName};
 use client::shell::worker::INPUT_LABEL;
 use client::{FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::WAITING_PAGE;
 use terminal::exit::{Cause, Failure};
 
-use super::cluster::{InCluster, Orphans};
+use super::cluster::{ClusterErasure, Orphans};
 use crate::inboxes::relatives;
 
 /// With more ids, one pass over the cluster's images is cheaper than two searches for each.
 const SEARCHED_IDS_MAX: usize = 16;
 
 /// Adds the images that the cluster erases. Returns the names that they have in any archive, or would get there.
-pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<BTreeSet<ObjectName>, Failure> {
+pub fn take_planned(cluster: &mut ClusterErasure, family: &mut Family<'_>) -> Result<BTreeSet<ObjectName>, Failure> {
     if !cluster.erasure.is_everywhere() {
         let text =
             "nothing was erased: only an administrator's key sees all images that are on their way to the archive";
@@ -27,8 +27,10 @@ pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<
     let mut names = BTreeSet::new();
     let mut failure = None;
     relatives::describe(&mut cluster.client, &cluster.erasure, |image| {
-        names.insert(ObjectName::of(id, image));
-        failure = failure.take().or_else(|| family.take(&Row::of_found(id, image).within(&timelines), None).err());
+        names.insert(ObjectName::from_found(id, image));
+        failure = failure
+            .take()
+            .or_else(|| family.take(&IndexRow::from_found(id, image).with_timelines(&timelines), None).err());
     })?;
     failure.map_or(Ok(names), |error| Err(error.into()))
 }
@@ -36,7 +38,7 @@ pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<
 /// The cluster's images that must go, too, although only their relatives in an archive fit the filters. `settled` are
 /// the images whose relatives in the cluster are known; it grows.
 pub fn unplanned(
-    cluster: &mut InCluster,
+    cluster: &mut ClusterErasure,
     family: &mut Family<'_>,
     settled: &mut BTreeSet<ObjectName>,
 ) -> Result<Vec<FoundImage>, Failure> {
@@ -54,7 +56,7 @@ pub fn unplanned(
     let ids = |names: &[ObjectName]| names.iter().map(ObjectName::image).collect();
     cluster.orphans = Orphans { results: ids(&reached.results), suspects: ids(&reached.suspects) };
     let taken = BTreeSet::from_iter(reached.rounds.into_iter().flatten());
-    offered.retain(|image| taken.contains(&ObjectName::of(id, image)));
+    offered.retain(|image| taken.contains(&ObjectName::from_found(id, image)));
     Ok(offered)
 }
 
@@ -81,7 +83,7 @@ fn queries(records: BTreeSet<LogIndex>, ids: BTreeSet<ImageId>) -> Vec<Query> {
 
 /// Returns the images that the family will judge, and that are not planned yet.
 fn offer(
-    cluster: &mut InCluster,
+    cluster: &mut ClusterErasure,
     family: &mut Family<'_>,
     mut queries: Vec<Query>,
 ) -> Result<Vec<FoundImage>, Failure> {
@@ -96,7 +98,9 @@ fn offer(
         let page = cluster.client.find_to_erase(&query)?;
         queries.extend(query.after(&page));
         for image in page.images {
-            if !seen.contains(&image.record) && family.offer(&Row::of_found(id, &image).within(&timelines))? {
+            if !seen.contains(&image.record)
+                && family.offer(&IndexRow::from_found(id, &image).with_timelines(&timelines))?
+            {
                 seen.insert(image.record);
                 offered.push(image);
             }

@@ -9,7 +9,7 @@ mod report;
 mod request;
 
 #[cfg(feature = "engine")]
-pub use self::archived::{Erased, with_archives};
-pub use self::cluster::{InCluster, Outcome};
+pub use self::archived::{ArchiveErasure, with_archives};
+pub use self::cluster::{ClusterErasure, ErasureOutcome};
 pub use self::report::ArchiveReport;
-pub use self::request::Request;
+pub use self::request::ErasureOptions;

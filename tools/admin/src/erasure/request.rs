@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use client::Reach;
+use client::ErasureScope;
 
 use crate::access::connect::Nodes;
 
 /// The fields mean what the flags of `helio erase` mean.
-pub struct Request<'a> {
+pub struct ErasureOptions<'a> {
     pub nodes: &'a Nodes,
     pub archive: &'a [PathBuf],
     pub everywhere: bool,
@@ -16,8 +16,8 @@ pub struct Request<'a> {
     pub dry_run: bool,
 }
 
-impl Request<'_> {
-    pub fn reach(&self) -> Reach {
-        if self.derived { Reach::Derived } else { Reach::Copies }
+impl ErasureOptions<'_> {
+    pub fn reach(&self) -> ErasureScope {
+        if self.derived { ErasureScope::Derived } else { ErasureScope::Copies }
     }
 }

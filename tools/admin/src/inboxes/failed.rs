@@ -1,12 +1,12 @@
 //! The failed images of a pool.
 
 use proto::inboxes::{InboxStatus, WaitingImage};
-use proto::pools::Stage;
+use proto::pools::PoolStage;
 use terminal::exit::{Cause, Failure};
 
 /// Whether it is a failed image of a pool.
 pub fn has_failed(image: &WaitingImage) -> bool {
-    image.work.as_ref().is_some_and(|work| work.stage == Stage::Failed)
+    image.work.as_ref().is_some_and(|work| work.stage == PoolStage::Failed)
 }
 
 /// Whether a search for failed images must go on after `last`, when it has `found` so many. A review or a worker may
@@ -16,7 +16,7 @@ pub fn may_have_more_failed(inbox: &InboxStatus, last: &WaitingImage, found: u64
 }
 
 /// Fails for an ordered inbox.
-pub fn need_pool(inbox: &InboxStatus) -> Result<(), Failure> {
+pub fn require_pool(inbox: &InboxStatus) -> Result<(), Failure> {
     let text = || format!("'{}' is an ordered inbox, not a pool: its images never fail", inbox.name);
     inbox.pool.map(drop).ok_or_else(|| Failure::new(Cause::Refused, text()))
 }

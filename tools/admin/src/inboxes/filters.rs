@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use client::{Client, ClientError, Details, Fate, Query};
 use proto::ids::ImageId;
 use proto::limits::PATH_BYTES_MAX;
-use proto::name::{check_inner_name, check_name};
+use proto::name::{check_internal_name, check_name};
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
 use terminal::{details, when};
@@ -49,7 +49,7 @@ pub struct Filters {
     content_type: Option<String>,
     /// It is in one of these states.
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
-    state: Vec<State>,
+    state: Vec<StateFilter>,
     /// It has this position in the inbox, or one of these: 17, 100-200.
     #[arg(long, value_name = "PLACES", value_parser = parse_places)]
     place: Option<RangeInclusive<u64>>,
@@ -60,7 +60,7 @@ pub struct Filters {
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Serialize)]
-enum State {
+enum StateFilter {
     Waiting,
     Leased,
     Failed,
@@ -82,8 +82,8 @@ impl Filters {
     pub fn check_ends(&self) -> Result<(), Failure> {
         for (flag, text) in [("--until", &self.until), ("--modified-until", &self.modified_until)] {
             let Some(text) = text else { continue };
-            if let Some(doubt) = when::doubt_about(text) {
-                return Err(Failure::new(Cause::Usage, format!("{flag} '{text}': {doubt}")));
+            if let Some(ambiguity) = when::ambiguity(text) {
+                return Err(Failure::new(Cause::Usage, format!("{flag} '{text}': {ambiguity}")));
             }
             if when::units_of(text).eq(["m"]) {
                 note!("{flag} '{text}': m means minutes. For months, write days, as in 180d.");
@@ -119,7 +119,7 @@ impl Filters {
     /// What they mean now, for this inbox.
     pub fn query(&self, name: &str) -> Result<Query, Failure> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        self.added_to(Query::of(name))
+        self.apply_to(Query::of(name))
     }
 
     /// The same for all inboxes.
@@ -130,7 +130,7 @@ impl Filters {
                 "--place counts within one inbox: name that instead of --everywhere",
             ));
         }
-        self.added_to(Query::everywhere())
+        self.apply_to(Query::everywhere())
     }
 
     /// The same for an archive.
@@ -144,10 +144,10 @@ impl Filters {
         self.query_everywhere()
     }
 
-    fn added_to(&self, mut query: Query) -> Result<Query, Failure> {
-        (query.since_ms, query.until_ms) = range("--", self.since.as_deref(), self.until.as_deref())?;
+    fn apply_to(&self, mut query: Query) -> Result<Query, Failure> {
+        (query.since_ms, query.until_ms) = time_range("--", self.since.as_deref(), self.until.as_deref())?;
         (query.modified_since_ms, query.modified_until_ms) =
-            range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
+            time_range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
         query.image = self.id.as_ref().map(|id| id.parse().expect("clap has checked it"));
         query.sender = self.sender.clone().unwrap_or_default();
         query.path = self.path.clone().unwrap_or_default();
@@ -155,17 +155,17 @@ impl Filters {
             return Err(Failure::new(Cause::Usage, format!("--path: a path has at most {PATH_BYTES_MAX} bytes")));
         }
         query.content_type = self.content_type.clone().unwrap_or_default();
-        query.details = details::of_labels(&self.labels)?;
+        query.details = details::from_labels(&self.labels)?;
         if let Some(origin) = &self.origin {
             let invalid = |error| Failure::new(Cause::Usage, format!("--origin {origin}: {error}"));
             query.details = query.details.with_origin(origin).map_err(invalid)?;
         }
         for state in &self.state {
             query.fates |= Fate::bit(match state {
-                State::Waiting => Fate::Waiting,
-                State::Leased => Fate::Leased,
-                State::Failed => Fate::Failed,
-                State::Received => Fate::Received,
+                StateFilter::Waiting => Fate::Waiting,
+                StateFilter::Leased => Fate::Leased,
+                StateFilter::Failed => Fate::Failed,
+                StateFilter::Received => Fate::Received,
             });
         }
         if let Some(places) = &self.place {
@@ -181,7 +181,7 @@ pub fn explain(client: &mut Client, query: &Query) -> Result<Vec<String>, Failur
     let name = if query.name.is_empty() { "all inboxes" } else { &query.name };
     echo_times(name, query);
     if query.fates == 0 || query.fates & Fate::Received.bit() != 0 {
-        explain_reach(client, query)?;
+        explain_history_range(client, query)?;
     }
     let sealed = if query.needs_details() { client.sealed_inboxes(&query.name)? } else { Vec::new() };
     for name in &sealed {
@@ -198,7 +198,7 @@ pub fn echo_times(name: &str, query: &Query) {
         [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
     for (what, since_ms, until_ms) in ranges {
         let ends = [("since", since_ms), ("before", until_ms)].into_iter();
-        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::show(ms?)))).collect();
+        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::format(ms?)))).collect();
         if !ends.is_empty() {
             note!("{name}: images {what} {}.", ends.join(" and "));
         }
@@ -206,15 +206,15 @@ pub fn echo_times(name: &str, query: &Query) {
 }
 
 /// How far back the history reaches.
-fn explain_reach(client: &mut Client, query: &Query) -> Result<(), Failure> {
+fn explain_history_range(client: &mut Client, query: &Query) -> Result<(), Failure> {
     let name = &query.name;
-    let Some(inbox) = history::of_inbox(client, name)? else { return Ok(()) };
+    let Some(inbox) = history::for_inbox(client, name)? else { return Ok(()) };
     if let Some(oldest) = client.find_first(&history::retained_by(&inbox), 1)?.pop() {
         let has_range = query.since_ms.or(query.until_ms).is_some();
         if has_range && query.since_ms < Some(oldest.accepted_ms as i64) {
             note!(
                 "{name}: the range begins before the oldest retained image, which was accepted {}.",
-                when::show(oldest.accepted_ms)
+                when::format(oldest.accepted_ms)
             );
         }
         return Ok(());
@@ -229,7 +229,11 @@ fn explain_reach(client: &mut Client, query: &Query) -> Result<(), Failure> {
 }
 
 /// The times of the flags `since` and `until` with this prefix.
-pub fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(Option<i64>, Option<i64>), Failure> {
+pub fn time_range(
+    prefix: &str,
+    since: Option<&str>,
+    until: Option<&str>,
+) -> Result<(Option<i64>, Option<i64>), Failure> {
     let read = |flag: &str, text: &str| {
         let ms = when::now().and_then(|now| when::parse(text, &now));
         ms.map_err(|error| Failure::new(Cause::Usage, format!("{prefix}{flag} '{text}': {error}")))
@@ -237,7 +241,7 @@ pub fn range(prefix: &str, since: Option<&str>, until: Option<&str>) -> Result<(
     let since_ms = since.map(|text| read("since", text)).transpose()?;
     let until_ms = until.map(|text| read("until", text)).transpose()?;
     if let Some((since_ms, until_ms)) = since_ms.zip(until_ms).filter(|(since_ms, until_ms)| since_ms >= until_ms) {
-        let [since, until] = [since_ms, until_ms].map(when::show);
+        let [since, until] = [since_ms, until_ms].map(when::format);
         let text = format!(
             "{prefix}until ({until}) must be later than {prefix}since ({since}); for a whole day, end with the next one"
         );
@@ -265,7 +269,7 @@ pub fn parse_label_key(text: &str) -> Result<String, &'static str> {
 
 /// A sender's name, as receivers see it.
 pub fn parse_sender(text: &str) -> Result<String, String> {
-    check_inner_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+    check_internal_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
 }
 
 fn parse_id(text: &str) -> Result<String, String> {

@@ -8,28 +8,28 @@ use serde_json::{Value, json};
 use terminal::details;
 
 /// A search that is under way. It holds one answer at a time.
-pub struct Search {
-    rest: Option<Query>,
+pub struct PagedSearch {
+    next_query: Option<Query>,
     page: std::vec::IntoIter<FoundImage>,
     find: fn(&mut Client, &Query) -> Result<Findings, ClientError>,
 }
 
-impl Search {
-    pub fn new(query: Query) -> Search {
-        Search { rest: Some(query), page: Default::default(), find: Client::find }
+impl PagedSearch {
+    pub fn new(query: Query) -> PagedSearch {
+        PagedSearch { next_query: Some(query), page: Default::default(), find: Client::find }
     }
 
     /// See `Client::find_in_all`.
-    pub fn in_all(query: Query) -> Search {
-        Search { find: Client::find_in_all, ..Search::new(query) }
+    pub fn in_all(query: Query) -> PagedSearch {
+        PagedSearch { find: Client::find_in_all, ..PagedSearch::new(query) }
     }
 
     pub fn next(&mut self, client: &mut Client) -> Result<Option<FoundImage>, ClientError> {
         while self.page.len() == 0
-            && let Some(query) = &self.rest
+            && let Some(query) = &self.next_query
         {
             let page = (self.find)(client, query)?;
-            self.rest = query.after(&page);
+            self.next_query = query.after(&page);
             self.page = page.images.into_iter();
         }
         Ok(self.page.next())
@@ -56,7 +56,7 @@ pub fn retained_by(history: &InboxHistory) -> Query {
 }
 
 /// What an inbox retains now. Outboxes and unknown names have no history.
-pub fn of_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>, ClientError> {
+pub fn for_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>, ClientError> {
     if check_name(name).is_err() {
         return Ok(None);
     }
@@ -68,7 +68,7 @@ pub fn of_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>,
 }
 
 /// That of one inbox, if it retains images or has a retention of its own.
-pub fn among(all: &Histories, inbox: InboxId) -> Option<&InboxHistory> {
+pub fn lookup(all: &Histories, inbox: InboxId) -> Option<&InboxHistory> {
     all.inboxes.binary_search_by_key(&inbox, |history| history.inbox).ok().map(|at| &all.inboxes[at])
 }
 
@@ -78,7 +78,7 @@ pub fn total<'a>(inboxes: impl IntoIterator<Item = &'a InboxHistory>) -> (u64, u
 }
 
 /// Adds an image to a JSON object, without its receivers.
-pub fn image_added_to(mut object: Value, image: &FoundImage) -> Value {
+pub fn add_image_to_json(mut object: Value, image: &FoundImage) -> Value {
     object["image"] = json!(image.image.to_string());
     object["index"] = json!(image.record.0);
     object["original"] = json!(image.original.to_string());
@@ -89,7 +89,7 @@ pub fn image_added_to(mut object: Value, image: &FoundImage) -> Value {
     object["accepted_ms"] = json!(image.accepted_ms);
     object["is_damaged"] = json!(image.is_damaged);
     object["is_erased"] = json!(image.is_erased);
-    details::added_to(object, "path", image.description.details())
+    details::add_to_json(object, "path", image.description.details())
 }
 
 /// What has become of an image for one receiver. What is not known is null.

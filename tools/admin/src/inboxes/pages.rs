@@ -14,15 +14,15 @@ const LAG_WAIT: Duration = Duration::from_millis(10);
 /// The first page of a node that has applied everything committed before this command began. If no leader is found in
 /// time, the page may be older, and has no `contact`.
 pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
-    let mut mark: Option<LogIndex> = None;
+    let mut read_barrier: Option<LogIndex> = None;
     loop {
         let page = client.inboxes(prefix, "")?;
-        match mark {
-            Some(mark) if page.applied >= mark => return Ok(InboxPage { contact: true, ..page }),
+        match read_barrier {
+            Some(read_barrier) if page.applied >= read_barrier => return Ok(InboxPage { contact: true, ..page }),
             Some(_) if page.contact => thread::sleep(LAG_WAIT),
             // A probe waits for the end of an election.
             _ => match client.probe(&[]) {
-                Ok(index) => mark = mark.or(Some(index)),
+                Ok(index) => read_barrier = read_barrier.or(Some(index)),
                 // A leader takes a moment to notice that it has lost its majority.
                 Err(ClientError::TimedOut { .. }) => return Ok(InboxPage { contact: false, ..page }),
                 Err(_) if !page.contact => return Ok(page),
@@ -33,7 +33,7 @@ pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failur
 }
 
 /// Fails if the node that answered has no leader.
-pub fn need_contact(page: &InboxPage) -> Result<(), Failure> {
+pub fn require_leader_contact(page: &InboxPage) -> Result<(), Failure> {
     if !page.contact {
         let text = "no leader can be reached: recent changes may be missing from the list";
         return Err(Failure::new(Cause::Unreachable, format!("{text} (as of log index {})", page.applied)));

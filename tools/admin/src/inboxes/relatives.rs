@@ -36,20 +36,20 @@ pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&Fo
 
 /// Of the images that are erased.
 #[derive(Default)]
-pub struct Traits {
+pub struct RelativeSearch {
     known: BTreeSet<LogIndex>, // originals
     checksums: BTreeSet<u64>,
     sources: BTreeSet<(Option<i64>, String)>, // file time and first sender, which results inherit
     labels: Option<Vec<(String, String)>>,
 }
 
-impl Traits {
+impl RelativeSearch {
     /// Before the erasure begins, since that removes the descriptions.
-    pub fn of(client: &mut Client, erasure: &Erasure) -> Result<Traits, ClientError> {
-        let mut traits = Traits::default();
-        describe(client, erasure, |image| traits.add(image))?;
-        traits.known.extend(erasure.remaining().map(|image| image.original_record));
-        Ok(traits)
+    pub fn new(client: &mut Client, erasure: &Erasure) -> Result<RelativeSearch, ClientError> {
+        let mut search = RelativeSearch::default();
+        describe(client, erasure, |image| search.add(image))?;
+        search.known.extend(erasure.remaining().map(|image| image.original_record));
+        Ok(search)
     }
 
     /// Images with the bytes of an erased one, and results without an input that have the origin and the file time of
@@ -60,7 +60,7 @@ impl Traits {
         for _ in 0..PAGES_MAX {
             let Some(query) = &rest else { break };
             let Ok(page) = client.find_in_all(query) else { break };
-            images.extend(page.images.iter().filter(|image| self.fit(image)).map(|image| image.image));
+            images.extend(page.images.iter().filter(|image| self.matches(image)).map(|image| image.image));
             rest = query.after(&page);
         }
         Separated { images, is_incomplete: rest.is_some() }
@@ -94,7 +94,7 @@ impl Traits {
         Some(query)
     }
 
-    fn fit(&self, image: &FoundImage) -> bool {
+    fn matches(&self, image: &FoundImage) -> bool {
         let is_upload = image.record == image.original_record;
         let is_orphan = is_upload && image.input.is_none() && image.description.details().label(INPUT_LABEL).is_some();
         !self.known.contains(&image.original_record)

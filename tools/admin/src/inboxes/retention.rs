@@ -7,7 +7,7 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 use units::size;
 
-use super::rules::{parse_time, time_in_words};
+use super::rules::{duration_in_words, parse_duration};
 
 /// A retention that deletes nothing.
 const UNLIMITED: Retention = Retention::new(None, None);
@@ -18,27 +18,29 @@ const UNLIMITED: Retention = Retention::new(None, None);
 )]
 pub struct RetentionArguments {
     /// Retain received images for this long, as 7d. They are never evicted for new images.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Limit::parse(text, parse_time))]
-    retain_for: Option<Limit>,
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| RetentionLimit::parse(text, parse_duration))]
+    retain_for: Option<RetentionLimit>,
     /// Retain at most so many bytes; the images that were received first go.
-    #[arg(long, value_name = "SIZE", value_parser = |text: &str| Limit::parse(text, size))]
-    retain_bytes: Option<Limit>,
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| RetentionLimit::parse(text, size))]
+    retain_bytes: Option<RetentionLimit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Limit {
+enum RetentionLimit {
     Default,
     Unlimited,
     AtMost(u64),
 }
 
-impl Limit {
-    fn parse(text: &str, number: fn(&str) -> Result<u64, String>) -> Result<Limit, String> {
+impl RetentionLimit {
+    fn parse(text: &str, number: fn(&str) -> Result<u64, String>) -> Result<RetentionLimit, String> {
         match text.to_ascii_lowercase().as_str() {
-            "default" => Ok(Limit::Default),
-            "unlimited" | "forever" => Ok(Limit::Unlimited),
-            "off" => Ok(Limit::AtMost(0)),
-            _ => number(text).map(Limit::AtMost).map_err(|error| format!("{error}; or off, default or unlimited")),
+            "default" => Ok(RetentionLimit::Default),
+            "unlimited" | "forever" => Ok(RetentionLimit::Unlimited),
+            "off" => Ok(RetentionLimit::AtMost(0)),
+            _ => number(text)
+                .map(RetentionLimit::AtMost)
+                .map_err(|error| format!("{error}; or off, default or unlimited")),
         }
     }
 }
@@ -50,7 +52,7 @@ impl RetentionArguments {
 
     /// `off` and `default` are about the whole retention, so the other flag cannot say something else.
     pub fn check(&self) -> Result<(), Failure> {
-        let is_whole = |limit| matches!(limit, Limit::Default | Limit::AtMost(0));
+        let is_whole = |limit| matches!(limit, RetentionLimit::Default | RetentionLimit::AtMost(0));
         match self.retain_for.zip(self.retain_bytes) {
             Some((time, bytes)) if time != bytes && (is_whole(time) || is_whole(bytes)) => Err(Failure::new(
                 Cause::Usage,
@@ -64,9 +66,9 @@ impl RetentionArguments {
     pub fn applied_to(&self, before: Option<Retention>) -> Option<Retention> {
         let before = before.unwrap_or(UNLIMITED);
         let changed = |flag, former: Option<u64>| match flag {
-            Some(Limit::Default) => None,
-            Some(Limit::Unlimited) => Some(None),
-            Some(Limit::AtMost(most)) => Some(Some(most)),
+            Some(RetentionLimit::Default) => None,
+            Some(RetentionLimit::Unlimited) => Some(None),
+            Some(RetentionLimit::AtMost(most)) => Some(Some(most)),
             None => Some(former.filter(|most| *most > 0)),
         };
         Some(Retention::new(changed(self.retain_for, before.for_ms)?, changed(self.retain_bytes, before.bytes)?))
@@ -79,7 +81,11 @@ pub fn text_of(retention: Option<Retention>) -> String {
         return "retains nothing".to_owned();
     }
     let bytes = retention.bytes.map(|bytes| format!(" up to {}", counted(bytes, "byte")));
-    format!("retains{} for {}", bytes.unwrap_or_default(), retention.for_ms.map_or("ever".to_owned(), time_in_words))
+    format!(
+        "retains{} for {}",
+        bytes.unwrap_or_default(),
+        retention.for_ms.map_or("ever".to_owned(), duration_in_words)
+    )
 }
 
 /// For programs; null for the cluster's default.

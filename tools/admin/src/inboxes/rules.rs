@@ -20,7 +20,7 @@ pub struct RuleArguments {
     #[arg(long, value_name = "WHAT")]
     when_full: Option<WhenFull>,
     /// Delete images this long after they were accepted, received or not: 30min, 12h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_time)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     ttl: Option<u64>,
     /// Pools: an image fails after so many attempts [default: 5]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(..=i64::from(ATTEMPTS_MAX)))]
@@ -61,16 +61,16 @@ impl RuleArguments {
 }
 
 /// A parser for a duration within these bounds, or 0.
-pub fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
+pub fn milliseconds(min: u64, max: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| {
         let time = duration(text, SECONDS)?;
-        let ms = u64::try_from(time.as_millis()).ok().filter(|ms| time.is_zero() || (least..=most).contains(ms));
-        ms.ok_or_else(|| format!("must be {} to {}, or 0", time_of(least), time_of(most)))
+        let ms = u64::try_from(time.as_millis()).ok().filter(|ms| time.is_zero() || (min..=max).contains(ms));
+        ms.ok_or_else(|| format!("must be {} to {}, or 0", format_duration(min), format_duration(max)))
     }
 }
 
 /// How long images stay, in milliseconds. `off` is 0.
-pub fn parse_time(text: &str) -> Result<u64, String> {
+pub fn parse_duration(text: &str) -> Result<u64, String> {
     // Read as seconds or minutes, these would delete what was meant to stay for days or months.
     if text.trim_end().ends_with('M') || text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
         return Err("its unit is unclear: write 30min, 12h, 7d or 365d".to_owned());
@@ -79,23 +79,25 @@ pub fn parse_time(text: &str) -> Result<u64, String> {
 }
 
 /// In the largest unit that is exact.
-pub fn time_of(ms: u64) -> String {
+pub fn format_duration(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
-    let (of, name) = units.into_iter().find(|(of, _)| ms > 0 && ms.is_multiple_of(*of)).unwrap_or((1, "ms"));
-    format!("{}{name}", ms / of)
+    let (unit_ms, name) =
+        units.into_iter().find(|(unit_ms, _)| ms > 0 && ms.is_multiple_of(*unit_ms)).unwrap_or((1, "ms"));
+    format!("{}{name}", ms / unit_ms)
 }
 
 /// The same with the unit spelled out: `6m` may have been meant as months.
-pub fn time_in_words(ms: u64) -> String {
+pub fn duration_in_words(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
-    let (of, name) = units.into_iter().find(|(of, _)| ms.is_multiple_of(*of)).unwrap_or((1, "millisecond"));
-    counted(ms / of, name)
+    let (unit_ms, name) =
+        units.into_iter().find(|(unit_ms, _)| ms.is_multiple_of(*unit_ms)).unwrap_or((1, "millisecond"));
+    counted(ms / unit_ms, name)
 }
 
 /// What the limits that `change` names mean, once the inbox has the rules `after`.
-pub fn meaning_of(change: Rules, after: Rules) -> Vec<String> {
+pub fn describe_limits(change: Rules, after: Rules) -> Vec<String> {
     let age = change.keep_ms.and(after.keep_ms);
-    let age = age.map(|ms| format!("images are deleted when they have waited for {}", time_in_words(ms)));
+    let age = age.map(|ms| format!("images are deleted when they have waited for {}", duration_in_words(ms)));
     let names_size = change.is_dropping() || change.max_images.max(change.max_bytes) > Some(0);
     let then = if after.is_dropping() { "the oldest images are deleted" } else { "new images are refused" };
     let size = names_size.then(|| format!("beyond {}, {then}", size_in_words(after)));
@@ -133,11 +135,11 @@ pub fn text_of(rules: &Rules) -> Vec<String> {
         rules.max_images.map(|images| at_most(images, "image")),
         rules.max_bytes.map(|bytes| at_most(bytes, "byte")),
         rules.drops_oldest.map(|drops| format!("{} when full", if drops { "drops the oldest" } else { "refuses" })),
-        rules.keep_ms.map(|ms| format!("keeps for {}", if ms == 0 { "ever".to_owned() } else { time_of(ms) })),
+        rules.keep_ms.map(|ms| format!("keeps for {}", if ms == 0 { "ever".to_owned() } else { format_duration(ms) })),
         rules.attempts.map(|attempts| counted(attempts.into(), "attempt")),
-        rules.delay_ms.map(|ms| format!("retries after {}", time_of(ms))),
-        rules.lease_ms.map(|ms| format!("leases for {}", time_of(ms))),
-        rules.attempt_ms.map(|ms| format!("{} for an attempt", time_of(ms))),
+        rules.delay_ms.map(|ms| format!("retries after {}", format_duration(ms))),
+        rules.lease_ms.map(|ms| format!("leases for {}", format_duration(ms))),
+        rules.attempt_ms.map(|ms| format!("{} for an attempt", format_duration(ms))),
     ];
     parts.into_iter().flatten().collect()
 }

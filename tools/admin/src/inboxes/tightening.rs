@@ -7,7 +7,7 @@ use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::postponing::GRACE_MS;
-use terminal::consent::{has_terminal, need_consent};
+use terminal::consent::{has_terminal, require_consent};
 use terminal::exit::Failure;
 use terminal::table::{counted, grouped};
 
@@ -18,7 +18,7 @@ pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 
 /// The images that a change of limits deletes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Loss {
+pub struct DeletionEstimate {
     /// Those that wait.
     pub images: u64,
     expiring: u64,           // retained, and too old for `--ttl`
@@ -28,12 +28,12 @@ pub struct Loss {
 
 /// When a change begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum LimitStart {
     Now,
     AfterGrace,
 }
 
-impl Loss {
+impl DeletionEstimate {
     /// Adds what one inbox loses, and tells the user.
     pub fn add(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
         let images = client.preview_limits(&inbox.name, change)?.images;
@@ -48,7 +48,7 @@ impl Loss {
     /// Adds the retained images that a lower `--ttl` deletes.
     pub fn add_expiring(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
         if let Some(keep_ms) = inbox.rules.tightened_by(Rules::default(), change).keep_ms
-            && let Some(history) = history::of_inbox(client, &inbox.name)?
+            && let Some(history) = history::for_inbox(client, &inbox.name)?
         {
             self.expiring = client.preview_expiry(&history.name, keep_ms)?.images;
             self.has_own_retention = history.retention.is_some();
@@ -77,20 +77,20 @@ impl Loss {
 
     /// Asks on a terminal, unless nothing is lost or `--yes` has answered. A script cannot answer, so its limits are postponed, and
     /// its retention is refused.
-    pub fn confirm(self, is_confirmed: bool) -> Result<Start, Failure> {
+    pub fn confirm(self, is_confirmed: bool) -> Result<LimitStart, Failure> {
         let all = self.images + self.retained();
         if all == 0 || is_confirmed {
-            return Ok(Start::Now);
+            return Ok(LimitStart::Now);
         }
         if has_terminal() || self.trimmed > 0 {
-            let question = format!("Delete {}?", counted(all, "image"));
-            return need_consent(false, &question, "the limits were not changed").map(|()| Start::Now);
+            let prompt = format!("Delete {}?", counted(all, "image"));
+            return require_consent(false, &prompt, "the limits were not changed").map(|()| LimitStart::Now);
         }
         // History that nobody has asked for holds up no script.
         if self.images == 0 && !self.has_own_retention {
-            return Ok(Start::Now);
+            return Ok(LimitStart::Now);
         }
-        Ok(Start::AfterGrace)
+        Ok(LimitStart::AfterGrace)
     }
 }
 
@@ -100,8 +100,8 @@ pub fn postponed_of(client: &mut Client, inbox: Option<InboxId>) -> Result<Optio
 }
 
 /// Says what new limits of the cluster mean, and how many images they delete from inboxes that drop their oldest.
-pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss, Failure> {
-    let mut loss = Loss::default();
+pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<DeletionEstimate, Failure> {
+    let mut loss = DeletionEstimate::default();
     if limits == Rules::default() {
         return Ok(loss);
     }
@@ -115,7 +115,7 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss
     };
     let mut page = pages::first_page(client, "")?;
     // An outdated list proves nothing.
-    pages::need_contact(&page)?;
+    pages::require_leader_contact(&page)?;
     loop {
         // Outboxes have no rules.
         for inbox in page.inboxes.iter().filter(exceeds).filter(|inbox| check_name(&inbox.name).is_ok()) {
@@ -131,7 +131,7 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss
 }
 
 /// Says what a new default retention means, and adds what it deletes.
-pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut Loss) -> Result<(), Failure> {
+pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut DeletionEstimate) -> Result<(), Failure> {
     // The node must be up to date.
     client.find(&client::Query::everywhere().at(0))?;
     let after = Some(Retention::new(Some(for_ms), None));

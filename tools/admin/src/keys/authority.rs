@@ -17,7 +17,7 @@ use std::{io, thread};
 
 use client::{refuse_if_public, text_file};
 use proto::ids::NodeId;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
+use proto::tunnel::{ADMINISTRATOR, ANY_NODE, node_name};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -27,8 +27,8 @@ use rustls::pki_types::{CertificateDer, DnsName};
 use terminal::exit::{Cause, Failure};
 use units::{DAYS, SECONDS};
 
-use super::key_file::{AUTHORITY_NAME, Content, blocks, names_in, trusts_any, without_authorities};
-use crate::secret_file::{Draft, make_folder};
+use super::key_file::{AUTHORITY_NAME, KeyFileContent, blocks, names_in, trusts_any, without_authorities};
+use crate::secret_file::{StagedFile, make_folder};
 
 /// Authorities are replaced before that.
 const AUTHORITY_DAYS: u32 = 3650;
@@ -44,23 +44,23 @@ const OWN_DOMAIN: &str = ".heliograph";
 /// Every server is reached under these from its own machine.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-pub struct Folder {
+pub struct KeyFolder {
     path: PathBuf,
     authorities: Vec<Authority>,
     known: Vec<CertificateDer<'static>>, // the authorities at the start; a key that trusts none of them is of another cluster
     _lock: File,
 }
 
-/// The files of a folder after `Folder::renew`.
+/// The files of a folder after `KeyFolder::renew`.
 #[derive(Default)]
-pub struct Renewal {
+pub struct KeyRenewal {
     pub renewed: Vec<PathBuf>,
     /// Copies, keys of other clusters, and files that are no keys.
     pub skipped: Vec<PathBuf>,
 }
 
 /// Whose key a file has.
-enum Holder {
+enum KeyOwner {
     Node(NodeId),
     Administrator,
     Gateway(Vec<String>),
@@ -95,22 +95,22 @@ pub enum KeysError {
     Malformed { path: PathBuf, error: String },
 }
 
-impl Folder {
+impl KeyFolder {
     /// Makes a folder with a new authority.
-    pub fn create(path: &Path) -> Result<Folder, KeysError> {
+    pub fn create(path: &Path) -> Result<KeyFolder, KeysError> {
         let lock = make_folder(path).and_then(|()| lock(path)).map_err(failed(path))?;
         // The authority alone says nothing: it is meant to be kept elsewhere.
         let is_key = |file: &String| file == AUTHORITIES_FILE || file == ADMINISTRATOR_FILE || node_of(file).is_some();
         if pem_files(path).map_err(failed(path))?.iter().any(is_key) {
             return Err(KeysError::Exists { path: path.to_owned() });
         }
-        let folder = Folder::new(path, vec![Authority::new(valid_since())], lock);
-        folder.keep()?;
+        let folder = KeyFolder::new(path, vec![Authority::new(valid_since())], lock);
+        folder.save_authorities()?;
         Ok(folder)
     }
 
     /// Opens a folder that exists.
-    pub fn open(path: &Path) -> Result<Folder, KeysError> {
+    pub fn open(path: &Path) -> Result<KeyFolder, KeysError> {
         let file = path.join(AUTHORITIES_FILE);
         let unread = |error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => KeysError::Missing { path: path.to_owned() },
@@ -124,7 +124,7 @@ impl Folder {
             let error = "a certificate or its private key is missing or damaged; copy the whole file again".to_owned();
             return Err(KeysError::Malformed { path: file, error });
         };
-        Ok(Folder::new(path, authorities, lock))
+        Ok(KeyFolder::new(path, authorities, lock))
     }
 
     /// From `renew` on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse it.
@@ -163,8 +163,8 @@ impl Folder {
     /// Makes a key for a node, valid for so many days. Without `hosts`, it keeps those of its former key.
     pub fn make_node(&self, node: NodeId, hosts: Option<&[String]>, days: u32) -> Result<PathBuf, KeysError> {
         let file = file_of(node);
-        let former = self.former_names(&file, &name_of_node(node))?;
-        let names = with_hosts(vec![name_of_node(node), ANY_NODE.to_owned()], hosts.unwrap_or(&former));
+        let former = self.former_names(&file, &node_name(node))?;
+        let names = with_hosts(vec![node_name(node), ANY_NODE.to_owned()], hosts.unwrap_or(&former));
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let about = format!("Key of node {} of a Heliograph cluster", node.0);
         self.make(&file, &about, names, usages, days)
@@ -186,73 +186,73 @@ impl Folder {
     }
 
     /// Makes this cluster's keys in the folder anew, and stores changes of the authorities. Keys of clients keep their token.
-    pub fn renew(&self, days: u32) -> Result<Renewal, KeysError> {
-        let mut renewal = Renewal::default();
+    pub fn renew(&self, days: u32) -> Result<KeyRenewal, KeysError> {
+        let mut renewal = KeyRenewal::default();
         let mut keys = Vec::new();
         for file in
             pem_files(&self.path).map_err(failed(&self.path))?.into_iter().filter(|file| file != AUTHORITIES_FILE)
         {
-            match self.holder_of(&file)? {
-                Some(holder) => keys.push((file, holder)),
+            match self.owner_of(&file)? {
+                Some(owner) => keys.push((file, owner)),
                 None => renewal.skipped.push(self.path.join(file)),
             }
         }
         // An authority is stored before any key names it, and until none does. So an interrupted step can be repeated.
         let is_dropping = self.trusted() < self.known.len();
         if !is_dropping && !self.authorities.iter().map(|authority| &authority.der).eq(&self.known) {
-            self.keep()?;
+            self.save_authorities()?;
         }
-        for (file, holder) in keys {
-            renewal.renewed.push(match holder {
-                Holder::Node(node) => self.make_node(node, None, days)?,
-                Holder::Administrator => self.make_administrator(days)?,
-                Holder::Gateway(hosts) => self.write_gateway(&file, &hosts, days)?,
-                Holder::Client => self.renew_client(&file)?,
+        for (file, owner) in keys {
+            renewal.renewed.push(match owner {
+                KeyOwner::Node(node) => self.make_node(node, None, days)?,
+                KeyOwner::Administrator => self.make_administrator(days)?,
+                KeyOwner::Gateway(hosts) => self.write_gateway(&file, &hosts, days)?,
+                KeyOwner::Client => self.renew_client(&file)?,
             });
         }
         if is_dropping {
-            self.keep()?;
+            self.save_authorities()?;
         }
         Ok(renewal)
     }
 
-    fn new(path: &Path, authorities: Vec<Authority>, lock: File) -> Folder {
+    fn new(path: &Path, authorities: Vec<Authority>, lock: File) -> KeyFolder {
         let known = authorities.iter().map(|authority| authority.der.clone()).collect();
-        Folder { path: path.to_owned(), authorities, known, _lock: lock }
+        KeyFolder { path: path.to_owned(), authorities, known, _lock: lock }
     }
 
     /// `None` for a file that is not to be renewed. Fails if it has the name of a node's or the administrator's key all the same.
-    fn holder_of(&self, file: &str) -> Result<Option<Holder>, KeysError> {
+    fn owner_of(&self, file: &str) -> Result<Option<KeyOwner>, KeysError> {
         let path = self.path.join(file);
-        if let Content::Key(key) = Content::of(&path).map_err(failed(&path))?
+        if let KeyFileContent::Key(key) = KeyFileContent::read(&path).map_err(failed(&path))?
             && trusts_any(&key, &self.known)
         {
             if key.certificate().is_none() {
-                return Ok(Some(Holder::Client));
+                return Ok(Some(KeyOwner::Client));
             }
             let names = names_in(&key);
             if names.iter().any(|name| name == ANY_GATEWAY) {
-                return Ok(Some(Holder::Gateway(names)));
+                return Ok(Some(KeyOwner::Gateway(names)));
             }
         }
         match node_of(file) {
-            Some(node) => self.former_names(file, &name_of_node(node)).map(|_| Some(Holder::Node(node))),
+            Some(node) => self.former_names(file, &node_name(node)).map(|_| Some(KeyOwner::Node(node))),
             None if file == ADMINISTRATOR_FILE => {
-                self.former_names(file, ADMINISTRATOR).map(|_| Some(Holder::Administrator))
+                self.former_names(file, ADMINISTRATOR).map(|_| Some(KeyOwner::Administrator))
             }
             None => Ok(None),
         }
     }
 
-    /// The names in the certificate that a new one for `holder` will replace. Fails if the file has anything else.
-    fn former_names(&self, file: &str, holder: &str) -> Result<Vec<String>, KeysError> {
+    /// The names in the certificate that a new one for `owner` will replace. Fails if the file has anything else.
+    fn former_names(&self, file: &str, owner: &str) -> Result<Vec<String>, KeysError> {
         let path = self.path.join(file);
-        let names = match Content::of(&path).map_err(failed(&path))? {
-            Content::Nothing => return Ok(Vec::new()),
-            Content::Key(key) if trusts_any(&key, &self.known) => names_in(&key),
-            Content::Key(_) | Content::Other => Vec::new(),
+        let names = match KeyFileContent::read(&path).map_err(failed(&path))? {
+            KeyFileContent::Nothing => return Ok(Vec::new()),
+            KeyFileContent::Key(key) if trusts_any(&key, &self.known) => names_in(&key),
+            KeyFileContent::Key(_) | KeyFileContent::Other => Vec::new(),
         };
-        if names.iter().any(|name| name == holder) { Ok(names) } else { Err(KeysError::Taken { path }) }
+        if names.iter().any(|name| name == owner) { Ok(names) } else { Err(KeysError::Taken { path }) }
     }
 
     fn write_gateway(&self, file: &str, hosts: &[String], days: u32) -> Result<PathBuf, KeysError> {
@@ -264,7 +264,7 @@ impl Folder {
     fn renew_client(&self, file: &str) -> Result<PathBuf, KeysError> {
         let path = self.path.join(file);
         let text = text_file::read(&path).map_err(failed(&path))?;
-        self.write(file, &(without_authorities(&text) + &self.trust()))
+        self.write(file, &(without_authorities(&text) + &self.trusted_certificates()))
     }
 
     fn make(
@@ -293,23 +293,23 @@ impl Folder {
             "{about}, valid until {valid_until}. Keep it secret.\n{}{}{}",
             certificate.pem(),
             own.serialize_pem(),
-            self.trust()
+            self.trusted_certificates()
         );
         self.write(file, &text)
     }
 
     fn write(&self, file: &str, text: &str) -> Result<PathBuf, KeysError> {
         let path = self.path.join(file);
-        Draft::new(&path, text).and_then(Draft::renew).map_err(failed(&path))?;
+        StagedFile::new(&path, text).and_then(StagedFile::renew).map_err(failed(&path))?;
         Ok(path)
     }
 
     /// The certificates of all authorities.
-    fn trust(&self) -> String {
+    fn trusted_certificates(&self) -> String {
         self.authorities.iter().map(|authority| authority.certificate.as_str()).collect()
     }
 
-    fn keep(&self) -> Result<(), KeysError> {
+    fn save_authorities(&self) -> Result<(), KeysError> {
         let mut text =
             "Authorities of a Heliograph cluster. Whoever has this file can make any key: keep it offline.\n"
                 .to_owned();

@@ -16,7 +16,7 @@ const BEGIN: &str = "-----BEGIN ";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----";
 
 /// What a file holds.
-pub enum Content {
+pub enum KeyFileContent {
     /// It is missing or empty.
     Nothing,
     /// A key of any cluster.
@@ -24,18 +24,20 @@ pub enum Content {
     Other,
 }
 
-impl Content {
-    pub fn of(path: &Path) -> io::Result<Content> {
+impl KeyFileContent {
+    pub fn read(path: &Path) -> io::Result<KeyFileContent> {
         let found = match fs::metadata(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Content::Nothing),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(KeyFileContent::Nothing),
             found => found?,
         };
         if !found.is_file() {
-            return Ok(Content::Other);
+            return Ok(KeyFileContent::Other);
         }
         match Credentials::load(path) {
-            Ok(key) => Ok(Content::Key(key)),
-            Err(KeyError::Malformed(_)) => Ok(if found.len() == 0 { Content::Nothing } else { Content::Other }),
+            Ok(key) => Ok(KeyFileContent::Key(key)),
+            Err(KeyError::Malformed(_)) => {
+                Ok(if found.len() == 0 { KeyFileContent::Nothing } else { KeyFileContent::Other })
+            }
             Err(KeyError::Unreadable(error)) => Err(error),
             Err(error @ KeyError::Public(_)) => Err(io::Error::other(error)),
         }

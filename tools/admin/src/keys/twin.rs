@@ -64,12 +64,12 @@ mod tests {
     use client::Credentials;
 
     use super::twin_of;
-    use crate::keys::authority::Folder;
+    use crate::keys::authority::KeyFolder;
 
     #[test]
     fn twin_is_another_valid_certificate() {
         let path = tempfile::tempdir().unwrap();
-        let folder = Folder::create(path.path()).unwrap();
+        let folder = KeyFolder::create(path.path()).unwrap();
         // The numbers of a signature have several lengths.
         for _ in 0..32 {
             let text = std::fs::read_to_string(folder.make_administrator(1).unwrap()).unwrap();
@@ -79,7 +79,7 @@ mod tests {
             assert_eq!(twin_of(&twin).unwrap(), certificate);
             let rest = &text[text.find("-----BEGIN PRIVATE").unwrap()..];
             let other = Credentials::parse(&(pem::encode(&pem::Pem::new("CERTIFICATE", twin)) + rest)).unwrap();
-            assert_eq!(other.fault_of_certificate(), None);
+            assert_eq!(other.certificate_problem(), None);
             assert!((0..certificate.len()).all(|length| twin_of(&certificate[..length]).is_none()));
         }
     }

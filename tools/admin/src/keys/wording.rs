@@ -4,10 +4,10 @@ use proto::grants::{Grant, KeyId};
 use serde_json::json;
 
 /// Follows the rights of a key that was made with `--no-manage`.
-pub const TEXT_OF_RESTRICTION: &str = ", but may not manage receivers";
+pub const RESTRICTION_SUFFIX: &str = ", but may not manage receivers";
 
 /// The digits of a key's id that lists show.
-pub fn short(key: &KeyId) -> String {
+pub fn short_id(key: &KeyId) -> String {
     key.to_string()[..16].to_owned()
 }
 

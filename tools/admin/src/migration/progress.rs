@@ -16,33 +16,33 @@ use client::text_file;
 use proto::ids::InboxId;
 use terminal::exit::{Cause, Failure};
 
-use crate::secret_file::{Draft, make_folder};
+use crate::secret_file::{StagedFile, make_folder};
 
 /// The folder of one migration. One process uses it at a time.
-pub struct Progress {
+pub struct ProgressFolder {
     path: PathBuf,
     _lock: File,
 }
 
 /// An image was about to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Attempt {
+pub struct SendAttempt {
     /// If its key leads to another session later, the cluster has forgotten the attempt.
     pub session: u64,
     pub inbox_end: u64,
 }
 
 /// What earlier runs recorded for one inbox. Its file is made with the first line.
-pub struct Journal {
+pub struct InboxJournal {
     path: PathBuf,
     file: Option<File>,
     whole_bytes: u64, // of the lines that earlier runs finished
-    attempts: BTreeMap<String, Attempt>,
+    attempts: BTreeMap<String, SendAttempt>,
     done: BTreeSet<String>,
 }
 
-impl Progress {
-    pub fn open(path: &Path) -> Result<Progress, Failure> {
+impl ProgressFolder {
+    pub fn open(path: &Path) -> Result<ProgressFolder, Failure> {
         let lock = make_folder(path).and_then(|()| File::open(path)).map_err(failure(path))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -54,7 +54,7 @@ impl Progress {
             }
             Err(TryLockError::Error(error)) => return Err(failure(path)(error)),
         }
-        let progress = Progress { path: path.to_owned(), _lock: lock };
+        let progress = ProgressFolder { path: path.to_owned(), _lock: lock };
         File::open(progress.parent()).and_then(|parent| parent.sync_all()).map_err(failure(path))?;
         Ok(progress)
     }
@@ -68,7 +68,7 @@ impl Progress {
         self.path.join("sealed")
     }
 
-    pub fn journal(&self, old: u64, new: InboxId) -> Result<Journal, Failure> {
+    pub fn journal(&self, old: u64, new: InboxId) -> Result<InboxJournal, Failure> {
         let path = self.path.join(format!("{old}-{}", new.0));
         let mut bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -79,13 +79,13 @@ impl Progress {
         let other_remedy =
             if decoded.is_some() { "" } else { ". If an editor has saved the file, save it as UTF-8 instead" };
         if let Some(text) = decoded.filter(|text| text.as_bytes() != bytes) {
-            Draft::new(&path, &text).and_then(Draft::replace).map_err(failure(&path))?;
+            StagedFile::new(&path, &text).and_then(StagedFile::replace).map_err(failure(&path))?;
             bytes = text.into_bytes();
         }
         // A crash may have cut off the last line.
         let whole = &bytes[..bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1)];
         let (attempts, done) = (BTreeMap::new(), BTreeSet::new());
-        let mut journal = Journal { path, file: None, whole_bytes: whole.len() as u64, attempts, done };
+        let mut journal = InboxJournal { path, file: None, whole_bytes: whole.len() as u64, attempts, done };
         match String::from_utf8_lossy(whole).lines().position(|line| journal.parse(line).is_none()) {
             Some(line) => Err(Failure::new(
                 Cause::File,
@@ -100,7 +100,7 @@ impl Progress {
     }
 }
 
-impl Journal {
+impl InboxJournal {
     pub fn is_empty(&self) -> bool {
         self.whole_bytes == 0
     }
@@ -110,12 +110,12 @@ impl Journal {
     }
 
     /// The last attempt for an image that is not done.
-    pub fn attempt(&self, image: &str) -> Option<Attempt> {
+    pub fn attempt(&self, image: &str) -> Option<SendAttempt> {
         self.attempts.get(image).copied()
     }
 
     /// On return this line and all before it are durable.
-    pub fn begin(&mut self, image: &str, attempt: Attempt) -> Result<(), Failure> {
+    pub fn begin(&mut self, image: &str, attempt: SendAttempt) -> Result<(), Failure> {
         self.append(&format!("begin {image} {} {}\n", attempt.session, attempt.inbox_end))
             .map_err(failure(&self.path))?;
         self.sync()
@@ -132,8 +132,10 @@ impl Journal {
     fn parse(&mut self, line: &str) -> Option<()> {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["begin", image, session, end] => {
-                self.attempts
-                    .insert(image.to_owned(), Attempt { session: session.parse().ok()?, inbox_end: end.parse().ok()? });
+                self.attempts.insert(
+                    image.to_owned(),
+                    SendAttempt { session: session.parse().ok()?, inbox_end: end.parse().ok()? },
+                );
             }
             ["done", image] => {
                 self.attempts.remove(image);
@@ -172,14 +174,14 @@ fn failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
 mod tests {
     use proto::ids::InboxId;
 
-    use super::Progress;
+    use super::ProgressFolder;
 
     #[test]
     fn journal_in_an_unknown_encoding_is_refused_with_the_remedy() {
         let folder = tempfile::tempdir().unwrap();
         let unmarked: Vec<u8> = "a b\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(folder.path().join("1-2"), unmarked).unwrap();
-        let failure = Progress::open(folder.path()).unwrap().journal(1, InboxId(2)).err().unwrap();
+        let failure = ProgressFolder::open(folder.path()).unwrap().journal(1, InboxId(2)).err().unwrap();
         assert!(format!("{failure:?}").contains("save it as UTF-8"), "{failure:?}");
     }
 }

@@ -16,20 +16,20 @@ use proto::links::is_remote;
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 
-use super::progress::{Attempt, Journal, Progress};
+use super::progress::{InboxJournal, ProgressFolder, SendAttempt};
 
 /// The checked bytes of an image, if they exist.
-type Reading = Result<Option<Arc<dyn ImageSource>>, Failure>;
+type ReadResult = Result<Option<Arc<dyn ImageSource>>, Failure>;
 
 /// A stopped cluster. Its functions take the number of an inbox, and the position of an image in it.
-pub struct Source<'a> {
+pub struct StoppedCluster<'a> {
     pub cluster: ClusterId,
     pub paths: &'a [&'a Path],
     pub inboxes: Vec<OldInbox>,
     /// Whether it knew sealed images. Those are not sealed again.
     pub has_sealed: bool,
-    pub bytes_of: Box<dyn Fn(usize, usize) -> Reading + Sync + 'a>,
-    pub on_image: Box<dyn Fn(usize, usize, Outcome) + Sync + 'a>,
+    pub bytes_of: Box<dyn Fn(usize, usize) -> ReadResult + Sync + 'a>,
+    pub on_image: Box<dyn Fn(usize, usize, TransferOutcome) + Sync + 'a>,
 }
 
 pub struct OldInbox {
@@ -53,7 +53,7 @@ pub struct OldImage {
 
 /// What became of an image.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum TransferOutcome {
     /// A dry run found all its bytes.
     Intact,
     /// It is safe in its new place.
@@ -64,7 +64,7 @@ pub enum Outcome {
 
 /// What the user has decided.
 #[derive(Clone, Copy, Debug)]
-pub struct Choices {
+pub struct TransferOptions {
     /// Also send into an inbox that has got other images already.
     pub append: bool,
     pub in_doubt: Option<InDoubt>,
@@ -79,8 +79,8 @@ pub enum InDoubt {
     Skip,
 }
 
-pub struct Transfer<'a> {
-    old: &'a Source<'a>,
+pub struct InboxTransfer<'a> {
+    old: &'a StoppedCluster<'a>,
     number: usize,
     source: &'a OldInbox,
     target: InboxStatus,
@@ -89,18 +89,18 @@ pub struct Transfer<'a> {
     in_doubt: Option<InDoubt>,
     options: &'a Options,
     client: Client,
-    journal: Journal,
+    journal: InboxJournal,
 }
 
-impl<'a> Transfer<'a> {
+impl<'a> InboxTransfer<'a> {
     /// Registers the name, unless the new cluster has it.
     pub fn begin(
-        old: &'a Source<'a>,
+        old: &'a StoppedCluster<'a>,
         number: usize,
-        choices: Choices,
+        choices: TransferOptions,
         options: &'a Options,
-        progress: &Progress,
-    ) -> Result<Transfer<'a>, Failure> {
+        progress: &ProgressFolder,
+    ) -> Result<InboxTransfer<'a>, Failure> {
         let mut client = Client::new(options.clone())?;
         let source = &old.inboxes[number];
         let target = register(&mut client, source)?;
@@ -115,7 +115,7 @@ impl<'a> Transfer<'a> {
             return Err(Failure::new(Cause::Refused, text));
         }
         let route = route_of(&mut client, &source.name)?;
-        Ok(Transfer { old, number, source, target, route, in_doubt: choices.in_doubt, options, client, journal })
+        Ok(InboxTransfer { old, number, source, target, route, in_doubt: choices.in_doubt, options, client, journal })
     }
 
     /// Stops at the first image that the cluster does not accept, so that no later one overtakes it.
@@ -128,12 +128,12 @@ impl<'a> Transfer<'a> {
         self.journal.sync()
     }
 
-    fn send(&mut self, position: usize, image: &OldImage) -> Result<Outcome, Failure> {
+    fn send(&mut self, position: usize, image: &OldImage) -> Result<TransferOutcome, Failure> {
         let label = &image.label;
         if self.journal.is_done(label) {
-            return Ok(Outcome::Moved);
+            return Ok(TransferOutcome::Moved);
         }
-        let Some(bytes) = (self.old.bytes_of)(self.number, position)? else { return Ok(Outcome::Lost) };
+        let Some(bytes) = (self.old.bytes_of)(self.number, position)? else { return Ok(TransferOutcome::Lost) };
         self.check_route(image, "was not sent, since it would follow")?;
         let key = format!("migrate {} {} {label}", self.old.cluster, self.target.inbox.0);
         let options = Options { idempotency_key: Some(key), ..self.options.clone() };
@@ -149,11 +149,11 @@ impl<'a> Transfer<'a> {
         match self.journal.attempt(label) {
             Some(earlier) if earlier.session == session => {}
             Some(earlier) if self.has_arrived(image, earlier)? => {
-                return self.journal.finish(label).map(|()| Outcome::Moved);
+                return self.journal.finish(label).map(|()| TransferOutcome::Moved);
             }
             _ => {
                 let inbox_end = end_of(&self.client.inbox(&self.source.name)?);
-                self.journal.begin(label, Attempt { session, inbox_end })?;
+                self.journal.begin(label, SendAttempt { session, inbox_end })?;
             }
         }
         let receivers = [self.source.name.clone()];
@@ -167,7 +167,7 @@ impl<'a> Transfer<'a> {
         self.journal.finish(label)?;
         self.route = route_of(&mut self.client, &self.source.name)?;
         self.check_route(image, "was sent, and `helio find` shows where it is: it may have followed")?;
-        Ok(Outcome::Moved)
+        Ok(TransferOutcome::Moved)
     }
 
     /// An old image is for its inbox alone. Other targets of a route have their own copy, or must not get one.
@@ -184,7 +184,7 @@ impl<'a> Transfer<'a> {
     }
 
     /// Whether an attempt succeeded that the cluster has forgotten. If so, the image got a place after `inbox_end`.
-    fn has_arrived(&mut self, image: &OldImage, attempt: Attempt) -> Result<bool, Failure> {
+    fn has_arrived(&mut self, image: &OldImage, attempt: SendAttempt) -> Result<bool, Failure> {
         let mut after = InboxSeq(attempt.inbox_end);
         let mut seen = 0;
         // Images for another cluster wait in an outbox.

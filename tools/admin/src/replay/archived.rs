@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use archive::{Archive, Intent, Row};
+use archive::{Archive, IndexRow, OpenMode};
 use client::shell::worker::INPUT_LABEL;
 use client::{Client, Query};
 use proto::checksum::session_key;
@@ -15,17 +15,17 @@ use proto::ids::InboxSeq;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 use terminal::table::counted;
 use terminal::when;
 
-use super::copies::Copies;
-use super::journal::{Journal, Plan};
-use super::repeats::{Repeats, tell_left_out};
+use super::copies::CopyDetector;
+use super::journal::{JournalHeader, ReplayJournal};
+use super::repeats::{StageDetector, report_left_out};
 use super::replayer::random_key;
-use super::report::Report;
-use super::request::Request;
-use super::uploader::{Outcome, Uploader};
+use super::report::ReplayReport;
+use super::request::ReplayOptions;
+use super::uploader::{ArchiveUploader, UploadOutcome};
 use crate::access::{archives, connect};
 use crate::inboxes::filters;
 
@@ -35,41 +35,41 @@ const STEP_IMAGES: usize = 256;
 const SKIPPED_SECONDS_MAX: usize = 1_000_000;
 const ONE_STAGE: &str = "--latest sends only the last one";
 
-/// `tell` gets the report and the archive's name, also of a replay that has failed midway.
+/// `on_report` gets the report and the archive's name, also of a replay that has failed midway.
 pub fn from_archive(
     address: &Path,
-    request: &Request<'_>,
+    request: &ReplayOptions<'_>,
     receivers: &[String],
-    tell: impl FnOnce(&Report, &str),
+    on_report: impl FnOnce(&ReplayReport, &str),
 ) -> Result<(), Failure> {
     let query = request.filters.query_of_archive()?;
-    let archive = archives::open(address, Intent::Open, request.nodes)?;
+    let archive = archives::open(address, OpenMode::Open, request.nodes)?;
     archives::check_path(&archive, &query)?;
-    let (watch, mut client) = connect::watched(request.nodes)?;
-    let uploader = Uploader::new(request, &archive, &mut client, receivers)?;
+    let (watch, mut client) = connect::monitored(request.nodes)?;
+    let uploader = ArchiveUploader::new(request, &archive, &mut client, receivers)?;
     drop(watch);
-    let mut report = Report { is_dry: request.dry_run, to: receivers.to_vec(), ..Report::default() };
+    let mut report = ReplayReport { is_dry_run: request.dry_run, to: receivers.to_vec(), ..ReplayReport::default() };
     if request.dry_run {
         filters::echo_times(archive.name(), &query);
         let latest = archives::latest(&archive, &query, request.latest, None)?;
         let mut search = archives::search(&archive, &query, latest.as_ref())?;
-        let mut repeats = Repeats::default();
-        let mut copies = Copies::default();
+        let mut stages = StageDetector::default();
+        let mut copies = CopyDetector::default();
         let mut left_out = 0;
         while let Some(row) = search.next_row()? {
-            if copies.repeats(&row) {
+            if copies.is_copy(&row) {
                 left_out += 1;
                 continue;
             }
             report.images += 1;
             report.bytes += row.bytes;
             if latest.is_none() {
-                note_stage(&mut repeats, &row);
+                note_stage(&mut stages, &row);
             }
         }
-        tell_left_out(archive.name(), left_out);
-        repeats.tell(archive.name(), ONE_STAGE);
-        tell(&report, archive.name());
+        report_left_out(archive.name(), left_out);
+        stages.report(archive.name(), ONE_STAGE);
+        on_report(&report, archive.name());
         return archives::check_search(&search);
     }
     let command = json!([archive.name(), uploader.destination(), request.filters, request.idempotency_key]);
@@ -78,7 +78,7 @@ pub fn from_archive(
         Some([]) => json!([command, "latest"]),
         Some(labels) => json!([command, "latest", labels]),
     };
-    let mut journal = Journal::of_user(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
+    let mut journal = ReplayJournal::open(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
     let plan = match if request.restart { None } else { journal.load()? } {
         Some(plan) => resume(plan, &mut journal, &mut client)?,
         None => {
@@ -86,9 +86,9 @@ pub fn from_archive(
             journal.begin(&plan).map(|()| plan)?
         }
     };
-    let mut replay = Replay { archive: &archive, client, uploader, journal, report, postponed: None };
+    let mut replay = ArchiveReplay { archive: &archive, client, uploader, journal, report, postponed: None };
     let outcome = replay.send(query, &plan, request.latest);
-    tell(&replay.report, archive.name());
+    on_report(&replay.report, archive.name());
     if let Some(failure) = outcome.err().or(replay.postponed) {
         return Err(Failure::new(failure.cause, format!("{failure}; the same command continues")));
     }
@@ -106,7 +106,12 @@ pub fn from_archive(
 }
 
 /// It ends with the newest image of the archive, so it never meets its own images if those are archived, too.
-fn plan(archive: &Archive, query: &Query, request: &Request<'_>, client: &Client) -> Result<Plan, Failure> {
+fn plan(
+    archive: &Archive,
+    query: &Query,
+    request: &ReplayOptions<'_>,
+    client: &Client,
+) -> Result<JournalHeader, Failure> {
     filters::echo_times(archive.name(), query);
     let mut newest = Query::everywhere();
     newest.is_backwards = true;
@@ -116,17 +121,17 @@ fn plan(archive: &Archive, query: &Query, request: &Request<'_>, client: &Client
         end_ms = end_ms.max(now_ms() as i64);
     }
     let until_ms = query.until_ms.into_iter().chain([end_ms]).min();
-    Ok(Plan {
+    Ok(JournalHeader {
         cluster: client.cluster().to_string(),
         key: request.idempotency_key.map(str::to_owned).map_or_else(random_key, Ok)?,
         began_ms: now_ms(),
         times: [query.since_ms, until_ms, query.modified_since_ms, query.modified_until_ms],
-        ..Plan::default()
+        ..JournalHeader::default()
     })
 }
 
-fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan, Failure> {
-    note!("Continuing the replay of {}. --restart gives it up.", when::show(plan.began_ms));
+fn resume(plan: JournalHeader, journal: &mut ReplayJournal, client: &mut Client) -> Result<JournalHeader, Failure> {
+    note!("Continuing the replay of {}. --restart gives it up.", when::format(plan.began_ms));
     let timelines = client.timelines()?;
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         note!("The cluster was restored since, so it is asked again about each image.");
@@ -136,63 +141,63 @@ fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan
 }
 
 /// In a row without an original, the input stands in for it.
-fn note_stage(repeats: &mut Repeats, row: &Row) {
+fn note_stage(stages: &mut StageDetector, row: &IndexRow) {
     let input = || row.description.details().label(INPUT_LABEL)?.parse().ok();
-    repeats.on_image(row.original.or_else(input).unwrap_or(row.object.image()), row.object.checksum());
+    stages.on_image(row.original.or_else(input).unwrap_or(row.object.image()), row.object.checksum());
 }
 
-fn place_of(row: &Row) -> InboxSeq {
+fn place_of(row: &IndexRow) -> InboxSeq {
     InboxSeq(row.object.accepted_s() as u64 + 1)
 }
 
-struct Replay<'a> {
+struct ArchiveReplay<'a> {
     archive: &'a Archive,
     client: Client,
-    uploader: Uploader<'a>,
-    journal: Journal,
-    report: Report,
+    uploader: ArchiveUploader<'a>,
+    journal: ReplayJournal,
+    report: ReplayReport,
     postponed: Option<Failure>, // an image that a later run can send
 }
 
-impl Replay<'_> {
-    fn send(&mut self, mut query: Query, plan: &Plan, labels: Option<&[String]>) -> Result<(), Failure> {
+impl ArchiveReplay<'_> {
+    fn send(&mut self, mut query: Query, plan: &JournalHeader, labels: Option<&[String]>) -> Result<(), Failure> {
         [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms] = plan.times;
         // A stage from after the plan is not sent, so it must not hide the one before it.
         let until_ms = query.until_ms.max(Some(plan.began_ms as i64 - plan.began_ms as i64 % 1000));
         let latest = archives::latest(self.archive, &query, labels, until_ms)?;
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
         let mut first_left = None;
-        let mut repeats = Repeats::default();
-        let mut copies = Copies::default();
+        let mut stages = StageDetector::default();
+        let mut copies = CopyDetector::default();
         let mut left_out = BTreeSet::new();
         while let Some(row) = search.next_row()? {
-            if copies.repeats(&row) {
+            if copies.is_copy(&row) {
                 left_out.insert(row.object);
                 continue;
             }
             self.report.images += 1;
             if latest.is_none() {
-                note_stage(&mut repeats, &row);
+                note_stage(&mut stages, &row);
             }
             if self.is_left(&row) {
                 first_left.get_or_insert(row.object.accepted_s() * 1000);
             } else {
-                self.count(Outcome::Earlier);
+                self.count(UploadOutcome::Earlier);
             }
         }
         drop(copies); // It is large.
-        tell_left_out(self.archive.name(), left_out.len() as u64);
-        repeats.tell(self.archive.name(), ONE_STAGE);
+        report_left_out(self.archive.name(), left_out.len() as u64);
+        stages.report(self.archive.name(), ONE_STAGE);
         query.since_ms = first_left.or(query.until_ms);
         let is_whole = search.damage().is_empty();
         let counted = archives::check_search(&search);
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
-        let mut steps = Steps::new(self.report.images, "image", "replayed");
+        let mut progress = ProgressMeter::new(self.report.images, "image", "replayed");
         while let mut rows = search.next_rows(STEP_IMAGES)?
             && let Some(last) = rows.last().map(place_of)
         {
             rows.retain(|row| self.is_left(row) && !left_out.contains(&row.object));
-            let skipped = self.send_step(&plan.key, &rows, &mut steps)?;
+            let skipped = self.send_step(&plan.key, &rows, &mut progress)?;
             let pasts = self.uploader.pasts();
             if !rows.is_empty()
                 && is_whole
@@ -200,41 +205,46 @@ impl Replay<'_> {
                 && self.journal.missing().len() < SKIPPED_SECONDS_MAX
             {
                 let past = self.client.check_past(&pasts)?;
-                self.journal.note(&[last.max(self.journal.next_place())], &skipped, past)?;
+                self.journal.checkpoint(&[last.max(self.journal.next_place())], &skipped, past)?;
             }
         }
         counted.and_then(|()| archives::check_damage(search.damage()))
     }
 
-    fn is_left(&self, row: &Row) -> bool {
+    fn is_left(&self, row: &IndexRow) -> bool {
         let place = place_of(row);
         place >= self.journal.next_place() || self.journal.missing().contains(&place.0)
     }
 
     /// Returns the places of the images that it skips.
-    fn send_step(&mut self, key: &str, mut rows: &[Row], steps: &mut Steps) -> Result<Vec<InboxSeq>, Failure> {
+    fn send_step(
+        &mut self,
+        key: &str,
+        mut rows: &[IndexRow],
+        progress: &mut ProgressMeter,
+    ) -> Result<Vec<InboxSeq>, Failure> {
         let mut skipped = Vec::new();
         while !rows.is_empty() {
-            for (row, outcome) in rows.iter().zip(self.uploader.send_some(key, &mut rows, steps)?) {
-                if matches!(outcome, Outcome::Missing | Outcome::Postponed(_)) {
+            for (row, outcome) in rows.iter().zip(self.uploader.send_some(key, &mut rows, progress)?) {
+                if matches!(outcome, UploadOutcome::Missing | UploadOutcome::Postponed(_)) {
                     skipped.push(place_of(row));
                 }
                 self.count(outcome);
             }
-            steps.show(self.report.replayed + self.report.skipped);
+            progress.show(self.report.replayed + self.report.skipped);
         }
         Ok(skipped)
     }
 
-    fn count(&mut self, outcome: Outcome) {
+    fn count(&mut self, outcome: UploadOutcome) {
         match outcome {
-            Outcome::Sent => self.report.replayed += 1,
-            Outcome::Earlier => {
+            UploadOutcome::Sent => self.report.replayed += 1,
+            UploadOutcome::Earlier => {
                 self.report.replayed += 1;
                 self.report.earlier += 1;
             }
-            Outcome::Missing => self.report.skipped += 1,
-            Outcome::Postponed(cause) => {
+            UploadOutcome::Missing => self.report.skipped += 1,
+            UploadOutcome::Postponed(cause) => {
                 self.report.skipped += 1;
                 let images = counted(self.report.skipped, "image");
                 self.postponed = Some(Failure::new(cause, format!("{images} not replayed, for the reasons above")));

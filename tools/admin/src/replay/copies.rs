@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, RandomState};
 
-use archive::Row;
+use archive::IndexRow;
 use proto::ids::ImageId;
 
 /// Images that are remembered, at about 70 bytes each. The copies of further ones are sent.
@@ -12,20 +12,20 @@ const IMAGES_MAX: usize = 2_000_000;
 
 /// It must see the rows of a search in order.
 #[derive(Default)]
-pub struct Copies {
+pub struct CopyDetector {
     hasher: RandomState,
-    firsts: HashMap<(u64, u64), First>, // by checksum, and a digest of all details
+    firsts: HashMap<(u64, u64), FirstSeen>, // by checksum, and a digest of all details
 }
 
-struct First {
+struct FirstSeen {
     sender: u64,
     original: Option<ImageId>,
 }
 
-impl Copies {
+impl CopyDetector {
     /// Whether a row has the bytes, details and origin of an earlier one, and is no further frame of a still scene: it
     /// shares that row's original, or another sender has sent it again.
-    pub fn repeats(&mut self, row: &Row) -> bool {
+    pub fn is_copy(&mut self, row: &IndexRow) -> bool {
         let details = row.description.details();
         let origin = details.origin().unwrap_or(&row.sender);
         let labels = Vec::from_iter(details.labels());
@@ -40,7 +40,7 @@ impl Copies {
             }
             Entry::Vacant(entry) => {
                 if !is_full {
-                    entry.insert(First { sender, original: row.original });
+                    entry.insert(FirstSeen { sender, original: row.original });
                 }
                 false
             }

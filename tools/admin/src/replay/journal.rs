@@ -13,24 +13,24 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use client::shell::replay_plan::Places;
+use client::shell::replay_plan::PlaceRanges;
 use proto::ids::{InboxSeq, LogIndex};
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Cause, Failure};
 
 use crate::access::connect;
-use crate::secret_file::{make_folder, sync_name};
+use crate::secret_file::{make_folder, sync_parent};
 
 /// What is fixed at the start.
 #[derive(Debug, Default, Deserialize, Serialize)]
-pub struct Plan {
+pub struct JournalHeader {
     pub cluster: String,
     pub key: String,
     /// If the key leads to another session, the cluster has forgotten the progress.
     pub session: u64,
     pub began_ms: u64,
-    pub places: Places,
+    pub places: PlaceRanges,
     /// So many of them did not fit when an earlier run under this key passed their places.
     pub skipped: u64,
     /// The timeline and the log index up to which its places were given.
@@ -42,7 +42,7 @@ pub struct Plan {
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
-struct Progress {
+struct ReplayCheckpoint {
     upto: u64, // No place up to here is left.
     missing: BTreeSet<u64>,
     #[serde(default)]
@@ -51,28 +51,28 @@ struct Progress {
 
 /// One process has it at a time.
 #[derive(Debug)]
-pub struct Journal {
+pub struct ReplayJournal {
     path: PathBuf,
     file: File,
-    progress: Progress,
+    progress: ReplayCheckpoint,
 }
 
-impl Journal {
+impl ReplayJournal {
     /// Opens or creates it.
-    pub fn of_user(name: &str) -> Result<Journal, Failure> {
-        let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
-        let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
-        Journal::lock(&folder, name)
+    pub fn open(name: &str) -> Result<ReplayJournal, Failure> {
+        let no_home = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
+        let folder = connect::user_folder("XDG_STATE_HOME", ".local/state").ok_or_else(no_home)?.join("replays");
+        ReplayJournal::lock(&folder, name)
     }
 
-    fn lock(folder: &Path, name: &str) -> Result<Journal, Failure> {
+    fn lock(folder: &Path, name: &str) -> Result<ReplayJournal, Failure> {
         let path = folder.join(name);
         let open = |()| File::options().read(true).append(true).create(true).mode(0o600).open(&path);
         let file = make_folder(folder).and_then(open).map_err(unusable(&path))?;
         match file.try_lock() {
             // Without a name, it is the journal of a command that has just finished.
             Ok(()) if file.metadata().map_err(unusable(&path))?.nlink() > 0 => {
-                Ok(Journal { path, file, progress: Progress::default() })
+                Ok(ReplayJournal { path, file, progress: ReplayCheckpoint::default() })
             }
             Ok(()) | Err(TryLockError::WouldBlock) => {
                 Err(Failure::new(Cause::Refused, "another process is running this replay: let it finish"))
@@ -88,7 +88,7 @@ impl Journal {
     }
 
     /// Reads the plan and the progress, if a replay has begun.
-    pub fn load(&mut self) -> Result<Option<Plan>, Failure> {
+    pub fn load(&mut self) -> Result<Option<JournalHeader>, Failure> {
         let mut bytes = Vec::new();
         self.file.read_to_end(&mut bytes).map_err(unusable(&self.path))?;
         bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1));
@@ -100,30 +100,35 @@ impl Journal {
             Failure::new(Cause::File, text)
         };
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
-        let plan: Option<Plan> = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
+        let plan: Option<JournalHeader> = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
         self.progress.past = plan.as_ref().and_then(|plan| plan.past);
         for line in lines {
-            let step: Progress = serde_json::from_slice(line).map_err(damaged)?;
+            let step: ReplayCheckpoint = serde_json::from_slice(line).map_err(damaged)?;
             self.progress.upto = step.upto;
             self.progress.past = step.past;
             self.progress.missing.extend(step.missing);
         }
         // The process that wrote it may have been killed before it synced.
         let cut = self.file.set_len(bytes.len() as u64).and_then(|()| self.file.sync_data());
-        cut.and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
+        cut.and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))?;
         Ok(plan)
     }
 
     /// Replaces whatever it held.
-    pub fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
-        self.file.set_len(0).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
-        self.progress = Progress { past: plan.past, ..Progress::default() };
+    pub fn begin(&mut self, plan: &JournalHeader) -> Result<(), Failure> {
+        self.file.set_len(0).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))?;
+        self.progress = ReplayCheckpoint { past: plan.past, ..ReplayCheckpoint::default() };
         self.append(plan)
     }
 
     /// After a step: the places that are left, and those that it found missing.
-    pub fn note(&mut self, left: &[InboxSeq], missing: &[InboxSeq], past: Option<Past>) -> Result<(), Failure> {
-        let step = Progress {
+    pub fn checkpoint(
+        &mut self,
+        left: &[InboxSeq],
+        missing: &[InboxSeq],
+        past: Option<TimelinePosition>,
+    ) -> Result<(), Failure> {
+        let step = ReplayCheckpoint {
             upto: left.first().map_or(u64::MAX, |next| next.0 - 1),
             missing: missing.iter().map(|place| place.0).collect(),
             past: past.map(|past| (past.timeline, past.index.0)),
@@ -136,8 +141,8 @@ impl Journal {
     }
 
     /// What the plan and the progress rest on.
-    pub fn past(&self) -> Option<Past> {
-        self.progress.past.map(|(timeline, index)| Past { timeline, index: LogIndex(index) })
+    pub fn past(&self) -> Option<TimelinePosition> {
+        self.progress.past.map(|(timeline, index)| TimelinePosition { timeline, index: LogIndex(index) })
     }
 
     pub fn is_left(&self, place: u64) -> bool {
@@ -156,7 +161,7 @@ impl Journal {
 
     /// From now on the same command is a new replay.
     pub fn remove(self) -> Result<(), Failure> {
-        fs::remove_file(&self.path).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))
+        fs::remove_file(&self.path).and_then(|()| sync_parent(&self.path)).map_err(unusable(&self.path))
     }
 
     fn append(&mut self, line: &impl Serialize) -> Result<(), Failure> {
@@ -165,7 +170,7 @@ impl Journal {
     }
 }
 
-impl Drop for Journal {
+impl Drop for ReplayJournal {
     fn drop(&mut self) {
         if self.file.metadata().is_ok_and(|found| found.len() == 0) {
             let _ = fs::remove_file(&self.path); // An empty one that stays does no harm.
@@ -191,16 +196,18 @@ mod tests {
     fn journal_that_is_cut_anywhere_keeps_its_whole_lines() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("journal");
-        let lock = || Journal::lock(folder.path(), "journal").unwrap();
+        let lock = || ReplayJournal::lock(folder.path(), "journal").unwrap();
         let mut journal = lock();
-        journal.begin(&Plan { places: serde_json::from_str("[[1,4]]").unwrap(), ..Plan::default() }).unwrap();
-        journal.note(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)], None).unwrap();
+        journal
+            .begin(&JournalHeader { places: serde_json::from_str("[[1,4]]").unwrap(), ..JournalHeader::default() })
+            .unwrap();
+        journal.checkpoint(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)], None).unwrap();
         let whole = fs::read_to_string(&path).unwrap();
         for length in 0..=whole.len() {
             // Each has its own file: the child of another test may hold a lock for a moment.
             let name = length.to_string();
             fs::write(folder.path().join(&name), &whole[..length]).unwrap();
-            let mut journal = Journal::lock(folder.path(), &name).unwrap();
+            let mut journal = ReplayJournal::lock(folder.path(), &name).unwrap();
             let places = journal.load().unwrap().unwrap_or_default().places;
             let left: Vec<u64> = places.iter().filter(|place| journal.is_left(*place)).collect();
             let lines = whole[..length].matches('\n').count();

@@ -17,18 +17,18 @@ use terminal::exit::Failure;
 
 #[cfg(feature = "engine")]
 pub use self::archived::from_archive;
-use self::journal::Journal;
-use self::replayer::{Replayer, carry_out};
-pub use self::report::Report;
-pub use self::request::Request;
+use self::journal::ReplayJournal;
+use self::replayer::{Replayer, execute};
+pub use self::report::ReplayReport;
+pub use self::request::ReplayOptions;
 
 /// `receivers` are sorted, and each is named once. With a route, the replay may have several parts. The journals stay
-/// until `tell_total` has returned, so a process that dies before can still learn the outcome.
+/// until `on_total` has returned, so a process that dies before can still learn the outcome.
 pub fn from_inbox(
-    request: &Request<'_>,
+    request: &ReplayOptions<'_>,
     receivers: &[String],
-    tell_part: impl Fn(&Report),
-    tell_total: impl FnOnce(&Report),
+    on_part: impl Fn(&ReplayReport),
+    on_total: impl FnOnce(&ReplayReport),
 ) -> Result<(), Failure> {
     let query = request.filters.query(request.name)?;
     let mut journals = Vec::new();
@@ -38,12 +38,12 @@ pub fn from_inbox(
         Some(route) => backfill::divide(replayer, route)?,
         None => vec![replayer],
     };
-    let mut total = Report { is_dry: request.dry_run, ..Report::default() };
+    let mut total = ReplayReport { is_dry_run: request.dry_run, ..ReplayReport::default() };
     for mut replayer in replays {
-        let report = if request.dry_run { replayer.rehearse()? } else { carry_out(replayer, &mut journals)? };
-        tell_part(&report);
+        let report = if request.dry_run { replayer.dry_run()? } else { execute(replayer, &mut journals)? };
+        on_part(&report);
         total.add(report);
     }
-    tell_total(&total);
-    journals.into_iter().try_for_each(Journal::remove).and(total.outcome())
+    on_total(&total);
+    journals.into_iter().try_for_each(ReplayJournal::remove).and(total.outcome())
 }

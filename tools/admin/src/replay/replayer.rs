@@ -12,19 +12,19 @@ use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;
 use proto::pools::PLACES_MAX;
-use proto::timelines::{Past, Timelines};
+use proto::timelines::{TimelinePosition, Timelines};
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 use terminal::table::{counted, grouped};
 use terminal::when;
 
-use super::journal::{Journal, Plan};
-use super::repeats::{Repeats, tell_left_out};
-use super::report::Report;
-use super::request::Request;
-use crate::access::connect::{self, Watch};
+use super::journal::{JournalHeader, ReplayJournal};
+use super::repeats::{StageDetector, report_left_out};
+use super::report::ReplayReport;
+use super::request::ReplayOptions;
+use crate::access::connect::{self, StallMonitor};
 use crate::inboxes::filters;
 use crate::routing::routes;
 
@@ -32,19 +32,19 @@ use crate::routing::routes;
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
-pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Result<Report, Failure> {
+pub fn execute(mut replayer: Replayer<'_>, journals: &mut Vec<ReplayJournal>) -> Result<ReplayReport, Failure> {
     let mut journal = replayer.journal()?;
     let unfinished = if replayer.request.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
             note!(
                 "Continuing the replay of {}, with the images that it found then. --restart gives it up.",
-                when::show(plan.began_ms)
+                when::format(plan.began_ms)
             );
             plan
         }
         None => {
-            if journal.has_sibling(&replayer.route()) {
+            if journal.has_sibling(&replayer.endpoints_id()) {
                 note!(
                     "Another replay to these receivers is unfinished, with other filters or another key. Images \
                      that fit both arrive twice."
@@ -63,22 +63,22 @@ pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Res
     let replayed = images - plan.skipped - missing.len() as u64;
     journals.push(journal);
     let earlier = replayed - replay.forwarded();
-    Ok(Report {
+    Ok(ReplayReport {
         to: replayer.receivers,
         images,
         replayed,
         earlier,
         skipped: plan.skipped,
         missing,
-        ..Report::default()
+        ..ReplayReport::default()
     })
 }
 
 pub struct Replayer<'a> {
-    pub request: &'a Request<'a>,
+    pub request: &'a ReplayOptions<'a>,
     pub client: Client,
     pub query: Query,
-    watch: Watch,
+    monitor: StallMonitor,
     source: InboxStatus,
     sender: String,
     pub receivers: Vec<String>, // sorted, each once
@@ -86,25 +86,25 @@ pub struct Replayer<'a> {
 }
 
 impl<'a> Replayer<'a> {
-    pub fn connect(request: &'a Request<'a>, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
+    pub fn connect(request: &'a ReplayOptions<'a>, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
         let sender = request.sender()?;
-        let (watch, mut client) = connect::watched(request.nodes)?;
-        let source = routes::need_inbox(&mut client, request.name)?;
+        let (monitor, mut client) = connect::monitored(request.nodes)?;
+        let source = routes::require_inbox(&mut client, request.name)?;
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
         query.inbox = source.inbox;
         let receivers = receivers.to_vec();
-        Ok(Self { request, client, query, watch, source, sender, receivers, inboxes })
+        Ok(Self { request, client, query, monitor, source, sender, receivers, inboxes })
     }
 
     /// Equal for all replays between the same inboxes.
-    fn route(&self) -> String {
+    fn endpoints_id(&self) -> String {
         let ends = json!([self.client.cluster().to_string(), self.source.inbox.0, self.receivers, self.inboxes]);
         format!("{:032x}", session_key("", &ends.to_string()))
     }
 
     /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
-    fn journal(&self) -> Result<Journal, Failure> {
-        Journal::of_user(&match &self.request.idempotency_key {
+    fn journal(&self) -> Result<ReplayJournal, Failure> {
+        ReplayJournal::open(&match &self.request.idempotency_key {
             Some(key) => self.identity_under(key),
             None => self.identity_of(&json!(self.request.filters)),
         })
@@ -121,13 +121,13 @@ impl<'a> Replayer<'a> {
     fn identity_of(&self, command: &Value) -> String {
         let command = json!([command, self.query.content_type, self.request.before_route]).to_string();
         let command = command + &self.query.image.map(|image| image.to_string()).unwrap_or_default();
-        format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
+        format!("{}-{:032x}", self.endpoints_id(), session_key(&self.sender, &command))
     }
 
     /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
     /// and skip their images.
     fn key(&self) -> Result<String, Failure> {
-        let Request { idempotency_key, restart, .. } = self.request;
+        let ReplayOptions { idempotency_key, restart, .. } = self.request;
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
         let is_once = self.query.missed().is_some() && self.query.fates == 0 && !restart;
@@ -144,18 +144,24 @@ impl<'a> Replayer<'a> {
         self.client.forward(&self.forward(key), &[])
     }
 
-    pub fn rehearse(&mut self) -> Result<Report, Failure> {
+    pub fn dry_run(&mut self) -> Result<ReplayReport, Failure> {
         let ReplayPlan { left, bytes, .. } = self.select(None)?;
-        Ok(Report { is_dry: true, to: self.receivers.clone(), images: left.count(), bytes, ..Report::default() })
+        Ok(ReplayReport {
+            is_dry_run: true,
+            to: self.receivers.clone(),
+            images: left.count(),
+            bytes,
+            ..ReplayReport::default()
+        })
     }
 
-    fn plan(&mut self) -> Result<Plan, Failure> {
+    fn plan(&mut self) -> Result<JournalHeader, Failure> {
         let key = self.key()?;
         let earlier = self.progress(&key)?;
         let mut selected = self.select(Some(LogIndex(earlier.session.0)))?;
         let places = selected.left.clone();
         selected.on_forwarded(&earlier);
-        Ok(Plan {
+        Ok(JournalHeader {
             cluster: self.client.cluster().to_string(),
             key,
             session: earlier.session.0,
@@ -163,7 +169,7 @@ impl<'a> Replayer<'a> {
             places,
             skipped: selected.skipped(),
             past: self.client.check_past(&[])?.map(|past| (past.timeline, past.index.0)),
-            ..Plan::default()
+            ..JournalHeader::default()
         })
     }
 
@@ -171,10 +177,10 @@ impl<'a> Replayer<'a> {
     fn select(&mut self, end: Option<LogIndex>) -> Result<ReplayPlan, Failure> {
         filters::explain(&mut self.client, &self.query)?;
         let named = self.query.last.map_or(0, |last| last - self.query.first + 1);
-        let mut plan = ReplayPlan::of_search(self.query.clone(), end);
+        let mut plan = ReplayPlan::from_search(self.query.clone(), end);
         let mut unreceived = 0;
         let mut found = 0;
-        let mut repeats = Repeats::default();
+        let mut stages = StageDetector::default();
         while let Some(query) = &plan.search {
             let mut page = self.client.find(query)?;
             page.images.retain(|image| !image.is_erased);
@@ -183,7 +189,7 @@ impl<'a> Replayer<'a> {
             plan.on_page(&page, InboxSeq(0)); // The journal learns of missing images only from steps.
             for image in page.images {
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
-                repeats.on_image(image.original, image.fingerprint.checksum);
+                stages.on_image(image.original, image.fingerprint.checksum);
             }
         }
         let name = &self.source.name;
@@ -196,13 +202,13 @@ impl<'a> Replayer<'a> {
                 counted(unreceived, "image")
             );
         }
-        repeats.tell(name, "--sender or --place picks one");
-        tell_left_out(name, found - plan.left.count());
+        stages.report(name, "--sender or --place picks one");
+        report_left_out(name, found - plan.left.count());
         Ok(plan)
     }
 
     /// What neither the journal nor the cluster knows to be over.
-    fn rest_of(&mut self, plan: &Plan, journal: &Journal) -> Result<Replay, Failure> {
+    fn rest_of(&mut self, plan: &JournalHeader, journal: &ReplayJournal) -> Result<Replay, Failure> {
         let known = self.progress(&plan.key)?;
         let left: Vec<InboxSeq> =
             plan.places.iter().filter(|place| *place > known.upto.0 && journal.is_left(*place)).map(InboxSeq).collect();
@@ -212,16 +218,16 @@ impl<'a> Replayer<'a> {
                 "The cluster has forgotten this replay. If it was killed during a step, up to {step} may arrive twice."
             );
         }
-        Ok(Replay::of(self.forward(&plan.key), left))
+        Ok(Replay::from_places(self.forward(&plan.key), left))
     }
 
-    fn send(&mut self, replay: &mut Replay, journal: &mut Journal, images: u64) -> Result<(), Failure> {
-        let patience = Duration::from_secs(self.request.nodes.timeout.max(1));
-        let mut steps = Steps::new(images, "image", "replayed");
-        let mut moved_at = Instant::now();
+    fn send(&mut self, replay: &mut Replay, journal: &mut ReplayJournal, images: u64) -> Result<(), Failure> {
+        let timeout = Duration::from_secs(self.request.nodes.timeout.max(1));
+        let mut progress = ProgressMeter::new(images, "image", "replayed");
+        let mut progressed_at = Instant::now();
         let mut has_waited = false;
         while let left @ 1.. = replay.left().len() {
-            steps.show(images - left as u64);
+            progress.show(images - left as u64);
             let missing = replay.missing().len();
             let outcome = self.client.continue_replay(replay);
             let unfinished = |failure: Failure| {
@@ -232,19 +238,19 @@ impl<'a> Replayer<'a> {
                 Ok(()) if replay.left().len() < left => {
                     let past =
                         check_past(journal, &self.client.timelines().map_err(|error| unfinished(error.into()))?)?;
-                    journal.note(replay.left(), &replay.missing()[missing..], past).map_err(unfinished)?;
-                    self.watch.on_news();
-                    moved_at = Instant::now();
+                    journal.checkpoint(replay.left(), &replay.missing()[missing..], past).map_err(unfinished)?;
+                    self.monitor.on_progress();
+                    progressed_at = Instant::now();
                     continue;
                 }
-                Ok(()) => Failure::new(Cause::NoRoom, "the receivers take no image"),
+                Ok(()) => Failure::new(Cause::NoSpace, "the receivers take no image"),
                 Err(error) => error.into(),
             };
-            if stall.cause != Cause::NoRoom || moved_at.elapsed() >= patience {
+            if stall.cause != Cause::NoSpace || progressed_at.elapsed() >= timeout {
                 return Err(unfinished(stall));
             }
             if !std::mem::replace(&mut has_waited, true) {
-                steps.note(&format!("Waiting: {stall}"));
+                progress.note(&format!("Waiting: {stall}"));
             }
             thread::sleep(FULL_PAUSE);
         }
@@ -253,13 +259,13 @@ impl<'a> Replayer<'a> {
 }
 
 /// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
-fn check_past(journal: &Journal, timelines: &Timelines) -> Result<Option<Past>, Failure> {
+fn check_past(journal: &ReplayJournal, timelines: &Timelines) -> Result<Option<TimelinePosition>, Failure> {
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
                     may have other images: --restart begins anew, and may repeat images";
         return Err(Failure::new(Cause::Refused, text));
     }
-    Ok(timelines.present())
+    Ok(timelines.latest())
 }
 
 /// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns
@@ -269,7 +275,7 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
     let seal = client.seals(&[source.to_owned()])?;
     for name in receivers {
         check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
-        match routes::of_name(client, name)? {
+        match routes::lookup(client, name)? {
             Some(status) if status.has_inbox => {
                 note!("{name}: a replay goes to this inbox alone, not through its route.")
             }

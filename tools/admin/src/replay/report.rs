@@ -7,8 +7,8 @@ use terminal::table::counted;
 
 /// Of one replay, or the sum of several.
 #[derive(Default)]
-pub struct Report {
-    pub is_dry: bool,
+pub struct ReplayReport {
+    pub is_dry_run: bool,
     pub to: Vec<String>,
     /// Those that were planned.
     pub images: u64,
@@ -21,8 +21,8 @@ pub struct Report {
     pub missing: BTreeSet<u64>,
 }
 
-impl Report {
-    pub fn add(&mut self, other: Report) {
+impl ReplayReport {
+    pub fn add(&mut self, other: ReplayReport) {
         self.to.extend(other.to);
         self.to.sort();
         self.images += other.images;

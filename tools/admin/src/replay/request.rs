@@ -10,7 +10,7 @@ use crate::access::connect::{self, Nodes};
 use crate::inboxes::filters::Filters;
 
 /// The fields mean what the flags of `helio replay` mean.
-pub struct Request<'a> {
+pub struct ReplayOptions<'a> {
     pub nodes: &'a Nodes,
     pub name: &'a str,
     pub filters: &'a Filters,
@@ -23,7 +23,7 @@ pub struct Request<'a> {
     pub restart: bool,
 }
 
-impl Request<'_> {
+impl ReplayOptions<'_> {
     /// The name under which the images are sent.
     pub(super) fn sender(&self) -> Result<String, Failure> {
         let own = connect::options(self.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archive, Error, ObjectName, Row, in_parallel};
+use archive::{Archive, Error, IndexRow, ObjectName, in_parallel};
 use client::{
     Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
 };
 use proto::error::Refusal;
 use proto::name::check_receiver;
 use proto::reasons::Reason;
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 use serde_json::json;
 use terminal::details;
 use terminal::exit::{Cause, Failure, send_failure};
-use terminal::steps::Steps;
+use terminal::steps::ProgressMeter;
 
-use super::request::Request;
+use super::request::ReplayOptions;
 use crate::access::connect;
 use crate::routing::routes;
 
@@ -29,7 +29,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(200);
 
 /// What has become of an image.
 #[derive(Clone, Copy)]
-pub enum Outcome {
+pub enum UploadOutcome {
     Sent,
     /// An earlier run has sent it.
     Earlier,
@@ -38,14 +38,14 @@ pub enum Outcome {
     Postponed(Cause),
 }
 
-struct Upload {
+struct PendingUpload {
     object: ObjectName,
     key: String,
     image: Image,
 }
 
-pub struct Uploader<'a> {
-    request: &'a Request<'a>,
+pub struct ArchiveUploader<'a> {
+    request: &'a ReplayOptions<'a>,
     archive: &'a Archive,
     options: Options,
     name: String,
@@ -54,23 +54,23 @@ pub struct Uploader<'a> {
     are_sealed: bool,                   // the receivers
     keys: BTreeMap<String, seal::Keys>, // by pool
     sender: Option<Sender>,
-    pasts: Vec<Past>,
+    pasts: Vec<TimelinePosition>,
     has_waited: bool,
 }
 
-impl<'a> Uploader<'a> {
+impl<'a> ArchiveUploader<'a> {
     /// Checks the receivers.
     pub fn new(
-        request: &'a Request<'a>,
+        request: &'a ReplayOptions<'a>,
         archive: &'a Archive,
         client: &mut Client,
         receivers: &'a [String],
-    ) -> Result<Uploader<'a>, Failure> {
+    ) -> Result<ArchiveUploader<'a>, Failure> {
         let name = request.sender()?;
         let mut inboxes = Vec::new();
         for name in receivers {
             check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
-            if routes::of_name(client, name)?.is_some() {
+            if routes::lookup(client, name)?.is_some() {
                 note!("{name} is a route: images from an archive follow its rules, as new ones do.");
             }
             match client.inbox(name) {
@@ -78,8 +78,8 @@ impl<'a> Uploader<'a> {
                 found => inboxes.push(found?.inbox.0),
             }
         }
-        connect::own_seal_key(request.seal_key, &name)?;
-        Ok(Uploader {
+        connect::seal_key_file(request.seal_key, &name)?;
+        Ok(ArchiveUploader {
             request,
             archive,
             are_sealed: client.seals(receivers)?.iter().all(|seal| !seal.is_empty()),
@@ -100,14 +100,19 @@ impl<'a> Uploader<'a> {
     }
 
     /// What the outcomes since the last call rest on.
-    pub fn pasts(&mut self) -> Vec<Past> {
+    pub fn pasts(&mut self) -> Vec<TimelinePosition> {
         std::mem::take(&mut self.pasts)
     }
 
     /// Takes the first rows, and returns their outcomes in order. A full receiver is waited for.
-    pub fn send_some(&mut self, key: &str, rows: &mut &[Row], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
+    pub fn send_some(
+        &mut self,
+        key: &str,
+        rows: &mut &[IndexRow],
+        progress: &ProgressMeter,
+    ) -> Result<Vec<UploadOutcome>, Failure> {
         let mut bytes = 0;
-        let fits = |row: &&Row| {
+        let fits = |row: &&IndexRow| {
             bytes += row.bytes;
             bytes <= BYTES_MAX
         };
@@ -121,51 +126,55 @@ impl<'a> Uploader<'a> {
             match read.map_err(Failure::from).and_then(|bytes| self.image_of(row, bytes)) {
                 Ok(image) => {
                     let key = format!("replay {key} {} {}", self.destination, row.object);
-                    images.push(Upload { object: row.object, key, image });
+                    images.push(PendingUpload { object: row.object, key, image });
                     outcomes.push(None);
                 }
                 Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
-                    steps.note(&failure.text);
-                    outcomes.push(Some(if is_missing { Outcome::Missing } else { Outcome::Postponed(failure.cause) }));
+                    progress.note(&failure.text);
+                    outcomes.push(Some(if is_missing {
+                        UploadOutcome::Missing
+                    } else {
+                        UploadOutcome::Postponed(failure.cause)
+                    }));
                 }
                 Err(failure) => return Err(failure),
             }
         }
-        let mut sent = self.send_all(&images, steps)?.into_iter();
+        let mut sent = self.send_all(&images, progress)?.into_iter();
         Ok(outcomes.into_iter().filter_map(|outcome| outcome.or_else(|| sent.next())).collect())
     }
 
-    fn send_all(&mut self, images: &[Upload], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
+    fn send_all(&mut self, images: &[PendingUpload], progress: &ProgressMeter) -> Result<Vec<UploadOutcome>, Failure> {
         let mut outcomes = Vec::new();
-        let mut moved_at = Instant::now();
+        let mut progressed_at = Instant::now();
         let mut window = IMAGES_MAX;
         while let done = outcomes.len()
             && done < images.len()
         {
             let sender = self.sender.take().map_or_else(|| Sender::connect(self.options.clone(), &self.name), Ok)?;
             sender.halt_at_passing_refusal();
-            let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes, steps);
+            let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes, progress);
             window = (2 * (outcomes.len() - done)).max(1);
             if outcomes.len() > done {
-                moved_at = Instant::now();
+                progressed_at = Instant::now();
                 self.pasts.extend(sender.pasts());
             }
             let Err(stall) = sent.map_err(|error| send_failure(&error)) else {
                 self.sender = Some(sender);
                 continue;
             };
-            if stall.cause != Cause::NoRoom || moved_at.elapsed().as_secs() >= self.request.nodes.timeout {
+            if stall.cause != Cause::NoSpace || progressed_at.elapsed().as_secs() >= self.request.nodes.timeout {
                 return Err(stall);
             }
             if !std::mem::replace(&mut self.has_waited, true) {
-                steps.note(&format!("Waiting: {stall}"));
+                progress.note(&format!("Waiting: {stall}"));
             }
             thread::sleep(FULL_PAUSE);
         }
         Ok(outcomes)
     }
 
-    fn image_of(&mut self, row: &Row, bytes: Vec<u8>) -> Result<Image, Failure> {
+    fn image_of(&mut self, row: &IndexRow, bytes: Vec<u8>) -> Result<Image, Failure> {
         let is_sealed = row.is_sealed() && bytes.starts_with(seal::MAGIC);
         let (bytes, description) = if is_sealed { self.unseal(row, &bytes)? } else { (bytes, row.description.clone()) };
         let origin = description.details().origin().unwrap_or(&row.sender);
@@ -176,25 +185,25 @@ impl<'a> Uploader<'a> {
     }
 
     /// The sender seals it again, for the keys that its receivers have now.
-    fn unseal(&mut self, row: &Row, sealed: &[u8]) -> Result<(Vec<u8>, Description), Failure> {
+    fn unseal(&mut self, row: &IndexRow, sealed: &[u8]) -> Result<(Vec<u8>, Description), Failure> {
         let unopened = |why: &str| Failure::new(Cause::Sealed, format!("{} is sealed: {why}", row.object));
         if !self.are_sealed {
             return Err(unopened("register the receivers with --seal, or save it with `helio find`"));
         }
         if !self.keys.contains_key(&row.pool) {
-            let file = connect::own_seal_key(self.request.seal_key, &row.pool)?;
+            let file = connect::seal_key_file(self.request.seal_key, &row.pool)?;
             let file = file.filter(|path| path.exists()).ok_or_else(|| unopened("name its key with --seal-key"))?;
             self.keys.insert(row.pool.clone(), connect::seal_keys(&file)?);
         }
         let mut bytes = Vec::new();
         let inside = seal::open_with(&self.keys[&row.pool], sealed, &mut bytes);
         let inside = inside.map_err(|error| unopened(&format!("{error}; name its key with --seal-key")))?;
-        Ok((bytes, details::opened(&row.description, inside)))
+        Ok((bytes, details::unsealed(&row.description, inside)))
     }
 }
 
 /// The inner error concerns only this image.
-fn download(archive: &Archive, row: &Row) -> Result<Result<Vec<u8>, Error>, Error> {
+fn download(archive: &Archive, row: &IndexRow) -> Result<Result<Vec<u8>, Error>, Error> {
     let mut bytes = Vec::new();
     let read = archive.read(row, |piece| {
         bytes.extend_from_slice(piece);
@@ -207,10 +216,15 @@ fn download(archive: &Archive, row: &Row) -> Result<Result<Vec<u8>, Error>, Erro
 }
 
 /// Adds the outcomes up to the first error that later images would meet, too.
-fn attempt(sender: &Sender, images: &[Upload], outcomes: &mut Vec<Outcome>, steps: &Steps) -> Result<(), SendError> {
+fn attempt(
+    sender: &Sender,
+    images: &[PendingUpload],
+    outcomes: &mut Vec<UploadOutcome>,
+    progress: &ProgressMeter,
+) -> Result<(), SendError> {
     let keys = images.iter().map(|upload| sender.open_key(&upload.key)).collect::<Result<Vec<_>, _>>()?;
     let mut started = Vec::new();
-    let starting = keys.into_iter().zip(images).try_for_each(|(key, Upload { image, .. })| {
+    let starting = keys.into_iter().zip(images).try_for_each(|(key, PendingUpload { image, .. })| {
         let key = key.wait()?;
         let pending = sender.recall(key, image).and_then(|recalled| match recalled {
             Recalled::Nothing => sender.start(image.clone().under(key)).map(Some),
@@ -225,11 +239,11 @@ fn attempt(sender: &Sender, images: &[Upload], outcomes: &mut Vec<Outcome>, step
     });
     for (pending, upload) in started.into_iter().zip(images) {
         outcomes.push(match pending.and_then(|pending| pending.map(PendingImage::wait).transpose()) {
-            Ok(Some(_)) => Outcome::Sent,
-            Ok(None) => Outcome::Earlier,
+            Ok(Some(_)) => UploadOutcome::Sent,
+            Ok(None) => UploadOutcome::Earlier,
             Err(error) if concerns_one_image(&error) => {
-                steps.note(&format!("{}: {error}", upload.object));
-                Outcome::Postponed(Cause::Refused)
+                progress.note(&format!("{}: {error}", upload.object));
+                UploadOutcome::Postponed(Cause::Refused)
             }
             Err(error) => return Err(error),
         });

@@ -6,7 +6,7 @@ use proto::name::check_prefix;
 use terminal::exit::{Cause, Failure};
 use terminal::{details, when};
 
-use crate::inboxes::filters::{parse_content_type, range};
+use crate::inboxes::filters::{parse_content_type, time_range};
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Conditions (an image must meet all; * in a pattern stands for any text)")]
@@ -40,7 +40,7 @@ impl Conditions {
         let since = self.modified_since.as_deref();
         let until = self.modified_until.as_deref();
         let mut rule = RouteRule::to(targets);
-        (rule.modified_since_ms, rule.modified_until_ms) = range("--modified-", since, until)?;
+        (rule.modified_since_ms, rule.modified_until_ms) = time_range("--modified-", since, until)?;
         if let Some(time) = since.into_iter().chain(until).find(|time| when::is_relative(time)) {
             let text =
                 format!("a rule's times do not move with the clock: write '{time}' as a date, like 2026-12-26T08:00");
@@ -50,7 +50,7 @@ impl Conditions {
         rule.origin = self.origin.clone().unwrap_or_default();
         rule.path = self.path.clone().unwrap_or_default();
         rule.content_type = self.content_type.clone().unwrap_or_default();
-        rule.labels = details::of_labels(&self.labels)?;
+        rule.labels = details::from_labels(&self.labels)?;
         Ok(rule)
     }
 

@@ -55,7 +55,7 @@ fn share_of_inbox(route: &Route) -> String {
 }
 
 /// The reason to ask first if `Client::would_starve` is true.
-pub fn starving(name: &str) -> String {
+pub fn starvation_warning(name: &str) -> String {
     format!("the inbox '{name}' would get no new images")
 }
 

@@ -8,15 +8,15 @@ use terminal::exit::{Cause, Failure};
 use terminal::{details, moment};
 
 /// The route of a name. Outboxes and receivers in other clusters have none here.
-pub fn of_name(client: &mut Client, name: &str) -> Result<Option<RouteStatus>, ClientError> {
+pub fn lookup(client: &mut Client, name: &str) -> Result<Option<RouteStatus>, ClientError> {
     if check_name(name).is_ok() { client.route(name) } else { Ok(None) }
 }
 
 /// As `Client::inbox`, but fails for a route, which that call shows as an unused inbox.
-pub fn need_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Failure> {
+pub fn require_inbox(client: &mut Client, name: &str) -> Result<InboxStatus, Failure> {
     let inbox = client.inbox(name)?;
     let is_unused = inbox.images == 0 && inbox.acked.0 == 0;
-    if is_unused && of_name(client, name)?.is_some_and(|status| !status.has_inbox) {
+    if is_unused && lookup(client, name)?.is_some_and(|status| !status.has_inbox) {
         return Err(no_inbox(name));
     }
     Ok(inbox)
@@ -33,7 +33,7 @@ pub fn no_inbox(name: &str) -> Failure {
 pub fn conditions(rule: &RouteRule) -> String {
     let pattern = |word: &str, text: &str| (!text.is_empty()).then(|| format!("{word} {text}"));
     let time = |word: &str, ms: i64| {
-        format!("modified {word} {}", u64::try_from(ms).map_or_else(|_| format!("{ms} ms"), moment::show))
+        format!("modified {word} {}", u64::try_from(ms).map_or_else(|_| format!("{ms} ms"), moment::format))
     };
     let parts = [
         pattern("from", &rule.sender),

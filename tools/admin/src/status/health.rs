@@ -1,11 +1,11 @@
 //! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `client::health` judges it.
 
-use client::health::{Obstacle, Refused, Trouble};
+use client::health::{HealthIssue, RefusalCount, StopBlocker};
 use client::{Histories, Options};
 use proto::error::Refusal;
 use serde_json::{Value, json};
 
-use super::survey::{PATIENCE_MAX, Survey, glance};
+use super::survey::{STATUS_TIMEOUT, Survey, collect_quickly};
 use crate::inboxes::history;
 
 /// In a larger cluster, only `helio cluster can-stop` tells.
@@ -13,14 +13,14 @@ const CAN_STOP_MEMBERS_MAX: usize = 300;
 
 /// The state of the cluster, as `helio status --json` prints it.
 pub fn report(options: &Options) -> Value {
-    let survey = glance(options);
+    let survey = collect_quickly(options);
     json_of(&survey, histories(options, &survey).as_ref())
 }
 
 /// What is retained, as the node with the newest state knows it.
 pub fn histories(options: &Options, survey: &Survey) -> Option<Histories> {
     let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
-    super::survey::at_node(options, address, PATIENCE_MAX)?.histories().ok()
+    super::survey::client_for_node(options, address, STATUS_TIMEOUT)?.histories().ok()
 }
 
 /// The survey with its health.
@@ -29,13 +29,13 @@ pub fn json_of(survey: &Survey, histories: Option<&Histories>) -> Value {
     let mut report = survey.json();
     report["health"] = json!({
         "state": health.state.word(),
-        "troubles": health.troubles.iter().map(json_of_trouble).collect::<Vec<_>>(),
+        "troubles": health.troubles.iter().map(json_of_issue).collect::<Vec<_>>(),
         "refused": health.refused.iter().map(json_of_refused).collect::<Vec<_>>(),
         "survives": { "nodes": health.survives.nodes, "zone": health.survives.zone, "text": health.survives.to_string() },
     });
     let found = survey.findings();
     let nodes = survey.ring.members().iter().map(|member| member.node);
-    let stoppable = nodes.filter(|node| Obstacle::to_stopping(&found, *node).is_empty()).map(|node| node.0);
+    let stoppable = nodes.filter(|node| StopBlocker::for_stopping(&found, *node).is_empty()).map(|node| node.0);
     // The work grows with the square of the members.
     let is_small = survey.ring.members().len() <= CAN_STOP_MEMBERS_MAX;
     report["health"]["can_stop"] = json!(is_small.then(|| stoppable.collect::<Vec<_>>()));
@@ -52,19 +52,19 @@ fn json_of_histories(all: &Histories) -> Value {
     })
 }
 
-fn json_of_trouble(trouble: &Trouble) -> Value {
+fn json_of_issue(issue: &HealthIssue) -> Value {
     json!({
-        "state": trouble.state().word(),
-        "kind": trouble.kind(),
-        "node": trouble.node().map(|node| node.0),
-        "reason": trouble.reason(),
-        "remedy": trouble.remedy(),
+        "state": issue.state().word(),
+        "kind": issue.kind(),
+        "node": issue.node().map(|node| node.0),
+        "reason": issue.reason(),
+        "remedy": issue.remedy(),
     })
 }
 
-fn json_of_refused(refused: &Refused) -> Value {
+fn json_of_refused(refused: &RefusalCount) -> Value {
     json!({
-        "kind": word_of(refused.refusal),
+        "kind": snake_case(refused.refusal),
         "times": refused.times,
         "reason": refused.reason(),
         "remedy": refused.remedy(),
@@ -72,7 +72,7 @@ fn json_of_refused(refused: &Refused) -> Value {
 }
 
 /// `NoSpace` as "no_space", in JSON and in the metrics.
-pub fn word_of(refusal: Refusal) -> String {
+pub fn snake_case(refusal: Refusal) -> String {
     let mut word = String::new();
     for letter in format!("{refusal:?}").chars() {
         if letter.is_uppercase() && !word.is_empty() {

@@ -1,6 +1,6 @@
 //! How much a cluster still has to repair, and how long that will take.
 
-use proto::condition::Repair;
+use proto::condition::RepairProgress;
 use serde_json::{Value, json};
 use terminal::table::{counted, grouped};
 
@@ -9,16 +9,16 @@ const RATE_MIN: u64 = 64 << 10;
 
 /// What all nodes that answered say together.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct RepairEstimate {
     pub bytes_left: u64,
     pub bytes_per_second: u64,
     pub bytes_per_second_min: u64,
 }
 
-impl Progress {
+impl RepairEstimate {
     /// `newest` is that of the node with the newest state, and among `all`.
-    pub fn of(newest: Repair, all: impl Iterator<Item = Repair> + Clone) -> Progress {
-        Progress {
+    pub fn new(newest: RepairProgress, all: impl Iterator<Item = RepairProgress> + Clone) -> RepairEstimate {
+        RepairEstimate {
             bytes_left: newest.missing_bytes + all.clone().map(|node| node.own_bytes).sum::<u64>(),
             bytes_per_second: all.map(|node| node.bytes_per_second).sum(),
             bytes_per_second_min: newest.bytes_per_second_min,
@@ -40,16 +40,17 @@ impl Progress {
 
     /// A line of the status, if anything is left.
     pub fn text(self) -> Option<String> {
-        let outlook = self.seconds_left().map_or("nothing is being copied now".to_owned(), |seconds| {
+        let estimate = self.seconds_left().map_or("nothing is being copied now".to_owned(), |seconds| {
             let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
-            let (of, unit) = units.into_iter().find(|(of, _)| seconds >= 2 * of).unwrap_or((1, "second"));
+            let (unit_seconds, unit) =
+                units.into_iter().find(|(unit_seconds, _)| seconds >= 2 * unit_seconds).unwrap_or((1, "second"));
             format!(
                 "about {} at {} bytes a second",
-                counted(seconds.div_ceil(of), unit),
+                counted(seconds.div_ceil(unit_seconds), unit),
                 grouped(self.bytes_per_second)
             )
         });
-        (self.bytes_left > 0).then(|| format!("repair: {} bytes left; {outlook}", grouped(self.bytes_left)))
+        (self.bytes_left > 0).then(|| format!("repair: {} bytes left; {estimate}", grouped(self.bytes_left)))
     }
 }
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use client::health::{Findings, Health};
+use client::health::{Health, Observations};
 use client::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
-use proto::condition::Condition;
-use proto::counts::FIRST_TIME_US;
+use proto::condition::NodeCondition;
+use proto::counts::FIRST_BUCKET_US;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
 use proto::reasons::Reason;
@@ -19,22 +19,22 @@ use terminal::exit::{Cause, Failure, failure};
 use terminal::moment::now_ms;
 
 use super::expiry::{days_until, first_expiry_ms, valid_until_ms};
-use super::repair::Progress;
+use super::repair::RepairEstimate;
 
 /// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
-pub const PATIENCE_MAX: Duration = Duration::from_secs(3);
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The shorter limit of `trouble`, which explains why another command has to wait.
-const TROUBLE_PATIENCE: Duration = Duration::from_secs(1);
+/// The shorter limit of `diagnose`, which explains why another command has to wait.
+const QUICK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In a larger cluster, `around` asks no other node: all nodes are scraped, so the work would grow with the square.
-const AROUND_MEMBERS_MAX: usize = 9;
+/// In a larger cluster, `collect_from` asks no other node: all nodes are scraped, so the work would grow with the square.
+const QUERIED_MEMBERS_MAX: usize = 9;
 
 const NOT_FORMED: &str =
     "the cluster has not formed yet: it begins when every initial member runs and reaches the others";
 
 /// An address that did not give a status.
-pub struct Silent {
+pub struct SilentNode {
     pub address: String,
     pub failure: Failure,
     is_forming: bool, // it runs, and waits for the others to form the cluster
@@ -48,13 +48,13 @@ pub struct Survey {
     // By the id that the node gave itself.
     pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
     // Of the same nodes.
-    pub conditions: BTreeMap<NodeId, Condition>,
+    pub conditions: BTreeMap<NodeId, NodeCondition>,
     // When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
     /// The same for the first of the authorities that the asker trusts.
     pub authority_ms: Option<u64>,
     // Addresses that did not answer, with the reason.
-    pub silent: Vec<Silent>,
+    pub silent: Vec<SilentNode>,
     // The newest ring.
     pub ring: Ring,
     // Few voters answered, but a record was committed: the others are only out of this machine's reach.
@@ -63,48 +63,48 @@ pub struct Survey {
     pub is_partial: bool,
 }
 
-/// As `look`, but no node is waited for longer than `PATIENCE_MAX`.
-pub fn look_briefly(options: &Options) -> Survey {
-    look(&Options { deadline: options.deadline.map(|patience| patience.min(PATIENCE_MAX)), ..options.clone() })
+/// As `collect`, but no node is waited for longer than `STATUS_TIMEOUT`.
+pub fn collect_bounded(options: &Options) -> Survey {
+    collect(&Options { deadline: options.deadline.map(|timeout| timeout.min(STATUS_TIMEOUT)), ..options.clone() })
 }
 
 /// A survey of bounded cost that begins with one node's answer, and writes nothing to the log.
-pub fn around(options: &Options, address: &str, report: NodeReport) -> Survey {
+pub fn collect_from(options: &Options, address: &str, report: NodeReport) -> Survey {
     // A leader resigns when it loses its majority.
     let mut survey =
         Survey { commits: report.status.leader.0 > 0, authority_ms: authority_ms(options), ..Survey::default() };
     survey.add(address, report);
-    survey.is_partial = survey.ring.members().len() > AROUND_MEMBERS_MAX;
+    survey.is_partial = survey.ring.members().len() > QUERIED_MEMBERS_MAX;
     if !survey.is_partial {
-        survey.ask(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() }, &survey.unseen());
+        survey.query(&Options { deadline: Some(QUICK_TIMEOUT), ..options.clone() }, &survey.unseen());
     }
     survey
 }
 
-/// As `look`, for those who cannot wait long.
-pub fn glance(options: &Options) -> Survey {
-    look(&Options { deadline: Some(TROUBLE_PATIENCE), ..options.clone() })
+/// As `collect`, for those who cannot wait long.
+pub fn collect_quickly(options: &Options) -> Survey {
+    collect(&Options { deadline: Some(QUICK_TIMEOUT), ..options.clone() })
 }
 
 /// Why the cluster cannot serve requests, if its status shows a reason.
-pub fn trouble(options: &Options) -> Option<Failure> {
-    glance(options).verdict().err()
+pub fn diagnose(options: &Options) -> Option<Failure> {
+    collect_quickly(options).verdict().err()
 }
 
 /// How the images of each outbox get to their cluster, from all nodes that answer.
 pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
-    glance(options).relays()
+    collect_quickly(options).relays()
 }
 
 /// Asks the nodes of `options`, and the members that they name.
-pub fn look(options: &Options) -> Survey {
+pub fn collect(options: &Options) -> Survey {
     let mut survey = Survey { authority_ms: authority_ms(options), ..Survey::default() };
     let mut asked: BTreeSet<String> = BTreeSet::new();
     let mut next: Vec<String> = options.nodes.clone();
     // At most two rounds: those given, then the members they name.
     for _ in 0..2 {
         next.retain(|address| asked.insert(address.clone()));
-        survey.ask(options, &next);
+        survey.query(options, &next);
         next = survey.unseen();
     }
     survey.commits = !survey.has_majority() && commits(options, &survey);
@@ -123,16 +123,16 @@ fn authority_ms(options: &Options) -> Option<u64> {
     first_expiry_ms(options.key.as_ref()?.load().ok()?.authorities())
 }
 
-fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, ClientError>> {
-    let patience = options.deadline.unwrap_or(PATIENCE_MAX);
-    let ask = |address: &String| client::report_of(address, options.key.as_ref(), options.cluster, patience);
+fn query_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, ClientError>> {
+    let timeout = options.deadline.unwrap_or(STATUS_TIMEOUT);
+    let query = |address: &String| client::report_of(address, options.key.as_ref(), options.cluster, timeout);
     thread::scope(|scope| {
-        let asking: Vec<_> = addresses.iter().map(|address| scope.spawn(move || ask(address))).collect();
+        let asking: Vec<_> = addresses.iter().map(|address| scope.spawn(move || query(address))).collect();
         asking.into_iter().map(|thread| thread.join().unwrap_or(Err(ClientError::ThreadEnded))).collect()
     })
 }
 
-fn silent(address: &str, error: &ClientError) -> Silent {
+fn silent(address: &str, error: &ClientError) -> SilentNode {
     let Failure { cause, text } = failure(error);
     let is_forming = error.reason() == Some(Reason::NotFormed);
     let failure = match error {
@@ -140,21 +140,21 @@ fn silent(address: &str, error: &ClientError) -> Silent {
         ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),
         _ => Failure { cause, text },
     };
-    Silent { address: address.to_owned(), failure, is_forming }
+    SilentNode { address: address.to_owned(), failure, is_forming }
 }
 
-pub fn sum(status: &NodeStatus, of: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
-    status.cores.iter().map(of).sum()
+pub fn sum(status: &NodeStatus, field: impl Fn(&proto::client::CoreStatus) -> u64) -> u64 {
+    status.cores.iter().map(field).sum()
 }
 
 /// The cores share the filesystem, so the room of one core is the room of all together.
-pub fn room_bytes(status: &NodeStatus) -> u64 {
-    status.cores.iter().map(|core| core.room_bytes).max().unwrap_or(0)
+pub fn free_bytes(status: &NodeStatus) -> u64 {
+    status.cores.iter().map(|core| core.free_bytes).max().unwrap_or(0)
 }
 
 impl Survey {
-    fn ask(&mut self, options: &Options, addresses: &[String]) {
-        for (address, answer) in addresses.iter().zip(ask_all(options, addresses)) {
+    fn query(&mut self, options: &Options, addresses: &[String]) {
+        for (address, answer) in addresses.iter().zip(query_all(options, addresses)) {
             match answer {
                 Ok(report) => self.add(address, report),
                 Err(error) => self.silent.push(silent(address, &error)),
@@ -184,8 +184,9 @@ impl Survey {
         unseen.map(|member| member.client_address.clone()).filter(|address| !address.is_empty()).collect()
     }
 
-    pub fn findings(&self) -> Findings<'_> {
-        let mut found = Findings::new(self.nodes.iter().map(|(node, (_, status))| (status, &self.conditions[node])));
+    pub fn findings(&self) -> Observations<'_> {
+        let mut found =
+            Observations::new(self.nodes.iter().map(|(node, (_, status))| (status, &self.conditions[node])));
         found.commits = self.commits;
         found.is_partial = self.is_partial;
         found.is_mixed = self.clusters.len() > 1;
@@ -197,7 +198,7 @@ impl Survey {
     }
 
     pub fn health(&self) -> Health {
-        Health::judge(&self.findings())
+        Health::from_observations(&self.findings())
     }
 
     /// The status of the node with the newest state.
@@ -206,9 +207,9 @@ impl Survey {
     }
 
     /// `None` if no node answered.
-    pub fn repair(&self) -> Option<Progress> {
+    pub fn repair(&self) -> Option<RepairEstimate> {
         let newest = self.conditions.get(&self.newest()?.node)?.repair?;
-        Some(Progress::of(newest, self.conditions.values().filter_map(|condition| condition.repair)))
+        Some(RepairEstimate::new(newest, self.conditions.values().filter_map(|condition| condition.repair)))
     }
 
     /// The version whose records the cluster uses.
@@ -261,7 +262,7 @@ impl Survey {
 
     pub fn verdict(&self) -> Result<(), Failure> {
         if self.nodes.is_empty() {
-            return Err(self.nobody());
+            return Err(self.no_answer());
         }
         if self.clusters.len() > 1 {
             let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
@@ -285,24 +286,24 @@ impl Survey {
     }
 
     /// The failure if no node gave a status, with the answer of each address.
-    fn nobody(&self) -> Failure {
-        let told: Vec<String> =
+    fn no_answer(&self) -> Failure {
+        let replies: Vec<String> =
             self.silent.iter().map(|silent| format!("{}: {}", silent.address, silent.failure.text)).collect();
         if self.silent.iter().any(|silent| silent.is_forming) {
-            let text = format!("{NOT_FORMED} [{}]", told.join(", "));
+            let text = format!("{NOT_FORMED} [{}]", replies.join(", "));
             return Failure::new(Cause::Unreachable, text);
         }
         let mut causes = self.silent.iter().map(|silent| silent.failure.cause);
         let first = causes.next().unwrap_or(Cause::Usage);
         let cause = if causes.all(|cause| cause == first) { first } else { Cause::Unreachable };
         if cause == Cause::Refused {
-            return Failure::new(cause, &told[0]);
+            return Failure::new(cause, &replies[0]);
         }
-        let remedy = match told.len() {
+        let remedy = match replies.len() {
             0 => "no address given",
             _ => "are the nodes running, and are these their client addresses (--nodes, HELIO_NODES)?",
         };
-        Failure::new(cause, format!("no node answered: {remedy} [{}]", told.join(", ")))
+        Failure::new(cause, format!("no node answered: {remedy} [{}]", replies.join(", ")))
     }
 
     /// Two nodes may send one outbox: the one that gets through counts.
@@ -342,8 +343,8 @@ impl Survey {
     pub fn json(&self) -> Value {
         let nodes: Vec<Value> = self.all().into_iter().map(|node| self.node_json(node)).collect();
         let newest = self.newest();
-        let told = |silent: &Silent| json!({ "address": silent.address, "error": silent.failure.text });
-        let silent: Vec<Value> = self.silent.iter().map(told).collect();
+        let replies = |silent: &SilentNode| json!({ "address": silent.address, "error": silent.failure.text });
+        let silent: Vec<Value> = self.silent.iter().map(replies).collect();
         // The leader's clock dates the images.
         let clock = self.leader().and_then(|leader| self.conditions.get(&leader));
         json!({
@@ -358,8 +359,8 @@ impl Survey {
             "clients": newest.map(|status| status.clients),
             "sessions": newest.map(|status| status.sessions),
             "undelivered": newest.map(|status| status.undelivered),
-            "few_copies": newest.map(|status| status.few_copies),
-            "repair": self.repair().map(Progress::json),
+            "few_copies": newest.map(|status| status.under_replicated),
+            "repair": self.repair().map(RepairEstimate::json),
             "damaged": newest.map(|status| status.damaged),
             "copies_down": self.copies_down(),
             "memory": self.findings().memory().map(|memory| json!({
@@ -396,8 +397,8 @@ impl Survey {
             "key_expires_ms": self.keys.get(&node),
             "incarnation": status.incarnation.0,
             "role": status.role.to_string(),
-            "healing": status.healing,
-            "log_rotten": status.log_rotten,
+            "healing": status.is_repairing_log,
+            "log_rotten": status.is_log_corrupt,
             "term": status.term.0,
             "leader": status.leader.0,
             "last": status.last.0,
@@ -416,20 +417,20 @@ impl Survey {
             "image_bytes": sum(status, |core| core.image_bytes),
             "chunk_files": sum(status, |core| core.chunk_files),
             "repairs": sum(status, |core| core.repairs),
-            "room_bytes": room_bytes(status),
+            "room_bytes": free_bytes(status),
             "accepted": {
                 "images": status.counts.accepted_images,
                 "bytes": status.counts.accepted_bytes,
-                "first_bucket_us": FIRST_TIME_US,
+                "first_bucket_us": FIRST_BUCKET_US,
                 "buckets": status.counts.acceptance.buckets,
             },
             "drives": status.drives.iter().map(|drive| json!({
-                "path": drive.path, "image_bytes": drive.image_bytes, "room_bytes": drive.room_bytes,
+                "path": drive.path, "image_bytes": drive.image_bytes, "room_bytes": drive.free_bytes,
             })).collect::<Vec<_>>(),
             "late_scrub_seconds": Some(status.scrub_seconds).filter(|seconds| *seconds > 0),
             "cores": status.cores.iter().map(|core| json!({
                 "core": core.core.0, "connections": core.connections, "uploads": core.uploads, "images": core.images,
-                "image_bytes": core.image_bytes, "chunk_files": core.chunk_files, "room_bytes": core.room_bytes,
+                "image_bytes": core.image_bytes, "chunk_files": core.chunk_files, "room_bytes": core.free_bytes,
                 "repairs": core.repairs,
             })).collect::<Vec<_>>(),
         });
@@ -440,7 +441,7 @@ impl Survey {
     }
 }
 
-fn condition_json(condition: &Condition) -> Value {
+fn condition_json(condition: &NodeCondition) -> Value {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let drives = condition.failed_drives.iter();
     let drives = drives
@@ -451,16 +452,16 @@ fn condition_json(condition: &Condition) -> Value {
         "stranded": condition.stranded,
         "log_unreadable": condition.is_log_unreadable,
         "unreached": ids(&condition.unreached),
-        "contradicting": ids(&condition.contradicting),
+        "contradicting": ids(&condition.diverged),
         "stalled": {
             "uploads": condition.stalled_uploads, "deliveries": condition.stalled_deliveries, "relays": condition.stalled_relays,
         },
-        "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.word(), messages))),
+        "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.as_str(), messages))),
     })
 }
 
 /// A client that asks only this node.
-pub fn at_node(options: &Options, address: &str, patience: Duration) -> Option<Client> {
+pub fn client_for_node(options: &Options, address: &str, timeout: Duration) -> Option<Client> {
     let nodes = vec![address.to_owned()];
-    Client::new(Options { nodes, routing: Routing::Fixed, deadline: Some(patience), ..options.clone() }).ok()
+    Client::new(Options { nodes, routing: Routing::Fixed, deadline: Some(timeout), ..options.clone() }).ok()
 }

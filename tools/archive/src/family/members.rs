@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use proto::description::Details;
 use proto::ids::ImageId;
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 
-use crate::index::Key;
+use crate::index::LookupKey;
 use crate::names::ObjectName;
-use crate::row::Row;
-use crate::row::records::{Records, may_be_same};
-use crate::stages::{Stage, digest, pictures};
+use crate::row::IndexRow;
+use crate::row::records::{LineageRecords, may_be_same};
+use crate::stages::{PictureStage, digest, pictures};
 
-pub struct Member {
+pub struct FamilyMember {
     pub object: ObjectName,
     pub original: Option<ImageId>,
-    pub records: Option<Records>,
-    pub stage: Stage,
+    pub records: Option<LineageRecords>,
+    pub stage: PictureStage,
     pub first_sender: u64,
     pub is_result: bool, // of a taken picture
     pub taken_in: Option<u32>,
-    source: Key, // the rows with its file time, or else with its input
+    source: LookupKey, // the rows with its file time, or else with its input
     has_origin: bool,
     has_labels: bool, // that the erasure asks for
     contradiction: Option<Box<Contradiction>>,
@@ -47,8 +47,8 @@ enum Descent {
     Confirmed,
 }
 
-impl Member {
-    pub fn new(row: &Row, labels: &Details) -> Member {
+impl FamilyMember {
+    pub fn new(row: &IndexRow, labels: &Details) -> FamilyMember {
         let details = row.description.details();
         let contradiction = details.label_against(labels).map(|(key, value)| Contradiction {
             image: row.object.image(),
@@ -56,15 +56,16 @@ impl Member {
             label: format!("{key}={value}"),
             stages: Vec::new(),
         });
-        Member {
+        FamilyMember {
             object: row.object,
             original: row.original,
             records: row.records,
-            stage: Stage::of(row),
+            stage: PictureStage::from_row(row),
             first_sender: digest(row.first_sender()),
             is_result: false,
             taken_in: None,
-            source: Key::modified(row).unwrap_or_else(|| Key::input(row.input().unwrap_or(row.object.image()))),
+            source: LookupKey::modified(row)
+                .unwrap_or_else(|| LookupKey::input(row.input().unwrap_or(row.object.image()))),
             has_origin: details.origin().is_some(),
             has_labels: details.has_labels_of(labels),
             contradiction: contradiction.map(Box::new),
@@ -72,29 +73,29 @@ impl Member {
     }
 
     /// Another row of the same image may have what an older archiver has dropped.
-    pub fn learn(&mut self, row: &Row) {
+    pub fn learn(&mut self, row: &IndexRow) {
         if self.original.is_none() {
             self.original = row.original;
-            self.stage = Stage::of(row);
+            self.stage = PictureStage::from_row(row);
         }
         self.records = self.records.max(row.records);
     }
 
     /// What finds its relatives.
-    pub fn keys(&self) -> impl Iterator<Item = Key> {
+    pub fn keys(&self) -> impl Iterator<Item = LookupKey> {
         let ids = self.original.into_iter().chain([self.object.image()]);
-        ids.flat_map(|id| [Key::id(id), Key::input(id)])
-            .chain(self.stage_records().map(|entry| Key::input_record(entry.index)))
-            .chain([Key::checksum(self.object.checksum()), self.source])
+        ids.flat_map(|id| [LookupKey::id(id), LookupKey::input(id)])
+            .chain(self.stage_records().map(|entry| LookupKey::input_record(entry.index)))
+            .chain([LookupKey::checksum(self.object.checksum()), self.source])
     }
 
-    /// See `Records::stages`.
-    pub fn stage_records(&self) -> impl Iterator<Item = Past> + use<> {
-        self.records.into_iter().flat_map(Records::stages)
+    /// See `LineageRecords::stages`.
+    pub fn stage_records(&self) -> impl Iterator<Item = TimelinePosition> + use<> {
+        self.records.into_iter().flat_map(LineageRecords::stages)
     }
 
     /// `other` is its input by id, or a forward of that. A result is later, and inherits origin and file time.
-    fn descent_from(&self, other: &Member) -> Descent {
+    fn descent_from(&self, other: &FamilyMember) -> Descent {
         let is_input = other.stage.id == self.stage.input;
         let times = [self.stage.modified, other.stage.modified];
         let is_possible = (!is_input || other.stage.accepted_s <= self.stage.accepted_s)
@@ -113,41 +114,43 @@ impl Member {
     }
 
     /// For two stages of one picture. Times are whole seconds, and places compare only within a pool.
-    fn is_before(&self, other: &Member) -> bool {
+    fn is_before(&self, other: &FamilyMember) -> bool {
         if let Some((own, others)) = self.records.zip(other.records) {
             return own.own.index < others.own.index;
         }
-        let rank = |one: &Stage, of: &Stage| (one.accepted_s, of.input != one.id && of.original != one.id, one.place);
+        let rank = |one: &PictureStage, new: &PictureStage| {
+            (one.accepted_s, new.input != one.id && new.original != one.id, one.place)
+        };
         rank(&self.stage, &other.stage) < rank(&other.stage, &self.stage)
     }
 }
 
 /// The pictures that members form.
 pub struct Pictures<'a> {
-    members: &'a [Member],
-    leaders: Vec<usize>, // for each member, one that stands for its picture
+    members: &'a [FamilyMember],
+    roots: Vec<usize>,   // for each member, one that stands for its picture
     is_taken: Vec<bool>, // by leader
 }
 
 impl<'a> Pictures<'a> {
-    pub fn of(members: &'a [Member]) -> Pictures<'a> {
+    pub fn new(members: &'a [FamilyMember]) -> Pictures<'a> {
         let mut order = Vec::from_iter(0..members.len());
         order.sort_unstable_by_key(|at| members[*at].stage.order());
-        let mut leaders = vec![0; members.len()];
-        for (at, leader) in order.iter().zip(pictures(&Vec::from_iter(order.iter().map(|at| members[*at].stage)))) {
-            leaders[*at] = order[leader];
+        let mut roots = vec![0; members.len()];
+        for (at, root) in order.iter().zip(pictures(&Vec::from_iter(order.iter().map(|at| members[*at].stage)))) {
+            roots[*at] = order[root];
         }
-        split_by_records(members, &mut leaders);
+        split_by_records(members, &mut roots);
         let mut is_taken = vec![false; members.len()];
-        for (member, leader) in members.iter().zip(&leaders) {
-            is_taken[*leader] |= member.taken_in.is_some();
+        for (member, root) in members.iter().zip(&roots) {
+            is_taken[*root] |= member.taken_in.is_some();
         }
-        Pictures { members, leaders, is_taken }
+        Pictures { members, roots, is_taken }
     }
 
     /// Whether a stage of this member's picture is taken.
     pub fn is_taken(&self, at: usize) -> bool {
-        self.is_taken[self.leaders[at]]
+        self.is_taken[self.roots[at]]
     }
 
     /// For each member, whether it is a proven result of a taken picture. All rows that have one of the `ids`, also as
@@ -155,11 +158,11 @@ impl<'a> Pictures<'a> {
     pub fn results(&self, ids: &HashSet<u64>) -> Vec<bool> {
         let members = || self.members.iter().enumerate();
         let taken = members().filter(|(at, _)| self.is_taken(*at)).flat_map(|(_, member)| member.stage_records());
-        let certain: BTreeSet<Past> = taken.filter(|entry| entry.timeline != 0).collect();
+        let certain: BTreeSet<TimelinePosition> = taken.filter(|entry| entry.timeline != 0).collect();
         let bearers = members().flat_map(|(at, member)| [(member.stage.id, at), (member.stage.original, at)]);
         let mut bearers = Vec::from_iter(bearers.filter(|(id, _)| ids.contains(id)));
         bearers.sort_unstable();
-        let is_result = |member: &Member| {
+        let is_result = |member: &FamilyMember| {
             let input = member.records.and_then(|records| records.input);
             input.is_some_and(|input| certain.contains(&input)) || self.is_result_by_label(member, &bearers)
         };
@@ -169,45 +172,45 @@ impl<'a> Pictures<'a> {
     /// For each taken picture, its newest stage that contradicts the labels which an earlier one has. A match after
     /// that counts only if it was made of it: any other may have inherited its labels from before.
     pub fn overturned(&self) -> Vec<Contradiction> {
-        let mut first_matches: HashMap<usize, &Member> = HashMap::new();
-        let mut last_others: HashMap<usize, &Member> = HashMap::new();
-        for (member, leader) in self.members.iter().zip(&self.leaders).filter(|(_, leader)| self.is_taken[**leader]) {
+        let mut first_matches: HashMap<usize, &FamilyMember> = HashMap::new();
+        let mut last_others: HashMap<usize, &FamilyMember> = HashMap::new();
+        for (member, root) in self.members.iter().zip(&self.roots).filter(|(_, root)| self.is_taken[**root]) {
             if member.contradiction.is_some() {
-                if last_others.get(leader).is_none_or(|last| last.is_before(member)) {
-                    last_others.insert(*leader, member);
+                if last_others.get(root).is_none_or(|last| last.is_before(member)) {
+                    last_others.insert(*root, member);
                 }
-            } else if member.has_labels && first_matches.get(leader).is_none_or(|first| member.is_before(first)) {
-                first_matches.insert(*leader, member);
+            } else if member.has_labels && first_matches.get(root).is_none_or(|first| member.is_before(first)) {
+                first_matches.insert(*root, member);
             }
         }
-        last_others.retain(|leader, last| first_matches.get(leader).is_some_and(|first| !last.is_before(first)));
+        last_others.retain(|root, last| first_matches.get(root).is_some_and(|first| !last.is_before(first)));
         let mut stages: HashMap<usize, Vec<ObjectName>> = HashMap::new();
-        for (member, leader) in self.members.iter().zip(&self.leaders) {
-            let Some(last) = last_others.get(leader) else { continue };
+        for (member, root) in self.members.iter().zip(&self.roots) {
+            let Some(last) = last_others.get(root) else { continue };
             if member.has_labels && member.stage.input == last.stage.id && last.is_before(member) {
-                last_others.remove(leader);
+                last_others.remove(root);
             } else {
-                stages.entry(*leader).or_default().push(member.object);
+                stages.entry(*root).or_default().push(member.object);
             }
         }
         let mut overturned = Vec::from_iter(last_others);
         overturned.sort_unstable_by_key(|(_, member)| member.object);
-        let with_stages = |(leader, member): (usize, &Member)| {
-            Some(Contradiction { stages: stages.remove(&leader)?, ..*member.contradiction.clone()? })
+        let with_stages = |(root, member): (usize, &FamilyMember)| {
+            Some(Contradiction { stages: stages.remove(&root)?, ..*member.contradiction.clone()? })
         };
         overturned.into_iter().filter_map(with_stages).collect()
     }
 
     /// Its label names a taken picture, something confirms that, and it can mean no other picture.
-    fn is_result_by_label(&self, member: &Member, bearers: &[(u64, usize)]) -> bool {
+    fn is_result_by_label(&self, member: &FamilyMember, bearers: &[(u64, usize)]) -> bool {
         let input = member.stage.input;
         let named = bearers[bearers.partition_point(|(id, _)| *id < input)..].iter();
         let named = named.take_while(|(id, _)| *id == input).map(|(_, other)| *other);
         // Forwards stand in only for an input that has no row.
         let is_input = |other: &usize| self.members[*other].stage.id == input;
-        let inputs = Vec::from_iter(named.clone().filter(is_input).map(|other| self.leaders[other]));
+        let inputs = Vec::from_iter(named.clone().filter(is_input).map(|other| self.roots[other]));
         let mut is_confirmed = false;
-        for other in named.filter(|other| is_input(other) || !inputs.contains(&self.leaders[*other])) {
+        for other in named.filter(|other| is_input(other) || !inputs.contains(&self.roots[*other])) {
             let descent = member.descent_from(&self.members[other]);
             if descent != Descent::Excluded && !self.is_taken(other) {
                 return false;
@@ -220,20 +223,20 @@ impl<'a> Pictures<'a> {
 
 /// After a restore, a still scene can give two pictures the same id and bytes. Their records differ. A row without
 /// records could then belong to either, so it stands alone.
-fn split_by_records(members: &[Member], leaders: &mut [usize]) {
+fn split_by_records(members: &[FamilyMember], roots: &mut [usize]) {
     let mut originals = HashMap::new();
     let mut mixed = HashSet::new();
-    for (member, leader) in members.iter().zip(&*leaders) {
-        let Some(Records { original, .. }) = member.records else { continue };
-        let known = originals.entry(*leader).or_insert(original);
+    for (member, root) in members.iter().zip(&*roots) {
+        let Some(LineageRecords { original, .. }) = member.records else { continue };
+        let known = originals.entry(*root).or_insert(original);
         if may_be_same(*known, original) {
             *known = original.max(*known);
         } else {
-            mixed.insert(*leader);
+            mixed.insert(*root);
         }
     }
     let mut parts = BTreeMap::new();
-    for (at, leader) in leaders.iter_mut().enumerate().filter(|(_, leader)| mixed.contains(&**leader)) {
-        *leader = members[at].records.map_or(at, |records| *parts.entry((*leader, records.original)).or_insert(at));
+    for (at, root) in roots.iter_mut().enumerate().filter(|(_, root)| mixed.contains(&**root)) {
+        *root = members[at].records.map_or(at, |records| *parts.entry((*root, records.original)).or_insert(at));
     }
 }

@@ -15,8 +15,8 @@ use parquet::schema::parser::parse_message_type;
 use proto::description::{Description, Details, DetailsError};
 
 use crate::names::ObjectName;
-use crate::row::Row;
-use crate::row::records::{self, Records};
+use crate::row::IndexRow;
+use crate::row::records::{self, LineageRecords};
 
 /// `id` and `accepted` repeat parts of `object`, for other programs. So does `checksum`.
 const SCHEMA: &str = "message image {
@@ -58,7 +58,7 @@ pub fn new_file() -> Result<SerializedFileWriter<Vec<u8>>> {
     SerializedFileWriter::new(Vec::new(), Arc::new(parse_message_type(SCHEMA)?), Arc::new(properties.build()))
 }
 
-pub fn write_group(file: &mut SerializedFileWriter<Vec<u8>>, rows: &[Row]) -> Result<()> {
+pub fn write_group(file: &mut SerializedFileWriter<Vec<u8>>, rows: &[IndexRow]) -> Result<()> {
     let mut group = file.next_row_group()?;
     let details = || rows.iter().map(|row| row.description.details());
     write_texts(&mut group, rows.iter().map(|row| [row.object.to_string()]))?;
@@ -111,8 +111,8 @@ fn write<T: DataType>(
 }
 
 /// `bytes` are those of the group, which begin at `offset` of its file.
-pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result<Vec<Row>> {
-    let excerpt = Arc::new(Excerpt { offset, bytes });
+pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result<Vec<IndexRow>> {
+    let excerpt = Arc::new(FileSlice { offset, bytes });
     let texts = |name| read::<ByteArrayType>(group, &excerpt, name);
     let numbers = |name| read::<Int64Type>(group, &excerpt, name);
     let object = texts("object")?;
@@ -127,7 +127,7 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
     // Older releases do not write these, and drop them in a merge.
     let added = |name| {
         let is_there = group.columns().iter().any(|chunk| chunk.column_descr().name() == name);
-        if is_there { texts(name) } else { Ok(Column::empty(group.num_rows() as usize)) }
+        if is_there { texts(name) } else { Ok(DecodedColumn::empty(group.num_rows() as usize)) }
     };
     let original = added("original")?;
     let record = added("record")?;
@@ -151,13 +151,13 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
         }
         let mut records = None;
         if let Some(own) = record.text(at) {
-            records = Some(Records {
+            records = Some(LineageRecords {
                 own: records::parse(own)?,
                 original: records::parse(original_record.text(at)?)?,
                 input: input_record.text(at).map_or(Some(None), |text| records::parse(text).map(Some))?,
             });
         }
-        Some(Row {
+        Some(IndexRow {
             object: ObjectName::parse(object.text(at)?)?,
             bytes: u64::try_from(*bytes.all(at).first()?).ok()?,
             pool: pool.text(at)?.to_owned(),
@@ -173,14 +173,14 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
 }
 
 /// Row `n` has `values[starts[n]..starts[n + 1]]`.
-struct Column<V> {
+struct DecodedColumn<V> {
     values: Vec<V>,
     starts: Vec<usize>,
 }
 
-impl<V> Column<V> {
-    fn empty(rows: usize) -> Column<V> {
-        Column { values: Vec::new(), starts: vec![0; rows + 1] }
+impl<V> DecodedColumn<V> {
+    fn empty(rows: usize) -> DecodedColumn<V> {
+        DecodedColumn { values: Vec::new(), starts: vec![0; rows + 1] }
     }
 
     fn all(&self, row: usize) -> &[V] {
@@ -188,13 +188,13 @@ impl<V> Column<V> {
     }
 }
 
-impl Column<ByteArray> {
+impl DecodedColumn<ByteArray> {
     fn text(&self, row: usize) -> Option<&str> {
         self.all(row).first()?.as_utf8().ok()
     }
 }
 
-fn read<T: DataType>(group: &RowGroupMetaData, excerpt: &Arc<Excerpt>, name: &str) -> Result<Column<T::T>> {
+fn read<T: DataType>(group: &RowGroupMetaData, excerpt: &Arc<FileSlice>, name: &str) -> Result<DecodedColumn<T::T>> {
     let incomplete = || ParquetError::General(format!("the column {name} is incomplete"));
     let chunk = group.columns().iter().find(|chunk| chunk.column_descr().name() == name).ok_or_else(incomplete)?;
     let rows = group.num_rows() as usize;
@@ -216,22 +216,22 @@ fn read<T: DataType>(group: &RowGroupMetaData, excerpt: &Arc<Excerpt>, name: &st
         return Err(incomplete());
     }
     starts.push(count);
-    Ok(Column { values, starts })
+    Ok(DecodedColumn { values, starts })
 }
 
 /// A part of a file.
-struct Excerpt {
+struct FileSlice {
     offset: u64,
     bytes: Bytes,
 }
 
-impl Length for Excerpt {
+impl Length for FileSlice {
     fn len(&self) -> u64 {
         self.offset + self.bytes.remaining() as u64
     }
 }
 
-impl ChunkReader for Excerpt {
+impl ChunkReader for FileSlice {
     type T = <Bytes as ChunkReader>::T;
 
     fn get_read(&self, start: u64) -> Result<Self::T> {

@@ -15,11 +15,11 @@ use client::shell::worker::INPUT_LABEL;
 use parquet::bloom_filter::Sbbf;
 use proto::checksum::crc64;
 use proto::ids::{ImageId, LogIndex};
-use proto::spelling::composed;
+use proto::spelling::normalized;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::row::Row;
+use crate::row::IndexRow;
 
 const BLOCK_BYTES: usize = 32;
 /// This gives about one false hit in 10,000.
@@ -31,29 +31,29 @@ const REQUEST_BYTES: u64 = 64 << 10;
 
 /// What a row's relatives are looked up by. No label's name has a `#`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key(u64);
+pub struct LookupKey(u64);
 
-impl Key {
-    pub fn id(id: ImageId) -> Key {
-        Key(hash_of("#id", &id.to_string()))
+impl LookupKey {
+    pub fn id(id: ImageId) -> LookupKey {
+        LookupKey(hash_of("#id", &id.to_string()))
     }
 
-    pub fn checksum(checksum: u64) -> Key {
-        Key(hash_of("#checksum", &format!("{checksum:016x}")))
+    pub fn checksum(checksum: u64) -> LookupKey {
+        LookupKey(hash_of("#checksum", &format!("{checksum:016x}")))
     }
 
     /// Only rows with an input have it.
-    pub fn modified(row: &Row) -> Option<Key> {
-        Some(Key(hash_of("#modified", &row.description.details().modified_ns()?.to_string())))
+    pub fn modified(row: &IndexRow) -> Option<LookupKey> {
+        Some(LookupKey(hash_of("#modified", &row.description.details().modified_ns()?.to_string())))
     }
 
-    pub fn input(id: ImageId) -> Key {
-        Key(hash_of(INPUT_LABEL, &id.to_string()))
+    pub fn input(id: ImageId) -> LookupKey {
+        LookupKey(hash_of(INPUT_LABEL, &id.to_string()))
     }
 
     /// It also finds results whose labels are sealed.
-    pub fn input_record(record: LogIndex) -> Key {
-        Key(hash_of("#input_record", &record.0.to_string()))
+    pub fn input_record(record: LogIndex) -> LookupKey {
+        LookupKey(hash_of("#input_record", &record.0.to_string()))
     }
 }
 
@@ -113,7 +113,7 @@ impl LabelFilter {
     pub fn narrow_to_any(
         &self,
         groups: &mut Vec<usize>,
-        keys: &[Key],
+        keys: &[LookupKey],
         read: impl Fn(Range<u64>) -> Result<Bytes, Error>,
     ) -> Result<(), Error> {
         if !self.has_keys || groups.is_empty() {
@@ -122,7 +122,7 @@ impl LabelFilter {
         let is_cheaper = self.end() - self.offset < keys.len() as u64 * REQUEST_BYTES;
         let whole = if is_cheaper { read(self.offset..self.end())? } else { Bytes::new() };
         let mut lacking = groups.clone();
-        for Key(hash) in keys {
+        for LookupKey(hash) in keys {
             let range = self.line_of(*hash);
             let within = (range.start - self.offset) as usize..(range.end - self.offset) as usize;
             let line = if within.end <= whole.len() { whole.slice(within) } else { read(range)? };
@@ -145,12 +145,14 @@ impl LabelFilter {
 }
 
 /// Each once.
-pub fn hashes_of(rows: &[Row]) -> Vec<u64> {
+pub fn hashes_of(rows: &[IndexRow]) -> Vec<u64> {
     let labels = rows.iter().flat_map(|row| row.description.details().labels());
     let mut hashes = Vec::from_iter(labels.map(|(key, value)| hash_of(key, value)));
-    hashes.extend(rows.iter().flat_map(|row| [Key::id(row.object.image()).0, Key::checksum(row.object.checksum()).0]));
-    hashes.extend(rows.iter().filter(|row| row.input().is_some()).filter_map(Key::modified).map(|key| key.0));
-    hashes.extend(rows.iter().filter_map(|row| row.records?.input).map(|input| Key::input_record(input.index).0));
+    hashes.extend(
+        rows.iter().flat_map(|row| [LookupKey::id(row.object.image()).0, LookupKey::checksum(row.object.checksum()).0]),
+    );
+    hashes.extend(rows.iter().filter(|row| row.input().is_some()).filter_map(LookupKey::modified).map(|key| key.0));
+    hashes.extend(rows.iter().filter_map(|row| row.records?.input).map(|input| LookupKey::input_record(input.index).0));
     hashes.sort_unstable();
     hashes.dedup();
     hashes.shrink_to_fit();
@@ -159,7 +161,7 @@ pub fn hashes_of(rows: &[Row]) -> Vec<u64> {
 
 /// Equal for all spellings that a search takes for one: see `proto::spelling::is_equivalent`.
 fn hash_of(key: &str, value: &str) -> u64 {
-    crc64(format!("{key}={}", composed(value).trim_end_matches(".0")).to_ascii_lowercase().as_bytes())
+    crc64(format!("{key}={}", normalized(value).trim_end_matches(".0")).to_ascii_lowercase().as_bytes())
 }
 
 /// Tests a group. A damaged line excludes none.

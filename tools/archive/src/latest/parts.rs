@@ -4,28 +4,28 @@ use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::unix::fs::FileExt;
 
-use super::rule::Candidate;
-use crate::stages::Stage;
+use super::rule::StageCandidate;
+use crate::stages::PictureStage;
 
-pub const PARTS: usize = 256;
+pub const PARTITIONS: usize = 256;
 /// In the file.
-pub const CANDIDATE_BYTES: usize = size_of::<Packed>();
+pub const CANDIDATE_BYTES: usize = size_of::<PackedCandidate>();
 /// Of one part, in memory.
 const BLOCK_CANDIDATES: usize = 1024;
 
-pub struct Parts {
-    held: Vec<Vec<Candidate>>,
+pub struct Partitions {
+    held: Vec<Vec<StageCandidate>>,
     offsets: Vec<Vec<u64>>, // of each part's blocks in the file
     file: Option<File>,
 }
 
-impl Parts {
-    pub fn new() -> Parts {
-        Parts { held: vec![Vec::new(); PARTS], offsets: vec![Vec::new(); PARTS], file: None }
+impl Partitions {
+    pub fn new() -> Partitions {
+        Partitions { held: vec![Vec::new(); PARTITIONS], offsets: vec![Vec::new(); PARTITIONS], file: None }
     }
 
-    pub fn add(&mut self, candidate: Candidate) -> io::Result<()> {
-        let part = candidate.stage.content as usize % PARTS;
+    pub fn add(&mut self, candidate: StageCandidate) -> io::Result<()> {
+        let part = candidate.stage.content as usize % PARTITIONS;
         self.held[part].push(candidate);
         if self.held[part].len() < BLOCK_CANDIDATES {
             return Ok(());
@@ -38,11 +38,11 @@ impl Parts {
         file.write_all(Vec::from_iter(self.held[part].drain(..).flat_map(pack)).as_flattened())
     }
 
-    pub fn take(&mut self, part: usize) -> io::Result<Vec<Candidate>> {
+    pub fn take(&mut self, part: usize) -> io::Result<Vec<StageCandidate>> {
         let mut candidates = std::mem::take(&mut self.held[part]);
         let Some(file) = &self.file else { return Ok(candidates) };
         candidates.reserve_exact(self.offsets[part].len() * BLOCK_CANDIDATES);
-        let mut block = vec![Packed::default(); BLOCK_CANDIDATES];
+        let mut block = vec![PackedCandidate::default(); BLOCK_CANDIDATES];
         for offset in &self.offsets[part] {
             file.read_exact_at(block.as_flattened_mut().as_flattened_mut(), *offset)?;
             candidates.extend(block.iter().map(unpack));
@@ -59,19 +59,19 @@ fn temporary_file() -> io::Result<File> {
     }
 }
 
-type Packed = [[u8; 8]; 10];
+type PackedCandidate = [[u8; 8]; 10];
 
-fn pack(candidate: Candidate) -> Packed {
-    let Candidate { stage, criterion, rank, value, has_value, fits_rest } = candidate;
-    let Stage { content, name, id, original, input, modified, accepted_s, place } = stage;
+fn pack(candidate: StageCandidate) -> PackedCandidate {
+    let StageCandidate { stage, criterion, rank, value, has_value, fits_rest } = candidate;
+    let PictureStage { content, name, id, original, input, modified, accepted_s, place } = stage;
     let rest = u64::from(rank) << 32 | u64::from(criterion) << 16 | u64::from(has_value) << 1 | u64::from(fits_rest);
     [content, name, id, original, input, modified, accepted_s, place, value, rest].map(u64::to_ne_bytes)
 }
 
-fn unpack(packed: &Packed) -> Candidate {
+fn unpack(packed: &PackedCandidate) -> StageCandidate {
     let [content, name, id, original, input, modified, accepted_s, place, value, rest] = packed.map(u64::from_ne_bytes);
-    let stage = Stage { content, name, id, original, input, modified, accepted_s, place };
-    Candidate {
+    let stage = PictureStage { content, name, id, original, input, modified, accepted_s, place };
+    StageCandidate {
         stage,
         criterion: (rest >> 16) as u16,
         rank: (rest >> 32) as u32,

@@ -10,14 +10,14 @@
 use proto::finding::Query;
 use proto::spelling::is_equivalent;
 
-use crate::row::Row;
-use crate::stages::{Stage, digest, inputs, newest, pictures};
+use crate::row::IndexRow;
+use crate::stages::{PictureStage, digest, inputs, newest, pictures};
 
 /// The rank of a stage without any label of a criterion.
 const UNLISTED: u32 = u32::MAX;
 
 /// A query, and the labels that choose a stage.
-pub struct Rule<'a> {
+pub struct StageRule<'a> {
     criteria: Vec<Criterion<'a>>, // at least one
     has_list: bool,               // the first criterion is the user's list, or has no labels
     rest: Query,                  // all else that the query asks
@@ -30,8 +30,8 @@ struct Criterion<'a> {
 
 /// What is kept of a row, for one criterion.
 #[derive(Clone, Copy)]
-pub struct Candidate {
-    pub stage: Stage,
+pub struct StageCandidate {
+    pub stage: PictureStage,
     /// The position of the criterion.
     pub criterion: u16,
     /// The position of the first of its labels that the row has. Later ones cannot be its picture's.
@@ -44,8 +44,8 @@ pub struct Candidate {
     pub fits_rest: bool,
 }
 
-impl<'a> Rule<'a> {
-    pub fn new(query: &'a Query, labels: &'a [String]) -> Rule<'a> {
+impl<'a> StageRule<'a> {
+    pub fn new(query: &'a Query, labels: &'a [String]) -> StageRule<'a> {
         let listed = Vec::from_iter(labels.iter().map(String::as_str));
         let others = query.details.labels().filter(|(key, _)| !listed.contains(key));
         let mut criteria =
@@ -57,7 +57,7 @@ impl<'a> Rule<'a> {
         }
         let mut rest = query.clone();
         rest.details = query.details.labels().fold(rest.details, |details, (key, _)| details.without_label(key));
-        Rule { criteria, has_list, rest }
+        StageRule { criteria, has_list, rest }
     }
 
     /// Whether a stage from before the time of the query may decide.
@@ -79,20 +79,20 @@ impl<'a> Rule<'a> {
     }
 
     /// One for each criterion.
-    pub fn candidates(&self, row: &Row) -> impl Iterator<Item = Candidate> {
+    pub fn candidates(&self, row: &IndexRow) -> impl Iterator<Item = StageCandidate> {
         let details = row.description.details();
-        let stage = Stage::of(row);
+        let stage = PictureStage::from_row(row);
         let fits_rest = row.fits(&self.rest);
         self.criteria.iter().zip(0..).map(move |(Criterion { keys, values }, criterion)| {
             let first = keys.iter().zip(0..).find_map(|(key, rank)| Some((rank, details.label(key)?)));
             let has_value = values.iter().all(|wanted| first.is_some_and(|(_, value)| is_equivalent(value, wanted)));
             let rank = first.map_or(UNLISTED, |(rank, _)| rank);
-            Candidate { stage, criterion, rank, value: digest(first), has_value, fits_rest }
+            StageCandidate { stage, criterion, rank, value: digest(first), has_value, fits_rest }
         })
     }
 
     /// The `Stage::name` of each stage that stands for a picture that fits. `candidates` has all stages of its pictures.
-    pub fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<u64> {
+    pub fn choose(&self, mut candidates: Vec<StageCandidate>) -> Vec<u64> {
         candidates.sort_unstable_by_key(|it| (it.criterion, it.stage.order(), it.stage.name));
         // Each has the same stages in the same order.
         let by_criterion = Vec::from_iter(candidates.chunk_by(|one, next| one.criterion == next.criterion));
@@ -134,13 +134,13 @@ impl Criterion<'_> {
 }
 
 /// For each picture, the position of the stage that decides the criterion of these candidates.
-fn deciding(candidates: &[Candidate], stages: &[Stage], pictures: &[usize]) -> Vec<usize> {
+fn deciding(candidates: &[StageCandidate], stages: &[PictureStage], pictures: &[usize]) -> Vec<usize> {
     let mut ranks = vec![UNLISTED; stages.len()];
     for (candidate, &picture) in candidates.iter().zip(pictures) {
         ranks[picture] = ranks[picture].min(candidate.rank);
     }
     newest(stages, pictures, |at| {
-        let Candidate { rank, value, .. } = candidates[at];
+        let StageCandidate { rank, value, .. } = candidates[at];
         let is_inherited = || inputs(stages, pictures, at).any(|input| candidates[input].value == value);
         rank == ranks[pictures[at]] && (rank == UNLISTED || !is_inherited())
     })

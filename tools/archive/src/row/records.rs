@@ -2,33 +2,37 @@
 
 use proto::finding::FoundImage;
 use proto::ids::LogIndex;
-use proto::timelines::{Past, Timelines};
+use proto::timelines::{TimelinePosition, Timelines};
 
 /// The log entries that accepted an image and those that it was made of. Timeline 0 stands for an unknown one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Records {
+pub struct LineageRecords {
     /// Of the image itself.
-    pub own: Past,
+    pub own: TimelinePosition,
     /// Of the image whose bytes it has.
-    pub original: Past,
+    pub original: TimelinePosition,
     /// Of the image that a worker had when it made this one, or passed it on. `None` if no worker did.
-    pub input: Option<Past>,
+    pub input: Option<TimelinePosition>,
 }
 
-impl Records {
+impl LineageRecords {
     /// Without timelines.
-    pub(crate) fn of(found: &FoundImage) -> Records {
-        let entry = |index| Past { timeline: 0, index };
-        Records { own: entry(found.record), original: entry(found.original_record), input: found.input.map(entry) }
+    pub(crate) fn from_found(found: &FoundImage) -> LineageRecords {
+        let entry = |index| TimelinePosition { timeline: 0, index };
+        LineageRecords {
+            own: entry(found.record),
+            original: entry(found.original_record),
+            input: found.input.map(entry),
+        }
     }
 
-    pub(crate) fn within(self, timelines: &Timelines) -> Records {
-        let place = |entry: Past| timelines.past_of(entry.index).unwrap_or(entry);
-        Records { own: place(self.own), original: place(self.original), input: self.input.map(place) }
+    pub(crate) fn with_timelines(self, timelines: &Timelines) -> LineageRecords {
+        let place = |entry: TimelinePosition| timelines.position_of(entry.index).unwrap_or(entry);
+        LineageRecords { own: place(self.own), original: place(self.original), input: self.input.map(place) }
     }
 
     /// The entries that are known to be stages of its picture. What was passed on has the bytes of its input.
-    pub(crate) fn stages(self) -> impl Iterator<Item = Past> {
+    pub(crate) fn stages(self) -> impl Iterator<Item = TimelinePosition> {
         let is_forward = self.own != self.original;
         let passed = if is_forward { self.input } else { None };
         [self.own, self.original].into_iter().chain(passed)
@@ -36,17 +40,17 @@ impl Records {
 }
 
 /// Whether these may be one entry. A restore repeats indices, so only equal timelines make that certain.
-pub fn may_be_same(one: Past, other: Past) -> bool {
+pub fn may_be_same(one: TimelinePosition, other: TimelinePosition) -> bool {
     one.index == other.index && (one.timeline == other.timeline || one.timeline == 0 || other.timeline == 0)
 }
 
 /// `TIMELINE-INDEX`, as the index has it.
-pub fn text_of(entry: Past) -> String {
+pub fn text_of(entry: TimelinePosition) -> String {
     format!("{:016x}-{}", entry.timeline, entry.index.0)
 }
 
 /// The inverse of `text_of`.
-pub fn parse(text: &str) -> Option<Past> {
+pub fn parse(text: &str) -> Option<TimelinePosition> {
     let (timeline, index) = text.split_once('-')?;
-    Some(Past { timeline: u64::from_str_radix(timeline, 16).ok()?, index: LogIndex(index.parse().ok()?) })
+    Some(TimelinePosition { timeline: u64::from_str_radix(timeline, 16).ok()?, index: LogIndex(index.parse().ok()?) })
 }

@@ -2,12 +2,12 @@
 //!
 //! An answer may quote the request with its access key and token, so only its status and code are passed on.
 
-use self::Class::{Missing, Outage, Refusal, SetUp};
-use self::Verb::{Delete, List, Read, Write};
+use self::FailureClass::{Misconfigured, Missing, Outage, Refusal};
+use self::StoreVerb::{Delete, List, Read, Write};
 use crate::error::Error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
+pub enum StoreVerb {
     Read,
     Write,
     List,
@@ -15,18 +15,18 @@ pub enum Verb {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub enum FailureClass {
     /// The same request may succeed later.
     Outage,
     /// No request succeeds until somebody changes a setting.
-    SetUp,
+    Misconfigured,
     /// The store will not take or give this object. Others may pass.
     Refusal,
     /// The store's own word that it has no such object.
     Missing,
 }
 
-const ALL: &[Verb] = &[Read, Write, List, Delete];
+const ALL: &[StoreVerb] = &[Read, Write, List, Delete];
 const ENDPOINT: &str = "check that AWS_ENDPOINT_URL has the scheme and port of the S3 API, and check any proxy";
 const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, and any proxy or firewall";
 const STORE: &str = "check the store, and any proxy before it";
@@ -34,50 +34,50 @@ const TOO_LARGE: &str = "raise the size limit of the store or its proxy, such as
 
 /// The first line counts that has the answer's code, its status, or the first digit of that.
 #[rustfmt::skip]
-const TABLE: &[(&str, &[Verb], Class, &str)] = &[
+const TABLE: &[(&str, &[StoreVerb], FailureClass, &str)] = &[
     ("413 EntityTooLarge MaxMessageLengthExceeded", &[Write], Refusal, TOO_LARGE),
-    ("413 EntityTooLarge MaxMessageLengthExceeded", ALL, SetUp, TOO_LARGE),
+    ("413 EntityTooLarge MaxMessageLengthExceeded", ALL, Misconfigured, TOO_LARGE),
     ("415", &[Write], Refusal, "let the proxy pass this content type"),
     ("InvalidObjectState", &[Read], Refusal, "restore it from cold storage"),
     ("NoSuchKey", &[Read], Missing, "restore it from a backup"),
     ("NoSuchKey", ALL, Outage, STORE),
-    ("NoSuchBucket InvalidBucketName", ALL, SetUp, "create the bucket, or check its name"),
-    ("KeyTooLongError InvalidObjectName XMinioInvalidObjectName", ALL, SetUp, "choose a short and plain prefix"),
-    ("RequestTimeTooSkewed", ALL, SetUp, "set this machine's clock"),
-    ("AuthorizationHeaderMalformed InvalidRegion IllegalLocationConstraintException 3", ALL, SetUp,
+    ("NoSuchBucket InvalidBucketName", ALL, Misconfigured, "create the bucket, or check its name"),
+    ("KeyTooLongError InvalidObjectName XMinioInvalidObjectName", ALL, Misconfigured, "choose a short and plain prefix"),
+    ("RequestTimeTooSkewed", ALL, Misconfigured, "set this machine's clock"),
+    ("AuthorizationHeaderMalformed InvalidRegion IllegalLocationConstraintException 3", ALL, Misconfigured,
         "set AWS_REGION to the bucket's region, and AWS_ENDPOINT_URL to its final address"),
     ("QuotaExceeded XMinioAdminBucketQuotaExceeded 507", ALL, Outage, "make room in the store, or raise its quota"),
-    ("AccountProblem AllAccessDisabled UserSuspended", ALL, SetUp, "ask the store's operator to enable the account"),
+    ("AccountProblem AllAccessDisabled UserSuspended", ALL, Misconfigured, "ask the store's operator to enable the account"),
     // Garage has this code for a wrong key and a full quota, too.
-    ("AccessDenied", ALL, SetUp,
+    ("AccessDenied", ALL, Misconfigured,
         "these credentials lack the right, the object is locked, or the quota is used up: check the bucket's settings"),
-    ("SignatureDoesNotMatch", ALL, SetUp, "check AWS_SECRET_ACCESS_KEY, and that any proxy passes the Host header on"),
-    ("ExpiredToken InvalidToken TokenRefreshRequired 401 403", ALL, SetUp, KEYS),
-    ("407", ALL, SetUp, "put the proxy's user and password into HTTPS_PROXY"),
-    ("InvalidRequest MissingContentMD5", &[Write], SetUp,
+    ("SignatureDoesNotMatch", ALL, Misconfigured, "check AWS_SECRET_ACCESS_KEY, and that any proxy passes the Host header on"),
+    ("ExpiredToken InvalidToken TokenRefreshRequired 401 403", ALL, Misconfigured, KEYS),
+    ("407", ALL, Misconfigured, "put the proxy's user and password into HTTPS_PROXY"),
+    ("InvalidRequest MissingContentMD5", &[Write], Misconfigured,
         "see the store's log; if the bucket has Object Lock, any proxy must pass the x-amz-checksum headers on"),
     ("BadDigest InvalidDigest XAmzContentSHA256Mismatch IncompleteBody RequestTimeout 408 499", ALL, Outage,
         "the request did not arrive whole: check the network, and any proxy"),
     ("SlowDown OperationAborted 409 429", ALL, Outage, "the store is busy: try again, or use fewer --jobs"),
-    ("NotImplemented 501", ALL, SetUp, "this store lacks a part of S3: upgrade it, or unset optional AWS_* variables"),
-    ("4", ALL, SetUp, ENDPOINT),
+    ("NotImplemented 501", ALL, Misconfigured, "this store lacks a part of S3: upgrade it, or unset optional AWS_* variables"),
+    ("4", ALL, Misconfigured, ENDPOINT),
 ];
 
 /// A request that has not succeeded.
 #[derive(Debug)]
-pub struct Answer {
+pub struct FailedResponse {
     status: String, // empty without an answer, and for one object of a bulk deletion
     code: String,
     cause: String,
 }
 
-impl From<object_store::Error> for Answer {
+impl From<object_store::Error> for FailedResponse {
     /// The library passes status and code on only as parts of its text.
-    fn from(error: object_store::Error) -> Answer {
+    fn from(error: object_store::Error) -> FailedResponse {
         let text = error.to_string();
         let status = word_after(&text, "status code: ").or(text.contains("redirect without").then_some("3xx"));
         let code = word_after(&text, "<Code>").or_else(|| word_after(&text, "(code: "));
-        Answer {
+        FailedResponse {
             status: status.unwrap_or_default().to_owned(),
             code: code.unwrap_or_default().to_owned(),
             cause: root_cause(&error),
@@ -85,9 +85,9 @@ impl From<object_store::Error> for Answer {
     }
 }
 
-impl Answer {
-    pub fn silence(seconds: u64) -> Answer {
-        Answer { status: String::new(), code: String::new(), cause: format!("no answer for {seconds} s") }
+impl FailedResponse {
+    pub fn timed_out(seconds: u64) -> FailedResponse {
+        FailedResponse { status: String::new(), code: String::new(), cause: format!("no answer for {seconds} s") }
     }
 
     pub fn has_status(&self) -> bool {
@@ -101,28 +101,28 @@ impl Answer {
 
     /// Whether the store may have refused an upload only for its checksum, as some do that have none.
     pub fn may_concern_checksum(&self) -> bool {
-        ["400", "501"].contains(&self.status.as_str()) && self.class(Write) == SetUp
+        ["400", "501"].contains(&self.status.as_str()) && self.class(Write) == Misconfigured
     }
 
-    pub fn class(&self, verb: Verb) -> Class {
+    pub fn class(&self, verb: StoreVerb) -> FailureClass {
         self.meaning(verb).0
     }
 
     /// `action` says what has failed, and `name` with which object.
-    pub fn into_error(self, verb: Verb, action: &str, name: &str) -> Error {
+    pub fn into_error(self, verb: StoreVerb, action: &str, name: &str) -> Error {
         let (class, remedy) = self.meaning(verb);
         let said = format!("{} {}", self.status, self.code);
         let text = format!("{action}: {}; {remedy}", if said == " " { &self.cause } else { said.trim() });
         match class {
             Outage => Error::Unavailable(text),
-            SetUp => Error::Refused(text),
+            Misconfigured => Error::Refused(text),
             Refusal if verb == Read => Error::Cold(name.to_owned()),
             Refusal => Error::Rejected(text),
             Missing => Error::Missing(name.to_owned()),
         }
     }
 
-    fn meaning(&self, verb: Verb) -> (Class, &'static str) {
+    fn meaning(&self, verb: StoreVerb) -> (FailureClass, &'static str) {
         let fits = |word: &str| word == self.code || self.status.starts_with(word);
         match TABLE.iter().find(|(words, verbs, ..)| verbs.contains(&verb) && words.split(' ').any(fits)) {
             Some(&(_, _, class, remedy)) => (class, remedy),

@@ -25,11 +25,11 @@ use object_store::{
 };
 use tokio::runtime::Runtime;
 
-use super::answers::{self, Answer, Class, Verb, root_cause};
-use super::connector::Connector;
+use super::answers::{self, FailedResponse, FailureClass, StoreVerb, root_cause};
+use super::connector::BucketConnector;
 use super::evidence::ChecksumReturned;
-use super::line::Line;
-use super::requests::{Entry, Object, Store};
+use super::line::UploadLimiter;
+use super::requests::{ArchiveStore, ListedObject, NewObject};
 use super::settings;
 use crate::error::Error;
 use crate::names::{IMAGES, MARKER};
@@ -46,16 +46,16 @@ const PAUSE_MAX: Duration = Duration::from_millis(3200);
 /// A refused request for an image is repeated at once, since only a failure that lasts may be blamed on the image.
 const IMAGE_REPEATS: usize = 3;
 /// A listing asks for so many lines for each object that it looks for: other jobs write theirs in between.
-const LINES_PER_NAME: usize = 4;
-const LINES_MAX: usize = 1000;
+const ENTRIES_PER_NAME: usize = 4;
+const ENTRIES_MAX: usize = 1000;
 
 pub struct Bucket {
     reader: AmazonS3, // ends a request whose answer stands still
-    writer: AmazonS3, // leaves that to `line`
+    writer: AmazonS3, // leaves that to `limiter`
     checksum_writer: AmazonS3,
     takes_checksums: OnceLock<bool>, // known from the first upload that succeeds
     deletes_in_bulk: bool,
-    line: Line,
+    limiter: UploadLimiter,
     runtime: Runtime,
     name: String,
     server: String,
@@ -85,8 +85,8 @@ impl Bucket {
         }
         let credentials = builder.clone().build().map_err(|error| unusable(&error))?.credentials().clone();
         let builder = builder.with_credentials(credentials);
-        let connected = |silence_max| {
-            let connector = Connector::new(&builder, timeout, silence_max).map_err(|error| unusable(&error))?;
+        let connected = |read_timeout| {
+            let connector = BucketConnector::new(&builder, timeout, read_timeout).map_err(|error| unusable(&error))?;
             Ok::<_, Error>(builder.clone().with_http_connector(connector))
         };
         let writer = connected(None)?;
@@ -102,7 +102,7 @@ impl Bucket {
             checksum_writer: checksum_writer.build().map_err(|error| unusable(&error))?,
             takes_checksums: OnceLock::new(),
             deletes_in_bulk: !settings::is_on(&builder, AmazonS3ConfigKey::DisableBulkDelete),
-            line: Line::new(timeout),
+            limiter: UploadLimiter::new(timeout),
             runtime: runtime.map_err(|error| Error::Unavailable(format!("cannot start threads: {error}")))?,
             name: name.to_owned(),
             server,
@@ -121,44 +121,44 @@ impl Bucket {
         self.has_versions.fetch_or(has_version, Ordering::Relaxed);
     }
 
-    fn failure(&self, verb: Verb, name: &str) -> String {
+    fn failure(&self, verb: StoreVerb, name: &str) -> String {
         let verb = format!("{verb:?}").to_lowercase();
         format!("cannot {verb} s3://{}/{}{name} at {}", self.name, self.prefix, self.server)
     }
 
     /// The pauses before the retries of a short outage.
     fn pauses(&self) -> impl Iterator<Item = Duration> {
-        let pause_max = PAUSE_MAX.min(self.line.timeout / 4);
+        let pause_max = PAUSE_MAX.min(self.limiter.timeout / 4);
         iter::successors(Some(PAUSE_MIN), |pause| Some(*pause * 2)).take_while(move |pause| *pause <= pause_max)
     }
 
     /// Repeats an attempt during a short outage. A read or a listing has no `body_bytes`.
     async fn request<T>(
         &self,
-        verb: Verb,
+        verb: StoreVerb,
         name: &str,
         body_bytes: u64,
-        mut attempt: impl AsyncFnMut() -> Result<T, Answer>,
+        mut attempt: impl AsyncFnMut() -> Result<T, FailedResponse>,
     ) -> Result<T, Error> {
         let began = Instant::now();
         let mut pauses = self.pauses();
         let mut repeats = iter::repeat_n(Duration::ZERO, if name.starts_with(IMAGES) { IMAGE_REPEATS } else { 0 });
         let answer = loop {
             let outcome = match verb {
-                Verb::Read | Verb::List => Some(attempt().await),
-                Verb::Write | Verb::Delete => {
-                    self.line.upload(body_bytes, attempt(), async || self.probe().await).await
+                StoreVerb::Read | StoreVerb::List => Some(attempt().await),
+                StoreVerb::Write | StoreVerb::Delete => {
+                    self.limiter.upload(body_bytes, attempt(), async || self.probe().await).await
                 }
             };
             let answer = match outcome.inspect(|outcome| self.note_heard(outcome)) {
                 Some(Ok(answered)) => return Ok(answered),
-                Some(Err(answer)) if !self.line.is_dead(began) => answer,
-                _ => break Answer::silence(began.elapsed().as_secs()),
+                Some(Err(answer)) if !self.limiter.is_dead(began) => answer,
+                _ => break FailedResponse::timed_out(began.elapsed().as_secs()),
             };
             let pause = match answer.class(verb) {
-                Class::Outage => pauses.next(),
-                Class::SetUp => repeats.next(),
-                Class::Refusal | Class::Missing => None,
+                FailureClass::Outage => pauses.next(),
+                FailureClass::Misconfigured => repeats.next(),
+                FailureClass::Refusal | FailureClass::Missing => None,
             };
             let Some(pause) = pause else { break answer };
             tokio::time::sleep(pause).await;
@@ -166,35 +166,36 @@ impl Bucket {
         Err(answer.into_error(verb, &self.failure(verb, name), name))
     }
 
-    fn note_heard<T>(&self, outcome: &Result<T, Answer>) {
-        if outcome.as_ref().err().is_none_or(Answer::has_status) {
-            self.line.on_heard();
+    fn note_heard<T>(&self, outcome: &Result<T, FailedResponse>) {
+        if outcome.as_ref().err().is_none_or(FailedResponse::has_status) {
+            self.limiter.on_heard();
         }
     }
 
     async fn probe(&self) {
         if let Ok(path) = self.path(MARKER) {
-            self.note_heard(&self.reader.head(&path).await.map_err(Answer::from));
+            self.note_heard(&self.reader.head(&path).await.map_err(FailedResponse::from));
         }
     }
 
     /// `None` if the object ends before the range.
-    async fn get(&self, path: &Path, range: Range<u64>) -> Result<Option<GetResult>, Answer> {
-        match self.reader.get_opts(path, GetOptions::new().with_range(Some(range))).await.map_err(Answer::from) {
+    async fn get(&self, path: &Path, range: Range<u64>) -> Result<Option<GetResult>, FailedResponse> {
+        match self.reader.get_opts(path, GetOptions::new().with_range(Some(range))).await.map_err(FailedResponse::from)
+        {
             Err(answer) if answer.is_past_end() => Ok(None),
             found => found.inspect(|found| self.note_version(&found.meta)).map(Some),
         }
     }
 
     /// Adds to `bytes` what they lack of the range. Returns whether that was all. It fails only without progress.
-    async fn read_on(&self, path: &Path, range: &Range<u64>, bytes: &mut Vec<u8>) -> Result<bool, Answer> {
+    async fn read_on(&self, path: &Path, range: &Range<u64>, bytes: &mut Vec<u8>) -> Result<bool, FailedResponse> {
         let before = bytes.len();
         let rest = range.start + before as u64..range.end;
         let found = if rest.is_empty() { None } else { self.get(path, rest).await? };
         let Some(found) = found else { return Ok(true) };
         bytes.reserve_exact((found.range.end - found.range.start) as usize);
         let read = found.into_stream().try_for_each(|piece| {
-            self.line.on_heard();
+            self.limiter.on_heard();
             bytes.extend_from_slice(&piece);
             ready(Ok(()))
         });
@@ -205,14 +206,14 @@ impl Bucket {
     }
 
     /// Returns whether the store has returned the object's checksum.
-    async fn upload(&self, object: &Object) -> Result<bool, Error> {
+    async fn upload(&self, object: &NewObject) -> Result<bool, Error> {
         let path = self.path(&object.name)?;
         let attempt = async || self.put_once(&path, &object.bytes).await;
-        let answer = self.request(Verb::Write, &object.name, object.bytes.len() as u64, attempt).await?;
+        let answer = self.request(StoreVerb::Write, &object.name, object.bytes.len() as u64, attempt).await?;
         Ok(answer.extensions.get::<ChecksumReturned>().is_some())
     }
 
-    async fn put_once(&self, path: &Path, bytes: &Bytes) -> Result<PutResult, Answer> {
+    async fn put_once(&self, path: &Path, bytes: &Bytes) -> Result<PutResult, FailedResponse> {
         let mut options = PutOptions::default();
         // By its bytes alone: a sender must not be able to make a browser run an object as a page.
         if let Some(content_type) = content_type_of(bytes, None) {
@@ -222,7 +223,7 @@ impl Bucket {
             let writer = if with_checksum { &self.checksum_writer } else { &self.writer };
             let answer = writer.put_opts(path, bytes.clone().into(), options.clone()).await?;
             self.takes_checksums.get_or_init(|| with_checksum);
-            Ok::<_, Answer>(answer)
+            Ok::<_, FailedResponse>(answer)
         };
         let known = self.takes_checksums.get().copied();
         match put(known.unwrap_or(true)).await {
@@ -234,7 +235,7 @@ impl Bucket {
     /// Uploads the objects at these positions. Returns those for which the store has neither failed nor given proof.
     fn put_some(
         &self,
-        objects: &[Object],
+        objects: &[NewObject],
         positions: &[usize],
         on_answer: &mut dyn FnMut(usize, Result<(), Error>),
     ) -> Result<Vec<usize>, Error> {
@@ -268,7 +269,7 @@ impl Bucket {
         let start = &before[..before.floor_char_boundary(shared)];
         let options = PaginatedListOptions {
             offset: (before != start).then(|| format!("{}{before}", self.prefix)),
-            max_keys: Some(LINES_MAX.min(names.len() * LINES_PER_NAME)),
+            max_keys: Some(ENTRIES_MAX.min(names.len() * ENTRIES_PER_NAME)),
             ..Default::default()
         };
         let mut covered = names.len();
@@ -286,10 +287,10 @@ impl Bucket {
         Ok(covered)
     }
 
-    fn entries_of(&self, page: ListResult) -> Vec<Entry> {
+    fn entries_of(&self, page: ListResult) -> Vec<ListedObject> {
         let entry_of = |found: ObjectMeta| {
             let name = found.location.as_ref().strip_prefix(&self.prefix)?.to_owned();
-            Some(Entry { name, bytes: found.size, modified: found.last_modified.into() })
+            Some(ListedObject { name, bytes: found.size, modified: found.last_modified.into() })
         };
         page.objects.into_iter().filter_map(entry_of).collect()
     }
@@ -313,13 +314,13 @@ impl Bucket {
         options.delimiter = Some("/".into());
         loop {
             let request = async || Ok(self.reader.list_paginated(Some(&prefix), options.clone()).await?);
-            let page = self.runtime.block_on(self.request(Verb::List, start, 0, request))?;
+            let page = self.runtime.block_on(self.request(StoreVerb::List, start, 0, request))?;
             let is_last = page.page_token.as_ref().is_none_or(String::is_empty);
             if take(page.result, is_last).is_break() || is_last {
                 return Ok(());
             }
             if page.page_token == options.page_token {
-                let action = self.failure(Verb::List, start);
+                let action = self.failure(StoreVerb::List, start);
                 return Err(Error::Unavailable(format!("{action}: it repeats the same page; check any proxy's cache")));
             }
             options.page_token = page.page_token;
@@ -330,25 +331,29 @@ impl Bucket {
     fn check_deleted(&self, names: &[String]) -> Result<(), Error> {
         let sizes = self.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str)))?;
         match sizes.iter().position(Option::is_some) {
-            Some(at) => Err(self.disproved(Verb::Delete, &names[at])),
+            Some(at) => Err(self.disproved(StoreVerb::Delete, &names[at])),
             None => Ok(()),
         }
     }
 
-    fn disproved(&self, verb: Verb, name: &str) -> Error {
+    fn disproved(&self, verb: StoreVerb, name: &str) -> Error {
         let action = self.failure(verb, name);
         Error::Unavailable(format!("{action}: the answer was a success, but the listing disagrees; check any proxy"))
     }
 }
 
-impl Store for Bucket {
-    fn put(&self, objects: &[Object]) -> Result<(), Error> {
+impl ArchiveStore for Bucket {
+    fn put(&self, objects: &[NewObject]) -> Result<(), Error> {
         let mut failure = None;
         let outcome = self.put_each(objects, &mut |_, outcome| failure = failure.take().or(outcome.err()));
         failure.map_or(outcome, Err)
     }
 
-    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Result<(), Error>)) -> Result<(), Error> {
+    fn put_each(
+        &self,
+        objects: &[NewObject],
+        on_answer: &mut dyn FnMut(usize, Result<(), Error>),
+    ) -> Result<(), Error> {
         let mut unlisted = self.put_some(objects, &Vec::from_iter(0..objects.len()), on_answer)?;
         // A proxy has swallowed them, or a merge or an erasure has deleted them already.
         for pause in self.pauses() {
@@ -359,7 +364,7 @@ impl Store for Bucket {
             unlisted = self.put_some(objects, &unlisted, on_answer)?;
         }
         for at in unlisted {
-            on_answer(at, Err(self.disproved(Verb::Write, &objects[at].name)));
+            on_answer(at, Err(self.disproved(StoreVerb::Write, &objects[at].name)));
         }
         Ok(())
     }
@@ -369,7 +374,7 @@ impl Store for Bucket {
         let mut bytes = Vec::new();
         loop {
             let attempt = async || self.read_on(&path, &range, &mut bytes).await;
-            if self.runtime.block_on(self.request(Verb::Read, name, 0, attempt))? {
+            if self.runtime.block_on(self.request(StoreVerb::Read, name, 0, attempt))? {
                 return Ok(bytes.into());
             }
         }
@@ -377,12 +382,12 @@ impl Store for Bucket {
 
     fn size(&self, name: &str) -> Result<Option<u64>, Error> {
         let path = self.path(name)?;
-        let attempt = async || match self.reader.head(&path).await.map_err(Answer::from) {
+        let attempt = async || match self.reader.head(&path).await.map_err(FailedResponse::from) {
             // The answer to a HEAD has no code, and may be a proxy's.
             Err(answer) if answer.has_status() => Ok(self.get(&path, 0..1).await?.map_or(0, |found| found.meta.size)),
             found => Ok(found.inspect(|found| self.note_version(found))?.size),
         };
-        match self.runtime.block_on(self.request(Verb::Read, name, 0, attempt)) {
+        match self.runtime.block_on(self.request(StoreVerb::Read, name, 0, attempt)) {
             Err(Error::Missing(_)) => Ok(None),
             // One bad image must not end a search. Reading it tells what is wrong.
             Err(error) if name.starts_with(IMAGES) => self.proven_sizes(&[name]).map(|sizes| sizes[0]).or(Err(error)),
@@ -403,7 +408,7 @@ impl Store for Bucket {
         Ok(names.iter().map(|name| sizes.get(*name).copied()).collect())
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
+    fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error> {
         let mut entries = Vec::new();
         self.list_folder(folder, |page| entries.extend(self.entries_of(page)))?;
         // Consoles create an empty object to show a folder.
@@ -427,7 +432,12 @@ impl Store for Bucket {
                 let mut failures = answers.filter_map(|answer| ready(answer.err().filter(|it| !answers::was_gone(it))));
                 failures.next().await.map_or(Ok(()), |error| Err(error.into()))
             };
-            self.runtime.block_on(self.request(Verb::Delete, &some[0], some.len() as u64 * DELETION_BYTES, attempt))?;
+            self.runtime.block_on(self.request(
+                StoreVerb::Delete,
+                &some[0],
+                some.len() as u64 * DELETION_BYTES,
+                attempt,
+            ))?;
             if !self.deletes_in_bulk {
                 self.check_deleted(some)?;
             }

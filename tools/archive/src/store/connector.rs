@@ -9,7 +9,7 @@ use object_store::{ClientConfigKey as Key, ClientOptions};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 
-use super::evidence::Checking;
+use super::evidence::ResponseValidator;
 use super::settings::is_on;
 
 const USER_AGENT: &str = concat!("heliograph/", env!("CARGO_PKG_VERSION"));
@@ -18,20 +18,20 @@ const KEEPALIVE_PROBES: u32 = 127;
 
 /// Clones share their connections.
 #[derive(Clone, Debug)]
-pub struct Connector(HttpClient);
+pub struct BucketConnector(HttpClient);
 
-impl Connector {
-    /// Of `settings`, it uses those for TLS and proxies. Without `silence_max`, nothing ends a request once it is connected.
+impl BucketConnector {
+    /// Of `settings`, it uses those for TLS and proxies. Without `read_timeout`, nothing ends a request once it is connected.
     pub fn new(
         settings: &AmazonS3Builder,
-        connecting_max: Duration,
-        silence_max: Option<Duration>,
-    ) -> reqwest::Result<Connector> {
+        connect_timeout: Duration,
+        read_timeout: Option<Duration>,
+    ) -> reqwest::Result<BucketConnector> {
         let value = |key| settings.get_config_value(&AmazonS3ConfigKey::Client(key));
         let is_on = |key| is_on(settings, AmazonS3ConfigKey::Client(key));
         let mut builder = ClientBuilder::new()
             .redirect(Policy::none())
-            .connect_timeout(connecting_max)
+            .connect_timeout(connect_timeout)
             .tcp_user_timeout(None)
             .tcp_keepalive_retries(KEEPALIVE_PROBES)
             .http1_only()
@@ -48,14 +48,14 @@ impl Connector {
         if is_on(Key::NoSystemCertificates) {
             builder = builder.tls_certs_only([]);
         }
-        if let Some(silence_max) = silence_max {
-            builder = builder.read_timeout(silence_max);
+        if let Some(read_timeout) = read_timeout {
+            builder = builder.read_timeout(read_timeout);
         }
-        Ok(Connector(HttpClient::new(Checking(HttpClient::new(builder.build()?)))))
+        Ok(BucketConnector(HttpClient::new(ResponseValidator(HttpClient::new(builder.build()?)))))
     }
 }
 
-impl HttpConnector for Connector {
+impl HttpConnector for BucketConnector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(self.0.clone())
     }

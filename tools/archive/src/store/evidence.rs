@@ -18,19 +18,19 @@ pub struct ChecksumReturned;
 
 /// Turns a success that is not the store's answer to this request into an error.
 #[derive(Debug)]
-pub struct Checking(pub HttpClient);
+pub struct ResponseValidator(pub HttpClient);
 
 #[derive(Deserialize)]
-enum Document {
+enum S3Document {
     #[serde(alias = "ListBucketResultV2", alias = "ListBucketV2Result")]
-    ListBucketResult(Listing),
-    Delete(Keys),
-    DeleteResult(Keys),
+    ListBucketResult(ListingPage),
+    Delete(DeletionKeys),
+    DeleteResult(DeletionKeys),
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listing {
+struct ListingPage {
     prefix: Option<String>,
     #[serde(default)]
     is_truncated: bool,
@@ -39,20 +39,20 @@ struct Listing {
 }
 
 #[derive(Deserialize)]
-struct Keys {
+struct DeletionKeys {
     #[serde(rename = "$value")]
-    all: Vec<Key>,
+    all: Vec<DeletionKey>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all_fields = "PascalCase")]
-enum Key {
+enum DeletionKey {
     Object { key: String },
     Deleted { key: String },
     Error { key: String },
 }
 
-impl HttpService for Checking {
+impl HttpService for ResponseValidator {
     fn call<'own: 'call, 'call>(&'own self, request: HttpRequest) -> BoxFuture<'call, Result<HttpResponse, HttpError>> {
         Box::pin(async move {
             let mut answer = self.0.execute(request.clone()).await?;
@@ -100,7 +100,7 @@ fn returns_checksum(request: &HeaderMap, answer: &HeaderMap) -> bool {
 }
 
 fn check_listing(prefix: &str, body: &[u8]) -> Result<(), &'static str> {
-    let Some(Document::ListBucketResult(listing)) = parse(body) else { return Err("the answer is no listing of S3") };
+    let Some(S3Document::ListBucketResult(listing)) = parse(body) else { return Err("the answer is no listing of S3") };
     if listing.prefix.is_some_and(|listed| listed.trim_matches([' ', '/']) != prefix.trim_matches([' ', '/'])) {
         return Err("the answer lists another folder, as from a cache");
     }
@@ -113,18 +113,27 @@ fn check_listing(prefix: &str, body: &[u8]) -> Result<(), &'static str> {
 /// The library takes an object that the answer does not name for deleted, and panics at an error about a stranger.
 fn check_deletion(request: &[u8], body: &[u8]) -> Result<(), &'static str> {
     match (parse(request), parse(body)) {
-        (Some(Document::Delete(asked)), Some(Document::DeleteResult(told))) if asked.names() == told.names() => Ok(()),
+        (Some(S3Document::Delete(asked)), Some(S3Document::DeleteResult(confirmed)))
+            if asked.names() == confirmed.names() =>
+        {
+            Ok(())
+        }
         _ => Err("the answer does not name the objects that were to be deleted"),
     }
 }
 
-impl Keys {
+impl DeletionKeys {
     fn names(&self) -> BTreeSet<&str> {
-        self.all.iter().map(|(Key::Object { key } | Key::Deleted { key } | Key::Error { key })| key.as_str()).collect()
+        self.all
+            .iter()
+            .map(|(DeletionKey::Object { key } | DeletionKey::Deleted { key } | DeletionKey::Error { key })| {
+                key.as_str()
+            })
+            .collect()
     }
 }
 
-fn parse(body: &[u8]) -> Option<Document> {
+fn parse(body: &[u8]) -> Option<S3Document> {
     quick_xml::de::from_reader(body).ok()
 }
 

@@ -14,10 +14,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::folder::{Folder, KnownFolders};
+use client::folder::{KnownFolders, OpenFolder};
 use client::shell::sync_files;
 
-use super::requests::{Entry, Intent, Object, Store};
+use super::requests::{ArchiveStore, ListedObject, NewObject, OpenMode};
 use crate::error::Error;
 use crate::names::{INDEX, MARKER};
 
@@ -29,16 +29,16 @@ const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 pub struct FolderStore {
     root: PathBuf,
-    folder: Mutex<Option<Arc<Folder>>>, // none while it is unmounted or replaced
+    folder: Mutex<Option<Arc<OpenFolder>>>, // none while it is unmounted or replaced
     timeout: Duration,
 }
 
 impl FolderStore {
-    pub fn open(root: &Path, intent: Intent, timeout: Duration) -> Result<FolderStore, Error> {
-        let known = KnownFolders::of_user();
-        let folder = match intent {
-            Intent::Open => known.open(root),
-            Intent::Create => known.create(root).and_then(|folder| sync_parents(root).map(|()| folder)),
+    pub fn open(root: &Path, mode: OpenMode, timeout: Duration) -> Result<FolderStore, Error> {
+        let known = KnownFolders::for_user();
+        let folder = match mode {
+            OpenMode::Open => known.open(root),
+            OpenMode::Create => known.create(root).and_then(|folder| sync_parents(root).map(|()| folder)),
         };
         let folder = folder.map_err(|error| {
             let remedy = "; check the path, and that its drive is mounted. `helio archive --create` begins one";
@@ -57,17 +57,17 @@ impl FolderStore {
         outcome.map_err(|error| Error::Folder(format!("cannot {verb} {}: {error}", self.root.join(name).display())))
     }
 
-    fn current(&self) -> io::Result<Arc<Folder>> {
+    fn current(&self) -> io::Result<Arc<OpenFolder>> {
         let mut slot = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = match slot.take() {
             Some(folder) => folder.check().map(|()| folder)?,
-            None if self.root.join(MARKER).try_exists()? => Arc::new(KnownFolders::of_user().open(&self.root)?),
+            None if self.root.join(MARKER).try_exists()? => Arc::new(KnownFolders::for_user().open(&self.root)?),
             None => return Err(io::Error::other("is gone: mount it again, or move it back")),
         };
         Ok(slot.insert(folder).clone())
     }
 
-    fn write(&self, objects: &[Object]) -> io::Result<()> {
+    fn write(&self, objects: &[NewObject]) -> io::Result<()> {
         let names = objects.iter().map(|object| object.name.as_str());
         let folders = BTreeSet::from_iter(names.flat_map(|name| Path::new(name).ancestors().skip(1)));
         // Never the root: if that is missing, so is the drive.
@@ -135,8 +135,8 @@ impl FolderStore {
     }
 }
 
-impl Store for FolderStore {
-    fn put(&self, objects: &[Object]) -> Result<(), Error> {
+impl ArchiveStore for FolderStore {
+    fn put(&self, objects: &[NewObject]) -> Result<(), Error> {
         for some in objects.chunks(FILES_MAX) {
             let write = || {
                 self.write(some)?;
@@ -169,7 +169,7 @@ impl Store for FolderStore {
         self.guarded("read", name, || if_present(self.root.join(name).metadata().map(|found| found.len())))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
+    fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error> {
         self.guarded("list", folder, || {
             // A copy of an archive may lack the file, and be read-only.
             let lock = if folder.starts_with(INDEX) { if_present(File::open(self.root.join(LOCK)))? } else { None };
@@ -178,7 +178,7 @@ impl Store for FolderStore {
             for child in self.children(folder)? {
                 let Some(found) = if_present(child.path().metadata())?.filter(fs::Metadata::is_file) else { continue };
                 let name = Path::new(folder).join(child.file_name()).to_string_lossy().into_owned();
-                entries.push(Entry { name, bytes: found.len(), modified: found.modified()? });
+                entries.push(ListedObject { name, bytes: found.len(), modified: found.modified()? });
             }
             entries.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(entries)

@@ -22,13 +22,13 @@ const UPLOADS_MAX: usize = 96;
 const QUICK_SECONDS: f64 = 1.0;
 const QUICK_BYTES_PER_SECOND: f64 = 131_072.0;
 
-pub struct Line {
+pub struct UploadLimiter {
     pub timeout: Duration,
-    state: Mutex<State>,
-    has_room: Notify,
+    state: Mutex<LimiterState>,
+    slot_freed: Notify,
 }
 
-struct State {
+struct LimiterState {
     heard_at: Instant,
     uploads: usize,
     uploads_max: usize,
@@ -36,19 +36,19 @@ struct State {
 }
 
 /// One of the uploads that are under way.
-struct Turn<'a>(&'a Line);
+struct UploadSlot<'a>(&'a UploadLimiter);
 
-impl Drop for Turn<'_> {
+impl Drop for UploadSlot<'_> {
     fn drop(&mut self) {
         self.0.lock().uploads -= 1;
-        self.0.has_room.notify_waiters();
+        self.0.slot_freed.notify_waiters();
     }
 }
 
-impl Line {
-    pub fn new(timeout: Duration) -> Line {
-        let state = State { heard_at: Instant::now(), uploads: 0, uploads_max: UPLOADS_MIN, confirmed_bytes: 0 };
-        Line { timeout, state: Mutex::new(state), has_room: Notify::new() }
+impl UploadLimiter {
+    pub fn new(timeout: Duration) -> UploadLimiter {
+        let state = LimiterState { heard_at: Instant::now(), uploads: 0, uploads_max: UPLOADS_MIN, confirmed_bytes: 0 };
+        UploadLimiter { timeout, state: Mutex::new(state), slot_freed: Notify::new() }
     }
 
     /// Any part of any answer has come.
@@ -58,7 +58,7 @@ impl Line {
 
     /// Whether nothing was heard for the timeout, by a request of this age.
     pub fn is_dead(&self, began: Instant) -> bool {
-        self.patience(began).is_zero()
+        self.time_left(began).is_zero()
     }
 
     /// Runs a request with a body of `bytes` in its turn. `None` if the line is dead, or the request is stuck. `probe`
@@ -70,9 +70,10 @@ impl Line {
         probe: impl AsyncFn(),
     ) -> Option<Result<T, E>> {
         let queued = Instant::now();
-        let _turn = self.turn().await;
+        let _slot = self.acquire().await;
         let began = Instant::now();
-        let Either::Left((outcome, _)) = select(pin!(request), pin!(self.watch(bytes, queued, probe))).await else {
+        let Either::Left((outcome, _)) = select(pin!(request), pin!(self.until_stuck(bytes, queued, probe))).await
+        else {
             self.lock().uploads_max = UPLOADS_MIN;
             return None;
         };
@@ -87,29 +88,29 @@ impl Line {
         Some(outcome)
     }
 
-    async fn turn(&self) -> Turn<'_> {
+    async fn acquire(&self) -> UploadSlot<'_> {
         loop {
-            let has_room = self.has_room.notified();
+            let slot_freed = self.slot_freed.notified();
             {
                 let mut state = self.lock();
                 if state.uploads < state.uploads_max {
                     state.uploads += 1;
-                    return Turn(self);
+                    return UploadSlot(self);
                 }
             }
-            has_room.await;
+            slot_freed.await;
         }
     }
 
     /// Returns when the upload is to be given up.
-    async fn watch(&self, bytes: u64, queued: Instant, probe: impl AsyncFn()) {
+    async fn until_stuck(&self, bytes: u64, queued: Instant, probe: impl AsyncFn()) {
         let mut unsent = bytes as f64; // at most
         let mut sent_at = Instant::now();
         let mut confirmed = self.lock().confirmed_bytes;
         while !self.is_dead(queued) && (unsent > 0.0 || sent_at.elapsed() < self.timeout) {
-            sleep((self.timeout / 4).min(self.patience(queued) / 2)).await;
+            sleep((self.timeout / 4).min(self.time_left(queued) / 2)).await;
             if self.lock().heard_at.elapsed() >= self.timeout / 4 {
-                let _ = timeout(self.patience(queued), probe()).await;
+                let _ = timeout(self.time_left(queued), probe()).await;
             }
             if unsent > 0.0 {
                 let state = self.lock();
@@ -121,11 +122,11 @@ impl Line {
         }
     }
 
-    fn patience(&self, began: Instant) -> Duration {
+    fn time_left(&self, began: Instant) -> Duration {
         self.timeout.saturating_sub(self.lock().heard_at.max(began).elapsed())
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, LimiterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

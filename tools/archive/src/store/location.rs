@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use super::bucket::Bucket;
 use super::folder::FolderStore;
-use super::requests::{Intent, Store};
+use super::requests::{ArchiveStore, OpenMode};
 use crate::error::Error;
 
 /// `s3://BUCKET/PREFIX`, or a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Location {
+pub enum ArchiveLocation {
     /// The variables `AWS_*` have its endpoint and credentials.
     Bucket {
         /// Its name.
@@ -24,9 +24,9 @@ pub enum Location {
     Folder(PathBuf),
 }
 
-impl Location {
+impl ArchiveLocation {
     /// No error quotes the text, which may have a password in it.
-    pub fn parse(given: &OsStr) -> Result<Location, Error> {
+    pub fn parse(given: &OsStr) -> Result<ArchiveLocation, Error> {
         let wrong = |text: &str| Err(Error::Setting(text.to_owned()));
         let text = given.to_string_lossy();
         let Some(rest) = text.strip_prefix("s3://") else {
@@ -41,7 +41,7 @@ impl Location {
             if first == "~" {
                 return wrong("the shell has not expanded ~ in the archive's path: write the full path");
             }
-            return Ok(Location::Folder(given.into()));
+            return Ok(ArchiveLocation::Folder(given.into()));
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty() || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)) {
@@ -54,26 +54,26 @@ impl Location {
             return wrong("a directory bucket lists its objects in no order: use a general purpose bucket");
         }
         match object_store::path::Path::parse(prefix) {
-            Ok(path) => Ok(Location::Bucket { bucket: bucket.to_owned(), prefix: path.to_string() }),
+            Ok(path) => Ok(ArchiveLocation::Bucket { bucket: bucket.to_owned(), prefix: path.to_string() }),
             Err(_) => wrong("the archive's prefix must not have //, . or .. as a part, or control characters"),
         }
     }
 
     /// A request fails once it has made no progress for `timeout`.
-    pub fn connect(&self, intent: Intent, timeout: Duration) -> Result<Box<dyn Store>, Error> {
+    pub fn connect(&self, mode: OpenMode, timeout: Duration) -> Result<Box<dyn ArchiveStore>, Error> {
         Ok(match self {
-            Location::Bucket { bucket, prefix } => Box::new(Bucket::new(bucket, prefix, timeout)?),
-            Location::Folder(path) => Box::new(FolderStore::open(path, intent, timeout)?),
+            ArchiveLocation::Bucket { bucket, prefix } => Box::new(Bucket::new(bucket, prefix, timeout)?),
+            ArchiveLocation::Folder(path) => Box::new(FolderStore::open(path, mode, timeout)?),
         })
     }
 }
 
-impl fmt::Display for Location {
+impl fmt::Display for ArchiveLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Location::Bucket { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
-            Location::Bucket { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
-            Location::Folder(path) => {
+            ArchiveLocation::Bucket { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
+            ArchiveLocation::Bucket { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+            ArchiveLocation::Folder(path) => {
                 let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
                 PathBuf::from_iter(absolute.components()).display().fmt(f)
             }

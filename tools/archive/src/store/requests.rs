@@ -10,7 +10,7 @@ use crate::names::Day;
 
 /// Whether a missing archive is an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intent {
+pub enum OpenMode {
     /// It is.
     Open,
     /// An empty place becomes an archive.
@@ -19,7 +19,7 @@ pub enum Intent {
 
 /// Something to store.
 #[derive(Clone, Debug)]
-pub struct Object {
+pub struct NewObject {
     /// Below the archive's root.
     pub name: String,
     /// Its content.
@@ -28,7 +28,7 @@ pub struct Object {
 
 /// A line of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct ListedObject {
     /// Below the archive's root.
     pub name: String,
     /// Its length.
@@ -39,13 +39,17 @@ pub struct Entry {
 
 /// A change is durable when its call returns: the store itself has confirmed it. After an error any part of it may
 /// have happened, but no object is partial.
-pub trait Store: Send + Sync {
+pub trait ArchiveStore: Send + Sync {
     /// Creates or replaces objects, in any order.
-    fn put(&self, objects: &[Object]) -> Result<(), Error>;
+    fn put(&self, objects: &[NewObject]) -> Result<(), Error>;
 
     /// As `put`, but `on_answer` gets the position and outcome of each object that was tried. Those hold even after an
     /// error. Once one is `Unavailable`, others may be left untried.
-    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Result<(), Error>)) -> Result<(), Error> {
+    fn put_each(
+        &self,
+        objects: &[NewObject],
+        on_answer: &mut dyn FnMut(usize, Result<(), Error>),
+    ) -> Result<(), Error> {
         self.put(objects).map(|()| (0..objects.len()).for_each(|at| on_answer(at, Ok(()))))
     }
 
@@ -61,7 +65,7 @@ pub trait Store: Send + Sync {
     }
 
     /// The objects directly in a folder, by name.
-    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error>;
+    fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error>;
 
     /// The last parts of the names of the folders in it.
     fn folders(&self, folder: &str) -> Result<Vec<String>, Error>;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
-use archive::{Error, Intent, Location, Object, Store};
+use archive::{ArchiveLocation, ArchiveStore, Error, NewObject, OpenMode};
 
 const IN_CHILD: &str = "HELIO_TEST_MOCK";
 /// Part of each credential.
@@ -104,16 +104,16 @@ fn serve_slowly(mut stream: &TcpStream, head: &str) -> io::Result<()> {
     })
 }
 
-fn connect(bucket: &str, timeout_s: u64) -> Box<dyn Store> {
-    let location = Location::Bucket { bucket: bucket.to_owned(), prefix: String::new() };
-    location.connect(Intent::Open, Duration::from_secs(timeout_s)).unwrap()
+fn connect(bucket: &str, timeout_s: u64) -> Box<dyn ArchiveStore> {
+    let location = ArchiveLocation::Bucket { bucket: bucket.to_owned(), prefix: String::new() };
+    location.connect(OpenMode::Open, Duration::from_secs(timeout_s)).unwrap()
 }
 
-fn check(store: &dyn Store, verb: &str, kind: &str, remedy: &str) {
+fn check(store: &dyn ArchiveStore, verb: &str, kind: &str, remedy: &str) {
     let outcome: Result<(), Error> = match verb {
         "read" => store.read("a", 0..1).map(drop),
         "size" => store.size("a").map(|size| assert_eq!(size, None)),
-        "put" => store.put(&[Object { name: "a".into(), bytes: "x".into() }]),
+        "put" => store.put(&[NewObject { name: "a".into(), bytes: "x".into() }]),
         "list" => store.list("index").map(drop),
         _ => store.delete(&["a".into(), "b".into()]),
     };
@@ -182,7 +182,7 @@ fn check_all() {
         }
     });
     let slow = connect("slow", 2);
-    slow.put(&[Object { name: "a".into(), bytes: vec![0; 100_000].into() }]).unwrap();
+    slow.put(&[NewObject { name: "a".into(), bytes: vec![0; 100_000].into() }]).unwrap();
     assert_eq!(slow.read("a", 0..SLOW.len() as u64).unwrap(), SLOW);
     check(&*connect("503-SlowDown", 1), "put", "Unavailable", "cannot write");
     check(&*connect("silent", 1), "put", "Unavailable", "no answer");

@@ -1,11 +1,11 @@
 //! Damage to each kind of file is reported, hides nothing silently, and has nothing deleted.
 
-use archive::{Error, Intent};
+use archive::{Error, OpenMode};
 use proto::description::Description;
 
-use crate::hooked::{Listing, Request, Verb, Verdict};
+use crate::hooked::{HookAction, HookedRequest, ListingMode, StoreCall};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 /// Every kind of damage, at about `count` offsets and in the last bytes. The first one is an empty file.
 fn damages(whole: &[u8], count: usize) -> Vec<(String, Vec<u8>)> {
@@ -29,8 +29,8 @@ fn is_damaged<T>(outcome: Result<T, Error>, file: &str) -> bool {
 }
 
 /// An archive with the images 1 to 3, and the index file of the first two. Its filter has several lines.
-fn with_two_files() -> (Place, String) {
-    let place = Place::with(&[]);
+fn with_two_files() -> (TestLocation, String) {
+    let place = TestLocation::with(&[]);
     let labels = Vec::from_iter((0..60).map(|key| format!("k{key}=v")));
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
     place.archive().write(vec![image(1), labelled(2, &labels)]).unwrap();
@@ -39,7 +39,7 @@ fn with_two_files() -> (Place, String) {
     (place, file)
 }
 
-fn check_index_file(place: &Place, file: &str, how: &str) {
+fn check_index_file(place: &TestLocation, file: &str, how: &str) {
     let archive = place.archive();
     for (labels, expected) in [(&[][..], &[1, 2, 3][..]), (&["serial=1"], &[1]), (&["k7=v", "k8=v", "k9=v"], &[2])] {
         let mut search = archive.search(&query(labels)).unwrap();
@@ -99,16 +99,16 @@ fn merge_goes_on_around_damaged_and_foreign_files() {
 
 #[test]
 fn damaged_erasure_list_stops_all_work_on_its_day() {
-    let place = Place::with(&[&[1, 2], &[3]]);
+    let place = TestLocation::with(&[&[1, 2], &[3]]);
     place.archive().list_as_erased(&[name(1), name(3)]).unwrap();
     let list = place.names("erased").remove(0);
     let whole = place.get(&list);
     let check = |list: &str, how: &str| {
-        let read_only = |request: &Request<'_>| {
+        let read_only = |request: &HookedRequest<'_>| {
             assert!(!request.is_change(), "{:?} {}", request.verb, request.name);
-            Verdict::Pass
+            HookAction::Pass
         };
-        let archive = place.hooked(Intent::Open, Listing::Whole, read_only).unwrap();
+        let archive = place.hooked(OpenMode::Open, ListingMode::Whole, read_only).unwrap();
         assert!(is_damaged(archive.search(&query(&[])).and_then(rows_of), list), "{how}");
         assert!(is_damaged(archive.write(images([3])), list), "{how}");
         assert!(is_damaged(archive.merge(first_day(), 2), list), "{how}");
@@ -130,7 +130,7 @@ fn damaged_erasure_list_stops_all_work_on_its_day() {
 
 #[test]
 fn verification_reads_the_lists_of_a_day_without_images() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     place.archive().list_as_erased(&[name(1)]).unwrap();
     let list = place.names("erased").remove(0);
     place.put(&list, b"");
@@ -139,11 +139,11 @@ fn verification_reads_the_lists_of_a_day_without_images() {
 
 #[test]
 fn place_without_an_intact_marker_is_left_alone() {
-    let place = Place::with(&[&[1]]);
+    let place = TestLocation::with(&[&[1]]);
     let running = place.archive();
     let check = |remedy: &str| {
         let before = place.files();
-        let opened = [Intent::Open, Intent::Create].map(|intent| place.open(intent).err());
+        let opened = [OpenMode::Open, OpenMode::Create].map(|intent| place.open(intent).err());
         for error in opened.into_iter().chain([running.write(images([2])).err()]) {
             assert!(matches!(&error, Some(Error::Setting(text)) if text.contains(remedy)), "{error:?}: {before:?}");
         }
@@ -159,12 +159,14 @@ fn place_without_an_intact_marker_is_left_alone() {
     check("no archive.json");
     place.delete("archive.old");
     check("no archive.json");
-    assert!(matches!(Place::empty().open(Intent::Open), Err(Error::Setting(text)) if text.contains("is empty")));
+    assert!(
+        matches!(TestLocation::empty().open(OpenMode::Open), Err(Error::Setting(text)) if text.contains("is empty"))
+    );
 }
 
 #[test]
 fn damaged_object_is_never_given_whole() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     let check = |(row, whole): Image, damages: Vec<(String, Vec<u8>)>| {
         archive.write(vec![(row.clone(), whole.clone())]).unwrap();
@@ -189,7 +191,7 @@ fn damaged_object_is_never_given_whole() {
 
 #[test]
 fn verification_names_each_fault_and_changes_nothing() {
-    let place = Place::with(&[&[1, 2, 3, 4, 5, 6, 3599, 3600, DAY_SECONDS - 1]]);
+    let place = TestLocation::with(&[&[1, 2, 3, 4, 5, 6, 3599, 3600, DAY_SECONDS - 1]]);
     let object = |number| name(number).to_string();
     place.put(&object(1), b"image 0");
     place.rename(&object(2), &object(7));
@@ -202,15 +204,15 @@ fn verification_names_each_fault_and_changes_nothing() {
     place.delete(&object(5));
     let shared = place.clone();
     let mut reads = 0;
-    let hook = move |request: &Request<'_>| {
+    let hook = move |request: &HookedRequest<'_>| {
         assert!(!request.is_change());
-        reads += usize::from(request.verb == Verb::Read && request.name == object(5));
+        reads += usize::from(request.verb == StoreCall::Read && request.name == object(5));
         if reads == 2 {
             shared.put(&object(5), b"image 5");
         }
-        Verdict::Pass
+        HookAction::Pass
     };
-    let archive = place.hooked(Intent::Open, Listing::Paged, hook).unwrap();
+    let archive = place.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
     let faults =
         [("damaged", &[1][..]), ("missing", &[2]), ("undeleted", &[3, 4, 8]), ("unindexed", &[7, DAY_SECONDS])];
     let faults =

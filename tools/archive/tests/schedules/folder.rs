@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use archive::{Archive, Error, Intent, Location};
+use archive::{Archive, ArchiveLocation, Error, OpenMode};
 use tempfile::TempDir;
 
 use crate::images::*;
@@ -12,7 +12,8 @@ use crate::images::*;
 fn with_one_image() -> (TempDir, PathBuf, Archive) {
     let parent = tempfile::tempdir().unwrap();
     let root = parent.path().join("archive");
-    let archive = Archive::open(&Location::Folder(root.clone()), Intent::Create, Duration::from_secs(1)).unwrap();
+    let archive =
+        Archive::open(&ArchiveLocation::Folder(root.clone()), OpenMode::Create, Duration::from_secs(1)).unwrap();
     archive.write(images([1])).unwrap();
     (parent, root, archive)
 }

@@ -3,16 +3,16 @@
 use std::fs;
 use std::path::Path;
 
-use archive::Row;
+use archive::IndexRow;
 use serde_json::{Value, json};
 
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 use crate::rows::index_only;
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compat/archive1");
 
-fn copy(place: &Place, name: &Path) {
+fn copy(place: &TestLocation, name: &Path) {
     let path = Path::new(SAMPLE).join("archive").join(name);
     if path.is_file() {
         return place.put(name.to_str().unwrap(), &fs::read(path).unwrap());
@@ -20,13 +20,13 @@ fn copy(place: &Place, name: &Path) {
     fs::read_dir(path).unwrap().for_each(|child| copy(place, &name.join(child.unwrap().file_name())));
 }
 
-fn sample() -> Place {
-    let place = Place::empty();
+fn sample() -> TestLocation {
+    let place = TestLocation::empty();
     copy(&place, Path::new(""));
     place
 }
 
-fn to_json(row: &Row) -> Value {
+fn to_json(row: &IndexRow) -> Value {
     json!({
         "object": row.object.to_string(), "bytes": row.bytes, "pool": row.pool, "place": row.place,
         "sender": row.sender, "name": row.description.name(), "details": row.description.details().to_fields(),

@@ -4,32 +4,32 @@ use std::ops::Range;
 use std::slice;
 use std::sync::{Arc, Mutex};
 
-use archive::{Bytes, Entry, Error, Object, Store};
+use archive::{ArchiveStore, Bytes, Error, ListedObject, NewObject};
 
 const PAGE_ENTRIES: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Verb {
+pub enum StoreCall {
     Put,
     Delete,
     Read,
     List,
 }
 
-pub struct Request<'a> {
+pub struct HookedRequest<'a> {
     pub number: usize,
-    pub verb: Verb,
+    pub verb: StoreCall,
     pub name: &'a str,
 }
 
-impl Request<'_> {
+impl HookedRequest<'_> {
     pub fn is_change(&self) -> bool {
-        matches!(self.verb, Verb::Put | Verb::Delete)
+        matches!(self.verb, StoreCall::Put | StoreCall::Delete)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Verdict {
+pub enum HookAction {
     Pass,
     /// It does not reach the store.
     Fail,
@@ -42,75 +42,85 @@ pub enum Verdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Listing {
+pub enum ListingMode {
     Whole,
     Paged,
     /// It reads the names, and then leaves out those that were deleted meanwhile.
     NamesFirst,
 }
 
-pub trait Hook: FnMut(&Request<'_>) -> Verdict + Send + 'static {}
+pub trait Hook: FnMut(&HookedRequest<'_>) -> HookAction + Send + 'static {}
 
-impl<T: FnMut(&Request<'_>) -> Verdict + Send + 'static> Hook for T {}
+impl<T: FnMut(&HookedRequest<'_>) -> HookAction + Send + 'static> Hook for T {}
 
-pub struct Hooked {
-    real: Arc<dyn Store>,
-    listing: Listing,
-    state: Mutex<State>,
+pub struct HookedStore {
+    real: Arc<dyn ArchiveStore>,
+    listing: ListingMode,
+    state: Mutex<HookState>,
 }
 
-struct State {
+struct HookState {
     hook: Box<dyn Hook>,
     requests: usize,
     is_killed: bool,
 }
 
-impl Hooked {
-    pub fn new(real: Arc<dyn Store>, listing: Listing, hook: impl Hook) -> Hooked {
-        Hooked { real, listing, state: Mutex::new(State { hook: Box::new(hook), requests: 0, is_killed: false }) }
+impl HookedStore {
+    pub fn new(real: Arc<dyn ArchiveStore>, listing: ListingMode, hook: impl Hook) -> HookedStore {
+        HookedStore {
+            real,
+            listing,
+            state: Mutex::new(HookState { hook: Box::new(hook), requests: 0, is_killed: false }),
+        }
     }
 
-    fn request<T: Default>(&self, verb: Verb, name: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    fn request<T: Default>(
+        &self,
+        verb: StoreCall,
+        name: &str,
+        call: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let mut state = self.state.lock().unwrap();
-        let request = Request { number: state.requests, verb, name };
-        let verdict = if state.is_killed { Verdict::Kill } else { (state.hook)(&request) };
+        let request = HookedRequest { number: state.requests, verb, name };
+        let verdict = if state.is_killed { HookAction::Kill } else { (state.hook)(&request) };
         state.requests += 1;
         match verdict {
-            Verdict::Pass => return call(),
-            Verdict::Skip => return Ok(T::default()),
-            Verdict::LoseAnswer => _ = call(),
-            Verdict::Kill => state.is_killed = true,
-            Verdict::Fail => {}
+            HookAction::Pass => return call(),
+            HookAction::Skip => return Ok(T::default()),
+            HookAction::LoseAnswer => _ = call(),
+            HookAction::Kill => state.is_killed = true,
+            HookAction::Fail => {}
         }
         Err(Error::Unavailable(format!("{verdict:?} at {verb:?} {name}")))
     }
 }
 
-impl Store for Hooked {
+impl ArchiveStore for HookedStore {
     /// The last one first, since a store keeps no order.
-    fn put(&self, objects: &[Object]) -> Result<(), Error> {
-        let put = |object: &Object| self.request(Verb::Put, &object.name, || self.real.put(slice::from_ref(object)));
+    fn put(&self, objects: &[NewObject]) -> Result<(), Error> {
+        let put =
+            |object: &NewObject| self.request(StoreCall::Put, &object.name, || self.real.put(slice::from_ref(object)));
         objects.iter().rev().try_for_each(put)
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
-        self.request(Verb::Read, name, || self.real.read(name, range))
+        self.request(StoreCall::Read, name, || self.real.read(name, range))
     }
 
     fn size(&self, name: &str) -> Result<Option<u64>, Error> {
-        self.request(Verb::Read, name, || self.real.size(name))
+        self.request(StoreCall::Read, name, || self.real.size(name))
     }
 
-    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
-        let list = || self.request(Verb::List, folder, || self.real.list(folder));
+    fn list(&self, folder: &str) -> Result<Vec<ListedObject>, Error> {
+        let list = || self.request(StoreCall::List, folder, || self.real.list(folder));
         let mut entries = list()?;
         match self.listing {
-            Listing::Whole => {}
-            Listing::NamesFirst => {
+            ListingMode::Whole => {}
+            ListingMode::NamesFirst => {
                 let later = list()?;
                 entries.retain(|entry| later.iter().any(|other| other.name == entry.name));
             }
-            Listing::Paged => {
+            ListingMode::Paged => {
                 let mut given = PAGE_ENTRIES;
                 while entries.len() > given {
                     entries.truncate(given);
@@ -124,11 +134,13 @@ impl Store for Hooked {
     }
 
     fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
-        self.request(Verb::List, folder, || self.real.folders(folder))
+        self.request(StoreCall::List, folder, || self.real.folders(folder))
     }
 
     fn delete(&self, names: &[String]) -> Result<(), Error> {
-        names.iter().try_for_each(|name| self.request(Verb::Delete, name, || self.real.delete(slice::from_ref(name))))
+        names
+            .iter()
+            .try_for_each(|name| self.request(StoreCall::Delete, name, || self.real.delete(slice::from_ref(name))))
     }
 
     fn remove_partials(&self) -> Result<(), Error> {

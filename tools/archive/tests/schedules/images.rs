@@ -1,6 +1,6 @@
 //! Numbered images, and what the commands do with them.
 
-use archive::{Archive, Bytes, Damage, Day, Error, Finding, ObjectName, Row, Search};
+use archive::{Archive, Bytes, Damage, Day, Error, IndexRow, IndexSearch, ObjectName, VerifyFinding};
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
 use proto::finding::Query;
@@ -10,7 +10,7 @@ use proto::ids::ClusterId;
 pub const START_MS: u64 = 1_772_323_200_000;
 pub const DAY_SECONDS: u64 = 86_400;
 
-pub type Image = (Row, Bytes);
+pub type Image = (IndexRow, Bytes);
 
 /// Accepted `number` seconds after the start. The number is also its place.
 pub fn image_of(number: u64, description: Description, bytes: Bytes) -> Image {
@@ -18,7 +18,7 @@ pub fn image_of(number: u64, description: Description, bytes: Bytes) -> Image {
     let object = ObjectName::new(ClusterId(1), id, START_MS + number * 1000, crc64(&bytes), description.name());
     let length = bytes.len() as u64;
     (
-        Row {
+        IndexRow {
             object,
             bytes: length,
             pool: "records".into(),
@@ -59,22 +59,22 @@ pub fn query(labels: &[&str]) -> Query {
     query
 }
 
-pub fn numbers(rows: &[Row]) -> Vec<u64> {
+pub fn numbers(rows: &[IndexRow]) -> Vec<u64> {
     rows.iter().map(|row| row.place).collect()
 }
 
 /// It must meet no damage.
-pub fn rows_of(mut search: Search<'_>) -> Result<Vec<Row>, Error> {
+pub fn rows_of(mut search: IndexSearch<'_>) -> Result<Vec<IndexRow>, Error> {
     let rows = search.next_rows(usize::MAX)?;
     assert_eq!(*search.damage(), Damage::new());
     Ok(rows)
 }
 
-pub fn find(archive: &Archive, query: &Query) -> Vec<Row> {
+pub fn find(archive: &Archive, query: &Query) -> Vec<IndexRow> {
     archive.search(query).and_then(rows_of).unwrap()
 }
 
-pub fn bytes_of(archive: &Archive, row: &Row) -> Result<Vec<u8>, Error> {
+pub fn bytes_of(archive: &Archive, row: &IndexRow) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     archive.read(row, |piece| {
         bytes.extend_from_slice(piece);
@@ -109,12 +109,12 @@ pub fn verify(archive: &Archive, query: &Query) -> (usize, Vec<String>) {
     let mut intact = 0;
     let mut faults = Vec::new();
     let damage = archive::verify(archive, query, &mut |finding| match finding {
-        Finding::Intact(_) => intact += 1,
-        Finding::Unreadable(Error::Damaged { name, .. }) => faults.push(format!("damaged {name}")),
-        Finding::Unreadable(Error::Missing(name)) => faults.push(format!("missing {name}")),
-        Finding::Unreadable(error) => faults.push(error.to_string()),
-        Finding::Unindexed(name) => faults.push(format!("unindexed {name}")),
-        Finding::Undeleted(name) => faults.push(format!("undeleted {name}")),
+        VerifyFinding::Intact(_) => intact += 1,
+        VerifyFinding::Unreadable(Error::Damaged { name, .. }) => faults.push(format!("damaged {name}")),
+        VerifyFinding::Unreadable(Error::Missing(name)) => faults.push(format!("missing {name}")),
+        VerifyFinding::Unreadable(error) => faults.push(error.to_string()),
+        VerifyFinding::Unindexed(name) => faults.push(format!("unindexed {name}")),
+        VerifyFinding::Undeleted(name) => faults.push(format!("undeleted {name}")),
     });
     faults.extend(damage.unwrap().into_keys().map(|name| format!("damaged {name}")));
     faults.sort();

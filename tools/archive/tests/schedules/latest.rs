@@ -1,18 +1,18 @@
 //! Which stage counts if `--latest` or its filter names labels.
 
-use archive::{Bytes, Intent, Latest, ObjectName};
+use archive::{Bytes, LatestStages, ObjectName, OpenMode};
 use proto::checksum::crc64;
 use proto::finding::Query;
 use proto::ids::ClusterId;
 
-use crate::hooked::{Listing, Request, Verdict};
+use crate::hooked::{HookAction, HookedRequest, ListingMode};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 /// Each stage of one picture is `SECOND INPUT LABEL...`, with `-` for no input. Ids count from 1, and places descend,
 /// as they may between pools. Each has a file of its own, so that the label filter decides.
-fn place_of(stages: &str) -> Place {
-    let place = Place::with(&[]);
+fn place_of(stages: &str) -> TestLocation {
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     for (stage, id) in stages.split(';').zip(1..) {
         let words = Vec::from_iter(stage.split_whitespace());
@@ -29,10 +29,10 @@ fn place_of(stages: &str) -> Place {
 }
 
 /// The ids that it finds.
-fn latest(place: &Place, labels: &str, query: &Query) -> Vec<u64> {
+fn latest(place: &TestLocation, labels: &str, query: &Query) -> Vec<u64> {
     let archive = place.archive();
     let labels = Vec::from_iter(labels.split_terminator(',').map(str::to_owned));
-    let latest = Latest::find(&archive, query, &labels, None).unwrap();
+    let latest = LatestStages::find(&archive, query, &labels, None).unwrap();
     let rows = rows_of(latest.search(&archive, query).unwrap()).unwrap();
     rows.iter().map(|row| 100 - row.place).collect()
 }
@@ -100,9 +100,11 @@ fn each_label_of_the_filter_counts_by_the_newest_stage_that_set_it() {
 
 #[test]
 fn labels_count_alike_if_they_do_not_fit_in_memory() {
-    let place = Place::with(&[]);
-    let skips = |request: &Request<'_>| if request.name.starts_with("images/") { Verdict::Skip } else { Verdict::Pass };
-    let archive = place.hooked(Intent::Open, Listing::Whole, skips).unwrap();
+    let place = TestLocation::with(&[]);
+    let skips = |request: &HookedRequest<'_>| {
+        if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
+    };
+    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
     // A still scene fills one part. Each third picture has a review, and then all get a new verdict.
     let stage = |number: u64| {
         let picture = (number - 1) % 600 + 1;
@@ -117,7 +119,7 @@ fn labels_count_alike_if_they_do_not_fit_in_memory() {
     let labels = ["review".to_owned(), "verdict".to_owned()];
     let count = |value: &str| {
         let query = query(&[&format!("verdict={value}")]);
-        let latest = Latest::find(&archive, &query, &labels, None).unwrap();
+        let latest = LatestStages::find(&archive, &query, &labels, None).unwrap();
         rows_of(latest.search(&archive, &query).unwrap()).unwrap().len()
     };
     assert_eq!([count("fail"), count("pass")], [200, 400]);

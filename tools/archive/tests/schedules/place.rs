@@ -5,10 +5,10 @@ use std::env;
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::{Archive, Bytes, Error, Intent, Location, Object, Store};
+use archive::{Archive, ArchiveLocation, ArchiveStore, Bytes, Error, NewObject, OpenMode};
 use tempfile::TempDir;
 
-use crate::hooked::{Hook, Hooked, Listing, Request, Verdict};
+use crate::hooked::{Hook, HookAction, HookedRequest, HookedStore, ListingMode};
 use crate::images::images;
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,51 +16,51 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub type Files = BTreeMap<String, Bytes>;
 
 #[derive(Clone)]
-pub struct Place {
-    pub store: Arc<dyn Store>,
+pub struct TestLocation {
+    pub store: Arc<dyn ArchiveStore>,
     pub is_bucket: bool,
     _folder: Arc<TempDir>,
 }
 
-impl Place {
-    pub fn empty() -> Place {
-        Place::in_bucket_of("HELIO_TEST_BUCKET")
+impl TestLocation {
+    pub fn empty() -> TestLocation {
+        TestLocation::in_bucket_of("HELIO_TEST_BUCKET")
     }
 
     /// A folder, if the variable is not set.
-    pub fn in_bucket_of(variable: &str) -> Place {
+    pub fn in_bucket_of(variable: &str) -> TestLocation {
         // The schedules sync tens of thousands of times.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let location = env::var(variable).map_or(Location::Folder(folder.path().into()), |bucket| {
+        let location = env::var(variable).map_or(ArchiveLocation::Folder(folder.path().into()), |bucket| {
             let endpoint = env::var("AWS_ENDPOINT_URL_S3").or_else(|_| env::var("AWS_ENDPOINT_URL"));
             assert!(endpoint.is_ok_and(|url| url.starts_with("http://127.0.0.1:")), "the server must be on loopback");
             assert!(env::var_os("HELIO_INSTANCE_CREDENTIALS").is_none(), "tests need explicit credentials");
-            Location::Bucket { bucket, prefix: format!("schedules/é +%20&{:016x}", getrandom::u64().unwrap()) }
+            ArchiveLocation::Bucket { bucket, prefix: format!("schedules/é +%20&{:016x}", getrandom::u64().unwrap()) }
         });
-        let store = location.connect(Intent::Create, TIMEOUT).unwrap().into();
-        Place { store, is_bucket: matches!(location, Location::Bucket { .. }), _folder: Arc::new(folder) }
+        let store = location.connect(OpenMode::Create, TIMEOUT).unwrap().into();
+        TestLocation { store, is_bucket: matches!(location, ArchiveLocation::Bucket { .. }), _folder: Arc::new(folder) }
     }
 
     /// An archive with an index file for each batch.
-    pub fn with(batches: &[&[u64]]) -> Place {
-        let place = Place::empty();
-        let archive = place.open(Intent::Create).unwrap();
+    pub fn with(batches: &[&[u64]]) -> TestLocation {
+        let place = TestLocation::empty();
+        let archive = place.open(OpenMode::Create).unwrap();
         for batch in batches {
             archive.write(images(batch.iter().copied())).unwrap();
         }
         place
     }
 
-    pub fn open(&self, intent: Intent) -> Result<Archive, Error> {
-        self.hooked(intent, Listing::Whole, |_: &Request<'_>| Verdict::Pass)
+    pub fn open(&self, intent: OpenMode) -> Result<Archive, Error> {
+        self.hooked(intent, ListingMode::Whole, |_: &HookedRequest<'_>| HookAction::Pass)
     }
 
     pub fn archive(&self) -> Archive {
-        self.open(Intent::Open).unwrap()
+        self.open(OpenMode::Open).unwrap()
     }
 
-    pub fn hooked(&self, intent: Intent, listing: Listing, hook: impl Hook) -> Result<Archive, Error> {
-        Archive::on(Box::new(Hooked::new(self.store.clone(), listing, hook)), "the archive", intent)
+    pub fn hooked(&self, intent: OpenMode, listing: ListingMode, hook: impl Hook) -> Result<Archive, Error> {
+        Archive::from_store(Box::new(HookedStore::new(self.store.clone(), listing, hook)), "the archive", intent)
     }
 
     /// All objects below a folder, ascending.
@@ -90,7 +90,7 @@ impl Place {
     }
 
     pub fn put(&self, name: &str, bytes: &[u8]) {
-        self.store.put(&[Object { name: name.to_owned(), bytes: Bytes::copy_from_slice(bytes) }]).unwrap();
+        self.store.put(&[NewObject { name: name.to_owned(), bytes: Bytes::copy_from_slice(bytes) }]).unwrap();
     }
 
     pub fn delete(&self, name: &str) {

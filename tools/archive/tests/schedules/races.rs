@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, mpsc};
 
-use archive::{Archive, Damage, Error, Intent, ObjectName};
+use archive::{Archive, Damage, Error, ObjectName, OpenMode};
 use proto::checksum::crc64;
 use proto::ids::ClusterId;
 
 use self::Party::{Archiver, Eraser, Merger, OtherEraser, Reader, SingleMerger, Verifier};
-use crate::hooked::{Hook, Listing, Request, Verb, Verdict};
+use crate::hooked::{Hook, HookAction, HookedRequest, ListingMode, StoreCall};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 /// `Eraser` takes the multiples of three, and so empties one of these files. `OtherEraser` takes image 1.
 const BATCHES: &[&[u64]] = &[&[1, 3, 4], &[2], &[6]];
@@ -47,8 +47,8 @@ impl Party {
     }
 
     /// Returns whether it reports success.
-    fn attempt(self, place: &Place, listing: Listing, hook: impl Hook) -> bool {
-        match place.hooked(Intent::Open, listing, hook).and_then(|archive| self.run(&archive)) {
+    fn attempt(self, place: &TestLocation, listing: ListingMode, hook: impl Hook) -> bool {
+        match place.hooked(OpenMode::Open, listing, hook).and_then(|archive| self.run(&archive)) {
             Err(Error::Unavailable(_)) => false,
             outcome => outcome.map(|()| true).unwrap(),
         }
@@ -60,14 +60,14 @@ impl Party {
 }
 
 /// The names in all rows, also erased ones, and those of all objects.
-fn contents(place: &Place) -> [BTreeSet<String>; 2] {
+fn contents(place: &TestLocation) -> [BTreeSet<String>; 2] {
     let rows = rows_of(place.archive().search(&query(&[])).unwrap().with_erased()).unwrap();
     let objects = place.store.list(&format!("images/{}/00", first_day())).unwrap();
     [rows.iter().map(|row| row.object.to_string()).collect(), objects.into_iter().map(|entry| entry.name).collect()]
 }
 
 /// Exactly those rows and objects exist that these parties leave when they run in turn.
-fn check_end(place: &Place, parties: &[Party], schedule: &str) {
+fn check_end(place: &TestLocation, parties: &[Party], schedule: &str) {
     let mut left = BATCHES.concat();
     if parties.contains(&Archiver) {
         left.extend(NEW);
@@ -80,37 +80,38 @@ fn check_end(place: &Place, parties: &[Party], schedule: &str) {
 }
 
 /// Calls `action` at one request. The cell stays empty if there are fewer requests.
-fn at_request(at: usize, action: impl Fn() -> Verdict + Send + 'static) -> (impl Hook, Arc<OnceLock<Verdict>>) {
+fn at_request(at: usize, action: impl Fn() -> HookAction + Send + 'static) -> (impl Hook, Arc<OnceLock<HookAction>>) {
     let reached = Arc::new(OnceLock::new());
     let shared = reached.clone();
-    let hook =
-        move |request: &Request<'_>| if request.number == at { *shared.get_or_init(&action) } else { Verdict::Pass };
+    let hook = move |request: &HookedRequest<'_>| {
+        if request.number == at { *shared.get_or_init(&action) } else { HookAction::Pass }
+    };
     (hook, reached)
 }
 
 /// Others cannot tell at which read a party was killed, so these are all kills that differ.
 fn kill_after(mut changes: usize) -> impl Hook {
-    move |request: &Request<'_>| {
+    move |request: &HookedRequest<'_>| {
         if changes == 0 {
-            return Verdict::Kill;
+            return HookAction::Kill;
         }
         changes -= usize::from(request.is_change());
-        Verdict::Pass
+        HookAction::Pass
     }
 }
 
 #[test]
 fn kill_outage_or_lost_answer_at_any_request_is_reported_and_mended_by_repeating() {
-    let place = Place::with(BATCHES);
+    let place = TestLocation::with(BATCHES);
     let start = place.files();
     for party in [Archiver, Merger, Eraser, Reader] {
-        for verdict in [Verdict::Kill, Verdict::Fail, Verdict::LoseAnswer] {
+        for verdict in [HookAction::Kill, HookAction::Fail, HookAction::LoseAnswer] {
             // Request 0 opens the archive.
             for at in 1.. {
                 place.restore(&start);
                 let schedule = format!("{verdict:?} of {party:?} at request {at}");
                 let (hook, reached) = at_request(at, move || verdict);
-                let archive = place.hooked(Intent::Open, Listing::Paged, hook).unwrap();
+                let archive = place.hooked(OpenMode::Open, ListingMode::Paged, hook).unwrap();
                 let outcome = party.run(&archive);
                 assert_eq!(outcome.is_err(), reached.get().is_some(), "{schedule}");
                 if outcome.is_ok() {
@@ -119,7 +120,7 @@ fn kill_outage_or_lost_answer_at_any_request_is_reported_and_mended_by_repeating
                 }
                 let [rows, objects] = contents(&place);
                 assert!(objects.is_subset(&rows), "an object has no row after {schedule}");
-                party.run(&if verdict == Verdict::Kill { place.archive() } else { archive }).unwrap();
+                party.run(&if verdict == HookAction::Kill { place.archive() } else { archive }).unwrap();
                 check_end(&place, &[party], &schedule);
             }
         }
@@ -135,8 +136,8 @@ enum Victim {
 }
 
 /// Freezes one party at each request while the other runs. The victim is also killed after each of its changes.
-fn race(frozen: Party, other: Party, listing: Listing, victim: Victim) {
-    let place = Place::with(BATCHES);
+fn race(frozen: Party, other: Party, listing: ListingMode, victim: Victim) {
+    let place = TestLocation::with(BATCHES);
     let start = place.files();
     for at in 1.. {
         for changes in 1.. {
@@ -147,11 +148,11 @@ fn race(frozen: Party, other: Party, listing: Listing, victim: Victim) {
             let outcome = other_succeeded.clone();
             let shared = place.clone();
             let mut resumed = hook_of(Victim::Frozen);
-            let has_succeeded = frozen.attempt(&place, listing, move |request: &Request<'_>| {
+            let has_succeeded = frozen.attempt(&place, listing, move |request: &HookedRequest<'_>| {
                 if request.number < at {
-                    return Verdict::Pass;
+                    return HookAction::Pass;
                 }
-                outcome.get_or_init(|| other.attempt(&shared, Listing::Whole, hook_of(Victim::Other)));
+                outcome.get_or_init(|| other.attempt(&shared, ListingMode::Whole, hook_of(Victim::Other)));
                 resumed(request)
             });
             let Some(&other_succeeded) = other_succeeded.get() else {
@@ -173,7 +174,7 @@ fn race(frozen: Party, other: Party, listing: Listing, victim: Victim) {
 }
 
 /// What a killed party has left of an erasure is hidden at once, and gone after the next start.
-fn restart(place: &Place, killed: Party, finished: Party, schedule: &str) {
+fn restart(place: &TestLocation, killed: Party, finished: Party, schedule: &str) {
     let archive = place.archive();
     assert!(!find(&archive, &query(&[])).iter().any(|row| finished.erases(row.place)), "{schedule}");
     sweep(&archive).unwrap();
@@ -187,52 +188,52 @@ fn restart(place: &Place, killed: Party, finished: Party, schedule: &str) {
 
 #[test]
 fn frozen_archiver_brings_nothing_erased_back() {
-    race(Archiver, Eraser, Listing::Paged, Victim::Frozen);
-    race(Archiver, Eraser, Listing::Paged, Victim::Other);
+    race(Archiver, Eraser, ListingMode::Paged, Victim::Frozen);
+    race(Archiver, Eraser, ListingMode::Paged, Victim::Other);
 }
 
 #[test]
 fn frozen_merger_brings_nothing_erased_back() {
-    race(SingleMerger, Eraser, Listing::Paged, Victim::Frozen);
-    race(Merger, Eraser, Listing::Whole, Victim::Other);
+    race(SingleMerger, Eraser, ListingMode::Paged, Victim::Frozen);
+    race(Merger, Eraser, ListingMode::Whole, Victim::Other);
 }
 
 #[test]
 fn frozen_eraser_misses_nothing_and_brings_nothing_back() {
     for other in [Archiver, Merger, Eraser, OtherEraser] {
-        race(Eraser, other, Listing::Paged, Victim::Nobody);
+        race(Eraser, other, ListingMode::Paged, Victim::Nobody);
     }
-    race(Eraser, Merger, Listing::Whole, Victim::Other);
+    race(Eraser, Merger, ListingMode::Whole, Victim::Other);
 }
 
 #[test]
-fn rival_archivers_and_mergers_leave_each_image_once() {
+fn concurrent_archivers_and_mergers_leave_each_image_once() {
     for frozen in [Archiver, Merger] {
         for other in [Archiver, Merger] {
-            race(frozen, other, Listing::Paged, Victim::Other);
+            race(frozen, other, ListingMode::Paged, Victim::Other);
         }
     }
 }
 
 #[test]
 fn merge_within_a_listing_hides_no_row() {
-    for listing in [Listing::Paged, Listing::NamesFirst] {
+    for listing in [ListingMode::Paged, ListingMode::NamesFirst] {
         race(Reader, Merger, listing, Victim::Other);
         race(Reader, Eraser, listing, Victim::Nobody);
     }
-    race(Eraser, Merger, Listing::NamesFirst, Victim::Nobody);
+    race(Eraser, Merger, ListingMode::NamesFirst, Victim::Nobody);
 }
 
 #[test]
 fn verification_beside_other_work_raises_no_false_alarm() {
     for other in [Archiver, Merger, Eraser] {
-        race(Verifier, other, Listing::Whole, Victim::Nobody);
+        race(Verifier, other, ListingMode::Whole, Victim::Nobody);
     }
 }
 
 #[test]
 fn output_of_a_merge_is_listed_after_its_inputs() {
-    let place = Place::with(&[&[1]]);
+    let place = TestLocation::with(&[&[1]]);
     let archive = place.archive();
     for number in 2..14 {
         archive.write(images([1, number])).unwrap();
@@ -246,23 +247,25 @@ fn output_of_a_merge_is_listed_after_its_inputs() {
 
 #[test]
 fn merger_without_the_right_to_delete_adds_nothing() {
-    let place = Place::with(BATCHES);
+    let place = TestLocation::with(BATCHES);
     let start = place.files();
-    let hook = |request: &Request<'_>| if request.verb == Verb::Delete { Verdict::Fail } else { Verdict::Pass };
-    assert!(!Merger.attempt(&place, Listing::Whole, hook));
+    let hook = |request: &HookedRequest<'_>| {
+        if request.verb == StoreCall::Delete { HookAction::Fail } else { HookAction::Pass }
+    };
+    assert!(!Merger.attempt(&place, ListingMode::Whole, hook));
     assert_eq!(place.files(), start);
 }
 
 #[test]
 fn two_archivers_create_one_archive() {
     for at in 0.. {
-        let place = Place::empty();
+        let place = TestLocation::empty();
         let shared = place.clone();
         let (hook, reached) = at_request(at, move || {
-            Archiver.run(&shared.open(Intent::Create).unwrap()).unwrap();
-            Verdict::Pass
+            Archiver.run(&shared.open(OpenMode::Create).unwrap()).unwrap();
+            HookAction::Pass
         });
-        let archive = place.hooked(Intent::Create, Listing::Paged, hook).unwrap();
+        let archive = place.hooked(OpenMode::Create, ListingMode::Paged, hook).unwrap();
         if reached.get().is_none() {
             break;
         }
@@ -272,7 +275,7 @@ fn two_archivers_create_one_archive() {
 
 #[test]
 fn id_that_a_rebuilt_or_restored_cluster_reuses_overwrites_nothing() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     let twins = [(1, 0, "image a"), (2, 0, "image a"), (1, 1000, "image a"), (1, 0, "image b")];
     let twins = twins.map(|(cluster, later_ms, text)| {
@@ -294,18 +297,19 @@ fn id_that_a_rebuilt_or_restored_cluster_reuses_overwrites_nothing() {
 #[test]
 fn erased_image_of_a_restored_cluster_is_never_written_again() {
     let erased = [3, DAY_SECONDS];
-    let place = Place::with(&[&erased]);
+    let place = TestLocation::with(&[&erased]);
     Eraser.run(&place.archive()).unwrap();
-    let hook = |request: &Request<'_>| if request.verb == Verb::Put { Verdict::Fail } else { Verdict::Pass };
-    assert_eq!(place.hooked(Intent::Open, Listing::Whole, hook).unwrap().write(images(erased)).unwrap(), 2);
+    let hook =
+        |request: &HookedRequest<'_>| if request.verb == StoreCall::Put { HookAction::Fail } else { HookAction::Pass };
+    assert_eq!(place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap().write(images(erased)).unwrap(), 2);
     assert_eq!([place.names("images"), place.names("index")].concat(), [""; 0]);
 }
 
 #[test]
 fn versions_are_noticed_where_the_store_keeps_them() {
-    let versioned = Place::in_bucket_of("HELIO_TEST_VERSIONED_BUCKET");
-    for (has_versions, place) in [(false, Place::empty()), (versioned.is_bucket, versioned)] {
-        let archive = place.open(Intent::Create).unwrap();
+    let versioned = TestLocation::in_bucket_of("HELIO_TEST_VERSIONED_BUCKET");
+    for (has_versions, place) in [(false, TestLocation::empty()), (versioned.is_bucket, versioned)] {
+        let archive = place.open(OpenMode::Create).unwrap();
         archive.write(images(BATCHES.concat())).unwrap();
         let parties = [Archiver, Merger, Eraser];
         parties.iter().for_each(|party| party.run(&archive).unwrap());
@@ -316,18 +320,18 @@ fn versions_are_noticed_where_the_store_keeps_them() {
 
 #[test]
 fn confirmed_object_is_not_sent_again() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let mut sent = BTreeSet::new();
     let mut has_failed = false;
-    let hook = move |request: &Request<'_>| {
-        if request.verb == Verb::Put {
+    let hook = move |request: &HookedRequest<'_>| {
+        if request.verb == StoreCall::Put {
             assert!(sent.insert(request.name.to_owned()), "{}", request.name);
         } else if !sent.is_empty() && !std::mem::replace(&mut has_failed, true) {
-            return Verdict::Fail;
+            return HookAction::Fail;
         }
-        Verdict::Pass
+        HookAction::Pass
     };
-    let archive = place.hooked(Intent::Open, Listing::Whole, hook).unwrap();
+    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap();
     Archiver.run(&archive).unwrap_err();
     Archiver.run(&archive).unwrap();
     assert_eq!(verify(&archive, &first_hour()), (2, vec![]));
@@ -335,22 +339,22 @@ fn confirmed_object_is_not_sent_again() {
 
 #[test]
 fn deletion_that_a_proxy_passes_on_late_takes_no_output_of_a_merge() {
-    let place = Place::with(BATCHES);
+    let place = TestLocation::with(BATCHES);
     let (sender, deleted) = mpsc::channel();
-    let hook = move |request: &Request<'_>| {
-        if request.verb == Verb::Delete {
+    let hook = move |request: &HookedRequest<'_>| {
+        if request.verb == StoreCall::Delete {
             sender.send(request.name.to_owned()).unwrap();
         }
-        Verdict::Pass
+        HookAction::Pass
     };
-    assert!(Merger.attempt(&place, Listing::Whole, hook));
+    assert!(Merger.attempt(&place, ListingMode::Whole, hook));
     deleted.try_iter().for_each(|name| place.delete(&name));
     check_end(&place, &[Merger], "each deletion came again");
 }
 
 #[test]
 fn sizes_are_proven_among_the_objects_of_other_writers() {
-    let place = Place::empty();
+    let place = TestLocation::empty();
     let name = |number: usize| format!("images/{}/é{number}", number % 2);
     let is_there = |number: &usize| !number.is_multiple_of(7);
     (0..60).filter(is_there).for_each(|number| place.put(&name(number), &vec![0; number]));

@@ -3,28 +3,28 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use archive::{Archive, Intent, ObjectName};
+use archive::{Archive, ObjectName, OpenMode};
 use proto::description::{Description, Details, OWN_LABELS};
 use proto::finding::Query;
 use proto::ids::ClusterId;
 use proto::limits::{WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX};
 use proto::spelling::is_equivalent;
 
-use crate::hooked::{Listing, Request, Verb, Verdict};
+use crate::hooked::{HookAction, HookedRequest, ListingMode, StoreCall};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 /// It stores no objects. The function returns the reads of index files since its last call.
-pub fn index_only(place: &Place) -> (Archive, impl Fn() -> usize + use<>) {
+pub fn index_only(place: &TestLocation) -> (Archive, impl Fn() -> usize + use<>) {
     let reads = Arc::new(AtomicUsize::new(0));
     let counter = reads.clone();
-    let hook = move |request: &Request<'_>| {
-        if request.verb == Verb::Read && request.name.starts_with("index/") {
+    let hook = move |request: &HookedRequest<'_>| {
+        if request.verb == StoreCall::Read && request.name.starts_with("index/") {
             counter.fetch_add(1, Ordering::Relaxed);
         }
-        if request.name.starts_with("images/") { Verdict::Skip } else { Verdict::Pass }
+        if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
     };
-    (place.hooked(Intent::Open, Listing::Whole, hook).unwrap(), move || reads.swap(0, Ordering::Relaxed))
+    (place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), move || reads.swap(0, Ordering::Relaxed))
 }
 
 fn everything(is_backwards: bool) -> Query {
@@ -63,7 +63,7 @@ fn extreme_images() -> Vec<Image> {
 
 #[test]
 fn extreme_rows_survive_writing_merging_and_erasing() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     let mut rows = Vec::from_iter(extreme_images().into_iter().map(|(row, _)| row));
     rows.sort_by_key(|row| row.object);
@@ -84,7 +84,7 @@ fn extreme_rows_survive_writing_merging_and_erasing() {
 fn label_filter_passes_every_spelling_that_a_search_accepts() {
     let values = "7|7.0|7.00|7.0.0|07|70|-7|-7.0|0|0.0|.0||true|True|TRUE|false|False|é|e\u{301}|É|K|\u{212a}|v1|v1.0";
     let values = || (1..).zip(values.split('|'));
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     // A file for each, so that no other spelling opens it.
     for (number, value) in values() {
@@ -100,7 +100,7 @@ fn label_filter_passes_every_spelling_that_a_search_accepts() {
 
 #[test]
 fn search_says_when_seals_hide_what_it_asks_for() {
-    let place = Place::with(&[&[1]]);
+    let place = TestLocation::with(&[&[1]]);
     let archive = place.archive();
     archive.write(vec![image_of(2, Description::named(seal::OUTER_NAME), "sealed".into())]).unwrap();
     archive.merge(first_day(), 2).unwrap();
@@ -113,7 +113,7 @@ fn search_says_when_seals_hide_what_it_asks_for() {
 
 #[test]
 fn only_the_row_groups_that_may_fit_are_read() {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let (archive, take_reads) = index_only(&place);
     archive.write(images(1..=17_000)).unwrap();
     for serial in [1, 8192, 8193, 17_000] {
@@ -138,7 +138,7 @@ fn only_the_row_groups_that_may_fit_are_read() {
 
 #[test]
 fn search_keeps_its_position_when_its_files_are_replaced() {
-    let place = Place::with(&[&[1, 5000, 9000]]);
+    let place = TestLocation::with(&[&[1, 5000, 9000]]);
     let (archive, _) = index_only(&place);
     archive.write(images(1..=9000)).unwrap();
     let mut searches = [false, true].map(|is_backwards| archive.search(&everything(is_backwards)).unwrap());
@@ -155,7 +155,7 @@ fn search_keeps_its_position_when_its_files_are_replaced() {
 fn rows_beyond_the_memory_bound_are_read_again() {
     const FILES: usize = 8;
     const ROWS: u64 = 13_600; // 60 MiB, in one group for each file
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let (archive, take_reads) = index_only(&place);
     let label = format!("text={}", "x".repeat(4000));
     for first in 1..=FILES as u64 {

@@ -6,15 +6,15 @@ mod model;
 use std::slice;
 use std::sync::{Arc, Mutex};
 
-use archive::{Archive, Bytes, Family, Intent, Latest, ObjectName, Row};
+use archive::{Archive, Bytes, Family, IndexRow, LatestStages, ObjectName, OpenMode};
 use proto::checksum::crc64;
 use proto::description::Description;
 use proto::finding::Query;
 use proto::ids::{ClusterId, ImageId, LogIndex};
 
-use crate::hooked::{Listing, Request, Verdict};
+use crate::hooked::{HookAction, HookedRequest, ListingMode};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 /// Each row is `SECOND ID BYTES ORIGINAL INPUT`, with `-` for none, and perhaps another cluster. Places count from 1.
 fn parse(text: &str) -> Vec<Image> {
@@ -35,8 +35,8 @@ fn parse(text: &str) -> Vec<Image> {
 }
 
 /// With a file for each row, so that each is found by its own filter.
-fn place_of(text: &str) -> Place {
-    let place = Place::with(&[]);
+fn place_of(text: &str) -> TestLocation {
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     for image in parse(text) {
         archive.write(vec![image]).unwrap();
@@ -45,7 +45,7 @@ fn place_of(text: &str) -> Place {
 }
 
 fn latest(archive: &Archive, query: &Query) -> Vec<u64> {
-    let latest = Latest::find(archive, query, &[], None).unwrap();
+    let latest = LatestStages::find(archive, query, &[], None).unwrap();
     numbers(&rows_of(latest.search(archive, query).unwrap()).unwrap())
 }
 
@@ -83,9 +83,11 @@ fn only_the_last_stage_of_a_proven_picture_counts() {
 
 #[test]
 fn stages_that_do_not_fit_in_memory_are_judged_alike() {
-    let place = Place::with(&[]);
-    let skips = |request: &Request<'_>| if request.name.starts_with("images/") { Verdict::Skip } else { Verdict::Pass };
-    let archive = place.hooked(Intent::Open, Listing::Whole, skips).unwrap();
+    let place = TestLocation::with(&[]);
+    let skips = |request: &HookedRequest<'_>| {
+        if request.name.starts_with("images/") { HookAction::Skip } else { HookAction::Pass }
+    };
+    let archive = place.hooked(OpenMode::Open, ListingMode::Whole, skips).unwrap();
     // A still scene fills one part.
     let rows = Vec::from_iter((1..=3000).map(|number| format!("{number} {number} a {} -", (number - 1) % 1500 + 1)));
     archive.write(parse(&rows.join(";"))).unwrap();
@@ -104,7 +106,7 @@ fn known_original_survives_a_merge_with_its_duplicate() {
 /// For each row: X fits the filters, x goes too, r is named as a result, and ? as a suspect.
 #[track_caller]
 fn check_erasure(what: &str, images: &[Image], takes_results: bool, expected: &str) {
-    let place = Place::with(&[]);
+    let place = TestLocation::with(&[]);
     let archive = place.archive();
     // With a file for each row, so that each is found by its own filter.
     images.iter().for_each(|image| _ = archive.write(vec![image.clone()]).unwrap());
@@ -178,7 +180,7 @@ fn only_a_later_stage_with_another_value_overturns_a_match() {
             let details = row.description.details().clone().with_label("verdict", verdict).unwrap();
             row.description = Description::new("a.jpg", details).unwrap();
         }
-        let place = Place::with(&[]);
+        let place = TestLocation::with(&[]);
         let archive = place.archive();
         archive.write(images).unwrap();
         let passed = query(&["verdict=pass"]);
@@ -195,9 +197,9 @@ fn records_survive_a_merge_with_an_older_duplicate() {
     let (old, bytes) = image(1);
     let mut found = old.to_found();
     found.input = Some(LogIndex(u64::MAX));
-    let new = Row { records: Row::of_found(ClusterId(1), &found).records, ..old.clone() };
+    let new = IndexRow { records: IndexRow::from_found(ClusterId(1), &found).records, ..old.clone() };
     for rows in [[&old, &new], [&new, &old]] {
-        let place = Place::with(&[]);
+        let place = TestLocation::with(&[]);
         let archive = place.archive();
         rows.into_iter().for_each(|row| _ = archive.write(vec![(row.clone(), bytes.clone())]).unwrap());
         archive.merge(first_day(), 2).unwrap();
@@ -207,15 +209,16 @@ fn records_survive_a_merge_with_an_older_duplicate() {
 
 #[test]
 fn erasure_costs_the_same_after_earlier_ones() {
-    let place = Place::with(&[&Vec::from_iter(1..=12)]);
+    let place = TestLocation::with(&[&Vec::from_iter(1..=12)]);
     let costs = Vec::from_iter((1..=10).map(|number| {
         let requests = Arc::new(Mutex::new(0));
         let shared = requests.clone();
-        let hook = move |request: &Request<'_>| {
+        let hook = move |request: &HookedRequest<'_>| {
             *shared.lock().unwrap() = request.number;
-            Verdict::Pass
+            HookAction::Pass
         };
-        erase(&place.hooked(Intent::Open, Listing::Whole, hook).unwrap(), &format!("serial={number}"), &[]).unwrap();
+        erase(&place.hooked(OpenMode::Open, ListingMode::Whole, hook).unwrap(), &format!("serial={number}"), &[])
+            .unwrap();
         *requests.lock().unwrap()
     }));
     assert_eq!(costs, [costs[0]; 10]);

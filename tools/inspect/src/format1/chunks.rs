@@ -19,9 +19,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crc_fast::CrcAlgorithm::Crc64Nvme;
 
-use super::directory::{self, Directory, Error};
+use super::directory::{self, Error, OldDirectory};
 use super::fields::{SECTOR_BYTES, is_whole, pair, u32_at, u64_at};
-use super::state::{Image, Inbox};
+use super::state::{Format1Image, Format1Inbox};
 
 const CHUNK_BYTES: u64 = 1 << 20;
 const BLOCK_BYTES: usize = 4096;
@@ -32,23 +32,23 @@ const TABLE_OFFSET: usize = BLOCK_BYTES;
 const DATA_OFFSET: usize = TABLE_OFFSET + FILE_BLOCKS * SLOT_BYTES;
 
 /// The copies of the chunks of each waiting image, by its id.
-type Index = BTreeMap<(u64, u64), Vec<Chunk>>;
+type ChunkIndex = BTreeMap<(u64, u64), Vec<OldChunk>>;
 
-pub struct Chunks {
-    files: Vec<ChunkFile>,
-    slots: Index,
+pub struct OldChunks {
+    files: Vec<OldChunkFile>,
+    slots: ChunkIndex,
     /// From the headers in front of the chunks. Reading them all is slow, so it is done only if the slots lack something.
-    headers: Mutex<Option<Arc<Index>>>,
+    headers: Mutex<Option<Arc<ChunkIndex>>>,
 }
 
-struct ChunkFile {
+struct OldChunkFile {
     path: Arc<Path>,
     store: usize, // counts the cores of all nodes
 }
 
 /// One copy of a chunk.
 #[derive(Clone, Copy)]
-struct Chunk {
+struct OldChunk {
     number: u64,
     length: u32,
     crc64: u64,
@@ -58,12 +58,12 @@ struct Chunk {
 }
 
 /// Where the checked bytes of an image are: file and offset of each chunk.
-pub struct Bytes {
+pub struct OldImageBytes {
     length: u64,
     chunks: Vec<(Arc<Path>, u64)>,
 }
 
-impl Bytes {
+impl OldImageBytes {
     pub fn length(&self) -> u64 {
         self.length
     }
@@ -83,28 +83,28 @@ impl Bytes {
     }
 }
 
-impl Chunks {
+impl OldChunks {
     /// Reads all slot tables.
-    pub fn find(directories: &[Directory], inboxes: &[Inbox]) -> Result<Chunks, Error> {
+    pub fn find(directories: &[OldDirectory], inboxes: &[Format1Inbox]) -> Result<OldChunks, Error> {
         let stores = directories.iter().flat_map(|directory| &directory.chunk_files).enumerate();
         let files = stores.flat_map(|(store, files)| {
-            files.iter().map(move |(_, path)| ChunkFile { path: path.as_path().into(), store })
+            files.iter().map(move |(_, path)| OldChunkFile { path: path.as_path().into(), store })
         });
-        let files: Vec<ChunkFile> = files.collect();
-        let mut slots: Index =
+        let files: Vec<OldChunkFile> = files.collect();
+        let mut slots: ChunkIndex =
             inboxes.iter().flat_map(|inbox| &inbox.waiting).map(|image| (image.id, Vec::new())).collect();
-        for (file, ChunkFile { path, .. }) in files.iter().enumerate() {
+        for (file, OldChunkFile { path, .. }) in files.iter().enumerate() {
             let bytes = directory::read(path, DATA_OFFSET as u64)?;
             let table = bytes.get(TABLE_OFFSET..).unwrap_or_default().chunks_exact(SLOT_BYTES);
             for (id, chunk) in table.enumerate().filter_map(|(block, slot)| parse_slot(slot, file, block)) {
                 slots.entry(id).and_modify(|chunks| chunks.push(chunk));
             }
         }
-        Ok(Chunks { files, slots, headers: Mutex::default() })
+        Ok(OldChunks { files, slots, headers: Mutex::default() })
     }
 
     /// Reads the image, and returns where an intact copy of each chunk is.
-    pub fn verify(&self, image: &Image) -> Result<Option<Bytes>, Error> {
+    pub fn verify(&self, image: &Format1Image) -> Result<Option<OldImageBytes>, Error> {
         let slots = &self.slots[&image.id];
         if let Some(bytes) = self.choose(image, slots)? {
             return Ok(Some(bytes));
@@ -114,8 +114,8 @@ impl Chunks {
     }
 
     /// A core has the image as it was uploaded there last, or first. Chunks that the core lacks are taken from others.
-    fn choose(&self, image: &Image, chunks: &[Chunk]) -> Result<Option<Bytes>, Error> {
-        let mut copies: BTreeMap<u64, Vec<Chunk>> = BTreeMap::new();
+    fn choose(&self, image: &Format1Image, chunks: &[OldChunk]) -> Result<Option<OldImageBytes>, Error> {
+        let mut copies: BTreeMap<u64, Vec<OldChunk>> = BTreeMap::new();
         for chunk in chunks {
             let rest = image.length.saturating_sub(chunk.number.saturating_mul(CHUNK_BYTES));
             if rest > 0 && u64::from(chunk.length) == rest.min(CHUNK_BYTES) {
@@ -128,11 +128,11 @@ impl Chunks {
         copies.values_mut().for_each(|copies| copies.sort_by_key(|chunk| chunk.birth));
         let stores: BTreeSet<usize> = chunks.iter().map(|chunk| self.files[chunk.file].store).collect();
         for (store, is_last) in stores.into_iter().flat_map(|store| [(store, true), (store, false)]) {
-            let pick = |copies: &Vec<Chunk>| {
+            let pick = |copies: &Vec<OldChunk>| {
                 let mut here = copies.iter().filter(|chunk| self.files[chunk.file].store == store);
                 *if is_last { here.next_back() } else { here.next() }.unwrap_or(&copies[0])
             };
-            let picked: Vec<Chunk> = copies.values().map(pick).collect();
+            let picked: Vec<OldChunk> = copies.values().map(pick).collect();
             if checksum_of(&picked) == image.checksum {
                 return self.read(image, &picked, &copies);
             }
@@ -143,10 +143,10 @@ impl Chunks {
     /// Finds a copy of each picked chunk whose bytes have its checksum.
     fn read(
         &self,
-        image: &Image,
-        picked: &[Chunk],
-        copies: &BTreeMap<u64, Vec<Chunk>>,
-    ) -> Result<Option<Bytes>, Error> {
+        image: &Format1Image,
+        picked: &[OldChunk],
+        copies: &BTreeMap<u64, Vec<OldChunk>>,
+    ) -> Result<Option<OldImageBytes>, Error> {
         let (mut chunks, mut buffer) = (Vec::new(), Vec::new());
         'chunks: for wanted in picked {
             buffer.resize(wanted.length as usize, 0);
@@ -163,16 +163,16 @@ impl Chunks {
             }
             return Ok(None);
         }
-        Ok(Some(Bytes { length: image.length, chunks }))
+        Ok(Some(OldImageBytes { length: image.length, chunks }))
     }
 
-    fn headers(&self) -> Result<Arc<Index>, Error> {
+    fn headers(&self) -> Result<Arc<ChunkIndex>, Error> {
         let mut headers = self.headers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(headers) = &*headers {
             return Ok(headers.clone());
         }
-        let (mut found, mut header) = (Index::new(), [0; CHUNK_HEADER_BYTES]);
-        for (file, ChunkFile { path, .. }) in self.files.iter().enumerate() {
+        let (mut found, mut header) = (ChunkIndex::new(), [0; CHUNK_HEADER_BYTES]);
+        for (file, OldChunkFile { path, .. }) in self.files.iter().enumerate() {
             let Some(opened) = directory::open(path)? else { continue };
             for block in 0..FILE_BLOCKS {
                 if directory::read_at(&opened, path, (DATA_OFFSET + block * BLOCK_BYTES) as u64, &mut header)?
@@ -187,24 +187,27 @@ impl Chunks {
     }
 }
 
-fn checksum_of(chunks: &[Chunk]) -> u64 {
+fn checksum_of(chunks: &[OldChunk]) -> u64 {
     let Some((first, rest)) = chunks.split_first() else { return 0 };
     rest.iter()
         .fold(first.crc64, |head, chunk| crc_fast::checksum_combine(Crc64Nvme, head, chunk.crc64, chunk.length.into()))
 }
 
-fn parse_slot(slot: &[u8], file: usize, block: usize) -> Option<((u64, u64), Chunk)> {
+fn parse_slot(slot: &[u8], file: usize, block: usize) -> Option<((u64, u64), OldChunk)> {
     if !slot.starts_with(b"SLT1") || u32_at(slot, 4)? != crc32fast::hash(&slot[8..]) {
         return None;
     }
     let (number, length) = (u32_at(slot, 24)?.into(), u32_at(slot, 28)?);
-    Some((pair(&slot[8..])?, Chunk { number, length, crc64: u64_at(slot, 48)?, birth: u64_at(slot, 56)?, file, block }))
+    Some((
+        pair(&slot[8..])?,
+        OldChunk { number, length, crc64: u64_at(slot, 48)?, birth: u64_at(slot, 56)?, file, block },
+    ))
 }
 
-fn parse_header(header: &[u8], file: usize, block: usize) -> Option<((u64, u64), Chunk)> {
+fn parse_header(header: &[u8], file: usize, block: usize) -> Option<((u64, u64), OldChunk)> {
     if !is_whole(header, b"HELIOCH1") {
         return None;
     }
     let (number, length) = (u64_at(header, 24)? / CHUNK_BYTES, u32_at(header, 32)?);
-    Some((pair(&header[8..])?, Chunk { number, length, crc64: u64_at(header, 40)?, birth: 0, file, block }))
+    Some((pair(&header[8..])?, OldChunk { number, length, crc64: u64_at(header, 40)?, birth: 0, file, block }))
 }

@@ -41,13 +41,13 @@ pub const SMALL_FILE_BYTES_MAX: u64 = 1 << 20;
 /// Files by the number in their names, ascending.
 pub type Numbered = Vec<(u64, PathBuf)>;
 
-pub struct Directory {
+pub struct OldDirectory {
     pub path: PathBuf,
     pub cluster: u128,
     /// Drawn when the directory was made; part of the log's checksums.
     pub nonce: u128,
     /// `None` if the identity file is lost. The other files are still of use.
-    pub member: Option<Member>,
+    pub member: Option<OldMember>,
     pub segments: Numbered,
     pub snapshots: Numbered,
     /// For each core.
@@ -55,16 +55,16 @@ pub struct Directory {
     _lock: Option<File>,
 }
 
-pub struct Member {
+pub struct OldMember {
     pub node: u64,
     pub incarnation: u32,
     pub voters: Vec<u64>,
     /// The node knew that its log lacked entries.
-    pub is_healing: bool,
+    pub is_repairing_log: bool,
 }
 
-impl Directory {
-    pub fn open(path: &Path) -> Result<Directory, Error> {
+impl OldDirectory {
+    pub fn open(path: &Path) -> Result<OldDirectory, Error> {
         let mut cores = entries(path).map_err(system(path))?;
         cores.retain(|core| core.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"core-")));
         let identity = read(&path.join("identity"), SMALL_FILE_BYTES_MAX)?;
@@ -74,28 +74,37 @@ impl Directory {
         }
         let lock = lock(path)?;
         let segments = numbered(&path.join("log"), "seg")?;
-        let is_healing = is_healing(&read(&path.join("vote"), SMALL_FILE_BYTES_MAX)?);
-        let (owner, member) = match identity.and_then(|bytes| parse_identity(&bytes, is_healing)) {
+        let is_repairing_log = is_repairing_log(&read(&path.join("vote"), SMALL_FILE_BYTES_MAX)?);
+        let (owner, member) = match identity.and_then(|bytes| parse_identity(&bytes, is_repairing_log)) {
             Some((owner, member)) => (Some(owner), Some(member)),
             None => (owner_of(&segments)?, None),
         };
         let (cluster, nonce) = owner.ok_or_else(|| Error::Foreign { path: path.to_owned() })?;
         let snapshots = numbered(&path.join("snapshots"), "snap")?;
         let chunk_files = cores.iter().map(|core| numbered(core, "chk")).collect::<Result<_, _>>()?;
-        Ok(Directory { path: path.to_owned(), cluster, nonce, member, segments, snapshots, chunk_files, _lock: lock })
+        Ok(OldDirectory {
+            path: path.to_owned(),
+            cluster,
+            nonce,
+            member,
+            segments,
+            snapshots,
+            chunk_files,
+            _lock: lock,
+        })
     }
 }
 
 /// Cluster and nonce, and the rest of a member's identity.
-fn parse_identity(bytes: &[u8], is_healing: bool) -> Option<((u128, u128), Member)> {
+fn parse_identity(bytes: &[u8], is_repairing_log: bool) -> Option<((u128, u128), OldMember)> {
     let (members, voters) = (usize::from(u16_at(bytes, 64)?), usize::from(u16_at(bytes, 66)?));
     let voters = (0..voters).map(|voter| u64_at(bytes, 68 + 26 * members + 8 * voter)).collect::<Option<_>>()?;
-    let member = Member { node: u64_at(bytes, 16)?, incarnation: u32_at(bytes, 44)?, voters, is_healing };
+    let member = OldMember { node: u64_at(bytes, 16)?, incarnation: u32_at(bytes, 44)?, voters, is_repairing_log };
     Some(((u128_at(bytes, 48)?, u128_at(bytes, 24)?), member))
 }
 
 /// The later whole copy of the vote counts.
-fn is_healing(vote: &[u8]) -> bool {
+fn is_repairing_log(vote: &[u8]) -> bool {
     let copies = [0, 4096].into_iter().filter_map(|at| sector(vote.get(at..)?, b"HELIOVOT"));
     copies.max_by_key(|copy| u64_at(copy, 16)).is_some_and(|copy| copy[64] != 0)
 }

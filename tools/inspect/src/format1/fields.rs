@@ -45,14 +45,14 @@ pub fn sector<'a>(bytes: &'a [u8], magic: &[u8; 8]) -> Option<&'a [u8]> {
 ///
 /// The crate `flatbuffers` reads tables safely only through generated code, which would be larger than this whole module.
 #[derive(Clone, Copy)]
-pub struct Table<'a> {
+pub struct FlatTable<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Table<'a> {
-    pub fn root(bytes: &'a [u8]) -> Option<Table<'a>> {
-        Some(Table { bytes, at: follow(bytes, 0)? })
+impl<'a> FlatTable<'a> {
+    pub fn root(bytes: &'a [u8]) -> Option<FlatTable<'a>> {
+        Some(FlatTable { bytes, at: follow(bytes, 0)? })
     }
 
     /// The bytes from a scalar or struct on. `None` if it was left out.
@@ -75,8 +75,8 @@ impl<'a> Table<'a> {
         pair(self.inline(field)?)
     }
 
-    pub fn table(&self, field: usize) -> Option<Table<'a>> {
-        Some(Table { bytes: self.bytes, at: follow(self.bytes, self.position(field)?)? })
+    pub fn table(&self, field: usize) -> Option<FlatTable<'a>> {
+        Some(FlatTable { bytes: self.bytes, at: follow(self.bytes, self.position(field)?)? })
     }
 
     pub fn text(&self, field: usize) -> Option<&'a str> {
@@ -94,9 +94,9 @@ impl<'a> Table<'a> {
     }
 
     /// A vector of tables.
-    pub fn tables(&self, field: usize) -> Option<Vec<Table<'a>>> {
+    pub fn tables(&self, field: usize) -> Option<Vec<FlatTable<'a>>> {
         let (start, offsets) = self.vector(field, 4)?;
-        let table = |at| Some(Table { bytes: self.bytes, at: follow(self.bytes, at)? });
+        let table = |at| Some(FlatTable { bytes: self.bytes, at: follow(self.bytes, at)? });
         (start..start + offsets.len()).step_by(4).map(table).collect()
     }
 

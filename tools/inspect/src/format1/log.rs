@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use super::directory::{self, Directory, Error, SMALL_FILE_BYTES_MAX};
+use super::directory::{self, Error, OldDirectory, SMALL_FILE_BYTES_MAX};
 use super::fields::{SECTOR_BYTES, crc32_from, sector, u32_at, u64_at, u128_at};
 
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
@@ -28,7 +28,7 @@ const KIND_SEGMENT_END: u8 = 2;
 const FLAG_CONTINUED: u8 = 2;
 
 /// Segment and offset.
-type Position = (u64, usize);
+type SegmentOffset = (u64, usize);
 
 /// Names an entry. Ordered as an election orders the ends of logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub struct EntryId {
 
 /// How a node's log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum LogEnding {
     Whole,
     /// Its last flush is incomplete, as after a crash.
     Torn,
@@ -48,94 +48,91 @@ pub enum Ending {
 }
 
 /// The entries after a snapshot, by index.
-pub struct History<'a> {
+pub struct MergedEntries<'a> {
     pub payloads: BTreeMap<u64, &'a [u8]>,
     /// The first index that no log has, and how many there are.
     pub missing: Option<(u64, u64)>,
 }
 
 /// What all logs say about the entries after a snapshot.
-pub struct Logs {
+pub struct OldLogs {
     base: EntryId,
     last: EntryId,
-    remains: Vec<EntryId>,                        // see `Walk::broken`
-    entries: BTreeMap<u64, BTreeMap<u64, Known>>, // by index, then by term
+    torn_ends: Vec<EntryId>,                             // see `OldLogScan::broken`
+    entries: BTreeMap<u64, BTreeMap<u64, EntryVersion>>, // by index, then by term
 }
 
 #[derive(Default)]
-struct Known {
+struct EntryVersion {
     payload: Option<Vec<u8>>,
     term_before: Option<u64>,
     is_committed: bool,
 }
 
 /// An entry whose header is intact.
-struct Entry<'a> {
+struct OldEntry<'a> {
     id: EntryId,
     round: u64,
     begins_round: bool,
     commit: u64,
     ends_segment: bool,
     payload: Option<&'a [u8]>,
-    end: Position,
+    end: SegmentOffset,
 }
 
 /// The walk through one node's log.
 #[derive(Default)]
-struct Walk {
+struct OldLogScan {
     terms: BTreeMap<u64, u64>, // by index: the node's log at this point, since the last gap
     committed_upto: u64,       // of `terms`
     is_after_gap: bool,
     /// A round with damage, and the last whole entry in it. A power cut leaves any part of the last round, so damage there is
     /// a gap in the history only if another round follows.
     broken: Option<(u64, EntryId)>,
-    end: Position, // of the last whole entry
+    end: SegmentOffset, // of the last whole entry
     has_damage: bool,
 }
 
-impl Logs {
+impl OldLogs {
     /// Entries up to `base` are not needed.
-    pub fn after(base: EntryId) -> Logs {
-        Logs { base, last: base, remains: Vec::new(), entries: BTreeMap::new() }
+    pub fn after(base: EntryId) -> OldLogs {
+        OldLogs { base, last: base, torn_ends: Vec::new(), entries: BTreeMap::new() }
     }
 
     /// Reads one node's log.
-    pub fn add(&mut self, directory: &Directory, warnings: &mut Vec<String>) -> Result<Ending, Error> {
-        let mut walk = Walk::default();
+    pub fn add(&mut self, directory: &OldDirectory, warnings: &mut Vec<String>) -> Result<LogEnding, Error> {
+        let mut scan = OldLogScan::default();
         for (number, path) in &directory.segments {
             let bytes = directory::read(path, SEGMENT_BYTES_MAX)?;
-            let Some(segment) = Segment::new(directory, *number, &bytes) else { continue };
+            let Some(segment) = OldSegment::new(directory, *number, &bytes) else { continue };
             let mut at = SECTOR_BYTES;
             while let Some((found_at, entry)) = segment.next_entry(at) {
-                walk.is_after_gap = walk.end != Position::default() && walk.end != (*number, found_at);
-                self.take(&mut walk, &entry);
+                scan.is_after_gap = scan.end != SegmentOffset::default() && scan.end != (*number, found_at);
+                self.take(&mut scan, &entry);
                 if entry.ends_segment {
                     break;
                 }
                 at = entry.end.1;
             }
         }
-        if walk.has_damage {
+        if scan.has_damage {
             warnings.push(format!("{}: its log is damaged; the intact entries are used", directory.path.display()));
         }
-        self.remains.extend(walk.broken.map(|(_, id)| id));
-        ending(directory, &walk)
+        self.torn_ends.extend(scan.broken.map(|(_, id)| id));
+        ending(directory, &scan)
     }
 
     /// The history, which is known to reach at least to the index `committed`.
-    pub fn history(&self, committed: u64) -> History<'_> {
+    pub fn merged(&self, committed: u64) -> MergedEntries<'_> {
         // What follows damage in a last round counts if other logs mend that damage.
-        let mut longer: Vec<EntryId> = self.remains.iter().copied().filter(|id| *id > self.last).collect();
+        let mut longer: Vec<EntryId> = self.torn_ends.iter().copied().filter(|id| *id > self.last).collect();
         longer.sort();
-        let mended = longer
-            .iter()
-            .rev()
-            .map(|last| self.history_upto(*last, committed))
-            .find(|history| history.missing.is_none());
-        mended.unwrap_or_else(|| self.history_upto(self.last, committed))
+        let mended =
+            longer.iter().rev().map(|last| self.merged_upto(*last, committed)).find(|merged| merged.missing.is_none());
+        mended.unwrap_or_else(|| self.merged_upto(self.last, committed))
     }
 
-    fn history_upto(&self, last: EntryId, committed: u64) -> History<'_> {
+    fn merged_upto(&self, last: EntryId, committed: u64) -> MergedEntries<'_> {
         let mut payloads = BTreeMap::new();
         let (mut after, mut term_before) = (last, None);
         for (&index, terms) in self.entries.range(..=last.index).rev() {
@@ -150,47 +147,47 @@ impl Logs {
         }
         let count = last.index.max(committed) - self.base.index - payloads.len() as u64;
         let first = (self.base.index + 1..).find(|index| !payloads.contains_key(index));
-        History { payloads, missing: first.filter(|_| count > 0).map(|first| (first, count)) }
+        MergedEntries { payloads, missing: first.filter(|_| count > 0).map(|first| (first, count)) }
     }
 
-    fn take(&mut self, walk: &mut Walk, entry: &Entry<'_>) {
-        if let Some((_, id)) = walk.broken.take_if(|(round, _)| *round != entry.round) {
+    fn take(&mut self, scan: &mut OldLogScan, entry: &OldEntry<'_>) {
+        if let Some((_, id)) = scan.broken.take_if(|(round, _)| *round != entry.round) {
             self.reach(id);
         }
-        if walk.is_after_gap {
-            walk.terms.clear(); // The gap may have replaced them.
+        if scan.is_after_gap {
+            scan.terms.clear(); // The gap may have replaced them.
         }
-        walk.has_damage |= walk.is_after_gap || entry.payload.is_none();
-        if walk.is_after_gap && !entry.begins_round || entry.payload.is_none() {
-            walk.broken.get_or_insert((entry.round, EntryId::default()));
+        scan.has_damage |= scan.is_after_gap || entry.payload.is_none();
+        if scan.is_after_gap && !entry.begins_round || entry.payload.is_none() {
+            scan.broken.get_or_insert((entry.round, EntryId::default()));
         }
-        walk.end = entry.end;
+        scan.end = entry.end;
         if entry.ends_segment || entry.id.index <= self.base.index {
             return;
         }
-        match (&mut walk.broken, entry.payload) {
+        match (&mut scan.broken, entry.payload) {
             (None, _) => self.reach(entry.id),
             (Some((_, last)), Some(_)) => *last = entry.id,
             (Some(_), None) => {}
         }
-        self.note(walk, entry);
+        self.note(scan, entry);
     }
 
-    fn note(&mut self, walk: &mut Walk, entry: &Entry<'_>) {
+    fn note(&mut self, scan: &mut OldLogScan, entry: &OldEntry<'_>) {
         let EntryId { term, index } = entry.id;
-        walk.terms.split_off(&index);
-        let term_before = walk.terms.get(&(index - 1)).copied();
+        scan.terms.split_off(&index);
+        let term_before = scan.terms.get(&(index - 1)).copied();
         if term_before.is_none() {
-            walk.terms.clear(); // The node installed a snapshot, and its log began anew.
+            scan.terms.clear(); // The node installed a snapshot, and its log began anew.
         }
-        walk.terms.insert(index, term);
+        scan.terms.insert(index, term);
         let known = self.entries.entry(index).or_default().entry(term).or_default();
         known.term_before = known.term_before.or(term_before);
         known.payload = known.payload.take().or_else(|| entry.payload.map(<[u8]>::to_vec));
-        for (index, term) in walk.terms.range(walk.committed_upto..).take_while(|(index, _)| **index <= entry.commit) {
+        for (index, term) in scan.terms.range(scan.committed_upto..).take_while(|(index, _)| **index <= entry.commit) {
             self.entries.entry(*index).or_default().entry(*term).or_default().is_committed = true;
         }
-        walk.committed_upto = walk.committed_upto.max(entry.commit);
+        scan.committed_upto = scan.committed_upto.max(entry.commit);
     }
 
     fn reach(&mut self, id: EntryId) {
@@ -199,8 +196,8 @@ impl Logs {
 }
 
 /// Rounds are flushed one after the other, so the start of a round proves that everything before it was durable.
-fn ending(directory: &Directory, walk: &Walk) -> Result<Ending, Error> {
-    let Some((first, _)) = directory.segments.first() else { return Ok(Ending::Lost) };
+fn ending(directory: &OldDirectory, scan: &OldLogScan) -> Result<LogEnding, Error> {
+    let Some((first, _)) = directory.segments.first() else { return Ok(LogEnding::Lost) };
     let bytes = directory::read(&directory.path.join("log/rounds"), SMALL_FILE_BYTES_MAX)?;
     let position = |round: &[u8], at| Some((u64_at(round, at)?, u32_at(round, at + 8)? as usize));
     let rounds = bytes.chunks(SECTOR_BYTES).filter_map(|bytes| {
@@ -209,37 +206,37 @@ fn ending(directory: &Directory, walk: &Walk) -> Result<Ending, Error> {
         Some((position(round, 32)?, position(round, 48)?)).filter(|(start, end)| start != end && end.0 >= *first)
     });
     Ok(match rounds.max() {
-        Some((start, _)) if start > walk.end.max((*first, SECTOR_BYTES)) => Ending::Lost,
-        Some((_, end)) if end > walk.end => Ending::Torn,
-        None if walk.end != Position::default() => Ending::Torn,
-        _ if walk.broken.is_some() => Ending::Torn,
-        _ => Ending::Whole,
+        Some((start, _)) if start > scan.end.max((*first, SECTOR_BYTES)) => LogEnding::Lost,
+        Some((_, end)) if end > scan.end => LogEnding::Torn,
+        None if scan.end != SegmentOffset::default() => LogEnding::Torn,
+        _ if scan.broken.is_some() => LogEnding::Torn,
+        _ => LogEnding::Whole,
     })
 }
 
-struct Segment<'a> {
+struct OldSegment<'a> {
     number: u64,
     signature: [u8; 8],
     seed: u32,
     bytes: &'a [u8],
 }
 
-impl<'a> Segment<'a> {
-    fn new(directory: &Directory, number: u64, bytes: &'a [u8]) -> Option<Segment<'a>> {
+impl<'a> OldSegment<'a> {
+    fn new(directory: &OldDirectory, number: u64, bytes: &'a [u8]) -> Option<OldSegment<'a>> {
         // Every entry repeats the signature, so a damaged header loses nothing.
         let at = if sector(bytes, b"HELIOSEG").is_some() { 24 } else { SECTOR_BYTES + 8 };
         let signature = u64_at(bytes, at).filter(|signature| *signature != 0)?.to_le_bytes();
         let (cluster, nonce) = (directory.cluster.to_le_bytes(), directory.nonce.to_le_bytes());
         let seed = crc32fast::hash(&[&cluster[..], &nonce, &number.to_le_bytes(), &signature].concat());
-        Some(Segment { number, signature, seed, bytes })
+        Some(OldSegment { number, signature, seed, bytes })
     }
 
     /// The first entry at or after `from`, and its offset.
-    fn next_entry(&self, from: usize) -> Option<(usize, Entry<'a>)> {
+    fn next_entry(&self, from: usize) -> Option<(usize, OldEntry<'a>)> {
         (from..self.bytes.len()).step_by(ENTRY_ALIGN_BYTES).find_map(|at| Some((at, self.entry(at)?)))
     }
 
-    fn entry(&self, at: usize) -> Option<Entry<'a>> {
+    fn entry(&self, at: usize) -> Option<OldEntry<'a>> {
         let (header, rest) = self.bytes[at..].split_at_checked(ENTRY_HEADER_BYTES)?;
         if header[8..16] != self.signature {
             return None;
@@ -248,7 +245,7 @@ impl<'a> Segment<'a> {
         let length = u32_at(header, 4)? as usize;
         let ends_segment = header[60] == KIND_SEGMENT_END;
         let next = (at + ENTRY_HEADER_BYTES + length + 4).next_multiple_of(ENTRY_ALIGN_BYTES);
-        Some(Entry {
+        Some(OldEntry {
             id: EntryId { term: u64_at(header, 32)?, index: u64_at(header, 40)? },
             round: u64_at(header, 16)?,
             begins_round: u32_at(header, 56)? as usize == at && header[61] & FLAG_CONTINUED == 0,
@@ -262,35 +259,35 @@ impl<'a> Segment<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Entry, EntryId, Logs, Walk};
+    use super::{EntryId, OldEntry, OldLogScan, OldLogs};
 
     /// A log is words `INDEX.TERM`, each a round of its own. `/N` adds a commit hint, `!` damages the payload, `+` continues the round
     /// before, and `?` is an entry that cannot be read at all. The history is the term of each entry.
     fn check(texts: &[&str], expected: &str) {
-        let mut logs = Logs::after(EntryId::default());
+        let mut logs = OldLogs::after(EntryId::default());
         for text in texts {
-            let (mut walk, mut round) = (Walk::default(), 0);
+            let (mut scan, mut round) = (OldLogScan::default(), 0);
             for word in text.split(' ') {
                 round += u64::from(!word.contains('+'));
                 let numbers = word.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
                 let [index, term, commit, ..] = numbers.chain([0]).collect::<Vec<u64>>()[..] else {
-                    walk.is_after_gap = true;
+                    scan.is_after_gap = true;
                     continue;
                 };
                 let bytes = [term as u8];
                 let (id, payload) = (EntryId { term, index }, (!word.contains('!')).then_some(&bytes[..]));
                 let begins_round = !word.contains('+');
                 logs.take(
-                    &mut walk,
-                    &Entry { id, round, begins_round, commit, ends_segment: false, payload, end: (1, 1) },
+                    &mut scan,
+                    &OldEntry { id, round, begins_round, commit, ends_segment: false, payload, end: (1, 1) },
                 );
-                walk.is_after_gap = false;
+                scan.is_after_gap = false;
             }
-            logs.remains.extend(walk.broken.map(|(_, id)| id));
+            logs.torn_ends.extend(scan.broken.map(|(_, id)| id));
         }
-        let history = logs.history(0);
-        let terms = history.payloads.iter().map(|(index, payload)| format!("{index}.{}", payload[0]));
-        let missing = history.missing.map(|(first, count)| format!("lacks {count} from {first}"));
+        let merged = logs.merged(0);
+        let terms = merged.payloads.iter().map(|(index, payload)| format!("{index}.{}", payload[0]));
+        let missing = merged.missing.map(|(first, count)| format!("lacks {count} from {first}"));
         assert_eq!(terms.chain(missing).collect::<Vec<_>>().join(" "), expected, "of {texts:?}");
     }
 

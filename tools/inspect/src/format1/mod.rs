@@ -22,17 +22,17 @@ mod state;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-pub use self::chunks::Bytes;
-use self::chunks::Chunks;
-use self::directory::Directory;
+use self::chunks::OldChunks;
+pub use self::chunks::OldImageBytes;
 pub use self::directory::Error;
-use self::log::{Ending, Logs};
-use self::state::State;
-pub use self::state::{Image, Inbox};
+use self::directory::OldDirectory;
+use self::log::{LogEnding, OldLogs};
+use self::state::OldState;
+pub use self::state::{Format1Image, Format1Inbox};
 
 /// Why images that the cluster accepted may be unknown.
 #[derive(Debug, thiserror::Error)]
-pub enum Gap {
+pub enum OldClusterGap {
     #[error(
         "the logs of {needed} of the voters {voters:?} are needed, and only those of {found:?} are here, undamaged at their end"
     )]
@@ -46,45 +46,45 @@ pub struct OldCluster {
     /// Its id.
     pub id: u128,
     /// Every registered name, in the order of registration.
-    pub inboxes: Vec<Inbox>,
+    pub inboxes: Vec<Format1Inbox>,
     /// Empty if every accepted image is known.
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<OldClusterGap>,
     /// Damage that was found, for people.
     pub warnings: Vec<String>,
-    chunks: Chunks,
-    directories: Vec<Directory>,
+    chunks: OldChunks,
+    directories: Vec<OldDirectory>,
 }
 
 impl OldCluster {
     /// Reads the directories, of which there must be at least one. Their order does not matter.
     pub fn read(paths: &[PathBuf]) -> Result<OldCluster, Error> {
-        let directories = paths.iter().map(|path| Directory::open(path)).collect::<Result<Vec<_>, _>>()?;
+        let directories = paths.iter().map(|path| OldDirectory::open(path)).collect::<Result<Vec<_>, _>>()?;
         let first = &directories[0];
         if let Some(other) = directories.iter().find(|other| other.cluster != first.cluster) {
             return Err(Error::Clusters { first: first.path.clone(), other: other.path.clone() });
         }
         let mut warnings = Vec::new();
         let (base, mut state) = snapshot::newest(&directories, &mut warnings)?;
-        let mut logs = Logs::after(base);
+        let mut logs = OldLogs::after(base);
         let mut endings = Vec::new();
         for directory in &directories {
             endings.push(logs.add(directory, &mut warnings)?);
         }
         // A snapshot that cannot be read still proves that its entries were committed.
         let committed = directories.iter().flat_map(|directory| &directory.snapshots).map(|(index, _)| *index).max();
-        let history = logs.history(committed.unwrap_or(0));
-        for (&index, payload) in &history.payloads {
+        let merged = logs.merged(committed.unwrap_or(0));
+        for (&index, payload) in &merged.payloads {
             state.apply(index, payload).ok_or(Error::Record { index })?;
         }
         let mut gaps = Vec::from_iter(minority(&directories, &endings, &state, &mut warnings));
-        gaps.extend(history.missing.map(|(first, count)| Gap::Entries { first, count }));
+        gaps.extend(merged.missing.map(|(first, count)| OldClusterGap::Entries { first, count }));
         let inboxes = state.into_inboxes();
-        let chunks = Chunks::find(&directories, &inboxes)?;
+        let chunks = OldChunks::find(&directories, &inboxes)?;
         Ok(OldCluster { id: first.cluster, inboxes, gaps, warnings, chunks, directories })
     }
 
     /// Reads an image once and checks it. `None` if the directories have no intact copy of some part of it.
-    pub fn bytes_of(&self, image: &Image) -> Result<Option<Bytes>, Error> {
+    pub fn bytes_of(&self, image: &Format1Image) -> Result<Option<OldImageBytes>, Error> {
         self.chunks.verify(image)
     }
 
@@ -95,7 +95,12 @@ impl OldCluster {
 }
 
 /// Every committed entry is in the logs of a majority of the voters, so any other majority has it at least once.
-fn minority(directories: &[Directory], endings: &[Ending], state: &State, warnings: &mut Vec<String>) -> Option<Gap> {
+fn minority(
+    directories: &[OldDirectory],
+    endings: &[LogEnding],
+    state: &OldState,
+    warnings: &mut Vec<String>,
+) -> Option<OldClusterGap> {
     let members = || directories.iter().zip(endings).filter_map(|(dir, end)| Some((dir, dir.member.as_ref()?, *end)));
     let voters = members().next().map(|(_, member, _)| member.voters.clone()).unwrap_or_default();
     let (mut found, mut whole) = (BTreeSet::new(), BTreeSet::new());
@@ -103,16 +108,16 @@ fn minority(directories: &[Directory], endings: &[Ending], state: &State, warnin
         let path = directory.path.display();
         if member.incarnation < state.incarnation_of(member.node) {
             warnings.push(format!("{path}: node {} got a newer directory with --rejoin", member.node));
-        } else if member.is_healing || ending == Ending::Lost {
+        } else if member.is_repairing_log || ending == LogEnding::Lost {
             warnings.push(format!("{path}: its log has lost its last entries"));
         } else if voters.contains(&member.node) {
             found.insert(member.node);
-            whole.extend((ending == Ending::Whole).then_some(member.node));
+            whole.extend((ending == LogEnding::Whole).then_some(member.node));
         }
     }
     let needed = voters.len() / 2 + 1;
     if found.len() < needed {
-        return Some(Gap::Minority { needed, voters, found: found.into_iter().collect() });
+        return Some(OldClusterGap::Minority { needed, voters, found: found.into_iter().collect() });
     }
     if whole.len() < needed {
         let torn = Vec::from_iter(found.difference(&whole));

@@ -9,17 +9,17 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
-use super::directory::{self, Directory, Error};
+use super::directory::{self, Error, OldDirectory};
 use super::fields::{SECTOR_BYTES, crc32_from, sector, u32_at, u64_at, u128_at};
 use super::log::EntryId;
-use super::state::State;
+use super::state::OldState;
 
 const PIECE_HEADER_BYTES: usize = 32;
 const PAYLOAD_BYTES_MAX: usize = 2 << 20;
 const KIND_END: u8 = 2;
 
 /// The state in the newest whole snapshot, and its last entry. Without one, the state before the first entry.
-pub fn newest(directories: &[Directory], warnings: &mut Vec<String>) -> Result<(EntryId, State), Error> {
+pub fn newest(directories: &[OldDirectory], warnings: &mut Vec<String>) -> Result<(EntryId, OldState), Error> {
     let mut files: Vec<_> = directories.iter().flat_map(|directory| &directory.snapshots).collect();
     files.sort_by_key(|(index, _)| Reverse(*index));
     for (_, path) in files {
@@ -28,10 +28,10 @@ pub fn newest(directories: &[Directory], warnings: &mut Vec<String>) -> Result<(
             None => warnings.push(format!("{}: is damaged, and not used", path.display())),
         }
     }
-    Ok((EntryId::default(), State::default()))
+    Ok((EntryId::default(), OldState::default()))
 }
 
-fn read(path: &Path, cluster: u128) -> Result<Option<(EntryId, State)>, Error> {
+fn read(path: &Path, cluster: u128) -> Result<Option<(EntryId, OldState)>, Error> {
     let Some(file) = directory::open(path)? else { return Ok(None) };
     let mut failure = None;
     let found = parse(cluster, |offset, length| {
@@ -42,12 +42,12 @@ fn read(path: &Path, cluster: u128) -> Result<Option<(EntryId, State)>, Error> {
     failure.map_or(Ok(found), Err)
 }
 
-fn parse(cluster: u128, mut read: impl FnMut(u64, usize) -> Option<Vec<u8>>) -> Option<(EntryId, State)> {
+fn parse(cluster: u128, mut read: impl FnMut(u64, usize) -> Option<Vec<u8>>) -> Option<(EntryId, OldState)> {
     let header = read(0, SECTOR_BYTES)?;
     let header = sector(&header, b"HELIOSNP").filter(|header| u128_at(header, 32) == Some(cluster))?;
     let last = EntryId { index: u64_at(header, 16)?, term: u64_at(header, 24)? };
     let seed = u32_at(header, SECTOR_BYTES - 4)?;
-    let (mut state, mut offset, mut number) = (State::at(last.index), SECTOR_BYTES as u64, 0);
+    let (mut state, mut offset, mut number) = (OldState::from_index(last.index), SECTOR_BYTES as u64, 0);
     loop {
         let length = Some(u32_at(&read(offset, 8)?, 4)? as usize).filter(|length| *length <= PAYLOAD_BYTES_MAX)?;
         let piece = read(offset, PIECE_HEADER_BYTES + length)?;

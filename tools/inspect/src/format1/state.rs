@@ -27,7 +27,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::fields::{Table, pair, u16_at, u32_at, u64_at};
+use super::fields::{FlatTable, pair, u16_at, u32_at, u64_at};
 
 const SESSION_WINDOW: u64 = 1024;
 const HOLDER_BYTES: usize = 16;
@@ -35,22 +35,22 @@ const HOLDER_BYTES: usize = 16;
 const SENDER_UNKNOWN: &str = "unknown";
 
 /// Node, incarnation and core.
-type Holder = (u64, u32, u16);
+type OldHolder = (u64, u32, u16);
 
 /// A registered name.
-pub struct Inbox {
+pub struct Format1Inbox {
     /// Unique in the old cluster.
     pub id: u64,
     pub name: String,
     /// The receiver has acknowledged all places up to this one.
     pub acked: u64,
     /// The images at the following places.
-    pub waiting: Vec<Image>,
+    pub waiting: Vec<Format1Image>,
 }
 
 /// An image that waits in an inbox.
 #[derive(Clone)]
-pub struct Image {
+pub struct Format1Image {
     /// Session and sequence.
     pub id: (u64, u64),
     pub length: u64,
@@ -62,34 +62,34 @@ pub struct Image {
     pub is_notice: bool,
 }
 
-struct Queue {
+struct OldQueue {
     name: String,
     acked: u64,
     acked_record: u64, // only as the snapshot has it
     records: VecDeque<u64>,
 }
 
-struct Session {
+struct OldSession {
     sender: Arc<str>,
     low_water: u64,
     used_ms: u64,
-    images: BTreeMap<u64, Remembered>, // by sequence, from `low_water` on
+    images: BTreeMap<u64, OldSessionImage>, // by sequence, from `low_water` on
 }
 
-struct Remembered {
+struct OldSessionImage {
     fingerprint: (u64, u64),
     ready: Vec<(u64, u64)>, // inbox and record
 }
 
-struct Undelivered {
-    image: Image,
+struct OldUndelivered {
+    image: Format1Image,
     receivers: Vec<u64>,
-    holders: Vec<Holder>,
+    holders: Vec<OldHolder>,
     left: usize, // receivers that have not acknowledged
 }
 
 #[derive(Default)]
-pub struct State {
+pub struct OldState {
     applied: u64,
     /// An entry was skipped. From then on a doubtful image is kept: it had better arrive twice than never.
     has_gap: bool,
@@ -97,20 +97,20 @@ pub struct State {
     time_ms: u64,
     incarnations: BTreeMap<u64, u32>,
     names: BTreeMap<String, u64>,
-    queues: BTreeMap<u64, Queue>,
-    sessions: BTreeMap<u64, Session>,
-    undelivered: BTreeMap<u64, Undelivered>,
+    queues: BTreeMap<u64, OldQueue>,
+    sessions: BTreeMap<u64, OldSession>,
+    undelivered: BTreeMap<u64, OldUndelivered>,
 }
 
-impl State {
+impl OldState {
     /// An empty state for the pieces of the snapshot at `index`.
-    pub fn at(index: u64) -> State {
-        State { applied: index, ..State::default() }
+    pub fn from_index(index: u64) -> OldState {
+        OldState { applied: index, ..OldState::default() }
     }
 
     /// Takes the next piece of a snapshot. `None` if it makes no sense.
     pub fn add_piece(&mut self, bytes: &[u8]) -> Option<()> {
-        let piece = Table::root(bytes)?;
+        let piece = FlatTable::root(bytes)?;
         if let Some(head) = piece.table(0) {
             (self.image_bytes_max, self.time_ms) = (Some(head.u64(2)?), head.u64(3)?);
             for member in head.table(4)?.tables(1)? {
@@ -126,10 +126,13 @@ impl State {
         for image in piece.tables(3)? {
             let (session, sequence) = image.pair(0)?;
             let ready = image.items(2, 16)?.map(pair).collect::<Option<_>>()?;
-            self.sessions.get_mut(&session)?.images.insert(sequence, Remembered { fingerprint: image.pair(1)?, ready });
+            self.sessions
+                .get_mut(&session)?
+                .images
+                .insert(sequence, OldSessionImage { fingerprint: image.pair(1)?, ready });
         }
         for item in piece.tables(4)? {
-            let image = Image::new(item.pair(1)?, item.pair(2)?, item.text(3)?.into(), item.text(4)?);
+            let image = Format1Image::new(item.pair(1)?, item.pair(2)?, item.text(3)?.into(), item.text(4)?);
             self.enqueue(item.u64(0)?, image, item.numbers(5)?, holders(item, 6)?)?;
         }
         Some(())
@@ -142,7 +145,7 @@ impl State {
         if payload.is_empty() {
             return Some(()); // The first entry of a term.
         }
-        let record = Table::root(payload)?;
+        let record = FlatTable::root(payload)?;
         self.time_ms = self.time_ms.max(record.u64(0)?);
         let body = record.table(2)?;
         match record.inline(1)?.first()? {
@@ -173,14 +176,14 @@ impl State {
         self.incarnations.get(&node).copied().unwrap_or(0)
     }
 
-    pub fn into_inboxes(self) -> Vec<Inbox> {
-        let inbox = |(id, queue): (u64, Queue)| {
+    pub fn into_inboxes(self) -> Vec<Format1Inbox> {
+        let inbox = |(id, queue): (u64, OldQueue)| {
             let image = |record| {
-                let Undelivered { image, holders, .. } = &self.undelivered[record];
-                Image { is_notice: holders.is_empty() && *image.sender == queue.name, ..image.clone() }
+                let OldUndelivered { image, holders, .. } = &self.undelivered[record];
+                Format1Image { is_notice: holders.is_empty() && *image.sender == queue.name, ..image.clone() }
             };
             let waiting = queue.records.iter().map(image).collect();
-            Inbox { id, name: queue.name, acked: queue.acked, waiting }
+            Format1Inbox { id, name: queue.name, acked: queue.acked, waiting }
         };
         self.queues.into_iter().map(inbox).collect()
     }
@@ -188,16 +191,16 @@ impl State {
     fn register(&mut self, id: u64, name: &str, (acked, acked_record): (u64, u64)) {
         if !self.names.contains_key(name) {
             self.names.insert(name.to_owned(), id);
-            self.queues.insert(id, Queue { name: name.to_owned(), acked, acked_record, records: VecDeque::new() });
+            self.queues.insert(id, OldQueue { name: name.to_owned(), acked, acked_record, records: VecDeque::new() });
         }
     }
 
     fn open_session(&mut self, id: u64, sender: &str, low_water: u64, used_ms: u64) {
-        self.sessions.insert(id, Session { sender: sender.into(), low_water, used_ms, images: BTreeMap::new() });
+        self.sessions.insert(id, OldSession { sender: sender.into(), low_water, used_ms, images: BTreeMap::new() });
     }
 
     /// A record that was refused, or that repeats another, changes nothing.
-    fn make_ready(&mut self, index: u64, body: Table<'_>) -> Option<()> {
+    fn make_ready(&mut self, index: u64, body: FlatTable<'_>) -> Option<()> {
         let (id @ (session_id, sequence), fingerprint, low_water) = (body.pair(3)?, body.pair(4)?, body.u64(5)?);
         let mut receivers = body.numbers(1)?;
         if self.has_gap {
@@ -224,9 +227,9 @@ impl State {
         }
         (session.used_ms, session.low_water) = (self.time_ms, low_water);
         session.images = session.images.split_off(&low_water);
-        let known = session.images.entry(sequence).or_insert(Remembered { fingerprint, ready: Vec::new() });
+        let known = session.images.entry(sequence).or_insert(OldSessionImage { fingerprint, ready: Vec::new() });
         known.ready.extend(receivers.iter().map(|inbox| (*inbox, index)));
-        let image = Image::new(id, fingerprint, session.sender.clone(), body.text(0)?);
+        let image = Format1Image::new(id, fingerprint, session.sender.clone(), body.text(0)?);
         self.enqueue(index, image, receivers, holders(body, 2)?)
     }
 
@@ -242,7 +245,13 @@ impl State {
         }
     }
 
-    fn enqueue(&mut self, record: u64, image: Image, receivers: Vec<u64>, holders: Vec<Holder>) -> Option<()> {
+    fn enqueue(
+        &mut self,
+        record: u64,
+        image: Format1Image,
+        receivers: Vec<u64>,
+        holders: Vec<OldHolder>,
+    ) -> Option<()> {
         let mut left = 0;
         for inbox in &receivers {
             let queue = self.queues.get_mut(inbox)?;
@@ -251,7 +260,7 @@ impl State {
                 left += 1;
             }
         }
-        self.undelivered.insert(record, Undelivered { image, receivers, holders, left }).is_none().then_some(())
+        self.undelivered.insert(record, OldUndelivered { image, receivers, holders, left }).is_none().then_some(())
     }
 
     fn acknowledge(&mut self, upto: &[(u64, u64)]) -> Option<()> {
@@ -272,7 +281,7 @@ impl State {
     }
 
     /// One record takes the last holder from at most one image. Its sender is told in its own inbox, and that takes a place there.
-    fn lose(&mut self, index: u64, holder: Holder, records: &[u64]) -> Option<()> {
+    fn lose(&mut self, index: u64, holder: OldHolder, records: &[u64]) -> Option<()> {
         let mut damaged = None;
         for record in records {
             let Some(undelivered) = self.undelivered.get_mut(record) else { continue };
@@ -292,16 +301,16 @@ impl State {
     }
 }
 
-impl Image {
-    fn new(id: (u64, u64), (length, checksum): (u64, u64), sender: Arc<str>, name: &str) -> Image {
-        Image { id, length, checksum, sender, name: name.into(), is_notice: false }
+impl Format1Image {
+    fn new(id: (u64, u64), (length, checksum): (u64, u64), sender: Arc<str>, name: &str) -> Format1Image {
+        Format1Image { id, length, checksum, sender, name: name.into(), is_notice: false }
     }
 }
 
-fn holders(table: Table<'_>, field: usize) -> Option<Vec<Holder>> {
+fn holders(table: FlatTable<'_>, field: usize) -> Option<Vec<OldHolder>> {
     table.items(field, HOLDER_BYTES)?.map(holder).collect()
 }
 
-fn holder(bytes: &[u8]) -> Option<Holder> {
+fn holder(bytes: &[u8]) -> Option<OldHolder> {
     Some((u64_at(bytes, 0)?, u32_at(bytes, 8)?, u16_at(bytes, 12)?))
 }

@@ -7,7 +7,7 @@ use disk::log_tail::SegmentTail;
 use logic::group::log::layout::{
     ENTRY_ALIGN_BYTES, ENTRY_HEADER_BYTES, PAYLOAD_BYTES_MAX, SEGMENT_HEADER_BYTES, entry_bytes,
 };
-use logic::group::log::{EntryKind, Found, HeaderError, Position, Reader, Reason, SegmentHeader};
+use logic::group::log::{DecodedEntry, EntryError, EntryKind, HeaderError, LogPosition, SegmentHeader, SegmentReader};
 use logic::seam::io::SegmentId;
 use proto::checksum::crc32;
 
@@ -19,7 +19,7 @@ const _: () = assert!(WINDOW_BYTES > ENTRY_HEADER_BYTES && SEGMENT_HEADER_BYTES.
 
 /// An entry that was shown, as it was then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct ShownEntry {
     pub segment: SegmentId,
     pub offset: u32,
     pub next: u32,
@@ -60,13 +60,15 @@ impl LiveSegment {
     }
 
     /// Reads until the next entry is whole, or until it is clear that there is none yet.
-    pub fn fill(&mut self) -> io::Result<Result<(), Reason>> {
+    pub fn fill(&mut self) -> io::Result<Result<(), EntryError>> {
         if self.fresh_end < self.offset.saturating_add(ENTRY_HEADER_BYTES) {
             self.read_upto(self.offset.saturating_add(WINDOW_BYTES))?;
         }
         match self.entry() {
             Ok(_) => Ok(Ok(())),
-            Err(reason) if reason == Reason::Zeros || self.fresh_end >= self.offset.saturating_add(ENTRY_BYTES_MAX) => {
+            Err(reason)
+                if reason == EntryError::Zeros || self.fresh_end >= self.offset.saturating_add(ENTRY_BYTES_MAX) =>
+            {
                 Ok(Err(reason))
             }
             Err(_) => {
@@ -77,14 +79,14 @@ impl LiveSegment {
     }
 
     /// The next entry, if `fill` found it whole.
-    pub fn entry(&self) -> Result<Found<'_>, Reason> {
+    pub fn entry(&self) -> Result<DecodedEntry<'_>, EntryError> {
         self.reader().entry(self.offset)
     }
 
     /// The facts by which a whole entry is recognised later.
-    pub fn as_shown(&self, found: &Found<'_>) -> Shown {
+    pub fn identify(&self, found: &DecodedEntry<'_>) -> ShownEntry {
         let bytes = &self.tail.bytes()[found.offset as usize..found.next as usize];
-        Shown {
+        ShownEntry {
             segment: self.header.segment,
             offset: found.offset,
             next: found.next,
@@ -94,23 +96,23 @@ impl LiveSegment {
     }
 
     /// Whether the segment still has this entry as it was shown.
-    pub fn holds(&mut self, shown: &Shown) -> io::Result<bool> {
+    pub fn holds(&mut self, shown: &ShownEntry) -> io::Result<bool> {
         let (start, end) = (shown.offset as usize, shown.next as usize);
         self.tail.read(start, end - start)?;
         let reader = self.reader();
-        Ok(reader.entry(shown.offset).is_ok_and(|found| self.as_shown(&found) == *shown))
+        Ok(reader.entry(shown.offset).is_ok_and(|found| self.identify(&found) == *shown))
     }
 
     /// Whether a later entry of this segment proves that the bytes at `offset` were durable. Reads the whole rest.
     pub fn proves_itself(&mut self) -> io::Result<bool> {
         self.read_upto(u32::MAX)?;
-        let bad = Position { segment: self.header.segment, offset: self.offset };
+        let bad = LogPosition { segment: self.header.segment, offset: self.offset };
         let mut later = self.reader().resync(self.offset + ENTRY_ALIGN_BYTES);
         Ok(later.any(|found| found.round_start(self.header.segment) > bad))
     }
 
     /// Whether an entry from `offset` on proves that the bytes at `bad`, in an earlier segment, were durable.
-    pub fn proves(&mut self, bad: Position) -> io::Result<bool> {
+    pub fn proves(&mut self, bad: LogPosition) -> io::Result<bool> {
         while self.fill()?.is_ok() {
             let Ok(found) = self.entry() else { break };
             if found.round_start(self.header.segment) > bad {
@@ -123,7 +125,7 @@ impl LiveSegment {
 
     /// The offset of the first whole entry after the bad place at `offset`, and how many bytes are in use from `offset`
     /// on. Reads the whole rest.
-    pub fn look_behind(&mut self) -> io::Result<(Option<u32>, u32)> {
+    pub fn scan_past_damage(&mut self) -> io::Result<(Option<u32>, u32)> {
         self.fresh_end = 0;
         self.read_upto(u32::MAX)?;
         let reader = self.reader();
@@ -131,8 +133,8 @@ impl LiveSegment {
         Ok((next, reader.used_end(self.offset) - self.offset))
     }
 
-    fn reader(&self) -> Reader<'_> {
-        Reader::new(self.tail.bytes()).expect("the header was read, and is compared whenever it is read again")
+    fn reader(&self) -> SegmentReader<'_> {
+        SegmentReader::new(self.tail.bytes()).expect("the header was read, and is compared whenever it is read again")
     }
 
     fn read_upto(&mut self, end: u32) -> io::Result<()> {

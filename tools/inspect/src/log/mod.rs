@@ -8,19 +8,19 @@ pub mod names;
 pub mod segment;
 pub mod segments;
 
-use logic::group::log::{EntryKind, Found};
+use logic::group::log::{DecodedEntry, EntryKind};
 use proto::codec::decode_record;
-use proto::history::Forward;
+use proto::history::ForwardRecord;
 use proto::ids::{ImageId, Sequence};
 use proto::record::Record;
 
 /// The record of an entry: none if it has none, an error if this program cannot decode it.
-pub fn record_of(found: &Found<'_>) -> Option<Result<Record, String>> {
+pub fn record_of(found: &DecodedEntry<'_>) -> Option<Result<Record, String>> {
     let is_record = found.header.kind == EntryKind::Record && !found.payload.is_empty();
     is_record.then(|| decode_record(found.payload).map_err(|error| error.to_string()))
 }
 
 /// The id that a forward gets if it counts.
-pub fn id_of_forward(forward: &Forward) -> ImageId {
+pub fn id_of_forward(forward: &ForwardRecord) -> ImageId {
     ImageId { session: forward.session, sequence: Sequence(forward.source.1.0) }
 }

@@ -7,13 +7,13 @@ use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 
-use super::segments::Log;
-use crate::error::Fault;
+use super::segments::LogFolder;
+use crate::error::FileFault;
 use crate::snapshot::SnapshotReader;
 
 /// Learned entry by entry, in the order of the log: an entry replaces all from its index on.
 #[derive(Debug, Default)]
-pub struct Names {
+pub struct ClientNames {
     inboxes: BTreeMap<u64, String>,
     sessions: BTreeMap<u64, String>,
     // Those of snapshots. They are committed, so no entry replaces them.
@@ -21,17 +21,17 @@ pub struct Names {
     old_sessions: BTreeMap<SessionId, Arc<str>>,
 }
 
-impl Names {
+impl ClientNames {
     /// Learns from the snapshots beside a log whose first entries are gone. Returns what is wrong with those.
-    pub fn learn_snapshots(&mut self, log: &Log) -> Vec<Fault> {
+    pub fn learn_snapshots(&mut self, log: &LogFolder) -> Vec<FileFault> {
         if log.first == Some(1) && log.faults.is_empty() {
             return Vec::new();
         }
         let paths = match log.snapshots() {
             Ok(paths) => paths,
-            Err(error) => return vec![Fault::unread(log.folder.with_file_name("snapshots"), &error)],
+            Err(error) => return vec![FileFault::unreadable(log.folder.with_file_name("snapshots"), &error)],
         };
-        let mut reader = SnapshotReader::of_cluster(log.store.map(|store| store.cluster));
+        let mut reader = SnapshotReader::new(log.store.map(|store| store.cluster));
         let mut faults = Vec::new();
         for snapshot in paths.iter().filter_map(|path| reader.read(path)) {
             faults.extend(snapshot.faults());
@@ -45,7 +45,7 @@ impl Names {
 
     /// The name of an inbox, if no entry so far has shown it.
     pub fn only_in_snapshot(&self, inbox: InboxId) -> Option<&str> {
-        if self.inboxes.contains_key(&inbox.0) { None } else { self.of_inbox(inbox) }
+        if self.inboxes.contains_key(&inbox.0) { None } else { self.inbox_name(inbox) }
     }
 
     /// Learns from the next Raft entry. Must be called once for each.
@@ -68,12 +68,12 @@ impl Names {
     }
 
     /// The name that an inbox belongs to.
-    pub fn of_inbox(&self, inbox: InboxId) -> Option<&str> {
+    pub fn inbox_name(&self, inbox: InboxId) -> Option<&str> {
         self.inboxes.get(&inbox.0).map(String::as_str).or_else(|| self.old_inboxes.get(&inbox).map(|name| &**name))
     }
 
     /// The sender of a session.
-    pub fn of_session(&self, session: SessionId) -> Option<&str> {
+    pub fn sender_name(&self, session: SessionId) -> Option<&str> {
         self.sessions
             .get(&session.0)
             .map(String::as_str)

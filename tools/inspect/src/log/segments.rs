@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use disk::log_files::SegmentMap;
-use logic::group::log::{EntryKind, Position, ROUNDS_BYTES, RoundRecord, Rounds, SegmentHeader, StoreId};
+use logic::group::log::{EntryKind, LogPosition, ROUNDS_BYTES, RoundRecord, Rounds, SegmentHeader, StoreId};
 
-use super::segment::Segment;
+use super::segment::MappedSegment;
 use crate::directory::{is_live, part_of};
-use crate::error::{Error, Fault};
+use crate::error::{Error, FileFault};
 use crate::snapshot::{self, folder_with, number_of};
 
 /// A segment begins with this, whatever the file's name.
@@ -21,11 +21,11 @@ const QUIET: Duration = Duration::from_secs(2);
 
 /// What could be read of a log.
 #[derive(Default)]
-pub struct Log {
+pub struct LogFolder {
     pub folder: PathBuf,
     /// Ascending.
-    pub segments: Vec<Segment>,
-    pub faults: Vec<Fault>,
+    pub segments: Vec<MappedSegment>,
+    pub faults: Vec<FileFault>,
     /// It ends a command once the rest is shown.
     pub error: Option<Error>,
     /// Whose log it is.
@@ -35,22 +35,22 @@ pub struct Log {
     is_live: bool,
 }
 
-impl Log {
+impl LogFolder {
     /// Reads a segment, a folder of them, or a data directory.
-    pub fn at(path: &Path) -> Result<Log, Error> {
+    pub fn from_path(path: &Path) -> Result<LogFolder, Error> {
         if !path.is_dir() {
             let header =
                 SegmentMap::open(path).and_then(|map| map.touch(0, map.len()).map(|()| SegmentHeader::decode(&map)));
-            header.map_err(|error| unread(path, &error))?.map_err(|error| {
+            header.map_err(|error| unreadable(path, &error))?.map_err(|error| {
                 failure(path, &format!("is not a log segment ({error}): name a segment, or the data directory"))
             })?;
-            return Ok(Log::read(&folder_with(path), Some(path)));
+            return Ok(LogFolder::read(&folder_with(path), Some(path)));
         }
         let (folder, error) = part_of(path, "log")?;
-        fs::read_dir(&folder).map_err(|error| unread(&folder, &error))?;
-        let mut log = Log::in_folder(&folder);
+        fs::read_dir(&folder).map_err(|error| unreadable(&folder, &error))?;
+        let mut log = LogFolder::from_folder(&folder);
         if log.segments.is_empty() {
-            log.faults.iter().for_each(Fault::warn);
+            log.faults.iter().for_each(FileFault::warn);
             return Err(no_segment(path));
         }
         log.error = log.error.or(error);
@@ -58,8 +58,8 @@ impl Log {
     }
 
     /// Whatever goes wrong is one of the faults.
-    pub fn in_folder(folder: &Path) -> Log {
-        Log::read(folder, None)
+    pub fn from_folder(folder: &Path) -> LogFolder {
+        LogFolder::read(folder, None)
     }
 
     /// The snapshots beside it, the oldest first.
@@ -70,8 +70,8 @@ impl Log {
             .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })
     }
 
-    fn read(folder: &Path, only: Option<&Path>) -> Log {
-        let mut log = Log { folder: folder.to_owned(), is_live: is_live(folder), ..Log::default() };
+    fn read(folder: &Path, only: Option<&Path>) -> LogFolder {
+        let mut log = LogFolder { folder: folder.to_owned(), is_live: is_live(folder), ..LogFolder::default() };
         // First, so that the segments have all that it proves.
         let ring_path = folder.join("rounds");
         let ring = SegmentMap::open(&ring_path).and_then(|map| map.touch(0, map.len()).map(|()| map.to_vec()));
@@ -109,7 +109,7 @@ impl Log {
     fn list(&mut self) -> Vec<PathBuf> {
         let listed = fs::read_dir(&self.folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
         let mut files: Vec<PathBuf> =
-            listed.map_err(|error| self.faults.push(Fault::unread(&self.folder, &error))).unwrap_or_default();
+            listed.map_err(|error| self.faults.push(FileFault::unreadable(&self.folder, &error))).unwrap_or_default();
         // These have only old entries.
         files.retain(|path| !path.ends_with("spare") && !has_extension(path, "new"));
         files.sort();
@@ -122,23 +122,23 @@ impl Log {
         let map = match SegmentMap::open(path) {
             Ok(map) => map,
             Err(error) if !is_expected || self.is_live && error.kind() == ErrorKind::NotFound => return,
-            Err(error) => return self.faults.push(Fault::unread(path, &error)),
+            Err(error) => return self.faults.push(FileFault::unreadable(path, &error)),
         };
         if let Err(error) = map.touch(0, map.len()) {
-            self.error.get_or_insert(unread(path, &error));
-            return self.faults.push(Fault::unread(path, &error));
+            self.error.get_or_insert(unreadable(path, &error));
+            return self.faults.push(FileFault::unreadable(path, &error));
         }
         match SegmentHeader::decode(&map) {
-            Ok(header) => self.segments.push(Segment { path: path.to_owned(), header, map, writing_from: None }),
+            Ok(header) => self.segments.push(MappedSegment { path: path.to_owned(), header, map, writing_from: None }),
             Err(error) if (is_expected || map.starts_with(MAGIC)) && path.exists() => {
-                self.faults.push(Fault::new(path, format!("bad: {error}")));
+                self.faults.push(FileFault::new(path, format!("bad: {error}")));
             }
             Err(_) => {}
         }
     }
 
     /// The log was written at least up to `written`. Returns the last segment that must exist.
-    fn check_segments(&mut self, written: Option<Position>) -> u64 {
+    fn check_segments(&mut self, written: Option<LogPosition>) -> u64 {
         let mut last_needed = written.map_or(0, |written| written.segment.0);
         for segment in &self.segments {
             let header = segment.header;
@@ -153,7 +153,7 @@ impl Log {
             if segment.map.len() < header.segment_bytes as usize {
                 texts.push(format!("is cut off at {} of {} bytes", segment.map.len(), header.segment_bytes));
             }
-            let mut end = Position::first(header.segment);
+            let mut end = LogPosition::first(header.segment);
             let mut is_sealed = false;
             let mut damage = None;
             for entry in segment.walk() {
@@ -177,7 +177,7 @@ impl Log {
             }
             // Otherwise it was retired meanwhile.
             if segment.path.exists() {
-                self.faults.extend(texts.into_iter().map(|text| Fault::new(&segment.path, text)));
+                self.faults.extend(texts.into_iter().map(|text| FileFault::new(&segment.path, text)));
             }
         }
         last_needed
@@ -186,14 +186,14 @@ impl Log {
     fn check_ring(&mut self, path: PathBuf, ring: &io::Result<Vec<u8>>, newest: Option<RoundRecord>) {
         let Some(store) = self.store.filter(|_| self.first.is_some()) else { return };
         match ring {
-            Err(error) => self.faults.push(Fault::unread(path, error)),
+            Err(error) => self.faults.push(FileFault::unreadable(path, error)),
             Ok(ring) => {
                 // The ring of a running node changes while it is read.
                 let is_spoiled = |newest: RoundRecord| {
-                    !self.is_live && Rounds::new(ring, store).spoiled(newest.round).next().is_some()
+                    !self.is_live && Rounds::new(ring, store).damaged_slots(newest.round).next().is_some()
                 };
                 if ring.len() != ROUNDS_BYTES as usize || newest.is_none_or(is_spoiled) {
-                    self.faults.push(Fault::new(path, "is damaged, so a loss at the end of the log may not show"));
+                    self.faults.push(FileFault::new(path, "is damaged, so a loss at the end of the log may not show"));
                 }
             }
         }
@@ -210,7 +210,7 @@ impl Log {
                 covered + 1,
                 first - 1
             );
-            self.faults.push(Fault::new(before, text));
+            self.faults.push(FileFault::new(before, text));
         }
     }
 
@@ -227,7 +227,7 @@ impl Log {
                 2 => "is missing".to_owned(),
                 _ => format!("is missing, and so are the segments up to {}", after - 1),
             };
-            self.faults.push(Fault::new(self.path_of(before + 1), text));
+            self.faults.push(FileFault::new(self.path_of(before + 1), text));
         }
     }
 
@@ -246,10 +246,10 @@ pub fn no_segment(path: &Path) -> Error {
 }
 
 /// The failure if `path` cannot be read.
-pub fn unread(path: &Path, error: &io::Error) -> Error {
+pub fn unreadable(path: &Path, error: &io::Error) -> Error {
     match error.kind() {
         ErrorKind::NotFound => failure(path, "does not exist: name a segment, a folder of them, or a data directory"),
-        _ => Error::File(Fault::unread(path, error).to_string()),
+        _ => Error::File(FileFault::unreadable(path, error).to_string()),
     }
 }
 

@@ -21,7 +21,7 @@ use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use super::directory::{Directory, Part};
+use super::directory::{NumberedFile, SalvageDirectory};
 use super::files::{self, PIECE_BYTES};
 
 const CHUNK_BYTES: u64 = CHUNK_BYTES_MAX as u64;
@@ -32,45 +32,45 @@ const SEARCH_BYTES_MAX: i64 = 16 << 30;
 
 /// Where a chunk begins.
 #[derive(Clone, PartialEq, Eq)]
-struct Location {
+struct ChunkLocation {
     path: Arc<Path>,
     block: u32,
 }
 
 /// Chunks with the same bytes, if they are intact.
 #[derive(Clone)]
-struct Chunk {
+struct SalvagedChunk {
     number: u64,
     crc64: u64,
-    copies: Vec<Location>,
+    copies: Vec<ChunkLocation>,
 }
 
 #[derive(Default)]
-pub struct Chunks {
+pub struct SalvagedChunks {
     /// Of which objects each directory has chunks.
     pub held: Vec<BTreeSet<ObjectId>>,
-    objects: BTreeMap<ObjectId, Vec<Chunk>>, // ascending by number and checksum
-    wanted: Option<BTreeSet<ObjectId>>,      // all others are left out
-    slotless: Vec<Location>,
+    objects: BTreeMap<ObjectId, Vec<SalvagedChunk>>, // ascending by number and checksum
+    wanted: Option<BTreeSet<ObjectId>>,              // all others are left out
+    slotless: Vec<ChunkLocation>,
     searched_bytes: AtomicI64,
 }
 
 /// An image that was found intact. Each read checks its chunk again.
-pub struct Bytes {
+pub struct SalvagedBytes {
     length: u64,
-    chunks: Vec<Chunk>,
+    chunks: Vec<SalvagedChunk>,
     last: Mutex<Option<(u64, Vec<u8>)>>,
 }
 
-impl Chunks {
+impl SalvagedChunks {
     /// Reads every chunk file once.
-    pub fn find(directories: &[Directory]) -> Chunks {
-        Chunks::find_only(directories, None)
+    pub fn find(directories: &[SalvageDirectory]) -> SalvagedChunks {
+        SalvagedChunks::find_only(directories, None)
     }
 
     /// The same, but memory grows only with the objects that are wanted.
-    pub fn find_only(directories: &[Directory], wanted: Option<BTreeSet<ObjectId>>) -> Chunks {
-        let mut chunks = Chunks { wanted, ..Chunks::default() };
+    pub fn find_only(directories: &[SalvageDirectory], wanted: Option<BTreeSet<ObjectId>>) -> SalvagedChunks {
+        let mut chunks = SalvagedChunks { wanted, ..SalvagedChunks::default() };
         let mut buffer = vec![0; TABLE_BYTES];
         for directory in directories {
             chunks.held.push(BTreeSet::new());
@@ -82,7 +82,7 @@ impl Chunks {
     }
 
     /// Reads an image. `None` unless all of it is intact somewhere.
-    pub fn verify(&self, object: &ObjectId) -> Option<Bytes> {
+    pub fn verify(&self, object: &ObjectId) -> Option<SalvagedBytes> {
         let length = object.fingerprint.length;
         let known = self.objects.get(object).map_or(&[][..], Vec::as_slice);
         let count = length.div_ceil(CHUNK_BYTES);
@@ -102,21 +102,22 @@ impl Chunks {
             }),
             _ => None,
         }?;
-        Some(Bytes { length, chunks, last: Mutex::default() })
+        Some(SalvagedBytes { length, chunks, last: Mutex::default() })
     }
 
     /// What a chunk would be if it were one of those without a slot.
-    fn guesses(&self, number: u64, length: u64) -> impl Iterator<Item = Chunk> {
+    fn guesses(&self, number: u64, length: u64) -> impl Iterator<Item = SalvagedChunk> {
         let bytes = chunk_length(number, length);
         let cost = bytes.max(BLOCK_BYTES) as i64;
-        let is_allowed = move |_: &&Location| self.searched_bytes.fetch_add(cost, Ordering::Relaxed) < SEARCH_BYTES_MAX;
+        let is_allowed =
+            move |_: &&ChunkLocation| self.searched_bytes.fetch_add(cost, Ordering::Relaxed) < SEARCH_BYTES_MAX;
         self.slotless.iter().take_while(is_allowed).filter_map(move |location| {
-            Some(Chunk { number, crc64: crc64(&location.read(bytes).ok()?), copies: vec![location.clone()] })
+            Some(SalvagedChunk { number, crc64: crc64(&location.read(bytes).ok()?), copies: vec![location.clone()] })
         })
     }
 
     /// Takes the slots of the table, and those in front of the chunks. Reads on after an error, and returns it at the end.
-    fn scan(&mut self, part: &Part<ChunkFileHeader>, buffer: &mut [u8]) -> io::Result<()> {
+    fn scan(&mut self, part: &NumberedFile<ChunkFileHeader>, buffer: &mut [u8]) -> io::Result<()> {
         let file = files::open(&part.path)?;
         let path: Arc<Path> = part.path.as_path().into();
         let id = part.header.map_or(FileId(part.number), |header| header.file);
@@ -142,7 +143,7 @@ impl Chunks {
                     self.add(&path, &slot);
                     extent_end = block + slot.extent.blocks;
                 } else if block >= extent_end && is_zero(&bytes[SLOT_BYTES..CHUNK_HEADER_BYTES]) && !is_zero(bytes) {
-                    self.slotless.push(Location { path: path.clone(), block });
+                    self.slotless.push(ChunkLocation { path: path.clone(), block });
                 }
             }
         }
@@ -154,18 +155,18 @@ impl Chunks {
             return;
         }
         self.held.last_mut().expect("the directory has its set").insert(slot.object);
-        let location = Location { path: path.clone(), block: slot.extent.block };
+        let location = ChunkLocation { path: path.clone(), block: slot.extent.block };
         let number = slot.chunk.into();
         let chunks = self.objects.entry(slot.object).or_insert_with(|| Vec::with_capacity(1));
         match chunks.binary_search_by_key(&(number, slot.crc64), |chunk| (chunk.number, chunk.crc64)) {
             Ok(at) if chunks[at].copies.contains(&location) => {}
             Ok(at) => chunks[at].copies.push(location),
-            Err(at) => chunks.insert(at, Chunk { number, crc64: slot.crc64, copies: vec![location] }),
+            Err(at) => chunks.insert(at, SalvagedChunk { number, crc64: slot.crc64, copies: vec![location] }),
         }
     }
 }
 
-impl Location {
+impl ChunkLocation {
     fn read(&self, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; length];
         files::open(&self.path)?.read_exact_at(&mut bytes, offset_of(self.block) + CHUNK_HEADER_BYTES as u64)?;
@@ -173,7 +174,7 @@ impl Location {
     }
 }
 
-impl Chunk {
+impl SalvagedChunk {
     /// The first copy that is intact.
     fn read(&self, image_length: u64) -> Option<Vec<u8>> {
         let length = chunk_length(self.number, image_length);
@@ -181,7 +182,7 @@ impl Chunk {
     }
 }
 
-impl ImageSource for Bytes {
+impl ImageSource for SalvagedBytes {
     fn length(&self) -> u64 {
         self.length
     }
@@ -204,7 +205,7 @@ impl ImageSource for Bytes {
 }
 
 /// One choice for each chunk, so that together they have the image's checksum.
-fn combine(choices: &[Vec<Chunk>], image: Fingerprint) -> Option<Vec<Chunk>> {
+fn combine(choices: &[Vec<SalvagedChunk>], image: Fingerprint) -> Option<Vec<SalvagedChunk>> {
     let count = choices.iter().fold(1, |count, choice| COMBINATIONS_MAX.min(count * choice.len()));
     (0..count).find_map(|mut digits| {
         let mut picked = Vec::new();

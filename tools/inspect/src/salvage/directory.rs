@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use disk::DataDirView;
 use disk::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
-use disk::drives::{self, DriveError, Wanted};
+use disk::drives::{self, DriveError, DriveOptions};
 use logic::group::log::{HeaderError, SegmentHeader, StoreId};
-use logic::group::membership::identity::{IDENTITY_BYTES_MAX, Identity, IdentityState};
-use logic::group::snapshot::{LayoutError, SnapshotHeader};
+use logic::group::membership::identity::{IDENTITY_BYTES_MAX, IdentityState, NodeIdentity};
+use logic::group::snapshot::{SnapshotFormatError, SnapshotHeader};
 use proto::ids::ClusterId;
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
@@ -19,7 +19,7 @@ use crate::error::Error;
 const SET_ASIDE: &str = "before-rejoin-";
 
 /// A file with the number in its name, and its header if that is intact.
-pub struct Part<H> {
+pub struct NumberedFile<H> {
     pub number: u64,
     pub path: PathBuf,
     pub header: Option<H>,
@@ -27,31 +27,31 @@ pub struct Part<H> {
 
 /// What to do about a directory that a node uses.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum InUse {
+pub enum InUsePolicy {
     Refuse,
     /// For a reader that relies on checksums alone.
     Read,
 }
 
-/// With `InUse::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock file.
-pub struct Directory {
+/// With `InUsePolicy::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock file.
+pub struct SalvageDirectory {
     /// Absolute, without symbolic links.
     pub path: PathBuf,
-    pub identity: Option<Identity>,
-    pub segments: Vec<Part<SegmentHeader>>,
-    pub snapshots: Vec<Part<SnapshotHeader>>,
-    pub chunk_files: Vec<Part<ChunkFileHeader>>,
+    pub identity: Option<NodeIdentity>,
+    pub segments: Vec<NumberedFile<SegmentHeader>>,
+    pub snapshots: Vec<NumberedFile<SnapshotHeader>>,
+    pub chunk_files: Vec<NumberedFile<ChunkFileHeader>>,
     view: Option<DataDirView>,
     _lock: Option<File>,
 }
 
 /// Opens the named directories, and their drives that are still in place. Each comes once.
-pub fn open_all(paths: &[PathBuf], in_use: InUse) -> Result<Vec<Directory>, Error> {
-    let mut all = paths.iter().map(|path| Directory::open(path, in_use)).collect::<Result<Vec<_>, _>>()?;
+pub fn open_all(paths: &[PathBuf], in_use: InUsePolicy) -> Result<Vec<SalvageDirectory>, Error> {
+    let mut all = paths.iter().map(|path| SalvageDirectory::open(path, in_use)).collect::<Result<Vec<_>, _>>()?;
     let mut drives = Vec::new();
     for owner in &all {
         for drive in owner.view.iter().flat_map(DataDirView::drive_paths) {
-            match owner.has_drive(&drive).then(|| Directory::open(&drive, in_use)) {
+            match owner.has_drive(&drive).then(|| SalvageDirectory::open(&drive, in_use)) {
                 Some(Ok(directory)) => drives.push(directory),
                 Some(Err(failure)) => warn!("warning: a drive of {} is left out: {failure}", owner.path.display()),
                 None => warn!(
@@ -75,7 +75,7 @@ pub fn open_all(paths: &[PathBuf], in_use: InUse) -> Result<Vec<Directory>, Erro
             }
         }
     }
-    if all.iter().all(Directory::is_empty) {
+    if all.iter().all(SalvageDirectory::is_empty) {
         return Err(Error::Data(
             "nothing to read: name data directories or drives, which contain `core-0`; for all in one folder, FOLDER/*"
                 .to_owned(),
@@ -85,47 +85,48 @@ pub fn open_all(paths: &[PathBuf], in_use: InUse) -> Result<Vec<Directory>, Erro
 }
 
 /// The one cluster that the files name. Chunk files name none.
-pub fn cluster_of(directories: &[Directory]) -> Result<ClusterId, Error> {
-    let mut named = directories.iter().flat_map(Directory::clusters);
+pub fn cluster_of(directories: &[SalvageDirectory]) -> Result<ClusterId, Error> {
+    let mut named = directories.iter().flat_map(SalvageDirectory::clusters);
     let Some((cluster, first)) = named.next() else { return Ok(ClusterId::UNKNOWN) };
     let Some((_, other)) = named.find(|(other, _)| *other != cluster) else { return Ok(cluster) };
     let text = format!("{} and {} are of different clusters: name only one of them", first.display(), other.display());
     Err(Error::Data(text))
 }
 
-impl Directory {
-    fn open(named: &Path, in_use: InUse) -> Result<Directory, Error> {
+impl SalvageDirectory {
+    fn open(named: &Path, in_use: InUsePolicy) -> Result<SalvageDirectory, Error> {
         let refusal = |text: &str| Error::Data(format!("{}: {text}", named.display()));
         let path = fs::read_dir(named).and_then(|_| named.canonicalize());
         let path = path.map_err(|error| refusal(&format!("{error}: name a directory that you can read")))?;
-        let lock = if in_use == InUse::Refuse { files::open(&path.join("LOCK")).ok() } else { None };
+        let lock = if in_use == InUsePolicy::Refuse { files::open(&path.join("LOCK")).ok() } else { None };
         if matches!(lock.as_ref().map(File::try_lock_shared), Some(Err(TryLockError::WouldBlock))) {
             return Err(refusal("is in use: stop its node first"));
         }
         let view = data_dir_at(&path)?;
-        let identity = Identity::decode(&files::read(&path.join("identity"), IDENTITY_BYTES_MAX as u64)).ok();
-        let segments = parts(&path.join("log"), ".seg", |sector| match SegmentHeader::decode(sector) {
+        let identity = NodeIdentity::decode(&files::read(&path.join("identity"), IDENTITY_BYTES_MAX as u64)).ok();
+        let segments = numbered_files(&path.join("log"), ".seg", |sector| match SegmentHeader::decode(sector) {
             Err(HeaderError::Version { found }) => Err(found.into()),
             header => Ok(header.ok()),
         })?;
-        let snapshots = parts(&path.join("snapshots"), ".snap", |sector| match SnapshotHeader::decode(sector) {
-            Err(LayoutError::Version { found }) => Err(found.into()),
-            header => Ok(header.ok()),
-        })?;
+        let snapshots =
+            numbered_files(&path.join("snapshots"), ".snap", |sector| match SnapshotHeader::decode(sector) {
+                Err(SnapshotFormatError::Version { found }) => Err(found.into()),
+                header => Ok(header.ok()),
+            })?;
         let mut chunk_files = Vec::new();
         let cores = files::numbered(&path, "core-", "").into_iter().map(|(_, core)| core);
         for folder in cores.chain([path.clone()]) {
-            chunk_files.extend(parts(&folder, ".chk", |sector| match ChunkFileHeader::decode(sector) {
+            chunk_files.extend(numbered_files(&folder, ".chk", |sector| match ChunkFileHeader::decode(sector) {
                 Err(ChunkHeaderError::Version { found }) => Err(found),
                 header => Ok(header.ok()),
             })?);
         }
-        Ok(Directory { path, identity, segments, snapshots, chunk_files, view, _lock: lock })
+        Ok(SalvageDirectory { path, identity, segments, snapshots, chunk_files, view, _lock: lock })
     }
 
     /// What the checksums of its log begin with.
     pub fn store(&self) -> Option<StoreId> {
-        self.segments.iter().find_map(|part| Some(part.header?.store)).or_else(|| self.store_of_identity())
+        self.segments.iter().find_map(|file| Some(file.header?.store)).or_else(|| self.store_of_identity())
     }
 
     /// Whether a start would take `path` for one of this directory's drives, if it gave up the others.
@@ -133,7 +134,7 @@ impl Directory {
         let Some(view) = self.view.as_ref().filter(|_| drives::is_drive(path)) else { return false };
         let mut forget = Vec::new();
         for _ in 0..DRIVES_MAX {
-            let wanted = Wanted { paths: &[path.to_owned()], forget: &forget, rejoins: false, accept: &[] };
+            let wanted = DriveOptions { paths: &[path.to_owned()], forget: &forget, rejoins: false, accept: &[] };
             match drives::check(&self.path, view.node(), wanted) {
                 Err(DriveError::NotNamed { id, .. } | DriveError::Missing { id, .. }) => forget.push(id),
                 checked => return matches!(checked, Ok(()) | Err(DriveError::PartMissing { .. })),
@@ -150,8 +151,8 @@ impl Directory {
 
     fn clusters(&self) -> impl Iterator<Item = (ClusterId, &PathBuf)> {
         let own = self.store_of_identity().map(|store| (store.cluster, &self.path));
-        let segments = self.segments.iter().filter_map(|part| Some((part.header?.store.cluster, &part.path)));
-        let snapshots = self.snapshots.iter().filter_map(|part| Some((part.header?.cluster, &part.path)));
+        let segments = self.segments.iter().filter_map(|file| Some((file.header?.store.cluster, &file.path)));
+        let snapshots = self.snapshots.iter().filter_map(|file| Some((file.header?.cluster, &file.path)));
         own.into_iter().chain(segments).chain(snapshots)
     }
 
@@ -161,18 +162,18 @@ impl Directory {
 }
 
 /// `decode` fails with the version of an intact header of another format.
-fn parts<H>(
+fn numbered_files<H>(
     folder: &Path,
     suffix: &str,
     decode: impl Fn(&[u8; SECTOR_BYTES]) -> Result<Option<H>, u32>,
-) -> Result<Vec<Part<H>>, Error> {
-    let part = |(number, path): (u64, PathBuf)| {
+) -> Result<Vec<NumberedFile<H>>, Error> {
+    let file = |(number, path): (u64, PathBuf)| {
         let sector = files::read(&path, SECTOR_BYTES as u64);
         let header = sector.first_chunk().map_or(Ok(None), &decode).map_err(|version| {
             let remedy = if version == 1 { "`helio migrate`" } else { "the release that wrote it" };
             Error::Data(format!("{}: has format {version}: use {remedy}", path.display()))
         })?;
-        Ok(Part { number, path, header })
+        Ok(NumberedFile { number, path, header })
     };
-    files::numbered(folder, "", suffix).into_iter().map(part).collect()
+    files::numbered(folder, "", suffix).into_iter().map(file).collect()
 }

@@ -5,20 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::history::Original;
+use proto::history::OriginalImage;
 use proto::ids::ObjectId;
 use proto::record::RecordBody;
 
-use super::history::{History, Need, input_of};
-use super::log::Log;
+use super::history::{DeliveryState, SalvageCatalog, input_of};
+use super::log::SalvagedLog;
 
 /// `held` are the objects of which the directory or its drives have chunks.
-pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectId>) {
+pub fn note(catalog: &mut SalvageCatalog, log: &SalvagedLog, held: impl Iterator<Item = ObjectId>) {
     let mut everywhere = BTreeMap::new(); // each with the index of its last record
     let mut in_one_inbox = BTreeMap::new();
     for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
         let Some(RecordBody::ChangeHistory(change)) = entry.record().map(|record| record.body) else { continue };
-        for Original { record, image } in change.erased() {
+        for OriginalImage { record, image } in change.erased() {
             if change.name.is_empty() {
                 everywhere.insert(image, index);
             } else {
@@ -27,33 +27,33 @@ pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectI
         }
     }
     let mut recorded = BTreeSet::new();
-    for (key, standing) in &mut history.images {
-        let image = &standing.image;
+    for (key, status) in &mut catalog.images {
+        let image = &status.image;
         // If an image has kept its place, the record was refused, or its row has the mark.
-        let counts = |index: &u64| *index > image.index && (*index > history.exact_upto || standing.place.is_none());
+        let counts = |index: &u64| *index > image.index && (*index > catalog.exact_upto || status.place.is_none());
         if let Some(index) = everywhere.get(&image.original) {
             recorded.insert(image.original);
-            history.erased.extend(counts(index).then(|| image.bytes()));
+            catalog.erased.extend(counts(index).then(|| image.bytes()));
         }
         // Its input may have lost its record, and no chunk tells of bytes that are overwritten.
         if image.lacks_owner
             && let Some(input) = input_of(&image.description)
             && everywhere.get(&input).is_some_and(counts)
         {
-            history.erased.insert(ObjectId { image: input, ..image.object });
+            catalog.erased.insert(ObjectId { image: input, ..image.object });
         }
         // An ordered inbox refuses to erase an image that waits behind others.
-        let is_pool = history.receivers.get(&key.inbox).is_some_and(|receiver| receiver.is_pool);
-        let is_possible = is_pool || standing.need < Need::Doubtful;
+        let is_pool = catalog.receivers.get(&key.inbox).is_some_and(|receiver| receiver.is_pool);
+        let is_possible = is_pool || status.state < DeliveryState::Doubtful;
         if is_possible
             && let Some((original, index)) = in_one_inbox.get(&(key.inbox, image.index))
             && (*original == image.original || image.lacks_owner)
             && counts(index)
         {
-            standing.need = Need::Erased;
+            status.state = DeliveryState::Erased;
         }
     }
-    history
+    catalog
         .erased
         .extend(held.filter(|object| everywhere.contains_key(&object.image) && !recorded.contains(&object.image)));
 }

@@ -12,12 +12,12 @@ use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 
-use super::history::{History, Key, Need, Standing};
-use super::log::Log;
+use super::history::{DeliveryState, InboxCopy, InboxCopyKey, SalvageCatalog};
+use super::log::SalvagedLog;
 
 /// What was counted for one inbox.
 #[derive(Default)]
-struct Count {
+struct InboxCount {
     /// The last place, if no lost entry took one.
     last: u64,
     /// Index and place of each acknowledgement, ascending in both.
@@ -27,7 +27,7 @@ struct Count {
 }
 
 /// An image that was not finished before the first gap.
-struct Open {
+struct UnfinishedImage {
     index: u64,
     place: u64,
     place_max: u64,
@@ -37,8 +37,8 @@ struct Open {
 
 struct Estimate<'a> {
     state: &'a State,
-    inboxes: BTreeMap<InboxId, Count>,
-    open: BTreeMap<Key, Open>,
+    inboxes: BTreeMap<InboxId, InboxCount>,
+    open: BTreeMap<InboxCopyKey, UnfinishedImage>,
     /// Up to each of these indices, how many entries may have taken a place unseen.
     unseen: BTreeMap<u64, u64>,
     gap_upto: u64,
@@ -51,8 +51,8 @@ struct Estimate<'a> {
     unplaced: BTreeSet<ImageId>,
 }
 
-/// Continues `history` with the entries after those that `state` has applied.
-pub fn run(history: &mut History, state: &State, log: &Log) {
+/// Continues `catalog` with the entries after those that `state` has applied.
+pub fn run(catalog: &mut SalvageCatalog, state: &State, log: &SalvagedLog) {
     let mut estimate = Estimate {
         state,
         inboxes: BTreeMap::new(),
@@ -65,9 +65,11 @@ pub fn run(history: &mut History, state: &State, log: &Log) {
         unplaced: BTreeSet::new(),
     };
     let mut last = state.applied().0;
-    for (key, standing) in history.images.iter().filter(|(_, standing)| standing.need == Need::Waiting) {
+    for (key, status) in catalog.images.iter().filter(|(_, status)| status.state == DeliveryState::Waiting) {
         estimate.open.extend(
-            standing.place.map(|place| (*key, Open { index: last, place, place_max: place, is_rerouted: false })),
+            status
+                .place
+                .map(|place| (*key, UnfinishedImage { index: last, place, place_max: place, is_rerouted: false })),
         );
     }
     for (&index, entry) in log.entries.range(last + 1..) {
@@ -76,17 +78,17 @@ pub fn run(history: &mut History, state: &State, log: &Log) {
         }
         last = index;
         if let Some(record) = entry.record() {
-            history.learn_record(index, &record);
-            estimate.on_record(history, index, &record);
+            catalog.learn_record(index, &record);
+            estimate.on_record(catalog, index, &record);
         }
     }
     if !log.has_end {
         estimate.on_gap(last + 1, 1);
     }
     for (key, open) in &estimate.open {
-        let standing = history.images.get_mut(key).expect("an open image has its standing");
-        standing.need = estimate.need_of(key, open, log.fork.unwrap_or(u64::MAX));
-        standing.upto = last;
+        let status = catalog.images.get_mut(key).expect("an open image has its standing");
+        status.state = estimate.need_of(key, open, log.fork.unwrap_or(u64::MAX));
+        status.upto = last;
     }
 }
 
@@ -97,19 +99,19 @@ impl Estimate<'_> {
         self.unplaced.append(&mut self.under_way);
     }
 
-    fn on_record(&mut self, history: &mut History, index: u64, record: &Record) {
+    fn on_record(&mut self, catalog: &mut SalvageCatalog, index: u64, record: &Record) {
         match &record.body {
             RecordBody::Ready(ready) => {
-                let image = history.image_of(index, record, ready);
-                history.add(&image, Need::Doubtful);
-                self.open.range_mut(Key::all_of(image.object)).for_each(|(_, open)| open.is_rerouted = true);
+                let image = catalog.image_of(index, record, ready);
+                catalog.add(&image, DeliveryState::Doubtful);
+                self.open.range_mut(InboxCopyKey::range_of(image.object)).for_each(|(_, open)| open.is_rerouted = true);
                 for &inbox in &ready.receivers {
                     self.count(inbox).last += 1;
                     let place = self.count(inbox).last;
                     let unseen = self.unseen_upto(index) - self.unseen_upto(inbox.0.min(index));
-                    let place_max = place + unseen + self.forwards_max(history, inbox);
-                    self.open.insert(image.key(inbox), Open { index, place, place_max, is_rerouted: false });
-                    history.images.insert(image.key(inbox), Standing::new(&image, Need::Doubtful));
+                    let place_max = place + unseen + self.forwards_max(catalog, inbox);
+                    self.open.insert(image.key(inbox), UnfinishedImage { index, place, place_max, is_rerouted: false });
+                    catalog.images.insert(image.key(inbox), InboxCopy::new(&image, DeliveryState::Doubtful));
                 }
                 self.move_on(ImageId { sequence: ready.low_water, ..ready.image });
                 self.under_way.insert(ready.image);
@@ -148,24 +150,24 @@ impl Estimate<'_> {
     }
 
     /// Acknowledgements from `fork` on may mean the images of another history.
-    fn need_of(&self, key: &Key, open: &Open, fork: u64) -> Need {
-        let nothing = Count::default();
+    fn need_of(&self, key: &InboxCopyKey, open: &UnfinishedImage, fork: u64) -> DeliveryState {
+        let nothing = InboxCount::default();
         let count = self.inboxes.get(&key.inbox).unwrap_or(&nothing);
         let since = &count.acked[count.acked.partition_point(|(index, _)| *index < open.index)..];
         let proven = since[..since.partition_point(|(index, _)| *index < fork)].last();
-        let (told_at, acked) = since.last().copied().unwrap_or((open.index, 0));
+        let (acked_at, acked) = since.last().copied().unwrap_or((open.index, 0));
         if proven.is_some_and(|(_, place)| *place >= open.place_max) && !self.unplaced.contains(&key.object.image) {
-            Need::Received
-        } else if acked >= open.place || self.gap_upto > told_at || count.changed > open.index || open.is_rerouted {
-            Need::Doubtful
+            DeliveryState::Received
+        } else if acked >= open.place || self.gap_upto > acked_at || count.changed > open.index || open.is_rerouted {
+            DeliveryState::Doubtful
         } else {
-            Need::Waiting
+            DeliveryState::Waiting
         }
     }
 
     /// How many places of an inbox forwards may have taken.
-    fn forwards_max(&self, history: &History, inbox: InboxId) -> u64 {
-        let named = history.receivers.get(&inbox).filter(|receiver| !is_outbox(&receiver.name));
+    fn forwards_max(&self, catalog: &SalvageCatalog, inbox: InboxId) -> u64 {
+        let named = catalog.receivers.get(&inbox).filter(|receiver| !is_outbox(&receiver.name));
         named.map_or(self.forwards, |receiver| self.forwards_to.get(&receiver.name).copied().unwrap_or(0))
     }
 
@@ -174,9 +176,9 @@ impl Estimate<'_> {
         self.under_way.extract_if(ImageId { sequence: Sequence(0), ..next }..next, |_| true).for_each(drop);
     }
 
-    fn count(&mut self, inbox: InboxId) -> &mut Count {
+    fn count(&mut self, inbox: InboxId) -> &mut InboxCount {
         let last = self.state.inboxes().last_of(inbox).unwrap_or_default().0;
-        self.inboxes.entry(inbox).or_insert_with(|| Count { last, ..Count::default() })
+        self.inboxes.entry(inbox).or_insert_with(|| InboxCount { last, ..InboxCount::default() })
     }
 
     fn add_unseen(&mut self, index: u64, count: u64) {

@@ -8,38 +8,38 @@ use proto::ids::{InboxId, ObjectId};
 use proto::links::is_remote;
 use proto::record::RecordBody;
 
-use super::history::{History, Image, Need};
-use super::log::Log;
+use super::history::{DeliveryState, RecordedImage, SalvageCatalog};
+use super::log::SalvagedLog;
 use crate::log::id_of_forward;
 
 /// Adds the forwards that `state` has not applied, as doubtful or as unfollowed.
-pub fn follow(history: &mut History, state: &State, log: &Log) {
+pub fn follow(catalog: &mut SalvageCatalog, state: &State, log: &SalvagedLog) {
     let entries = log.entries.iter().chain(log.loose.iter().map(|(index, entry)| (index, entry)));
     let mut sources = None;
     // A repeated registration keeps the first id.
-    let registered = history.receivers.iter().rev().filter(|(inbox, _)| !history.unregistered.contains(inbox));
+    let registered = catalog.receivers.iter().rev().filter(|(inbox, _)| !catalog.unregistered.contains(inbox));
     let inboxes: BTreeMap<String, InboxId> = registered.map(|(inbox, known)| (known.name.clone(), *inbox)).collect();
     for (&index, entry) in entries.filter(|(index, _)| **index > state.applied().0) {
         let Some(record) = entry.record() else { continue };
         let RecordBody::Forward(forward) = &record.body else { continue };
-        let source = sources.get_or_insert_with(|| by_place(history)).get(&(forward.source.0, forward.source.1.0));
+        let source = sources.get_or_insert_with(|| by_place(catalog)).get(&(forward.source.0, forward.source.1.0));
         let receivers = forward.receivers.iter().map(|name| inboxes.get(name).copied().filter(|_| !is_remote(name)));
         let Some((source, receivers)) = source.zip(receivers.collect()) else {
-            history.unfollowed.push((index, id_of_forward(forward), forward.source));
+            catalog.unfollowed.push((index, id_of_forward(forward), forward.source));
             continue;
         };
-        let image = Image {
+        let image = RecordedImage {
             object: ObjectId { image: id_of_forward(forward), ..source.object },
             index,
-            sender: history.senders.get(&forward.session).cloned(),
+            sender: catalog.senders.get(&forward.session).cloned(),
             receivers,
             accepted_ms: Some(record.wall_ms()),
-            ..Image::default()
+            ..RecordedImage::default()
         };
-        history.add(&Arc::new(image.sharing(source)), Need::Doubtful);
+        catalog.add(&Arc::new(image.sharing(source)), DeliveryState::Doubtful);
     }
 }
 
-fn by_place(history: &History) -> BTreeMap<(InboxId, u64), Arc<Image>> {
-    history.images.iter().filter_map(|(key, known)| Some(((key.inbox, known.place?), known.image.clone()))).collect()
+fn by_place(catalog: &SalvageCatalog) -> BTreeMap<(InboxId, u64), Arc<RecordedImage>> {
+    catalog.images.iter().filter_map(|(key, known)| Some(((key.inbox, known.place?), known.image.clone()))).collect()
 }

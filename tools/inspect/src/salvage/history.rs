@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use logic::group::state::{StoredImage, content_of};
+use logic::group::state::{StoredImage, content_checksum};
 use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, ObjectId, SessionId};
-use proto::pools::{InboxAction, Stage};
+use proto::pools::{InboxAction, PoolStage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Ring;
 use proto::routes::Route;
 use proto::rules::Rules;
-use proto::snapshot::{Piece, UndeliveredItem};
+use proto::snapshot::{SnapshotPiece, UndeliveredItem};
 
 /// An image in one inbox. Two histories use the same ids, so its bytes and its description are part of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
+pub struct InboxCopyKey {
     pub object: ObjectId,
     pub content: u64,
     pub inbox: InboxId,
@@ -24,7 +24,7 @@ pub struct Key {
 
 /// Whether a receiver still needs an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Need {
+pub enum DeliveryState {
     /// It was erased from this inbox.
     Erased,
     /// It was received. Lost records would tell whether it is still retained.
@@ -39,7 +39,7 @@ pub enum Need {
 
 /// What an image's record says.
 #[derive(Clone, Default)]
-pub struct Image {
+pub struct RecordedImage {
     pub object: ObjectId,
     pub index: u64,
     /// The id under which its bytes are stored: another one, if it is a forward or was passed on.
@@ -58,17 +58,17 @@ pub struct Image {
 
 /// How an image stands in one inbox.
 #[derive(Clone)]
-pub struct Standing {
-    pub image: Arc<Image>,
-    pub need: Need,
-    /// The log index at which `need` held.
+pub struct InboxCopy {
+    pub image: Arc<RecordedImage>,
+    pub state: DeliveryState,
+    /// The log index at which `state` held.
     pub upto: u64,
     pub place: Option<u64>,
-    pub stage: Option<Stage>,
+    pub stage: Option<PoolStage>,
 }
 
 #[derive(Clone, Default)]
-pub struct Receiver {
+pub struct RecordedInbox {
     pub name: String,
     pub seal: String,
     pub is_pool: bool,
@@ -76,9 +76,9 @@ pub struct Receiver {
 }
 
 #[derive(Default)]
-pub struct History {
-    pub images: BTreeMap<Key, Standing>,
-    pub receivers: BTreeMap<InboxId, Receiver>,
+pub struct SalvageCatalog {
+    pub images: BTreeMap<InboxCopyKey, InboxCopy>,
+    pub receivers: BTreeMap<InboxId, RecordedInbox>,
     pub unregistered: BTreeSet<InboxId>,
     pub senders: BTreeMap<SessionId, Arc<str>>,
     /// Objects whose ids the snapshot or a later record has decided. Nobody needs them unless `images` says so.
@@ -100,19 +100,23 @@ pub struct History {
     pub routes: BTreeMap<String, Arc<Route>>,
     /// The last known record that changed any of them.
     pub routes_revision: u64,
-    records: BTreeMap<(u64, Fingerprint), Arc<Image>>,
+    records: BTreeMap<(u64, Fingerprint), Arc<RecordedImage>>,
 }
 
-impl Key {
+impl InboxCopyKey {
     /// All keys of an object.
-    pub fn all_of(object: ObjectId) -> RangeInclusive<Key> {
-        Key { object, content: 0, inbox: InboxId(0) }..=Key { object, content: u64::MAX, inbox: InboxId(u64::MAX) }
+    pub fn range_of(object: ObjectId) -> RangeInclusive<InboxCopyKey> {
+        InboxCopyKey { object, content: 0, inbox: InboxId(0) }..=InboxCopyKey {
+            object,
+            content: u64::MAX,
+            inbox: InboxId(u64::MAX),
+        }
     }
 }
 
-impl Image {
-    pub fn of_item(item: &UndeliveredItem) -> Image {
-        Image {
+impl RecordedImage {
+    pub fn from_item(item: &UndeliveredItem) -> RecordedImage {
+        RecordedImage {
             object: ObjectId { image: item.image, fingerprint: item.fingerprint },
             index: item.index.0,
             original: item.image,
@@ -127,13 +131,17 @@ impl Image {
     }
 
     /// Makes it a forward of `source`.
-    pub fn sharing(self, source: &Image) -> Image {
-        Image { described: source.described, description: source.description.clone(), ..self.with_bytes_of(source) }
+    pub fn sharing(self, source: &RecordedImage) -> RecordedImage {
+        RecordedImage {
+            described: source.described,
+            description: source.description.clone(),
+            ..self.with_bytes_of(source)
+        }
     }
 
-    fn with_bytes_of(self, source: &Image) -> Image {
+    fn with_bytes_of(self, source: &RecordedImage) -> RecordedImage {
         let is_owner = source.original == source.object.image && !source.lacks_owner;
-        Image {
+        RecordedImage {
             object: ObjectId { image: self.object.image, ..source.object },
             original: source.original,
             lacks_owner: source.lacks_owner,
@@ -152,8 +160,12 @@ impl Image {
         self.description.details().origin().or(self.first_sender.as_deref())
     }
 
-    pub fn key(&self, inbox: InboxId) -> Key {
-        Key { object: self.object, content: content_of(&self.description, std::iter::empty(), None), inbox }
+    pub fn key(&self, inbox: InboxId) -> InboxCopyKey {
+        InboxCopyKey {
+            object: self.object,
+            content: content_checksum(&self.description, std::iter::empty(), None),
+            inbox,
+        }
     }
 }
 
@@ -162,26 +174,26 @@ pub fn input_of(description: &Description) -> Option<ImageId> {
     description.details().label("input")?.parse().ok()
 }
 
-impl Need {
+impl DeliveryState {
     pub fn may_be_retained(self) -> bool {
-        matches!(self, Need::Received | Need::Retained)
+        matches!(self, DeliveryState::Received | DeliveryState::Retained)
     }
 }
 
-impl Standing {
-    pub fn new(image: &Arc<Image>, need: Need) -> Standing {
-        Standing { image: image.clone(), need, upto: 0, place: None, stage: None }
+impl InboxCopy {
+    pub fn new(image: &Arc<RecordedImage>, state: DeliveryState) -> InboxCopy {
+        InboxCopy { image: image.clone(), state, upto: 0, place: None, stage: None }
     }
 }
 
-impl History {
-    pub fn image_of(&self, index: u64, record: &Record, ready: &Ready) -> Arc<Image> {
+impl SalvageCatalog {
+    pub fn image_of(&self, index: u64, record: &Record, ready: &Ready) -> Arc<RecordedImage> {
         let origin = ready.origin.as_ref().map_or("", |origin| &origin.sender);
-        let image = Image {
+        let image = RecordedImage {
             object: ObjectId { image: ready.image, fingerprint: ready.fingerprint },
             index,
             original: ready.image,
-            lacks_owner: ready.passes(),
+            lacks_owner: ready.reuses_input(),
             described: index,
             first_sender: None,
             sender: self.senders.get(&ready.image.session).map(|sender| format!("{origin}{sender}").into()),
@@ -196,17 +208,19 @@ impl History {
     }
 
     /// The image that a record passes on. Its label tells, also where places are unknown.
-    fn passed_by(&self, ready: &Ready) -> Option<&Image> {
-        let image = input_of(&ready.description).filter(|_| ready.passes())?;
-        let (_, input) = self.images.range(Key::all_of(ObjectId { image, fingerprint: ready.fingerprint })).next()?;
+    fn passed_by(&self, ready: &Ready) -> Option<&RecordedImage> {
+        let image = input_of(&ready.description).filter(|_| ready.reuses_input())?;
+        let (_, input) =
+            self.images.range(InboxCopyKey::range_of(ObjectId { image, fingerprint: ready.fingerprint })).next()?;
         Some(&input.image)
     }
 
     /// The image of a row. Notes whether it is erased. An owner must be added before its forwards.
-    pub fn learn_row(&mut self, row: &StoredImage) -> Arc<Image> {
+    pub fn learn_row(&mut self, row: &StoredImage) -> Arc<RecordedImage> {
         let known = |index: LogIndex| self.records.get(&(index.0, row.item.fingerprint));
         let lacks_owner = row.owner != row.item.index;
-        let mut image = Image { described: row.described.0, lacks_owner, ..Image::of_item(&row.item) };
+        let mut image =
+            RecordedImage { described: row.described.0, lacks_owner, ..RecordedImage::from_item(&row.item) };
         if lacks_owner && let Some(owner) = known(row.owner) {
             image = image.with_bytes_of(owner);
         }
@@ -225,21 +239,21 @@ impl History {
     }
 
     /// Notes an image for all its receivers. Doubt replaces nothing that is known.
-    pub fn add(&mut self, image: &Arc<Image>, need: Need) {
+    pub fn add(&mut self, image: &Arc<RecordedImage>, state: DeliveryState) {
         self.records.entry((image.index, image.object.fingerprint)).or_insert_with(|| image.clone());
         for key in image.receivers.iter().map(|inbox| image.key(*inbox)) {
-            if need != Need::Doubtful || !self.images.contains_key(&key) {
-                self.images.insert(key, Standing::new(image, need));
+            if state != DeliveryState::Doubtful || !self.images.contains_key(&key) {
+                self.images.insert(key, InboxCopy::new(image, state));
             }
         }
     }
 
     /// Takes the names in a piece of a snapshot.
-    pub fn learn_piece(&mut self, piece: &Piece) {
+    pub fn learn_piece(&mut self, piece: &SnapshotPiece) {
         self.senders.extend(piece.sessions.iter().map(|item| (item.session, item.sender.clone())));
         for item in &piece.inboxes {
             let extra = item.extra.unwrap_or_default();
-            let receiver = Receiver {
+            let receiver = RecordedInbox {
                 name: item.name.to_string(),
                 seal: item.seal.clone(),
                 is_pool: extra.is_pool,
@@ -257,15 +271,16 @@ impl History {
                 return;
             }
             RecordBody::Register { name, seal } => {
-                (InboxId(index), Receiver { name: name.clone(), seal: seal.clone(), ..Receiver::default() })
+                (InboxId(index), RecordedInbox { name: name.clone(), seal: seal.clone(), ..RecordedInbox::default() })
             }
             RecordBody::ChangeInbox(change, _) => {
-                let named = Receiver { name: change.name.clone(), ..Receiver::default() };
+                let named = RecordedInbox { name: change.name.clone(), ..RecordedInbox::default() };
                 match &change.body {
-                    InboxAction::Configure { is_pool, rules, seal } => {
-                        (InboxId(index), Receiver { seal: seal.clone(), is_pool: *is_pool, rules: *rules, ..named })
-                    }
-                    action => (change.inbox, Receiver { is_pool: action.is_work(), ..named }),
+                    InboxAction::Configure { is_pool, rules, seal } => (
+                        InboxId(index),
+                        RecordedInbox { seal: seal.clone(), is_pool: *is_pool, rules: *rules, ..named },
+                    ),
+                    action => (change.inbox, RecordedInbox { is_pool: action.is_work(), ..named }),
                 }
             }
             _ => return,

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use logic::group::log::{
-    EntryKind, Found, Position, ROUNDS_BYTES, Reader, Reason, RoundRecord, Rounds, SEGMENT_BYTES_MIN, SegmentHeader,
+    DecodedEntry, EntryError, EntryKind, LogPosition, ROUNDS_BYTES, RoundRecord, Rounds, SEGMENT_BYTES_MIN,
+    SegmentHeader, SegmentReader,
 };
 use logic::seam::io::SegmentId;
 use node::config::SEGMENT_BYTES_MAX;
@@ -12,16 +13,16 @@ use proto::codec::decode_record;
 use proto::ids::Term;
 use proto::record::Record;
 
-use super::directory::Directory;
+use super::directory::SalvageDirectory;
 use super::files;
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct SalvagedEntry {
     pub term: Term,
     payload: Rc<[u8]>,
 }
 
-impl Entry {
+impl SalvagedEntry {
     /// The first entry of a term has none.
     pub fn record(&self) -> Option<Record> {
         decode_record(&self.payload).ok()
@@ -29,23 +30,23 @@ impl Entry {
 }
 
 #[derive(Default)]
-pub struct Log {
+pub struct SalvagedLog {
     /// By index. Each was in the node's log when it wrote the last one.
-    pub entries: BTreeMap<u64, Entry>,
+    pub entries: BTreeMap<u64, SalvagedEntry>,
     /// Entries that a lost one may have replaced.
-    pub loose: Vec<(u64, Entry)>,
+    pub loose: Vec<(u64, SalvagedEntry)>,
     /// Whether the node is known to have written nothing after the last entry.
     pub has_end: bool,
     /// The first index at which another directory has another history.
     pub fork: Option<u64>,
     commit: u64,
-    next: Position, // where an entry follows if none is lost
-    round: u64,     // the last one whose end was found
+    next: LogPosition, // where an entry follows if none is lost
+    round: u64,        // the last one whose end was found
 }
 
-impl Log {
-    pub fn read(directory: &Directory) -> Log {
-        let mut log = Log::default();
+impl SalvagedLog {
+    pub fn read(directory: &SalvageDirectory) -> SalvagedLog {
+        let mut log = SalvagedLog::default();
         let Some(store) = directory.store() else { return log };
         let ring = files::read(&directory.path.join("log/rounds"), ROUNDS_BYTES.into());
         let rounds: Vec<RoundRecord> = Rounds::new(&ring, store).records().collect();
@@ -55,11 +56,12 @@ impl Log {
             if part.header.is_none() {
                 restore_header(&mut bytes, SegmentId(part.number), directory, &rounds);
             }
-            if let Ok(reader) = Reader::new(&bytes) {
+            if let Ok(reader) = SegmentReader::new(&bytes) {
                 reader.resync(0).for_each(|found| log.add(reader.header().segment, &found));
                 if reader.header().segment == log.next.segment {
                     let after = reader.entry(log.next.offset);
-                    ends_in_damage = matches!(after, Err(Reason::Room { .. } | Reason::PayloadChecksum { .. }));
+                    ends_in_damage =
+                        matches!(after, Err(EntryError::DoesNotFit { .. } | EntryError::PayloadChecksum { .. }));
                 }
             }
         }
@@ -73,12 +75,12 @@ impl Log {
         self.entries.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    fn add(&mut self, segment: SegmentId, found: &Found<'_>) {
+    fn add(&mut self, segment: SegmentId, found: &DecodedEntry<'_>) {
         let header = found.header;
         if !found.payload.is_empty() && decode_record(found.payload).is_err() {
             return;
         }
-        let follows_damage = self.next != Position { segment, offset: found.offset };
+        let follows_damage = self.next != LogPosition { segment, offset: found.offset };
         if follows_damage && self.entries.last_key_value().is_some_and(|(_, last)| last.term != header.term) {
             self.loose.extend(self.entries.split_off(&(self.commit + 1)));
         }
@@ -86,19 +88,19 @@ impl Log {
             self.round = header.round;
         }
         if header.kind == EntryKind::Seal {
-            self.next = Position::first(SegmentId(segment.0 + 1));
+            self.next = LogPosition::first(SegmentId(segment.0 + 1));
             return;
         }
-        self.next = Position { segment, offset: found.next };
+        self.next = LogPosition { segment, offset: found.next };
         if header.index.0 <= self.last() {
             self.entries.split_off(&header.index.0);
         }
-        self.entries.insert(header.index.0, Entry { term: header.term, payload: found.payload.into() });
+        self.entries.insert(header.index.0, SalvagedEntry { term: header.term, payload: found.payload.into() });
         self.commit = self.commit.max(header.commit.0);
     }
 
     /// Raft never has two entries with one index and term, nor two committed ones with one index.
-    fn fork_from(&self, other: &Log) -> Option<u64> {
+    fn fork_from(&self, other: &SalvagedLog) -> Option<u64> {
         let commit = self.commit.min(other.commit);
         self.entries.iter().find_map(|(&index, own)| {
             let theirs = other.entries.get(&index)?;
@@ -107,7 +109,7 @@ impl Log {
     }
 
     /// Logs that have the same entry also have the same one before it.
-    fn fill_from(&mut self, other: &Log) {
+    fn fill_from(&mut self, other: &SalvagedLog) {
         for (&index, entry) in other.entries.iter().rev() {
             if self.entries.get(&(index + 1)).is_some_and(|next| other.entries.get(&(index + 1)) == Some(next)) {
                 self.entries.entry(index).or_insert_with(|| entry.clone());
@@ -117,7 +119,7 @@ impl Log {
 }
 
 /// Notes where logs contradict each other, and fills the gaps of each from those that do not.
-pub fn compare(logs: &mut [Log]) {
+pub fn compare(logs: &mut [SalvagedLog]) {
     for at in 0..logs.len() {
         let mut log = std::mem::take(&mut logs[at]);
         for other in &*logs {
@@ -131,7 +133,7 @@ pub fn compare(logs: &mut [Log]) {
 }
 
 /// Entries decode only under their segment's header. Other files have all of it but the signature, which counts up with the segments.
-fn restore_header(bytes: &mut Vec<u8>, segment: SegmentId, directory: &Directory, rounds: &[RoundRecord]) {
+fn restore_header(bytes: &mut Vec<u8>, segment: SegmentId, directory: &SalvageDirectory, rounds: &[RoundRecord]) {
     let Some(store) = directory.store().filter(|_| segment.0 > 0) else { return };
     bytes.resize(bytes.len().max(SEGMENT_BYTES_MIN as usize), 0);
     let others = directory.segments.iter().filter_map(|part| part.header);
@@ -140,11 +142,17 @@ fn restore_header(bytes: &mut Vec<u8>, segment: SegmentId, directory: &Directory
     let signatures: BTreeSet<u64> = counted.chain(named).chain([segment.0]).collect();
     let segment_bytes = bytes.len() as u32;
     for &signature in signatures.range(1..).rev() {
-        let header =
-            SegmentHeader { segment_bytes, segment, signature, store, durable: 0, durable_upto: Position::default() };
+        let header = SegmentHeader {
+            segment_bytes,
+            segment,
+            signature,
+            store,
+            durable: 0,
+            durable_upto: LogPosition::default(),
+        };
         let sector = header.encode();
         bytes[..sector.len()].copy_from_slice(&*sector);
-        if Reader::new(bytes).is_ok_and(|reader| reader.resync(0).next().is_some()) {
+        if SegmentReader::new(bytes).is_ok_and(|reader| reader.resync(0).next().is_some()) {
             return;
         }
     }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use proto::ids::{Fingerprint, ObjectId};
 
-use super::chunks::Chunks;
-use super::history::Standing;
+use super::chunks::SalvagedChunks;
+use super::history::InboxCopy;
 
 /// Several images may have had the same bytes. A picture counts as erased only if no other one is intact.
-pub fn find<'a>(pictures: impl Iterator<Item = &'a mut Standing>, chunks: &Chunks, erased: &BTreeSet<ObjectId>) {
-    let mut open: BTreeMap<Fingerprint, Vec<&mut Standing>> = BTreeMap::new();
-    for picture in pictures.filter(|picture| picture.image.lacks_owner && !erased.contains(&picture.image.bytes())) {
-        open.entry(picture.image.object.fingerprint).or_default().push(picture);
+pub fn find<'a>(copies: impl Iterator<Item = &'a mut InboxCopy>, chunks: &SalvagedChunks, erased: &BTreeSet<ObjectId>) {
+    let mut open: BTreeMap<Fingerprint, Vec<&mut InboxCopy>> = BTreeMap::new();
+    for copy in copies.filter(|copy| copy.image.lacks_owner && !erased.contains(&copy.image.bytes())) {
+        open.entry(copy.image.object.fingerprint).or_default().push(copy);
     }
     let kept = chunks.held.iter().flatten().filter(|object| !erased.contains(object));
     for object in kept.chain(erased) {
         if open.contains_key(&object.fingerprint) && (erased.contains(object) || chunks.verify(object).is_some()) {
-            for picture in open.remove(&object.fingerprint).unwrap_or_default() {
-                Arc::make_mut(&mut picture.image).original = object.image;
+            for copy in open.remove(&object.fingerprint).unwrap_or_default() {
+                Arc::make_mut(&mut copy.image).original = object.image;
             }
         }
     }

@@ -2,44 +2,49 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::group::state::{Outcome, State, StoredImage};
+use logic::group::state::{ApplyOutcome, State, StoredImage};
 use proto::ids::{LogIndex, ObjectId};
 use proto::record::{Ready, Record, RecordBody};
-use proto::snapshot::Piece;
+use proto::snapshot::SnapshotPiece;
 
-use super::history::{History, Need, Standing};
-use super::log::Log;
-use super::snapshots::Later;
+use super::history::{DeliveryState, InboxCopy, SalvageCatalog};
+use super::log::SalvagedLog;
+use super::snapshots::SnapshotFragments;
 use super::{estimate, forwards, rows};
 
 /// `objects` are all that any directory has chunks of. Sets the log's fork if it shows one.
-pub fn replay(base: &State, later: &Later, log: &mut Log, objects: &BTreeSet<ObjectId>) -> History {
+pub fn replay(
+    base: &State,
+    later: &SnapshotFragments,
+    log: &mut SalvagedLog,
+    objects: &BTreeSet<ObjectId>,
+) -> SalvageCatalog {
     let mut state = base.clone();
-    let mut history = History::default();
-    history.decided.extend(objects.iter().filter(|object| base.is_decided(object.image)));
+    let mut catalog = SalvageCatalog::default();
+    catalog.decided.extend(objects.iter().filter(|object| base.is_decided(object.image)));
     let first = base.applied().0 + 1;
-    if !apply_exactly(&mut history, &mut state, log) {
+    if !apply_exactly(&mut catalog, &mut state, log) {
         log.fork = Some(first);
         return replay(base, later, log, objects);
     }
-    note_waiting(&mut history, &mut state);
-    later.pieces.iter().for_each(|piece| history.learn_piece(piece));
-    estimate::run(&mut history, &state, log);
-    rows::add(&mut history, later);
+    note_waiting(&mut catalog, &mut state);
+    later.pieces.iter().for_each(|piece| catalog.learn_piece(piece));
+    estimate::run(&mut catalog, &state, log);
+    rows::add(&mut catalog, later);
     for (index, record) in log.loose.iter().filter_map(|(index, entry)| Some((*index, entry.record()?))) {
         if !log.entries.contains_key(&index) && index >= first {
-            note_record(&mut history, index, &record, Need::Doubtful);
+            note_record(&mut catalog, index, &record, DeliveryState::Doubtful);
         }
     }
-    forwards::follow(&mut history, &state, log);
-    note_routes(&mut history, &state, later, log);
-    history
+    forwards::follow(&mut catalog, &state, log);
+    note_routes(&mut catalog, &state, later, log);
+    catalog
 }
 
 /// Notes every accepted image as finished. Returns false if a record must be of another history.
-fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
-    pieces_of(state).for_each(|piece| history.learn_piece(&piece));
-    state.stored_images().for_each(|row| note_row(history, state, &row));
+fn apply_exactly(catalog: &mut SalvageCatalog, state: &mut State, log: &SalvagedLog) -> bool {
+    pieces_of(state).for_each(|piece| catalog.learn_piece(&piece));
+    state.stored_images().for_each(|row| note_row(catalog, state, &row));
     for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
         let next = state.applied().0 + 1;
         match entry.record() {
@@ -48,27 +53,37 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
             None => {}
             Some(record) if index < next => {
                 let is_decided = matches!(&record.body, RecordBody::Ready(ready) if state.is_decided(ready.image));
-                note_record(history, index, &record, if is_decided { Need::Finished } else { Need::Doubtful });
+                note_record(
+                    catalog,
+                    index,
+                    &record,
+                    if is_decided { DeliveryState::Finished } else { DeliveryState::Doubtful },
+                );
             }
             Some(record) if acknowledges_too_much(state, &record) => return false,
             Some(record) => {
-                let counts = state.apply(LogIndex(index), &record) != Outcome::Ignored;
-                note_record(history, index, &record, if counts { Need::Finished } else { Need::Doubtful });
+                let counts = state.apply(LogIndex(index), &record) != ApplyOutcome::Ignored;
+                note_record(
+                    catalog,
+                    index,
+                    &record,
+                    if counts { DeliveryState::Finished } else { DeliveryState::Doubtful },
+                );
                 let changed = match &record.body {
                     RecordBody::Lost(lost) => &lost.records[..],
                     RecordBody::Forward(_) | RecordBody::ChangeHistory(_) => &[LogIndex(index)],
-                    RecordBody::Ready(ready) if ready.passes() => &[LogIndex(index)],
+                    RecordBody::Ready(ready) if ready.reuses_input() => &[LogIndex(index)],
                     _ => &[],
                 };
                 let rows =
                     changed.iter().flat_map(|&at| state.stored_image(at).into_iter().chain(state.stored_forwards(at)));
-                rows.for_each(|row| note_row(history, state, &row));
+                rows.for_each(|row| note_row(catalog, state, &row));
                 // That settles its ignored records, too, whose receivers an outdated route may have chosen.
                 if counts
                     && let RecordBody::Refused { image, fingerprint, .. }
                     | RecordBody::Ready(Ready { image, fingerprint, .. }) = record.body
                 {
-                    history.decided.insert(ObjectId { image, fingerprint });
+                    catalog.decided.insert(ObjectId { image, fingerprint });
                 }
             }
         }
@@ -81,50 +96,50 @@ fn acknowledges_too_much(state: &State, record: &Record) -> bool {
     upto.iter().any(|(inbox, place)| state.inboxes().last_of(*inbox).is_some_and(|last| *place > last))
 }
 
-fn note_row(history: &mut History, state: &State, row: &StoredImage) {
-    let image = history.learn_row(row);
-    history.add(&image, Need::Finished);
+fn note_row(catalog: &mut SalvageCatalog, state: &State, row: &StoredImage) {
+    let image = catalog.learn_row(row);
+    catalog.add(&image, DeliveryState::Finished);
     if !row.waiting.is_empty() && state.images().holders_of(row.owner) == Some(&[]) {
-        history.damaged.insert(image.object);
+        catalog.damaged.insert(image.object);
     }
 }
 
-fn note_record(history: &mut History, index: u64, record: &Record, need: Need) {
-    history.learn_record(index, record);
+fn note_record(catalog: &mut SalvageCatalog, index: u64, record: &Record, need: DeliveryState) {
+    catalog.learn_record(index, record);
     if let RecordBody::Ready(ready) = &record.body {
-        history.add(&history.image_of(index, record, ready), need);
+        catalog.add(&catalog.image_of(index, record, ready), need);
     }
 }
 
 /// Notes the images that are not finished after all.
-fn note_waiting(history: &mut History, state: &mut State) {
+fn note_waiting(catalog: &mut SalvageCatalog, state: &mut State) {
     let upto = state.applied().0;
-    history.exact_upto = upto;
-    history.ring = state.ring().clone();
-    for (key, standing) in &mut history.images {
-        standing.upto = upto;
-        if history.decided.contains(&key.object) {
-            standing.need = Need::Finished;
+    catalog.exact_upto = upto;
+    catalog.ring = state.ring().clone();
+    for (key, status) in &mut catalog.images {
+        status.upto = upto;
+        if catalog.decided.contains(&key.object) {
+            status.state = DeliveryState::Finished;
         }
     }
-    pieces_of(state).for_each(|piece| history.learn_piece(&piece));
-    history.unregistered.extend(history.receivers.keys().filter(|inbox| state.inboxes().last_of(**inbox).is_none()));
+    pieces_of(state).for_each(|piece| catalog.learn_piece(&piece));
+    catalog.unregistered.extend(catalog.receivers.keys().filter(|inbox| state.inboxes().last_of(**inbox).is_none()));
     for row in state.stored_images() {
-        let image = history.learn_row(&row);
-        for (places, need) in [(row.waiting, Need::Waiting), (row.retained, Need::Retained)] {
+        let image = catalog.learn_row(&row);
+        for (places, need) in [(row.waiting, DeliveryState::Waiting), (row.retained, DeliveryState::Retained)] {
             for (inbox, place) in places {
                 let stage = state.leases().work_at((inbox, place)).map(|work| work.stage);
-                let standing = Standing { image: image.clone(), need, upto, place: Some(place.0), stage };
-                history.images.insert(image.key(inbox), standing);
+                let status = InboxCopy { image: image.clone(), state: need, upto, place: Some(place.0), stage };
+                catalog.images.insert(image.key(inbox), status);
             }
         }
     }
 }
 
 /// Past a gap, every change is taken to have counted.
-fn note_routes(history: &mut History, state: &State, later: &Later, log: &Log) {
-    history.routes = state.routes().rules().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
-    history.routes_revision = state.routes().revision().0;
+fn note_routes(catalog: &mut SalvageCatalog, state: &State, later: &SnapshotFragments, log: &SalvagedLog) {
+    catalog.routes = state.routes().rules().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
+    catalog.routes_revision = state.routes().revision().0;
     let statuses = later.pieces.iter().flat_map(|piece| &piece.route);
     let mut changes = BTreeMap::from_iter(statuses.map(|status| (status.revision.0, (status.route.clone(), false))));
     for (&index, entry) in log.entries.range(state.applied().0 + 1..) {
@@ -133,16 +148,16 @@ fn note_routes(history: &mut History, state: &State, later: &Later, log: &Log) {
         }
     }
     for (index, (route, is_removed)) in changes.split_off(&(state.applied().0 + 1)) {
-        history.routes_revision = index;
+        catalog.routes_revision = index;
         if is_removed {
-            history.routes.remove(&route.name);
+            catalog.routes.remove(&route.name);
         } else {
-            history.routes.insert(route.name.clone(), route);
+            catalog.routes.insert(route.name.clone(), route);
         }
     }
 }
 
-fn pieces_of(state: &mut State) -> impl Iterator<Item = Piece> {
+fn pieces_of(state: &mut State) -> impl Iterator<Item = SnapshotPiece> {
     let has_any = state.applied().0 > 0;
     if has_any {
         state.freeze();

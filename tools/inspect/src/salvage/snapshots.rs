@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use disk::PageFolder;
-use logic::group::log::SnapshotMark;
+use logic::group::log::SnapshotId;
 use logic::group::snapshot::layout::{HEADER_BYTES, header_of_pages, piece_at, seed_of};
-use logic::group::snapshot::{LayoutError, SnapshotHeader, describe, load};
+use logic::group::snapshot::{SnapshotFormatError, SnapshotHeader, describe, load};
 use logic::group::state::{State, StoredImage, images_in};
 use logic::seam::io::SnapshotFile;
 use logic::seam::start::PageSource;
 use proto::codec::decode_piece;
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
-use proto::snapshot::Piece;
+use proto::snapshot::SnapshotPiece;
 
-use super::directory::Directory;
+use super::directory::SalvageDirectory;
 use super::files;
-use super::log::Log;
+use super::log::SalvagedLog;
 
 /// Pieces in a row that may be lost without losing those after them.
 const PIECES_LOST_MAX: u64 = 4096;
@@ -26,13 +26,13 @@ const TERMS_TRIED: u64 = 64;
 const SAMPLE_BYTES: usize = 256 << 10;
 
 /// What is left of the snapshots after the newest whole one.
-pub struct Later {
-    pub pieces: Vec<Piece>,
+pub struct SnapshotFragments {
+    pub pieces: Vec<SnapshotPiece>,
     pub rows: Vec<StoredImage>,
 }
 
 /// The state is empty if no snapshot is whole. One past a fork may stem from the other history, so it only counts as pieces.
-pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Later) {
+pub fn read(directory: &SalvageDirectory, log: &SalvagedLog, cluster: ClusterId) -> (State, SnapshotFragments) {
     let pages = PageFolder::list(&directory.path.join("snapshots")).unwrap_or_default();
     let mut pieces = Vec::new();
     let mut state = State::default();
@@ -40,9 +40,9 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
         let mut bytes = files::read(&part.path, u64::MAX);
         let header = part.header.or_else(|| restore_header(&mut bytes, LogIndex(part.number), log, cluster));
         match load(&bytes, cluster, &pages) {
-            Ok((mark, loaded)) if log.fork.is_none_or(|fork| mark.index.0 < fork) => {
+            Ok((last_entry, loaded)) if log.fork.is_none_or(|fork| last_entry.index.0 < fork) => {
                 state = loaded;
-                if let Err(error) = describe(&mut state, LogIndex(0)..=mark.index, &pages) {
+                if let Err(error) = describe(&mut state, LogIndex(0)..=last_entry.index, &pages) {
                     warn!(
                         "warning: {}: {error}; some images lose their names, unless another directory has them",
                         part.path.display()
@@ -57,20 +57,20 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
         pieces.extend(payloads.filter_map(|payload| decode_piece(&payload).ok()));
     }
     // Later images are only in files that later snapshots wrote.
-    let later = pages.files().into_keys().flat_map(|copy| match copy {
+    let fragments = pages.files().into_keys().flat_map(|copy| match copy {
         SnapshotFile::Pages(file, _) if file.index > state.applied() => {
             intact_payloads(seed_of(&header_of_pages(file, cluster)), &files::read(&pages.path_of(copy), u64::MAX))
         }
         _ => Vec::new(),
     });
-    let rows = images_in(later, &pieces);
-    (state, Later { pieces, rows })
+    let rows = images_in(fragments, &pieces);
+    (state, SnapshotFragments { pieces, rows })
 }
 
-fn restore_header(bytes: &mut [u8], index: LogIndex, log: &Log, cluster: ClusterId) -> Option<SnapshotHeader> {
+fn restore_header(bytes: &mut [u8], index: LogIndex, log: &SalvagedLog, cluster: ClusterId) -> Option<SnapshotHeader> {
     let terms: BTreeSet<Term> =
         log.entries.values().map(|entry| entry.term).chain((1..=TERMS_TRIED).map(Term)).collect();
-    let mut headers = terms.into_iter().map(|term| SnapshotHeader { mark: SnapshotMark { index, term }, cluster });
+    let mut headers = terms.into_iter().map(|term| SnapshotHeader { id: SnapshotId { index, term }, cluster });
     let header =
         headers.find(|header| !intact_payloads(header.seed(), &bytes[..bytes.len().min(SAMPLE_BYTES)]).is_empty())?;
     bytes[..HEADER_BYTES].copy_from_slice(&header.encode());
@@ -84,7 +84,8 @@ fn intact_payloads(seed: u32, bytes: &[u8]) -> Vec<Vec<u8>> {
     let mut skipped = 0; // sectors since the last piece; each may have been one
     while let Some(rest) = bytes.get(offset..) {
         let mut tries = (next..=next + skipped).map(|number| (number, piece_at(seed, number, rest)));
-        if let Some((number, Ok(Some(found)))) = tries.find(|(_, read)| !matches!(read, Err(LayoutError::Value { .. })))
+        if let Some((number, Ok(Some(found)))) =
+            tries.find(|(_, read)| !matches!(read, Err(SnapshotFormatError::Value { .. })))
         {
             pieces.extend(found.payload.map(<[u8]>::to_vec));
             offset += found.bytes;

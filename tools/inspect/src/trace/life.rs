@@ -8,26 +8,26 @@ mod history;
 mod pools;
 mod routes;
 
-use logic::group::state::{Outcome, Remembered, State};
+use logic::group::state::{ApplyOutcome, KnownImage, State};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
-use proto::pools::Work;
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::pools::WorkStatus;
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 
-use crate::log::names::Names;
+use crate::log::names::ClientNames;
 
 /// Something that happened to the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    pub at: At,
-    pub what: What,
+pub struct TraceEvent {
+    pub at: LogLocation,
+    pub kind: EventKind,
 }
 
 /// The record that an event comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct At {
+pub struct LogLocation {
     pub index: u64,
     pub term: u64,
     pub is_committed: bool,
@@ -38,7 +38,7 @@ pub struct At {
 
 /// A receiver of a ready record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Receiver {
+pub struct TracedReceiver {
     pub inbox: InboxId,
     pub name: Option<String>,
     /// The image's place in the inbox, if it is known.
@@ -47,7 +47,7 @@ pub struct Receiver {
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum EventKind {
     SessionOpened {
         sender: String,
     },
@@ -59,45 +59,45 @@ pub enum What {
         rules: Option<Vec<u32>>,
     },
     Ready {
-        receivers: Vec<Receiver>,
+        receivers: Vec<TracedReceiver>,
         /// Empty if a worker passed its input on.
         holders: Vec<Holder>,
     },
     /// The record came out of turn, or what it says was not true any more.
     Ignored {
-        receivers: Vec<Receiver>,
+        receivers: Vec<TracedReceiver>,
     },
     Refused {
         why: Refusal,
     },
     Acked {
-        receiver: Receiver,
+        receiver: TracedReceiver,
         upto: InboxSeq,
     },
     /// Deleted, or received over HTTP.
     Dropped {
-        receiver: Receiver,
+        receiver: TracedReceiver,
         upto: InboxSeq,
     },
     /// The first acknowledgement of that inbox after the ready record, where places are not known: it may cover the
     /// image or not.
     PerhapsAcked {
-        receiver: Receiver,
+        receiver: TracedReceiver,
         upto: InboxSeq,
     },
     /// It has another stage in a pool.
     Worked {
-        receiver: Receiver,
-        work: Work,
+        receiver: TracedReceiver,
+        work: WorkStatus,
     },
     /// A worker has finished it.
     Done {
-        receiver: Receiver,
+        receiver: TracedReceiver,
         result: Option<ImageId>,
     },
     /// By a limit of the inbox, or from a pool.
     Deleted {
-        receiver: Receiver,
+        receiver: TracedReceiver,
     },
     /// No receiver waits for it any more.
     Freed {
@@ -111,33 +111,33 @@ pub enum What {
         holders: Vec<Holder>,
     },
     Retained {
-        receiver: Receiver,
+        receiver: TracedReceiver,
     },
     /// It has left the history of this receiver.
     Trimmed {
-        receiver: Receiver,
+        receiver: TracedReceiver,
     },
     /// From one inbox, or from all.
     Erased {
-        receiver: Option<Receiver>,
+        receiver: Option<TracedReceiver>,
     },
     /// Its reviewer has undone the decision that sent it on.
     Withdrawn,
     /// It has the bytes of another image: it was replayed, passed on, or returned by an undo.
     Forward {
         original: ImageId,
-        receivers: Vec<Receiver>,
+        receivers: Vec<TracedReceiver>,
     },
     /// The record of a forward that did not count, or of which that is not known.
     ForwardProposed {
-        source: Receiver,
+        source: TracedReceiver,
         receivers: Vec<String>,
         is_ignored: bool,
     },
     /// Another image shares its bytes.
     Forwarded {
         image: ImageId,
-        receivers: Vec<Receiver>,
+        receivers: Vec<TracedReceiver>,
     },
     /// A holder lost its copy. The image is damaged if no other is left.
     Lost {
@@ -157,7 +157,7 @@ pub enum What {
     },
     /// The facts about the image in a snapshot, where earlier entries are missing.
     Snapshot {
-        waiting: Vec<Waiting>,
+        waiting: Vec<WaitingRecord>,
         /// The record that accepted it, or refused it with this reason.
         decided: Option<(u64, Option<Refusal>)>,
         /// The sender needs no answer any more.
@@ -167,15 +167,15 @@ pub enum What {
 
 /// A ready record with receivers that have not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Waiting {
+pub struct WaitingRecord {
     pub ready: u64,
-    pub receivers: Vec<Receiver>,
+    pub receivers: Vec<TracedReceiver>,
     pub holders: Vec<Holder>,
 }
 
 /// Description and fingerprint of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Portrait {
+pub struct ImageSummary {
     /// A snapshot has it only while the cluster has the image.
     pub description: Option<Description>,
     pub fingerprint: Fingerprint,
@@ -183,52 +183,52 @@ pub struct Portrait {
 
 /// A record whose image the cluster still has.
 #[derive(Default)]
-struct Open {
+struct OpenRecord {
     index: u64,
     holders: Vec<Holder>,
-    receivers: Vec<Receiver>,
-    waiting: Vec<Receiver>, // of them
-    retained: Vec<Receiver>,
+    receivers: Vec<TracedReceiver>,
+    waiting: Vec<TracedReceiver>, // of them
+    retained: Vec<TracedReceiver>,
     original: ImageId,    // whose bytes it has
     is_over: bool,        // with a `Freed` event, or before a snapshot
     hinted: Vec<InboxId>, // with a `PerhapsAcked` event
 }
 
 /// The history so far. Takes the merged entries, ascending.
-pub struct Life {
+pub struct ImageTrace {
     pub image: ImageId,
-    pub(super) names: Names,
+    pub(super) names: ClientNames,
     // None: an earlier entry is missing and no snapshot covers it, so places are not known.
     state: Option<State>,
     last: u64,
     has_history: bool, // when the state was last known
-    open: Vec<Open>,
-    pub events: Vec<Event>,
+    open: Vec<OpenRecord>,
+    pub events: Vec<TraceEvent>,
     /// From the first ready record that was not refused, or from a snapshot.
-    pub portrait: Option<Portrait>,
+    pub summary: Option<ImageSummary>,
     pub sender: Option<String>,
     /// What is not known, and why.
     pub notes: Vec<String>,
 }
 
-impl Life {
-    pub fn new(image: ImageId) -> Life {
-        Life {
+impl ImageTrace {
+    pub fn new(image: ImageId) -> ImageTrace {
+        ImageTrace {
             image,
-            names: Names::default(),
+            names: ClientNames::default(),
             state: Some(State::default()),
             last: 0,
             has_history: false,
             open: Vec::new(),
             events: Vec::new(),
-            portrait: None,
+            summary: None,
             sender: None,
             notes: Vec::new(),
         }
     }
 
     /// The next entry. `record`: none for the first of a term, an error for one that cannot be decoded.
-    pub fn on_entry(&mut self, mut at: At, record: Option<&Result<Record, String>>) {
+    pub fn on_entry(&mut self, mut at: LogLocation, record: Option<&Result<Record, String>>) {
         self.note_gap(at.index);
         let record = match record {
             Some(Err(error)) => {
@@ -242,7 +242,7 @@ impl Life {
         let index = LogIndex(at.index);
         self.names.learn(index, record);
         let was_open = self.is_session_open();
-        let before = self.standings(record);
+        let before = self.work_states(record);
         let outcome = match (&mut self.state, record) {
             (Some(state), Some(record)) => Some(state.apply(index, record)),
             (Some(state), None) => {
@@ -253,27 +253,28 @@ impl Life {
         };
         let Some(record) = record else { return };
         at.time_ms = record.wall_ms();
-        self.tell_changes(&at, &record.body, before);
+        self.emit_changes(&at, &record.body, before);
         match &record.body {
             RecordBody::OpenSession { sender, .. } if at.index == self.image.session.0 => {
                 self.sender = Some(sender.clone());
-                self.tell(&at, What::SessionOpened { sender: sender.clone() });
+                self.emit(&at, EventKind::SessionOpened { sender: sender.clone() });
             }
             RecordBody::Ready(ready) if ready.image == self.image => self.on_ready(&at, ready, outcome),
-            RecordBody::Ready(ready) if ready.passes() => self.on_other_passed(&at),
+            RecordBody::Ready(ready) if ready.reuses_input() => self.on_other_passed(&at),
             RecordBody::Refused { image, refusal, .. } if *image == self.image => {
-                let is_known = |event: &Event| matches!(event.what, What::Ready { .. } | What::Refused { .. });
-                if outcome != Some(Outcome::Ignored) && !self.events.iter().any(is_known) {
-                    self.tell(&at, What::Refused { why: *refusal });
+                let is_known =
+                    |event: &TraceEvent| matches!(event.kind, EventKind::Ready { .. } | EventKind::Refused { .. });
+                if outcome != Some(ApplyOutcome::Ignored) && !self.events.iter().any(is_known) {
+                    self.emit(&at, EventKind::Refused { why: *refusal });
                 }
             }
             RecordBody::EndSession { session } if *session == self.image.session && was_open != Some(false) => {
-                self.tell(&at, What::SessionEnded { by_sender: true });
+                self.emit(&at, EventKind::SessionEnded { by_sender: true });
             }
             RecordBody::Acked { upto } => self.on_acked(&at, upto, false),
             RecordBody::Dropped { inbox, upto, .. } => {
                 let upto = match outcome {
-                    Some(Outcome::Dropped(Some(dropped), _)) => dropped.left.acked,
+                    Some(ApplyOutcome::Dropped(Some(dropped), _)) => dropped.left.acked,
                     _ => *upto,
                 };
                 self.on_acked(&at, &[(*inbox, upto)], true);
@@ -289,34 +290,34 @@ impl Life {
                 self.on_copied(&at, copied, outcome)
             }
             RecordBody::ExpireSessions { .. } if was_open == Some(true) && self.is_session_open() == Some(false) => {
-                self.tell(&at, What::SessionEnded { by_sender: false });
+                self.emit(&at, EventKind::SessionEnded { by_sender: false });
             }
             _ => {}
         }
-        self.settle(&at);
+        self.emit_retention(&at);
     }
 
     /// Takes a snapshot of the state after the entry `at`.
-    pub fn on_snapshot(&mut self, at: At, state: State) {
+    pub fn on_snapshot(&mut self, at: LogLocation, state: State) {
         if at.index != self.last {
             let gone = self.gone(at.index + 1);
             self.notes.push(format!("{gone}: a snapshot covers them"));
         }
         self.last = at.index;
-        let Remembered { sender, is_finished, fingerprint, description, rows, decided } = state.remembered(self.image);
+        let KnownImage { sender, is_finished, fingerprint, description, rows, decided } = state.known_image(self.image);
         if self.sender.is_none() {
             self.sender = sender.map(|sender| sender.to_string());
         }
-        if let (None, Some(fingerprint)) = (&self.portrait, fingerprint) {
-            self.portrait = Some(Portrait { description, fingerprint });
+        if let (None, Some(fingerprint)) = (&self.summary, fingerprint) {
+            self.summary = Some(ImageSummary { description, fingerprint });
         }
         self.state = Some(state);
         self.open = rows.iter().map(|row| self.open_of(row)).collect();
         let waits = rows.iter().filter(|row| !row.waiting.is_empty() && !row.is_erased);
         let holders =
             |owner| self.state.as_ref().and_then(|state| state.images().holders_of(owner)).unwrap_or_default().to_vec();
-        let waiting: Vec<Waiting> = waits
-            .map(|row| Waiting {
+        let waiting: Vec<WaitingRecord> = waits
+            .map(|row| WaitingRecord {
                 ready: row.item.index.0,
                 receivers: self.receivers_at(&row.waiting),
                 holders: holders(row.owner),
@@ -324,19 +325,19 @@ impl Life {
             .collect();
         let decided = decided.map(|(index, refusal)| (index.0, refusal));
         if is_finished || !waiting.is_empty() || decided.is_some() {
-            self.tell(&at, What::Snapshot { waiting, decided, is_finished });
+            self.emit(&at, EventKind::Snapshot { waiting, decided, is_finished });
         }
-        rows.iter().for_each(|row| self.tell_row(&at, row));
-        self.settle(&at);
+        rows.iter().for_each(|row| self.emit_row(&at, row));
+        self.emit_retention(&at);
     }
 
     /// Whether a snapshot of the state after this entry says more than the entries so far.
-    pub fn asks_for(&self, index: u64) -> bool {
-        index > self.last || (index == self.last && self.is_blind())
+    pub fn needs_snapshot(&self, index: u64) -> bool {
+        index > self.last || (index == self.last && self.is_state_unknown())
     }
 
     /// Whether the state after the entries so far is unknown.
-    pub fn is_blind(&self) -> bool {
+    pub fn is_state_unknown(&self) -> bool {
         self.state.is_none()
     }
 
@@ -370,110 +371,115 @@ impl Life {
         self.state.as_ref().map(|state| state.sessions().next_of(self.image.session).is_some())
     }
 
-    fn tell(&mut self, at: &At, what: What) {
-        self.events.push(Event { at: at.clone(), what });
+    fn emit(&mut self, at: &LogLocation, kind: EventKind) {
+        self.events.push(TraceEvent { at: at.clone(), kind });
     }
 
-    fn receiver(&self, inbox: InboxId, index: u64) -> Receiver {
+    fn receiver(&self, inbox: InboxId, index: u64) -> TracedReceiver {
         let seq = self.state.as_ref().and_then(|state| state.find_place(inbox, LogIndex(index)));
-        Receiver { inbox, name: self.name_of(inbox), seq }
+        TracedReceiver { inbox, name: self.name_of(inbox), seq }
     }
 
     fn name_of(&self, inbox: InboxId) -> Option<String> {
-        self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.inboxes().name_of(inbox)).map(str::to_owned)
+        self.names.inbox_name(inbox).or_else(|| self.state.as_ref()?.inboxes().name_of(inbox)).map(str::to_owned)
     }
 
-    fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {
-        let receivers: Vec<Receiver> = ready.receivers.iter().map(|&inbox| self.receiver(inbox, at.index)).collect();
-        if outcome == Some(Outcome::Refused) {
-            let why = self.state.as_ref().and_then(|state| state.remembered(self.image).decided?.1);
-            return self.tell(at, What::Refused { why: why.unwrap_or(Refusal::NotWaiting) });
+    fn on_ready(&mut self, at: &LogLocation, ready: &Ready, outcome: Option<ApplyOutcome>) {
+        let receivers: Vec<TracedReceiver> =
+            ready.receivers.iter().map(|&inbox| self.receiver(inbox, at.index)).collect();
+        if outcome == Some(ApplyOutcome::Refused) {
+            let why = self.state.as_ref().and_then(|state| state.known_image(self.image).decided?.1);
+            return self.emit(at, EventKind::Refused { why: why.unwrap_or(Refusal::NotWaiting) });
         }
         // Without the state: an earlier record made it ready. If that has other receivers, a change of routes may have voided it.
         let has_routes =
-            ready.routed.is_some() || self.events.iter().any(|event| matches!(event.what, What::Routed { .. }));
-        let is_known = self.events.iter().any(|event| match &event.what {
-            What::Ready { receivers, .. } => {
+            ready.routed.is_some() || self.events.iter().any(|event| matches!(event.kind, EventKind::Routed { .. }));
+        let is_known = self.events.iter().any(|event| match &event.kind {
+            EventKind::Ready { receivers, .. } => {
                 !has_routes || receivers.iter().map(|receiver| &receiver.inbox).eq(&ready.receivers)
             }
             _ => false,
         });
-        if outcome == Some(Outcome::Ignored) || (outcome.is_none() && is_known) {
-            return self.tell(at, What::Ignored { receivers });
+        if outcome == Some(ApplyOutcome::Ignored) || (outcome.is_none() && is_known) {
+            return self.emit(at, EventKind::Ignored { receivers });
         }
-        self.portrait.get_or_insert_with(|| Portrait {
+        self.summary.get_or_insert_with(|| ImageSummary {
             description: Some(ready.description.clone()),
             fingerprint: ready.fingerprint,
         });
         if self.sender.is_none() {
-            self.sender = self.names.of_session(ready.image.session).map(str::to_owned);
+            self.sender = self.names.sender_name(ready.image.session).map(str::to_owned);
         }
-        ready.routed.iter().for_each(|routed| self.tell_routes(at, routed));
+        ready.routed.iter().for_each(|routed| self.emit_routes(at, routed));
         let row = self.row_at(at);
         let holders = ready.holders.clone();
-        self.open.push(Open {
+        self.open.push(OpenRecord {
             index: at.index,
             original: row.as_ref().map_or(ready.image, |row| self.original_of(row)),
             holders: holders.clone(),
             receivers: receivers.clone(),
             // A receiver in another cluster has no place: its outbox waits for it.
-            waiting: receivers.iter().filter(|receiver| receiver.seq.is_some() || self.is_blind()).cloned().collect(),
-            ..Open::default()
+            waiting: receivers
+                .iter()
+                .filter(|receiver| receiver.seq.is_some() || self.is_state_unknown())
+                .cloned()
+                .collect(),
+            ..OpenRecord::default()
         });
-        self.tell(at, What::Ready { receivers, holders });
-        row.iter().for_each(|row| self.tell_row(at, row));
+        self.emit(at, EventKind::Ready { receivers, holders });
+        row.iter().for_each(|row| self.emit_row(at, row));
     }
 
-    fn on_lost(&mut self, at: &At, lost: &Copies, outcome: Option<Outcome>) {
+    fn on_lost(&mut self, at: &LogLocation, lost: &HolderCopies, outcome: Option<ApplyOutcome>) {
         let changed: Vec<u64> = match outcome {
-            Some(Outcome::Lost(changed, _)) => changed.iter().map(|freed| freed.index.0).collect(),
+            Some(ApplyOutcome::Lost(changed, _)) => changed.iter().map(|freed| freed.index.0).collect(),
             _ => lost.records.iter().map(|index| index.0).collect(),
         };
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         for open in self.open.iter_mut().filter(|open| changed.contains(&open.index)) {
             if open.holders.contains(&lost.holder) {
                 open.holders.retain(|holder| *holder != lost.holder);
-                told.push(What::Lost { ready: open.index, holder: lost.holder, left: open.holders.clone() });
+                events.push(EventKind::Lost { ready: open.index, holder: lost.holder, left: open.holders.clone() });
             }
         }
-        told.into_iter().for_each(|what| self.tell(at, what));
+        events.into_iter().for_each(|kind| self.emit(at, kind));
     }
 
-    fn on_copied(&mut self, at: &At, copied: &Copies, outcome: Option<Outcome>) {
-        let freed = if let Some(Outcome::Copied(freed)) = outcome { freed } else { Vec::new() };
-        let mut told = Vec::new();
+    fn on_copied(&mut self, at: &LogLocation, copied: &HolderCopies, outcome: Option<ApplyOutcome>) {
+        let freed = if let Some(ApplyOutcome::Copied(freed)) = outcome { freed } else { Vec::new() };
+        let mut events = Vec::new();
         for open in self.open.iter_mut().filter(|open| copied.records.contains(&LogIndex(open.index))) {
             open.holders.push(copied.holder);
             for freed in freed.iter().filter(|freed| freed.index.0 == open.index) {
                 open.holders.retain(|holder| !freed.holders.contains(holder));
             }
-            told.push(What::Copied { ready: open.index, holder: copied.holder, holders: open.holders.clone() });
+            events.push(EventKind::Copied { ready: open.index, holder: copied.holder, holders: open.holders.clone() });
         }
-        told.into_iter().for_each(|what| self.tell(at, what));
+        events.into_iter().for_each(|kind| self.emit(at, kind));
     }
 
-    fn on_acked(&mut self, at: &At, upto: &[(InboxId, InboxSeq)], is_dropped: bool) {
-        let mut told = Vec::new();
+    fn on_acked(&mut self, at: &LogLocation, upto: &[(InboxId, InboxSeq)], is_dropped: bool) {
+        let mut events = Vec::new();
         for open in &mut self.open {
             for &(inbox, upto) in upto {
                 let Some(place) = open.waiting.iter().position(|receiver| receiver.inbox == inbox) else { continue };
                 match open.waiting[place].seq {
                     Some(seq) if upto >= seq => {
                         let receiver = open.waiting.remove(place);
-                        told.push(match is_dropped {
-                            true => What::Dropped { receiver, upto },
-                            false => What::Acked { receiver, upto },
+                        events.push(match is_dropped {
+                            true => EventKind::Dropped { receiver, upto },
+                            false => EventKind::Acked { receiver, upto },
                         });
                     }
                     Some(_) => {}
                     None if open.hinted.contains(&inbox) => {}
                     None => {
                         open.hinted.push(inbox);
-                        told.push(What::PerhapsAcked { receiver: open.waiting[place].clone(), upto });
+                        events.push(EventKind::PerhapsAcked { receiver: open.waiting[place].clone(), upto });
                     }
                 }
             }
         }
-        told.into_iter().for_each(|what| self.tell(at, what));
+        events.into_iter().for_each(|kind| self.emit(at, kind));
     }
 }

@@ -1,17 +1,17 @@
 //! Merges several logs of one cluster: for each index the entry that counts, and the logs that have it.
 
 /// Index and term identify an entry: if two logs agree on both, they have the same entry there.
-pub type Position = (u64, u64);
+pub type IndexAndTerm = (u64, u64);
 
 /// One of the logs: its entries, ascending by index, and up to which index they are known to be committed.
-pub struct Log<'a> {
-    pub entries: Box<dyn Fn(usize) -> Option<Position> + 'a>,
+pub struct MergeInput<'a> {
+    pub entries: Box<dyn Fn(usize) -> Option<IndexAndTerm> + 'a>,
     pub commit: u64,
 }
 
 /// An entry of the merged log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Merged {
+pub struct MergedEntry {
     pub index: u64,
     pub term: u64,
     /// Some log knows that it is committed.
@@ -24,10 +24,10 @@ pub struct Merged {
 
 /// The entries that at least one of the logs has, ascending by index. If logs differ, the committed entry counts, else
 /// the one with the highest term.
-pub fn merge<'a>(logs: &'a [Log<'a>]) -> impl Iterator<Item = Merged> + 'a {
+pub fn merge<'a>(logs: &'a [MergeInput<'a>]) -> impl Iterator<Item = MergedEntry> + 'a {
     let mut at = vec![0usize; logs.len()];
     std::iter::from_fn(move || {
-        let heads: Vec<Option<Position>> = logs.iter().zip(&at).map(|(log, &at)| (log.entries)(at)).collect();
+        let heads: Vec<Option<IndexAndTerm>> = logs.iter().zip(&at).map(|(log, &at)| (log.entries)(at)).collect();
         let index = heads.iter().flatten().map(|&(index, _)| index).min()?;
         let here = || {
             heads
@@ -38,7 +38,7 @@ pub fn merge<'a>(logs: &'a [Log<'a>]) -> impl Iterator<Item = Merged> + 'a {
         let committed = here().find(|&(log, _)| index <= logs[log].commit).map(|(_, term)| term);
         let term = committed.or_else(|| here().map(|(_, term)| term).max())?;
         let mut merged =
-            Merged { index, term, is_committed: committed.is_some(), has: Vec::new(), differs: Vec::new() };
+            MergedEntry { index, term, is_committed: committed.is_some(), has: Vec::new(), differs: Vec::new() };
         for (log, other) in here() {
             match other == term {
                 true => merged.has.push((log, at[log])),
@@ -54,9 +54,9 @@ pub fn merge<'a>(logs: &'a [Log<'a>]) -> impl Iterator<Item = Merged> + 'a {
 
 /// Ranges of indexes, both ends included, collected in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ranges(pub Vec<(u64, u64)>);
+pub struct IndexRanges(pub Vec<(u64, u64)>);
 
-impl Ranges {
+impl IndexRanges {
     /// Adds an index that is higher than all before.
     pub fn push(&mut self, index: u64) {
         match self.0.last_mut() {
@@ -87,12 +87,12 @@ impl Ranges {
 
 #[cfg(test)]
 mod tests {
-    use super::{Log, Merged, Position, Ranges, merge};
+    use super::{IndexAndTerm, IndexRanges, MergeInput, MergedEntry, merge};
 
-    fn merged(logs: &[(&'static [Position], u64)]) -> Vec<Merged> {
-        let logs: Vec<Log<'_>> = logs
+    fn merged(logs: &[(&'static [IndexAndTerm], u64)]) -> Vec<MergedEntry> {
+        let logs: Vec<MergeInput<'_>> = logs
             .iter()
-            .map(|&(entries, commit)| Log { entries: Box::new(move |at| entries.get(at).copied()), commit })
+            .map(|&(entries, commit)| MergeInput { entries: Box::new(move |at| entries.get(at).copied()), commit })
             .collect();
         merge(&logs).collect()
     }
@@ -100,10 +100,10 @@ mod tests {
     #[test]
     fn logs_of_different_lengths_and_with_holes_make_one() {
         let all = merged(&[(&[(1, 1), (2, 1), (3, 1)], 2), (&[(2, 1)], 1), (&[(3, 1), (5, 2)], 3)]);
-        let told: Vec<_> =
+        let actual: Vec<_> =
             all.iter().map(|entry| (entry.index, entry.term, entry.is_committed, entry.has.clone())).collect();
         assert_eq!(
-            told,
+            actual,
             [
                 (1, 1, true, vec![(0, 0)]),
                 (2, 1, true, vec![(0, 1), (1, 0)]),
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn long_lists_of_ranges_are_shortened() {
-        let mut ranges = Ranges::default();
+        let mut ranges = IndexRanges::default();
         for index in [1, 2, 3, 7, 9, 10] {
             ranges.push(index);
         }

@@ -1,6 +1,6 @@
 //! The history of an image, from the data directories of some nodes.
 //!
-//! A `witness` reads one directory. `merge` joins their logs, `snapshots` fills their gaps, and `life` follows the
+//! A `source` reads one directory. `merge` joins their logs, `snapshots` fills their gaps, and `trace` follows the
 //! image.
 
 pub mod life;
@@ -12,16 +12,16 @@ use std::path::PathBuf;
 
 use proto::ids::ImageId;
 
-use self::life::{At, Life, What};
-use self::merge::{Log, Ranges, merge};
-use self::snapshots::Snapshots;
-use self::witness::Witness;
+use self::life::{EventKind, ImageTrace, LogLocation};
+use self::merge::{IndexRanges, MergeInput, merge};
+use self::snapshots::SnapshotQueue;
+use self::witness::TraceSource;
 use crate::error::Error;
 
 /// The results.
-pub struct Report {
-    pub life: Life,
-    pub directories: Vec<Directory>,
+pub struct TraceReport {
+    pub trace: ImageTrace,
+    pub directories: Vec<ComparedDirectory>,
     /// Why the other directories could not be opened.
     pub unread: Vec<Error>,
     /// First and last entry that any log has.
@@ -29,50 +29,50 @@ pub struct Report {
 }
 
 /// One data directory, compared with the others.
-pub struct Directory {
-    pub witness: Witness,
+pub struct ComparedDirectory {
+    pub source: TraceSource,
     /// Entries that others have, and this one lacks.
-    pub lacks: Ranges,
+    pub lacks: IndexRanges,
     /// Entries of its own that were replaced in the logs of others.
-    pub differs: Ranges,
+    pub differs: IndexRanges,
     /// Those of them that it knows to be committed. In one cluster this is impossible.
-    pub denies: Ranges,
+    pub denies: IndexRanges,
 }
 
-impl Report {
+impl TraceReport {
     /// Whether any record or slot concerns the image itself, and not only its session.
     pub fn is_found(&self) -> bool {
-        let is_told = self
-            .life
+        let has_events = self
+            .trace
             .events
             .iter()
-            .any(|event| !matches!(event.what, What::SessionOpened { .. } | What::SessionEnded { .. }));
-        let mut cores = self.directories.iter().flat_map(|directory| &directory.witness.cores);
-        is_told || cores.any(|core| !core.chunks.is_empty())
+            .any(|event| !matches!(event.kind, EventKind::SessionOpened { .. } | EventKind::SessionEnded { .. }));
+        let mut cores = self.directories.iter().flat_map(|directory| &directory.source.cores);
+        has_events || cores.any(|core| !core.chunks.is_empty())
     }
 }
 
 /// What these directories of one cluster know of an image. `drives` are the further ones of a single directory.
-pub fn trace(directories: &[PathBuf], drives: &[PathBuf], image: ImageId) -> Result<Report, Error> {
+pub fn trace(directories: &[PathBuf], drives: &[PathBuf], image: ImageId) -> Result<TraceReport, Error> {
     if directories.len() > 1 && !drives.is_empty() {
         return Err(Error::Usage("--drive goes with one data directory: trace each backup alone".to_owned()));
     }
     crate::directory::check_named(drives)?;
-    let mut life = Life::new(image);
-    let mut witnesses = Vec::new();
+    let mut trace = ImageTrace::new(image);
+    let mut sources = Vec::new();
     let mut unread = Vec::new();
     for path in directories {
-        match Witness::read(path, drives, image, &mut life.names) {
-            Ok(witness) => witnesses.push(witness),
+        match TraceSource::read(path, drives, image, &mut trace.names) {
+            Ok(source) => sources.push(source),
             Err(error) => unread.push(error),
         }
     }
-    check_cluster(&witnesses)?;
-    Ok(Report { unread, ..examine(life, witnesses) })
+    check_cluster(&sources)?;
+    Ok(TraceReport { unread, ..examine(trace, sources) })
 }
 
-fn check_cluster(witnesses: &[Witness]) -> Result<(), Error> {
-    let mut known = witnesses.iter().filter_map(|witness| Some((witness, witness.cluster?)));
+fn check_cluster(sources: &[TraceSource]) -> Result<(), Error> {
+    let mut known = sources.iter().filter_map(|source| Some((source, source.cluster?)));
     let Some((first, cluster)) = known.next() else { return Ok(()) };
     match known.find(|(_, other)| *other != cluster) {
         None => Ok(()),
@@ -84,49 +84,49 @@ fn check_cluster(witnesses: &[Witness]) -> Result<(), Error> {
     }
 }
 
-fn examine(mut life: Life, mut witnesses: Vec<Witness>) -> Report {
-    let mut lacks = vec![Ranges::default(); witnesses.len()];
+fn examine(mut trace: ImageTrace, mut sources: Vec<TraceSource>) -> TraceReport {
+    let mut lacks = vec![IndexRanges::default(); sources.len()];
     let (mut differs, mut denies) = (lacks.clone(), lacks.clone());
     let mut indexes: Option<(u64, u64)> = None;
-    let mut snapshots = Snapshots::of(&witnesses);
-    let logs = logs(&witnesses);
+    let mut snapshots = SnapshotQueue::new(&sources);
+    let logs = logs(&sources);
     for entry in merge(&logs) {
-        snapshots.tell_below(entry.index, &witnesses, &mut life);
+        snapshots.apply_below(entry.index, &sources, &mut trace);
         indexes = Some((indexes.map_or(entry.index, |(first, _)| first), entry.index));
-        for log in 0..witnesses.len() {
+        for log in 0..sources.len() {
             if entry.differs.contains(&log) {
                 differs[log].push(entry.index);
-                if entry.index <= witnesses[log].commit {
+                if entry.index <= sources[log].commit {
                     denies[log].push(entry.index);
                 }
             } else if entry.has.iter().all(|(other, _)| *other != log) {
                 lacks[log].push(entry.index);
             }
         }
-        let mut nodes: Vec<_> = entry.has.iter().map(|(log, _)| witnesses[*log].node).collect();
+        let mut nodes: Vec<_> = entry.has.iter().map(|(log, _)| sources[*log].node).collect();
         nodes.sort_unstable();
         nodes.dedup();
         let &(log, place) = entry.has.first().expect("somebody has it");
-        let record = witnesses[log].record(&witnesses[log].places[place]);
+        let record = sources[log].record(&sources[log].entries[place]);
         let (index, term, is_committed) = (entry.index, entry.term, entry.is_committed);
-        life.on_entry(At { index, term, is_committed, time_ms: 0, nodes }, record.as_ref());
+        trace.on_entry(LogLocation { index, term, is_committed, time_ms: 0, nodes }, record.as_ref());
     }
-    snapshots.tell_below(u64::MAX, &witnesses, &mut life);
+    snapshots.apply_below(u64::MAX, &sources, &mut trace);
     drop(logs);
-    snapshots.faults.into_iter().for_each(|(at, fault)| _ = witnesses[at].faults.insert(fault));
-    let directories = witnesses
+    snapshots.faults.into_iter().for_each(|(at, fault)| _ = sources[at].faults.insert(fault));
+    let directories = sources
         .into_iter()
         .zip(lacks)
         .zip(differs.into_iter().zip(denies))
-        .map(|((witness, lacks), (differs, denies))| Directory { witness, lacks, differs, denies })
+        .map(|((source, lacks), (differs, denies))| ComparedDirectory { source, lacks, differs, denies })
         .collect();
-    Report { life, directories, indexes, unread: Vec::new() }
+    TraceReport { trace, directories, indexes, unread: Vec::new() }
 }
 
-fn logs(witnesses: &[Witness]) -> Vec<Log<'_>> {
-    let entries = |witness: &'_ Witness, at: usize| witness.places.get(at).map(|place| (place.index, place.term));
-    witnesses
+fn logs(sources: &[TraceSource]) -> Vec<MergeInput<'_>> {
+    let entries = |source: &'_ TraceSource, at: usize| source.entries.get(at).map(|place| (place.index, place.term));
+    sources
         .iter()
-        .map(|witness| Log { entries: Box::new(move |at| entries(witness, at)), commit: witness.commit })
+        .map(|source| MergeInput { entries: Box::new(move |at| entries(source, at)), commit: source.commit })
         .collect()
 }

@@ -4,52 +4,52 @@ use std::collections::VecDeque;
 
 use proto::ids::LogIndex;
 
-use super::life::{At, Life};
-use super::witness::Witness;
-use crate::error::Fault;
+use super::life::{ImageTrace, LogLocation};
+use super::witness::TraceSource;
+use crate::error::FileFault;
 
 /// The snapshots that are still to be used.
-pub struct Snapshots {
+pub struct SnapshotQueue {
     left: VecDeque<(LogIndex, Vec<usize>)>, // ascending, each with the witnesses that have it
     /// Damaged snapshots among those that were read, each with its witness.
-    pub faults: Vec<(usize, Fault)>,
+    pub faults: Vec<(usize, FileFault)>,
 }
 
-impl Snapshots {
+impl SnapshotQueue {
     /// All snapshots. Reads none of them yet.
-    pub fn of(witnesses: &[Witness]) -> Snapshots {
-        let mut all: Vec<(LogIndex, usize)> = witnesses
+    pub fn new(sources: &[TraceSource]) -> SnapshotQueue {
+        let mut all: Vec<(LogIndex, usize)> = sources
             .iter()
             .enumerate()
-            .flat_map(|(at, witness)| witness.snapshots.iter().map(move |index| (*index, at)))
+            .flat_map(|(at, source)| source.snapshots.iter().map(move |index| (*index, at)))
             .collect();
         all.sort_unstable();
         let groups = all.chunk_by(|one, other| one.0 == other.0);
         let left = groups.map(|group| (group[0].0, group.iter().map(|(_, at)| *at).collect())).collect();
-        Snapshots { left, faults: Vec::new() }
+        SnapshotQueue { left, faults: Vec::new() }
     }
 
-    /// Gives `life` the snapshots before this entry that say something new.
-    pub fn tell_below(&mut self, index: u64, witnesses: &[Witness], life: &mut Life) {
+    /// Gives `trace` the snapshots before this entry that say something new.
+    pub fn apply_below(&mut self, index: u64, sources: &[TraceSource], trace: &mut ImageTrace) {
         while self.left.front().is_some_and(|(at, _)| at.0 < index) {
             let Some((at, having)) = self.left.pop_front() else { return };
-            if life.asks_for(at.0) {
-                self.tell(at, &having, witnesses, life);
+            if trace.needs_snapshot(at.0) {
+                self.apply(at, &having, sources, trace);
             }
         }
     }
 
-    /// Gives `life` the first intact one of the snapshots that nodes made at the same entry.
-    fn tell(&mut self, index: LogIndex, having: &[usize], witnesses: &[Witness], life: &mut Life) {
-        let nodes = having.iter().map(|at| witnesses[*at].node).collect();
+    /// Gives `trace` the first intact one of the snapshots that nodes made at the same entry.
+    fn apply(&mut self, index: LogIndex, having: &[usize], sources: &[TraceSource], trace: &mut ImageTrace) {
+        let nodes = having.iter().map(|at| sources[*at].node).collect();
         for &at in having {
             let mut faults = Vec::new();
-            let found = witnesses[at].snapshot(index, life.image, &mut faults);
+            let found = sources[at].snapshot(index, trace.image, &mut faults);
             self.faults.extend(faults.into_iter().map(|fault| (at, fault)));
-            if let Some((mark, state)) = found {
+            if let Some((last_entry, state)) = found {
                 let time_ms = state.log_time_ms();
-                let at = At { index: index.0, term: mark.term.0, is_committed: true, time_ms, nodes };
-                return life.on_snapshot(at, state);
+                let at = LogLocation { index: index.0, term: last_entry.term.0, is_committed: true, time_ms, nodes };
+                return trace.on_snapshot(at, state);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use disk::{ChunkFiles, DataDirView, DirError};
-use logic::group::log::{EntryKind, SnapshotMark};
+use logic::group::log::{EntryKind, SnapshotId};
 use logic::group::snapshot::describe;
 use logic::group::state::State;
 use logic::image::store::layout::DATA_OFFSET;
@@ -14,15 +14,15 @@ use proto::limits::BLOCK_BYTES;
 use proto::record::Record;
 
 use crate::chunks;
-use crate::error::{Error, Fault};
-use crate::log::names::Names;
+use crate::error::{Error, FileFault};
+use crate::log::names::ClientNames;
 use crate::log::record_of;
-use crate::log::segments::Log;
+use crate::log::segments::LogFolder;
 use crate::snapshot::SnapshotReader;
 
 /// An entry of a log that no later one replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct EntryLocation {
     pub index: u64,
     pub term: u64,
     segment: u32, // which of the segments that were opened
@@ -33,12 +33,12 @@ pub struct Place {
 #[derive(Debug)]
 pub struct CoreChunks {
     pub core: CoreId,
-    pub chunks: Vec<Chunk>, // by number; a number may come twice
+    pub chunks: Vec<TracedChunk>, // by number; a number may come twice
 }
 
 /// An intact slot of the image.
 #[derive(Debug)]
-pub struct Chunk {
+pub struct TracedChunk {
     pub number: u32,
     pub bytes: u32,
     pub file: PathBuf,
@@ -47,28 +47,33 @@ pub struct Chunk {
 }
 
 /// One data directory.
-pub struct Witness {
+pub struct TraceSource {
     pub path: PathBuf,
     pub node: NodeId,
     pub cluster: Option<ClusterId>,
     /// Ascending by index.
-    pub places: Vec<Place>,
+    pub entries: Vec<EntryLocation>,
     /// The last index that is known to be committed.
     pub commit: u64,
     /// Ascending.
     pub snapshots: Vec<LogIndex>,
     pub cores: Vec<CoreChunks>,
     /// What is damaged or missing in it.
-    pub faults: BTreeSet<Fault>,
+    pub faults: BTreeSet<FileFault>,
     /// Read where the stopped node last had them. For a copy, they are the original's.
     pub assumed_drives: Vec<PathBuf>,
     view: DataDirView,
-    log: Log,
+    log: LogFolder,
 }
 
-impl Witness {
+impl TraceSource {
     /// Reads the directory. Damage in it is recorded as a fault, not returned as an error.
-    pub fn read(path: &Path, drives: &[PathBuf], image: ImageId, names: &mut Names) -> Result<Witness, Error> {
+    pub fn read(
+        path: &Path,
+        drives: &[PathBuf],
+        image: ImageId,
+        names: &mut ClientNames,
+    ) -> Result<TraceSource, Error> {
         let mut view = DataDirView::open(path).map_err(|error| match error {
             DirError::Foreign { .. } | DirError::Missing { .. } => {
                 let text =
@@ -80,12 +85,12 @@ impl Witness {
         disk::drives::relocate(&mut view, drives);
         let mut assumed_drives = view.drive_paths();
         assumed_drives.retain(|drive| !drives.contains(drive) && disk::DataDir::in_use(path).is_none());
-        let log = Log::in_folder(&view.log_dir());
-        let mut witness = Witness {
+        let log = LogFolder::from_folder(&view.log_dir());
+        let mut source = TraceSource {
             path: path.to_owned(),
             node: view.node(),
             cluster: log.store.map(|store| store.cluster),
-            places: Vec::new(),
+            entries: Vec::new(),
             commit: 0,
             snapshots: Vec::new(),
             cores: Vec::new(),
@@ -94,54 +99,67 @@ impl Witness {
             view,
             log,
         };
-        witness.read_log();
-        match witness.view.snapshots() {
-            Ok(snapshots) => witness.snapshots = snapshots,
-            Err(error) => _ = witness.faults.insert(Fault::unread(witness.view.snapshots_dir(), &error)),
+        source.read_log();
+        match source.view.snapshots() {
+            Ok(snapshots) => source.snapshots = snapshots,
+            Err(error) => _ = source.faults.insert(FileFault::unreadable(source.view.snapshots_dir(), &error)),
         }
-        for core in (0..witness.view.cores()).map(CoreId) {
-            witness.read_chunks(core, image);
+        for core in (0..source.view.cores()).map(CoreId) {
+            source.read_chunks(core, image);
         }
-        Ok(witness)
+        Ok(source)
     }
 
     /// The record of an entry: none if it has none, an error if this program cannot decode it.
-    pub fn record(&self, place: &Place) -> Option<Result<Record, String>> {
-        match self.log.segments[place.segment as usize].reader().and_then(|reader| reader.entry(place.offset).ok()) {
+    pub fn record(&self, location: &EntryLocation) -> Option<Result<Record, String>> {
+        match self.log.segments[location.segment as usize]
+            .reader()
+            .and_then(|reader| reader.entry(location.offset).ok())
+        {
             Some(found) => record_of(&found),
             None => Some(Err("the running node has reused its segment".to_owned())),
         }
     }
 
     /// The state after that entry, unless the snapshot is damaged, or a running node has removed it.
-    pub fn snapshot(&self, index: LogIndex, image: ImageId, faults: &mut Vec<Fault>) -> Option<(SnapshotMark, State)> {
-        let snapshot = SnapshotReader::of_cluster(self.cluster).read(&self.view.snapshot_path(index))?;
+    pub fn snapshot(
+        &self,
+        index: LogIndex,
+        image: ImageId,
+        faults: &mut Vec<FileFault>,
+    ) -> Option<(SnapshotId, State)> {
+        let snapshot = SnapshotReader::new(self.cluster).read(&self.view.snapshot_path(index))?;
         faults.extend(snapshot.faults());
         let (header, mut state) = snapshot.found.ok()?;
-        for row in state.remembered(image).rows {
+        for row in state.known_image(image).rows {
             // The faults name both copies of such a page.
             describe(&mut state, row.described..=row.described, &snapshot.pages).ok()?;
         }
-        Some((header.mark, state))
+        Some((header.id, state))
     }
 
     fn read_log(&mut self) {
         if self.log.segments.is_empty() {
-            self.faults.insert(Fault::new(&self.log.folder, "there is no log"));
+            self.faults.insert(FileFault::new(&self.log.folder, "there is no log"));
         }
         let own =
             (0..).zip(&self.log.segments).filter(|(_, segment)| Some(segment.header.store.cluster) == self.cluster);
         for (at, segment) in own {
             for found in segment.walk().flatten().filter(|found| found.header.kind == EntryKind::Record) {
                 let index = found.header.index.0;
-                while self.places.last().is_some_and(|last| last.index >= index) {
-                    self.places.pop();
+                while self.entries.last().is_some_and(|last| last.index >= index) {
+                    self.entries.pop();
                 }
-                self.places.push(Place { index, term: found.header.term.0, segment: at, offset: found.offset });
+                self.entries.push(EntryLocation {
+                    index,
+                    term: found.header.term.0,
+                    segment: at,
+                    offset: found.offset,
+                });
                 self.commit = self.commit.max(found.header.commit.0);
             }
         }
-        self.commit = self.commit.min(self.places.last().map_or(0, |place| place.index));
+        self.commit = self.commit.min(self.entries.last().map_or(0, |location| location.index));
     }
 
     fn read_chunks(&mut self, core: CoreId, image: ImageId) {
@@ -157,9 +175,9 @@ impl Witness {
     }
 }
 
-fn chunk(slot: &Slot, file: &Path) -> Chunk {
+fn chunk(slot: &Slot, file: &Path) -> TracedChunk {
     let offset = DATA_OFFSET + u64::from(slot.extent.block) * BLOCK_BYTES as u64;
-    Chunk { number: slot.chunk, bytes: slot.length, file: file.to_owned(), offset }
+    TracedChunk { number: slot.chunk, bytes: slot.length, file: file.to_owned(), offset }
 }
 
 impl CoreChunks {

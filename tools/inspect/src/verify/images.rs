@@ -12,12 +12,12 @@ use proto::ids::{CoreId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use rustix::fs::{Advice, fadvise};
 
-use crate::error::Fault;
+use crate::error::FileFault;
 
 const CHUNK_BYTES: u64 = CHUNK_BYTES_MAX as u64;
 
 /// The result for all cores.
-pub struct Images {
+pub struct ImageCheckReport {
     /// How many the node should have.
     pub count: u64,
     pub bytes: u64,
@@ -26,10 +26,10 @@ pub struct Images {
     pub missing: Vec<(CoreId, ObjectId)>,
 }
 
-impl Images {
-    pub(super) fn of(expected: &[(CoreId, ObjectId)]) -> Images {
+impl ImageCheckReport {
+    pub(super) fn new(expected: &[(CoreId, ObjectId)]) -> ImageCheckReport {
         let bytes = expected.iter().map(|(_, object)| object.fingerprint.length).sum();
-        Images { count: expected.len() as u64, bytes, read_bytes: 0, missing: Vec::new() }
+        ImageCheckReport { count: expected.len() as u64, bytes, read_bytes: 0, missing: Vec::new() }
     }
 }
 
@@ -37,13 +37,13 @@ impl Images {
 pub(super) struct CoreCheck<'a> {
     expected: &'a [(CoreId, ObjectId)],
     starts: Vec<usize>, // where the chunks of each image begin in `found`, and where the last ones end
-    found: Vec<Found>,
+    found: Vec<ChunkChecksum>,
     damaged: BTreeMap<PathBuf, Vec<usize>>, // places in `found`
 }
 
 /// The checksum of an intact chunk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Found {
+enum ChunkChecksum {
     None,
     One(u64),
     /// An upload that failed has left other bytes under the same number.
@@ -61,15 +61,15 @@ impl<'a> CoreCheck<'a> {
             end += object.fingerprint.length.div_ceil(CHUNK_BYTES) as usize;
             starts.push(end);
         }
-        CoreCheck { expected, starts, found: vec![Found::None; end], damaged: BTreeMap::new() }
+        CoreCheck { expected, starts, found: vec![ChunkChecksum::None; end], damaged: BTreeMap::new() }
     }
 
     /// Takes the chunks of these slots as intact, as a start does.
     pub fn trust(&mut self, slots: &[Slot]) {
         for slot in slots {
             let Some(place) = self.place_of(slot) else { continue };
-            let is_alone = [Found::None, Found::One(slot.crc64)].contains(&self.found[place]);
-            self.found[place] = if is_alone { Found::One(slot.crc64) } else { Found::Several };
+            let is_alone = [ChunkChecksum::None, ChunkChecksum::One(slot.crc64)].contains(&self.found[place]);
+            self.found[place] = if is_alone { ChunkChecksum::One(slot.crc64) } else { ChunkChecksum::Several };
         }
     }
 
@@ -82,7 +82,8 @@ impl<'a> CoreCheck<'a> {
         let mut buffer = vec![0; CHUNK_BYTES_MAX];
         let mut read_bytes = 0;
         for slot in slots {
-            let Some(place) = self.place_of(slot).filter(|place| self.found[*place] != Found::One(slot.crc64)) else {
+            let Some(place) = self.place_of(slot).filter(|place| self.found[*place] != ChunkChecksum::One(slot.crc64))
+            else {
                 continue;
             };
             let bytes = &mut buffer[..slot.length as usize];
@@ -107,10 +108,10 @@ impl<'a> CoreCheck<'a> {
     }
 
     /// The files with chunks that are intact nowhere. A chunk that was moved leaves its old slot behind.
-    pub fn faults(&self) -> impl Iterator<Item = Fault> {
+    pub fn faults(&self) -> impl Iterator<Item = FileFault> {
         self.damaged.iter().filter_map(|(path, places)| {
-            let count = places.iter().filter(|place| self.found[**place] == Found::None).count();
-            (count > 0).then(|| Fault::new(path, format!("damaged or unreadable chunks: {count}")))
+            let count = places.iter().filter(|place| self.found[**place] == ChunkChecksum::None).count();
+            (count > 0).then(|| FileFault::new(path, format!("damaged or unreadable chunks: {count}")))
         })
     }
 
@@ -121,11 +122,11 @@ impl<'a> CoreCheck<'a> {
     }
 }
 
-fn is_whole(object: &ObjectId, chunks: &[Found]) -> bool {
+fn is_whole(object: &ObjectId, chunks: &[ChunkChecksum]) -> bool {
     let mut checksum = CRC64_EMPTY;
     let mut rest = object.fingerprint.length;
     for chunk in chunks {
-        let Found::One(crc) = *chunk else { return !chunks.contains(&Found::None) };
+        let ChunkChecksum::One(crc) = *chunk else { return !chunks.contains(&ChunkChecksum::None) };
         // Combining is slow, and most images have one chunk.
         checksum = if chunks.len() == 1 { crc } else { crc64_combine(checksum, crc, rest.min(CHUNK_BYTES)) };
         rest = rest.saturating_sub(CHUNK_BYTES);

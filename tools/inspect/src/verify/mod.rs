@@ -10,22 +10,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use disk::{ChunkFiles, DataDir, DataDirView, drives};
-use logic::group::consensus::Outlook;
-use node::Forecast;
+use logic::group::consensus::RecoveryPlan;
+use node::DirForecast;
 use proto::ids::CoreId;
 
-use self::group::Group;
-use self::images::{CoreCheck, Images};
+use self::group::GroupReport;
+use self::images::{CoreCheck, ImageCheckReport};
 use crate::chunks;
 use crate::directory::check_named;
-use crate::error::{Error, Fault};
+use crate::error::{Error, FileFault};
 
 /// The time that the flush of a running node gets, at each look.
 const SETTLE_MS: [u64; 5] = [20, 200, 200, 1000, 2000];
 /// How often the images that seem to be missing from a running node are looked for again. They may just have been moved or freed.
 const RECHECKS: usize = 2;
 
-pub struct Request<'a> {
+pub struct VerifyOptions<'a> {
     pub path: &'a Path,
     /// Where its further drives are. Empty: where the node last had them.
     pub drives: &'a [PathBuf],
@@ -35,41 +35,41 @@ pub struct Request<'a> {
     pub on_progress: &'a dyn Fn(u64, u64),
 }
 
-pub struct Report {
+pub struct VerifyReport {
     pub is_running: bool,
     /// The further drives that were read.
     pub drives: Vec<PathBuf>,
-    pub group: Group,
+    pub group: GroupReport,
     /// `None` if the log cannot tell which the node should have.
-    pub images: Option<Images>,
-    pub chunk_faults: Vec<Fault>,
+    pub images: Option<ImageCheckReport>,
+    pub chunk_faults: Vec<FileFault>,
     /// Chunk files that are absent, or cannot be read at all.
     pub lost_files: usize,
     /// What the next start changes, in order.
     pub steps: Vec<String>,
 }
 
-pub fn verify(request: &Request<'_>) -> Result<Report, Error> {
-    let is_running = DataDir::in_use(request.path).is_some();
-    let mut view = match DataDirView::open(request.path) {
+pub fn verify(options: &VerifyOptions<'_>) -> Result<VerifyReport, Error> {
+    let is_running = DataDir::in_use(options.path).is_some();
+    let mut view = match DataDirView::open(options.path) {
         Ok(view) => view,
         Err(error) => {
-            let forecast = Forecast::of_unopened(error).map_err(|error| Error::File(error.to_string()))?;
-            return Ok(Report::of(Group::read(request.path, forecast), is_running));
+            let forecast = DirForecast::from_open_error(error).map_err(|error| Error::File(error.to_string()))?;
+            return Ok(VerifyReport::new(GroupReport::read(options.path, forecast), is_running));
         }
     };
-    check_drives(request, &view, is_running)?;
-    drives::relocate(&mut view, request.drives);
-    let mut report = Report::of(settled_group(&view, is_running), is_running);
-    report.read_chunks(&view, request);
+    check_drives(options, &view, is_running)?;
+    drives::relocate(&mut view, options.drives);
+    let mut report = VerifyReport::new(settled_group(&view, is_running), is_running);
+    report.read_chunks(&view, options);
     for _ in 0..RECHECKS {
         if is_running && (report.lacks_images() || !report.chunk_faults.is_empty()) {
-            report = report.recheck(&view, request);
+            report = report.recheck(&view, options);
         }
     }
     report.drives = view.drive_paths();
     let forecast = &report.group.forecast;
-    if !matches!(forecast.outlook, Outlook::Refuses(_)) {
+    if !matches!(forecast.plan, RecoveryPlan::Refuse(_)) {
         // If a node uses the directory there is no plan, but the repairs of the forecast are known.
         let known = |_| forecast.repairs.iter().map(|repair| format!("repairs {repair}")).collect();
         report.steps = node::repair::plan_for(&view).unwrap_or_else(known);
@@ -78,11 +78,11 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Error> {
 }
 
 /// A copy of a data directory lists the drives of the original, and those must not pass for its own.
-fn check_drives(request: &Request<'_>, view: &DataDirView, is_running: bool) -> Result<(), Error> {
+fn check_drives(options: &VerifyOptions<'_>, view: &DataDirView, is_running: bool) -> Result<(), Error> {
     let listed = Vec::from_iter(view.drive_paths().iter().map(|drive| drive.display().to_string()));
-    let path = request.path.display();
-    let must_name = !request.drives.is_empty() || request.reads_images && !is_running;
-    if must_name && request.drives.len() != listed.len() {
+    let path = options.path.display();
+    let must_name = !options.drives.is_empty() || options.reads_images && !is_running;
+    if must_name && options.drives.len() != listed.len() {
         return Err(Error::Usage(if listed.is_empty() {
             format!("{path}: this node has no further drives: leave --drive out")
         } else {
@@ -92,8 +92,8 @@ fn check_drives(request: &Request<'_>, view: &DataDirView, is_running: bool) -> 
             )
         }));
     }
-    check_named(request.drives)?;
-    let read = if request.drives.is_empty() { view.drive_paths() } else { request.drives.to_vec() };
+    check_named(options.drives)?;
+    let read = if options.drives.is_empty() { view.drive_paths() } else { options.drives.to_vec() };
     match read.iter().find(|drive| !is_running && DataDir::in_use(drive).is_some()) {
         Some(drive) => Err(Error::Usage(format!(
             "{}: a running node uses this drive, but not {path}: name the copy of the drive with --drive",
@@ -103,10 +103,10 @@ fn check_drives(request: &Request<'_>, view: &DataDirView, is_running: bool) -> 
     }
 }
 
-fn settled_group(view: &DataDirView, is_running: bool) -> Group {
+fn settled_group(view: &DataDirView, is_running: bool) -> GroupReport {
     let mut settles = SETTLE_MS.into_iter().filter(|_| is_running).map(Duration::from_millis).peekable();
     loop {
-        let mut group = Group::read(view.path(), Forecast::of_log(view, settles.next()));
+        let mut group = GroupReport::read(view.path(), DirForecast::from_log(view, settles.next()));
         group.check_small_files(view);
         if group.is_whole() || settles.peek().is_none() {
             return group;
@@ -114,19 +114,19 @@ fn settled_group(view: &DataDirView, is_running: bool) -> Group {
     }
 }
 
-impl Report {
+impl VerifyReport {
     /// Whether bytes of images are missing, or may be.
     pub fn lacks_images(&self) -> bool {
         self.lost_files > 0 || self.images.as_ref().is_some_and(|images| !images.missing.is_empty())
     }
 
     /// Every file that was expected and cannot be used as a whole.
-    pub fn faults(&self) -> impl Iterator<Item = &Fault> {
+    pub fn faults(&self) -> impl Iterator<Item = &FileFault> {
         self.group.faults.iter().chain(&self.chunk_faults)
     }
 
-    fn of(group: Group, is_running: bool) -> Report {
-        Report {
+    fn new(group: GroupReport, is_running: bool) -> VerifyReport {
+        VerifyReport {
             is_running,
             drives: Vec::new(),
             group,
@@ -137,10 +137,10 @@ impl Report {
         }
     }
 
-    fn read_chunks(&mut self, view: &DataDirView, request: &Request<'_>) {
+    fn read_chunks(&mut self, view: &DataDirView, options: &VerifyOptions<'_>) {
         let expected = self.group.forecast.expected.take();
         let all = expected.as_deref().unwrap_or_default();
-        let mut images = Images::of(all);
+        let mut images = ImageCheckReport::new(all);
         for core in (0..view.cores()).map(CoreId) {
             let mut check = CoreCheck::new(all, core);
             let absent = chunks::absent(view, core);
@@ -150,9 +150,9 @@ impl Report {
                 self.group.forecast.add_chunk_file(view, core, &file);
                 match chunks::slots(view, core, file, &mut self.chunk_faults) {
                     None => self.lost_files += 1,
-                    Some((path, slots)) if request.reads_images => {
+                    Some((path, slots)) if options.reads_images => {
                         images.read_bytes += check.read(&path, &slots);
-                        (request.on_progress)(images.read_bytes, images.bytes);
+                        (options.on_progress)(images.read_bytes, images.bytes);
                     }
                     Some((_, slots)) => check.trust(&slots),
                 }
@@ -164,14 +164,14 @@ impl Report {
     }
 
     /// Looks again, for those of the missing images that the node should still have.
-    fn recheck(self, view: &DataDirView, request: &Request<'_>) -> Report {
+    fn recheck(self, view: &DataDirView, options: &VerifyOptions<'_>) -> VerifyReport {
         let Some(before) = &self.images else { return self };
-        let mut again = Report::of(settled_group(view, true), true);
+        let mut again = VerifyReport::new(settled_group(view, true), true);
         if let Some(expected) = &mut again.group.forecast.expected {
             expected.retain(|object| before.missing.binary_search(object).is_ok());
         }
-        again.read_chunks(view, &Request { on_progress: &|_, _| {}, ..*request });
-        again.images = again.images.map(|now| Images { missing: now.missing, ..*before });
+        again.read_chunks(view, &VerifyOptions { on_progress: &|_, _| {}, ..*options });
+        again.images = again.images.map(|now| ImageCheckReport { missing: now.missing, ..*before });
         again
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use admin::status::health::word_of;
-use client::health::{Health, State};
+use admin::status::health::snake_case;
+use client::health::{Health, HealthState};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::error::Refusal;
 
 use super::gauges::{gauge, signed};
@@ -15,11 +15,11 @@ use super::gauges::{gauge, signed};
 /// With `is_partial`, only this node was asked.
 pub fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bool) -> fmt::Result {
     let mut states = page.encode_descriptor("health", "1 for the verdict on the cluster.", None, MetricType::Gauge)?;
-    for state in [State::Healthy, State::Degraded, State::Stopped] {
+    for state in [HealthState::Healthy, HealthState::Degraded, HealthState::Stopped] {
         states.encode_family(&[("state", state.word())])?.encode_gauge(&i64::from(state == health.state))?;
     }
     let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
-    health.troubles.iter().for_each(|trouble| *counts.entry(trouble.kind()).or_default() += 1);
+    health.troubles.iter().for_each(|issue| *counts.entry(issue.kind()).or_default() += 1);
     let mut kinds = page.encode_descriptor("troubles", "Reasons for that verdict.", None, MetricType::Gauge)?;
     for (kind, count) in counts {
         kinds.encode_family(&[("kind", kind)])?.encode_gauge(&count)?;
@@ -32,7 +32,7 @@ pub fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bo
     health.survives.zone.map_or(Ok(()), |zone| gauge(page, "survives_zone", help, zone.into()))
 }
 
-pub fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+pub fn faults(page: &mut DescriptorEncoder<'_>, condition: &NodeCondition) -> fmt::Result {
     let all = [
         ("drives_failed", "Drives of the node on which reads or writes fail.", condition.failed_drives.len() as u64),
         ("log_unreadable", "Whether reading its log or a snapshot fails.", condition.is_log_unreadable.into()),
@@ -54,7 +54,7 @@ pub fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::R
     discards(page, condition)
 }
 
-fn stalls(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+fn stalls(page: &mut DescriptorEncoder<'_>, condition: &NodeCondition) -> fmt::Result {
     let stages = [
         ("upload", condition.stalled_uploads),
         ("delivery", condition.stalled_deliveries),
@@ -67,22 +67,23 @@ fn stalls(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Resul
         .try_for_each(|(stage, count)| gauges.encode_family(&[("stage", stage)])?.encode_gauge(&signed(count)))
 }
 
-fn refusals(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+fn refusals(page: &mut DescriptorEncoder<'_>, condition: &NodeCondition) -> fmt::Result {
     let help = "How often the node and its gateway have refused senders in the last five minutes, by reason.";
     let mut gauges = page.encode_descriptor("recent_refusals", help, None, MetricType::Gauge)?;
     for refusal in Refusal::ALL {
-        let times = condition.refused_lately.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
-        gauges.encode_family(&[("reason", word_of(refusal))])?.encode_gauge(&signed(times))?;
+        let times =
+            condition.recent_refusals.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
+        gauges.encode_family(&[("reason", snake_case(refusal))])?.encode_gauge(&signed(times))?;
     }
     Ok(())
 }
 
-fn discards(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+fn discards(page: &mut DescriptorEncoder<'_>, condition: &NodeCondition) -> fmt::Result {
     let help = "Messages that the node has discarded, by reason.";
     let mut counters = page.encode_descriptor("messages_discarded", help, None, MetricType::Counter)?;
     for (reason, messages) in condition.discarded.iter() {
         counters
-            .encode_family(&[("reason", reason.word())])?
+            .encode_family(&[("reason", reason.as_str())])?
             .encode_counter::<NoLabelSet, u64, u64>(&messages, None)?;
     }
     Ok(())

@@ -13,36 +13,36 @@ use terminal::moment::now_ms;
 use super::gauges::{gauge, signed};
 
 #[derive(Debug)]
-pub struct Inboxes {
+pub struct InboxMetrics {
     pub shown: Vec<InboxStatus>,
     hidden: u64,
     now_ms: u64,
 }
 
-impl Inboxes {
+impl InboxMetrics {
     /// As the node of `client` knows them; `None` if it does not say.
-    pub fn ask(client: &mut Client, most: usize, patience: Duration) -> Option<Inboxes> {
+    pub fn query(client: &mut Client, limit: usize, timeout: Duration) -> Option<InboxMetrics> {
         let (mut shown, mut all, mut after, began) = (Vec::new(), 0, String::new(), Instant::now());
         loop {
             let page = client.inboxes("", &after).ok()?;
             let last =
-                page.inboxes.last().filter(|_| page.more && began.elapsed() < patience).map(|last| last.name.clone());
+                page.inboxes.last().filter(|_| page.more && began.elapsed() < timeout).map(|last| last.name.clone());
             all += page.inboxes.len();
             shown.extend(page.inboxes);
             shown.sort_by_key(|inbox| (inbox.images == 0, inbox.oldest_ms));
-            shown.truncate(most);
+            shown.truncate(limit);
             let Some(last) = last else { break };
             after = last;
         }
-        Some(Inboxes { hidden: (all - shown.len()) as u64, shown, now_ms: now_ms() })
+        Some(InboxMetrics { hidden: (all - shown.len()) as u64, shown, now_ms: now_ms() })
     }
 
     pub fn encode(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        type Of<'a> = &'a dyn Fn(&InboxStatus) -> u64;
+        type Getter<'a> = &'a dyn Fn(&InboxStatus) -> u64;
         let age = |inbox: &InboxStatus| {
             if inbox.waiting_images() == 0 { 0 } else { self.now_ms.saturating_sub(inbox.oldest_ms) / 1000 }
         };
-        let gauges: [(&str, &str, Of<'_>); 7] = [
+        let gauges: [(&str, &str, Getter<'_>); 7] = [
             ("inbox_images", "Images in an inbox, leased and failed ones too.", &InboxStatus::waiting_images),
             ("inbox_bytes", "Their bytes.", &InboxStatus::waiting_bytes),
             ("inbox_oldest_seconds", "The age of the oldest.", &age),
@@ -53,34 +53,34 @@ impl Inboxes {
                 inbox.receivers
             }),
         ];
-        for (name, help, of) in gauges {
+        for (name, help, getter) in gauges {
             let mut family = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for inbox in &self.shown {
-                family.encode_family(&[("inbox", inbox.name.as_str())])?.encode_gauge(&signed(of(inbox)))?;
+                family.encode_family(&[("inbox", inbox.name.as_str())])?.encode_gauge(&signed(getter(inbox)))?;
             }
         }
-        let counters: [(&str, &str, Of<'_>); 2] = [
+        let counters: [(&str, &str, Getter<'_>); 2] = [
             ("inbox_expired", "Images that were deleted for their age.", &|inbox| inbox.expired),
             ("inbox_dropped", "Images that were deleted to make room, or from a pool by a client.", &|inbox| {
                 inbox.dropped
             }),
         ];
-        for (name, help, of) in counters {
+        for (name, help, getter) in counters {
             let mut family = page.encode_descriptor(name, help, None, MetricType::Counter)?;
             for inbox in &self.shown {
                 let labels = [("inbox", inbox.name.as_str())];
-                family.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(&of(inbox), None)?;
+                family.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(&getter(inbox), None)?;
             }
         }
         gauge(page, "inboxes_hidden", "Inboxes without metrics, because of the setting metrics_inboxes.", self.hidden)
     }
 
     pub fn encode_retained(&self, page: &mut DescriptorEncoder<'_>, all: &Histories) -> fmt::Result {
-        type Of<'a> = &'a dyn Fn(&InboxHistory) -> u64;
+        type Getter<'a> = &'a dyn Fn(&InboxHistory) -> u64;
         let age = |history: &InboxHistory| {
             if history.images == 0 { 0 } else { self.now_ms.saturating_sub(history.oldest_ms) / 1000 }
         };
-        let gauges: [(&str, &str, Of<'_>); 4] = [
+        let gauges: [(&str, &str, Getter<'_>); 4] = [
             ("inbox_retained_images", "Received images that an inbox retains.", &|history| history.images),
             ("inbox_retained_bytes", "Their bytes.", &|history| history.bytes),
             ("inbox_retained_seconds", "How long ago the first of them was received.", &age),
@@ -88,10 +88,10 @@ impl Inboxes {
                 history.rejected
             }),
         ];
-        for (name, help, of) in gauges {
+        for (name, help, getter) in gauges {
             let mut family = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for inbox in &self.shown {
-                let value = history::among(all, inbox.inbox).map_or(0, of);
+                let value = history::lookup(all, inbox.inbox).map_or(0, getter);
                 family.encode_family(&[("inbox", inbox.name.as_str())])?.encode_gauge(&signed(value))?;
             }
         }

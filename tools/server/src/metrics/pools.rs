@@ -6,37 +6,39 @@ use std::fmt;
 use client::{Client, PoolActivity};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use proto::client::{NodeStatus, RoleKind};
+use proto::client::{NodeStatus, RaftRole};
 use proto::inboxes::InboxStatus;
 
 /// By name.
 #[derive(Debug)]
-pub struct Pools(Vec<(String, PoolActivity)>);
+pub struct PoolMetrics(Vec<(String, PoolActivity)>);
 
-impl Pools {
+impl PoolMetrics {
     /// Those among the inboxes that are `shown`; `None` unless the node of `client` leads, and says.
-    pub fn ask(client: &mut Client, status: &NodeStatus, shown: &[InboxStatus]) -> Option<Pools> {
+    pub fn query(client: &mut Client, status: &NodeStatus, shown: &[InboxStatus]) -> Option<PoolMetrics> {
         let pools = Vec::from_iter(shown.iter().filter(|inbox| inbox.pool.is_some()));
-        if pools.is_empty() || status.role != RoleKind::Leader {
+        if pools.is_empty() || status.role != RaftRole::Leader {
             return None;
         }
         let mut all = BTreeMap::from_iter(client.pool_activities().ok()?.into_iter().map(|pool| (pool.inbox, pool)));
         // Prometheus sees no increase in a series that begins above 0, so pools without jobs are reported, too.
-        Some(Pools(pools.iter().map(|pool| (pool.name.clone(), all.remove(&pool.inbox).unwrap_or_default())).collect()))
+        Some(PoolMetrics(
+            pools.iter().map(|pool| (pool.name.clone(), all.remove(&pool.inbox).unwrap_or_default())).collect(),
+        ))
     }
 
     pub fn encode(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        type Of = fn(&PoolActivity) -> f64;
-        let counters: [(&str, &str, Of); 3] = [
+        type Getter = fn(&PoolActivity) -> f64;
+        let counters: [(&str, &str, Getter); 3] = [
             ("pool_jobs", "Jobs that this leader has timed, one for each image.", |pool| pool.jobs_total as f64),
             ("pool_job_seconds", "The sum of their times.", |pool| pool.job_ms_total as f64 / 1e3),
             ("pool_job_failures", "Attempts that failed, were rejected or ran out.", |pool| pool.failures_total as f64),
         ];
-        for (name, help, of) in counters {
+        for (name, help, getter) in counters {
             let mut family = page.encode_descriptor(name, help, None, MetricType::Counter)?;
             for (name, pool) in &self.0 {
                 let labels = [("inbox", name.as_str())];
-                family.encode_family(&labels)?.encode_counter::<NoLabelSet, f64, f64>(&of(pool), None)?;
+                family.encode_family(&labels)?.encode_counter::<NoLabelSet, f64, f64>(&getter(pool), None)?;
             }
         }
         let help = "The job time of a pool's slowest worker in the last minute. `helio workers` names it.";

@@ -17,15 +17,15 @@ const RETIRED_MS: u64 = 7 * 86_400_000;
 const TEXT_CHARS_MAX: usize = 200;
 
 #[derive(Debug)]
-pub struct Routes {
-    rules: Vec<Rule>,
+pub struct RouteMetrics {
+    rules: Vec<RuleMetrics>,
     senders: Vec<(String, RouteSender)>, // each with its route
     hidden: usize,
 }
 
 /// A rule or a default.
 #[derive(Debug)]
-struct Rule {
+struct RuleMetrics {
     route: String,
     number: String,
     matches: String,
@@ -34,10 +34,10 @@ struct Rule {
     case_misses: u64,
 }
 
-impl Routes {
+impl RouteMetrics {
     /// Of too many senders, those that have fallen silent come first, and retired ones last.
-    pub fn new(all: &[RouteStatus], inboxes_max: usize, now_ms: u64) -> Routes {
-        let mut rules: Vec<Rule> = all.iter().flat_map(rules_of).collect();
+    pub fn new(all: &[RouteStatus], inboxes_max: usize, now_ms: u64) -> RouteMetrics {
+        let mut rules: Vec<RuleMetrics> = all.iter().flat_map(rules_of).collect();
         let mut senders = Vec::new();
         for status in all {
             senders.extend(status.senders.iter().map(|sender| (status.route.name.clone(), sender.clone())));
@@ -46,7 +46,7 @@ impl Routes {
         let count = rules.len() + senders.len();
         rules.truncate(inboxes_max * SHOWN_PER_INBOX);
         senders.truncate(inboxes_max * SHOWN_PER_INBOX);
-        Routes { hidden: count - rules.len() - senders.len(), rules, senders }
+        RouteMetrics { hidden: count - rules.len() - senders.len(), rules, senders }
     }
 
     pub fn encode(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -87,9 +87,9 @@ impl Routes {
     }
 }
 
-fn rules_of(status: &RouteStatus) -> impl Iterator<Item = Rule> {
+fn rules_of(status: &RouteStatus) -> impl Iterator<Item = RuleMetrics> {
     let route = &status.route;
-    let shown = |number: String, matches: &str, to: &[String], images: u64| Rule {
+    let shown = |number: String, matches: &str, to: &[String], images: u64| RuleMetrics {
         route: route.name.clone(),
         number,
         matches: matches.chars().take(TEXT_CHARS_MAX).collect(),
@@ -99,10 +99,11 @@ fn rules_of(status: &RouteStatus) -> impl Iterator<Item = Rule> {
     };
     let default =
         (!route.default.is_empty()).then(|| shown("default".into(), "the rest", &route.default, status.defaulted));
-    let rules = route.rules.iter().zip(&status.matched).enumerate().map(move |(position, (rule, images))| Rule {
-        case_misses: status.case_misses_of(position),
-        ..shown(rule.number.to_string(), &conditions(rule), &rule.to, *images)
-    });
+    let rules =
+        route.rules.iter().zip(&status.matched).enumerate().map(move |(position, (rule, images))| RuleMetrics {
+            case_misses: status.case_misses_of(position),
+            ..shown(rule.number.to_string(), &conditions(rule), &rule.to, *images)
+        });
     rules.chain(default)
 }
 
@@ -120,7 +121,7 @@ mod tests {
             sender.last_ms = last_ms;
             status.senders.push(sender);
         }
-        let routes = Routes::new(&[status], 1, now_ms);
+        let routes = RouteMetrics::new(&[status], 1, now_ms);
         assert_eq!(routes.senders[0].1.last_ms, silent_ms);
         assert_eq!((routes.senders.len(), routes.hidden), (10, 31));
     }

@@ -5,9 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::connect;
-use archive::{Archive, Location};
+use archive::{Archive, ArchiveLocation};
 use client::{Client, ClientError, Options};
-use proto::archives::{KnownArchive, cut};
+use proto::archives::{KnownArchive, truncate_address};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::table::Table;
@@ -15,11 +15,12 @@ use terminal::table::Table;
 use super::arguments::ArchiveArguments;
 
 /// So often an archiver asks whether the cluster knows its archive: it may have been upgraded, restored or told to forget.
-const PAUSE: Duration = Duration::from_secs(10);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Call it before the first image is written, or an erasure could miss that.
-pub fn note(options: &Options, pool: &str, archive: &Archive, is_patient: bool) -> Result<(), ClientError> {
-    let own = KnownArchive { pool: pool.to_owned(), address: cut(archive.name()).to_owned(), id: archive.id() };
+pub fn announce(options: &Options, pool: &str, archive: &Archive, retries_for_ever: bool) -> Result<(), ClientError> {
+    let own =
+        KnownArchive { pool: pool.to_owned(), address: truncate_address(archive.name()).to_owned(), id: archive.id() };
     let mut client = Client::new(options.clone())?;
     let mut attempt = move || {
         if !client.archives()?.contains(&own) {
@@ -30,14 +31,14 @@ pub fn note(options: &Options, pool: &str, archive: &Archive, is_patient: bool) 
     };
     loop {
         match attempt() {
-            Err(error @ ClientError::TimedOut { .. }) if is_patient => note!("helio: {error}; trying again"),
+            Err(error @ ClientError::TimedOut { .. }) if retries_for_ever => note!("helio: {error}; trying again"),
             noted => break noted?,
         }
     }
     // It ends with the process. The jobs report an outage.
     thread::spawn(move || {
         loop {
-            thread::sleep(PAUSE);
+            thread::sleep(ANNOUNCE_INTERVAL);
             attempt().unwrap_or_else(|error| tracing::debug!(%error, "the archive cannot be named to the cluster"));
         }
     });
@@ -59,9 +60,9 @@ pub fn list(arguments: &ArchiveArguments) -> Result<(), Failure> {
 }
 
 pub fn forget(arguments: &ArchiveArguments, address: &Path) -> Result<(), Failure> {
-    let address = Location::parse(address.as_os_str())?.to_string();
+    let address = ArchiveLocation::parse(address.as_os_str())?.to_string();
     let mut client = connect::client(&arguments.nodes)?;
-    let Some(known) = client.archives()?.into_iter().find(|known| known.address == cut(&address)) else {
+    let Some(known) = client.archives()?.into_iter().find(|known| known.address == truncate_address(&address)) else {
         let text = format!("the cluster knows no archive {address}: see `helio archive --list`");
         return Err(Failure::new(Cause::Refused, text));
     };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use admin::access::archives;
 use admin::inboxes::filters;
-use archive::{Error, Finding, Intent};
+use archive::{Error, OpenMode, VerifyFinding};
 use client::Query;
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
@@ -29,15 +29,16 @@ struct Totals {
 
 pub fn run(address: &Path, arguments: &ArchiveArguments) -> Result<(), Failure> {
     let mut query = Query::everywhere();
-    (query.since_ms, query.until_ms) = filters::range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
-    let archive = archives::open(address, Intent::Open, &arguments.nodes)?;
+    (query.since_ms, query.until_ms) =
+        filters::time_range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
+    let archive = archives::open(address, OpenMode::Open, &arguments.nodes)?;
     filters::echo_times(archive.name(), &query);
     let mut totals = Totals::default();
-    let mut told_at = Instant::now();
+    let mut printed_at = Instant::now();
     let damage = archive::verify(&archive, &query, &mut |finding| {
         totals.add(finding);
-        if told_at.elapsed() >= PROGRESS_PAUSE {
-            told_at = Instant::now();
+        if printed_at.elapsed() >= PROGRESS_PAUSE {
+            printed_at = Instant::now();
             note!("{} checked", counted(totals.intact, "image"));
         }
     })?;
@@ -51,13 +52,13 @@ pub fn run(address: &Path, arguments: &ArchiveArguments) -> Result<(), Failure> 
 }
 
 impl Totals {
-    fn add(&mut self, finding: Finding) {
+    fn add(&mut self, finding: VerifyFinding) {
         match finding {
-            Finding::Intact(bytes) => {
+            VerifyFinding::Intact(bytes) => {
                 self.intact += 1;
                 self.bytes += bytes;
             }
-            Finding::Unreadable(error) => {
+            VerifyFinding::Unreadable(error) => {
                 note!("{error}");
                 match error {
                     Error::Missing(_) => self.missing += 1,
@@ -65,11 +66,11 @@ impl Totals {
                     _ => self.damaged += 1,
                 }
             }
-            Finding::Unindexed(name) => {
+            VerifyFinding::Unindexed(name) => {
                 note!("{name} is in no index file, so `find` and `erase` miss it: restore index/{}", name.day());
                 self.unindexed += 1;
             }
-            Finding::Undeleted(name) => {
+            VerifyFinding::Undeleted(name) => {
                 note!("{name} is erased, and still there: run the erasure again, restart an archiver, or delete it");
                 self.undeleted += 1;
             }

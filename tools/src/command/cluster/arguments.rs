@@ -178,7 +178,7 @@ pub struct ClusterSetArguments {
     pub settings: SettingFlags,
     /// How long inboxes without a retention of their own retain received images, or `off`. This history is evicted when
     /// new images need the space.
-    #[arg(long, value_name = "DURATION", value_parser = rules::parse_time)]
+    #[arg(long, value_name = "DURATION", value_parser = rules::parse_duration)]
     pub retain_for: Option<u64>,
     /// Bytes a second that each node fetches at least for new copies and repairs, even if senders slow down; or `off`.
     #[arg(long, value_name = "SIZE", value_parser = admin::status::repair::parse_rate)]

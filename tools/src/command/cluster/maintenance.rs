@@ -4,18 +4,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
-use admin::status::survey::{Survey, look_briefly};
+use admin::status::survey::{Survey, collect_bounded};
 use client::give_up_unreadable;
-use client::health::{Obstacle, Trouble};
+use client::health::{HealthIssue, StopBlocker};
 use proto::ids::NodeId;
-use terminal::consent::{agrees, has_terminal};
+use terminal::consent::{confirm, has_terminal};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 /// Time between two questions of `--wait`.
-const PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for a node to end after its yes.
-const TURN: Duration = Duration::from_secs(5);
+const STAGGER: Duration = Duration::from_secs(5);
 
 /// Succeeds if the cluster is sure to work without this node.
 pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
@@ -25,39 +25,39 @@ pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
 /// Nodes that wait together would get their yes together. So it must last for one turn for each node with a lower id,
 /// and a node that stops meanwhile makes it a no again. When the time is up, the last answer counts.
 pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) -> Result<(), Failure> {
-    let options = connect::known(nodes)?;
+    let options = connect::pinned_options(nodes)?;
     let began = Instant::now();
     let mut answered = began;
     let mut yes_since = None;
-    let mut has_told = false;
+    let mut has_printed = false;
     loop {
-        let survey = look_briefly(&options);
+        let survey = collect_bounded(&options);
         let is_late = began.elapsed().as_secs() >= seconds;
-        if let Err(failure) = survey.verdict().and_then(|()| need_other_answers(&survey)) {
+        if let Err(failure) = survey.verdict().and_then(|()| require_other_answers(&survey)) {
             if is_late || answered.elapsed().as_secs() >= nodes.timeout {
                 return Err(failure);
             }
             yes_since = None;
         } else {
             answered = Instant::now();
-            let obstacles = Obstacle::to_stopping(&survey.findings(), node);
+            let obstacles = StopBlocker::for_stopping(&survey.findings(), node);
             yes_since = yes_since.or(Some(answered)).filter(|_| obstacles.is_empty());
-            let turns = survey.ring.members().iter().filter(|member| member.node < node).count() as u32;
-            let has_turn = yes_since.is_some_and(|since: Instant| since.elapsed() >= TURN * turns);
+            let earlier_nodes = survey.ring.members().iter().filter(|member| member.node < node).count() as u32;
+            let has_turn = yes_since.is_some_and(|since: Instant| since.elapsed() >= STAGGER * earlier_nodes);
             if has_turn || is_late || survey.ring.member(node).is_none() {
                 return judge(&survey, node);
             }
-            if let Some(obstacle) = obstacles.first().filter(|_| !has_told) {
+            if let Some(obstacle) = obstacles.first().filter(|_| !has_printed) {
                 note!("waiting until {node} can be stopped: {obstacle}");
-                has_told = true;
+                has_printed = true;
             }
         }
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// A pod knows its own name after an uninstall has removed all others. The nodes stay connected, but no yes can come.
-fn need_other_answers(survey: &Survey) -> Result<(), Failure> {
+fn require_other_answers(survey: &Survey) -> Result<(), Failure> {
     if survey.nodes.len() > 1 || survey.ring.members().len() == 1 {
         return Ok(());
     }
@@ -65,19 +65,20 @@ fn need_other_answers(survey: &Survey) -> Result<(), Failure> {
 }
 
 fn judge(survey: &Survey, node: NodeId) -> Result<(), Failure> {
-    let obstacles = Obstacle::to_stopping(&survey.findings(), node);
+    let obstacles = StopBlocker::for_stopping(&survey.findings(), node);
     if obstacles.is_empty() {
         say!("node {node} can be stopped: the others have a majority, and a copy of each of its images");
-        let is_other_slow = |trouble: &Trouble| matches!(trouble, Trouble::Slow { node: slow, .. } if *slow != node);
-        for trouble in survey.health().troubles.into_iter().filter(is_other_slow) {
-            note!("warning: {}. Without {node}, images may have to wait for it.", trouble.reason());
+        let is_other_slow =
+            |issue: &HealthIssue| matches!(issue, HealthIssue::Slow { node: slow, .. } if *slow != node);
+        for issue in survey.health().troubles.into_iter().filter(is_other_slow) {
+            note!("warning: {}. Without {node}, images may have to wait for it.", issue.reason());
         }
         return Ok(());
     }
-    for trouble in survey.health().troubles {
-        note!("{}; {}", trouble.reason(), trouble.remedy());
+    for issue in survey.health().troubles {
+        note!("{}; {}", issue.reason(), issue.remedy());
     }
-    let reasons: Vec<String> = obstacles.iter().map(Obstacle::to_string).collect();
+    let reasons: Vec<String> = obstacles.iter().map(StopBlocker::to_string).collect();
     Err(Failure::new(Cause::Refused, format!("do not stop node {node} now: {}", reasons.join("; "))))
 }
 
@@ -107,7 +108,7 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
     if !is_confirmed && !has_terminal() {
         return refused("nothing was given up; add --yes if the drive is lost for good");
     }
-    if !is_confirmed && !agrees("Give them up?") {
+    if !is_confirmed && !confirm("Give them up?") {
         return refused("nothing was given up");
     }
     // The question may have waited for long.
@@ -125,6 +126,6 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
 
 /// Fails as `helio status` does.
 pub(super) fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
-    let survey = look_briefly(&connect::known(nodes)?);
+    let survey = collect_bounded(&connect::pinned_options(nodes)?);
     survey.verdict().map(|()| survey)
 }

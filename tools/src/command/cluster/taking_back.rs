@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::Survey;
-use client::losses::{self, Cores, Inquiry, Missing};
-use client::{ImageSource, KeySource, TakingBack};
-use inspect::salvage::chunks::{Bytes, Chunks};
-use inspect::salvage::directory::{self, InUse};
+use client::losses::{self, CoreQueries, LossSurvey, MissingImages};
+use client::{ImageSource, KeySource, TakeBackClient};
+use inspect::salvage::chunks::{SalvagedBytes, SalvagedChunks};
+use inspect::salvage::directory::{self, InUsePolicy};
 use proto::client::NodeStatus;
-use proto::ids::{Address, ClusterId, ObjectId};
+use proto::ids::{ClusterId, CoreAddress, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::ring::serving_core;
 use terminal::exit::{Cause, Failure};
@@ -25,12 +25,12 @@ use terminal::table::counted;
 use super::maintenance::survey;
 
 /// Between two looks at what is still missing.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
-    let directories = directory::open_all(paths, InUse::Read)?;
-    let cluster = Cluster::reach(nodes)?;
-    if ![ClusterId::UNKNOWN, cluster.takers[0].cluster].contains(&directory::cluster_of(&directories)?) {
+    let directories = directory::open_all(paths, InUsePolicy::Read)?;
+    let cluster = SurveyedCluster::connect(nodes)?;
+    if ![ClusterId::UNKNOWN, cluster.candidates[0].cluster].contains(&directory::cluster_of(&directories)?) {
         let text =
             "these directories belong to another cluster: check --nodes, or send their images with `helio salvage`";
         return Err(Failure::new(Cause::Refused, text));
@@ -41,10 +41,10 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
     while !missing.is_empty() {
         note!("the cluster misses {}; reading the directories", counted(missing.len() as u64, "image"));
         let sought = missing;
-        let chunks = Chunks::find_only(&directories, Some(sought.keys().copied().collect()));
+        let chunks = SalvagedChunks::find_only(&directories, Some(sought.keys().copied().collect()));
         // That may have taken hours.
-        let sent = Cluster::reach(nodes)?.send_all(&chunks)?;
-        Cluster::reach(nodes)?.wait_for(&sent)?;
+        let sent = SurveyedCluster::connect(nodes)?.send_all(&chunks)?;
+        SurveyedCluster::connect(nodes)?.wait_for(&sent)?;
         taken += sent.len() as u64;
         (missing, undecided) = wait_until_decided(nodes)?;
         if sent.is_empty() || missing.keys().all(|object| sought.contains_key(object)) {
@@ -57,7 +57,7 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
         return Ok(());
     }
     let mut remedies =
-        Vec::from_iter(Cluster::reach(nodes)?.inquiry().absent().iter().map(|node| format!("start {node}")));
+        Vec::from_iter(SurveyedCluster::connect(nodes)?.inquiry().absent().iter().map(|node| format!("start {node}")));
     remedies.extend((undecided > 0).then(|| "let the repairs in `helio status` end".to_owned()));
     let finding = if missing.is_empty() {
         "cannot tell yet whether it misses images".to_owned()
@@ -69,12 +69,12 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
 }
 
 /// What is missing, and of how many copies nobody knows it yet. Waits for those as long as missing ones turn up.
-fn wait_until_decided(nodes: &Nodes) -> Result<(Missing, u64), Failure> {
+fn wait_until_decided(nodes: &Nodes) -> Result<(MissingImages, u64), Failure> {
     let mut most = None;
     let mut progress = Instant::now();
     loop {
-        let cluster = Cluster::reach(nodes)?;
-        let (missing, undecided) = cluster.inquiry().take_stock(&mut &cluster)?;
+        let cluster = SurveyedCluster::connect(nodes)?;
+        let (missing, undecided) = cluster.inquiry().survey(&mut &cluster)?;
         if most.is_none() && undecided > 0 {
             note!("waiting while the cluster finds out what it misses; `helio status` shows how far it is");
         }
@@ -85,55 +85,60 @@ fn wait_until_decided(nodes: &Nodes) -> Result<(Missing, u64), Failure> {
         if undecided == 0 || progress.elapsed() >= cluster.timeout {
             return Ok((missing, undecided));
         }
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-struct Cluster {
+struct SurveyedCluster {
     survey: Survey,
-    takers: Vec<NodeStatus>, // never empty; the best for new bytes first
+    candidates: Vec<NodeStatus>, // never empty; the best for new bytes first
     key: Option<KeySource>,
     timeout: Duration,
 }
 
-impl Cluster {
-    fn reach(nodes: &Nodes) -> Result<Cluster, Failure> {
+impl SurveyedCluster {
+    fn connect(nodes: &Nodes) -> Result<SurveyedCluster, Failure> {
         let survey = survey(nodes)?;
         let is_up = |status: &&NodeStatus| losses::is_up(&survey.ring, status);
-        let mut takers: Vec<NodeStatus> =
+        let mut candidates: Vec<NodeStatus> =
             survey.nodes.values().map(|(_, status)| status).filter(is_up).cloned().collect();
-        if takers.is_empty() {
+        if candidates.is_empty() {
             return Err(Failure::new(
                 Cause::Unreachable,
                 "no node that answers is up yet: see `helio status`, and try again",
             ));
         }
-        takers.sort_by_key(|status| {
+        candidates.sort_by_key(|status| {
             let is_sound = survey.conditions.get(&status.node).is_some_and(|it| it.failed_drives.is_empty());
-            Reverse((is_sound, status.cores.first().map(|core| core.room_bytes)))
+            Reverse((is_sound, status.cores.first().map(|core| core.free_bytes)))
         });
-        Ok(Cluster { survey, takers, key: connect::options(nodes)?.key, timeout: Duration::from_secs(nodes.timeout) })
+        Ok(SurveyedCluster {
+            survey,
+            candidates,
+            key: connect::options(nodes)?.key,
+            timeout: Duration::from_secs(nodes.timeout),
+        })
     }
 
-    fn open(&self, at: Address) -> Result<TakingBack<'_>, Failure> {
+    fn open(&self, at: CoreAddress) -> Result<TakeBackClient<'_>, Failure> {
         let (address, status) = &self.survey.nodes[&at.node];
-        Ok(TakingBack::open(address, at.core, self.key.as_ref(), status.cluster, self.timeout)?)
+        Ok(TakeBackClient::open(address, at.core, self.key.as_ref(), status.cluster, self.timeout)?)
     }
 
-    fn inquiry(&self) -> Inquiry<'_> {
-        Inquiry { ring: &self.survey.ring, nodes: &self.takers, conditions: &self.survey.conditions }
+    fn inquiry(&self) -> LossSurvey<'_> {
+        LossSurvey { ring: &self.survey.ring, nodes: &self.candidates, conditions: &self.survey.conditions }
     }
 
-    fn missing(&self) -> Result<Missing, Failure> {
+    fn missing(&self) -> Result<MissingImages, Failure> {
         self.inquiry().missing(&mut &*self)
     }
 
     /// Sends the missing images that are intact in `chunks`, and returns them.
-    fn send_all(&self, chunks: &Chunks) -> Result<BTreeSet<ObjectId>, Failure> {
-        let NodeStatus { node, ref cores, .. } = self.takers[0];
-        let mut by_core: BTreeMap<Address, Vec<ObjectId>> = BTreeMap::new();
+    fn send_all(&self, chunks: &SalvagedChunks) -> Result<BTreeSet<ObjectId>, Failure> {
+        let NodeStatus { node, ref cores, .. } = self.candidates[0];
+        let mut by_core: BTreeMap<CoreAddress, Vec<ObjectId>> = BTreeMap::new();
         for (object, stranded_on) in self.missing()? {
-            let any = || Address { node, core: serving_core(&object.image.to_string(), cores.len() as u16) };
+            let any = || CoreAddress { node, core: serving_core(&object.image.to_string(), cores.len() as u16) };
             if chunks.held.iter().any(|held| held.contains(&object)) {
                 by_core.entry(stranded_on.unwrap_or_else(any)).or_default().push(object);
             }
@@ -173,26 +178,26 @@ impl Cluster {
                 );
                 return Err(Failure::new(Cause::Damaged, text));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-impl Cores for &Cluster {
+impl CoreQueries for &SurveyedCluster {
     type Error = Failure;
 
-    fn list(&mut self, at: Address, is_stranded: bool) -> Result<Vec<ObjectId>, Failure> {
+    fn list(&mut self, at: CoreAddress, is_stranded: bool) -> Result<Vec<ObjectId>, Failure> {
         let mut core = self.open(at)?;
         Ok(if is_stranded { core.stranded() } else { core.damaged() }?)
     }
 
-    fn count_unconfirmed(&mut self, at: Address, is_stranded: bool) -> Result<u64, Failure> {
+    fn count_unconfirmed(&mut self, at: CoreAddress, is_stranded: bool) -> Result<u64, Failure> {
         let mut core = self.open(at)?;
         Ok(if is_stranded { core.repairing() } else { core.unconfirmed() }?)
     }
 }
 
-fn send(core: &mut TakingBack<'_>, object: ObjectId, bytes: &Bytes) -> Result<(), Failure> {
+fn send(core: &mut TakeBackClient<'_>, object: ObjectId, bytes: &SalvagedBytes) -> Result<(), Failure> {
     for offset in (0..bytes.length()).step_by(CHUNK_BYTES_MAX) {
         let mut chunk = vec![0; (bytes.length() - offset).min(CHUNK_BYTES_MAX as u64) as usize];
         let unread = |error| Failure::new(Cause::Data, format!("image {}: {error}; run this again", object.image));

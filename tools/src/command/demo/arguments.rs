@@ -7,7 +7,7 @@ use clap::Args;
 
 pub const SENDER: &str = "camera";
 /// A step of the demo fails after this long without progress.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

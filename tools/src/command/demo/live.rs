@@ -7,18 +7,18 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use client::{Inbox, Options};
-use local::{Problem, Received};
+use local::{ArrivedImage, Problem};
 
 /// How often the receiver checks whether it should end.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the last acknowledgements may take.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(10);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum images that wait between the receiver's thread and `finish`. Then the receiver pauses.
 const QUEUE_IMAGES_MAX: usize = 1024;
 
 /// A receiver in a thread of its own.
 pub struct LiveInbox {
-    images: Receiver<Received>,
+    images: Receiver<ArrivedImage>,
     done: Arc<AtomicBool>,
     thread: JoinHandle<Result<(), Problem>>,
 }
@@ -33,35 +33,34 @@ impl LiveInbox {
         let name = name.to_owned();
         let thread = std::thread::spawn(move || {
             while !is_done.load(Ordering::Acquire) {
-                let delivery = inbox.receive(LOOK).map_err(local::problem(format!("inbox {name}")))?;
+                let delivery = inbox.receive(POLL_INTERVAL).map_err(local::problem(format!("inbox {name}")))?;
                 let Some(delivery) = delivery else { continue };
                 let (head, bytes) = (delivery.head, delivery.bytes);
                 inbox.acknowledge(head.seq).map_err(local::problem(format!("inbox {name}")))?;
-                let image = Received { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
+                let image =
+                    ArrivedImage { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
                 if sender.send(image).is_err() {
                     break;
                 }
             }
-            match inbox.flush(FLUSH_PATIENCE).map_err(local::problem(format!("inbox {name}")))? {
+            match inbox.flush(FLUSH_TIMEOUT).map_err(local::problem(format!("inbox {name}")))? {
                 true => Ok(()),
-                false => {
-                    Err(Problem(format!("inbox {name}: acknowledgements not committed within {FLUSH_PATIENCE:?}")))
-                }
+                false => Err(Problem(format!("inbox {name}: acknowledgements not committed within {FLUSH_TIMEOUT:?}"))),
             }
         });
         Ok(LiveInbox { images, done, thread })
     }
 
     /// Waits until `count` images have arrived, ends the receiver, and returns all images.
-    pub fn finish(self, count: usize, patience: Duration) -> Result<Vec<Received>, Problem> {
+    pub fn finish(self, count: usize, timeout: Duration) -> Result<Vec<ArrivedImage>, Problem> {
         let start = Instant::now();
         let mut received = Vec::with_capacity(count);
         while received.len() < count {
-            match self.images.recv_timeout(patience.saturating_sub(start.elapsed())) {
+            match self.images.recv_timeout(timeout.saturating_sub(start.elapsed())) {
                 Ok(image) => received.push(image),
                 Err(RecvTimeoutError::Timeout) => {
                     self.done.store(true, Ordering::Release);
-                    return Err(Problem(format!("{} of {count} images within {patience:?}", received.len())));
+                    return Err(Problem(format!("{} of {count} images within {timeout:?}", received.len())));
                 }
                 // The thread has ended, and returns the reason below.
                 Err(RecvTimeoutError::Disconnected) => break,

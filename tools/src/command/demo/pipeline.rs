@@ -20,7 +20,7 @@ use local::{Problem, problem};
 use super::images::Photograph;
 
 pub const REVIEW: &str = "review";
-const LINE: &str = "line";
+const ROUTE: &str = "line";
 const SAMPLES: &str = "samples";
 const DETECT: &str = "detect";
 const APPROVED: &str = "approved";
@@ -37,7 +37,7 @@ const PAUSE_MS_MAX: u64 = 1000;
 /// One file in so many is cut short, and fails in `DETECT`.
 const CUT_EVERY: u64 = 70;
 /// How often a worker looks whether it should end.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Registers the inboxes, and makes the route.
 pub fn register(options: &Options) -> Result<(), Problem> {
@@ -49,7 +49,7 @@ pub fn register(options: &Options) -> Result<(), Problem> {
     let mut sample = RouteRule::to([SAMPLES]);
     sample.sender = CAMERAS[0].to_owned();
     sample.path = "*.jpg".to_owned();
-    let made = client.change_route(LINE, |route| {
+    let made = client.change_route(ROUTE, |route| {
         route.add(&RouteRule::to([DETECT]));
         route.add(&sample);
     });
@@ -72,7 +72,7 @@ fn keep_running(
     thread::spawn(move || {
         while let Some(problem) = run(&options, &is_over).err().filter(|_| !is_over.load(Ordering::Acquire)) {
             tracing::warn!("{problem}");
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     });
 }
@@ -86,15 +86,15 @@ fn photograph(options: &Options, all: &[Photograph], taken: &mut u64, is_over: &
         *taken += 1;
         let is_cut = *taken % CUT_EVERY == CUT_EVERY / 2;
         let file = if is_cut { Arc::new(bytes[..bytes.len().div_ceil(2)].to_vec()) } else { bytes.clone() };
-        let dice = getrandom::u64().unwrap_or(*taken);
-        let (camera, ending) = (dice as usize % CAMERAS.len(), Path::new(name).extension().unwrap_or("img".as_ref()));
+        let random = getrandom::u64().unwrap_or(*taken);
+        let (camera, ending) = (random as usize % CAMERAS.len(), Path::new(name).extension().unwrap_or("img".as_ref()));
         let (name, line) = (format!("IMG_{taken:04}.{}", ending.display()), (camera + 1).to_string());
         let details = Details::default().with_path(&format!("{}/{name}", CAMERAS[camera]));
         let description = details.and_then(|details| Description::new(&name, details.with_label("line", &line)?));
         let (source, description) = (Arc::new(MemorySource(file)), description.map_err(problem("camera"))?);
-        let pending = senders[camera].start(Image::new(source).description(description.clone()).to([LINE]));
+        let pending = senders[camera].start(Image::new(source).description(description.clone()).to([ROUTE]));
         pending.and_then(|pending| pending.wait()).map_err(problem("camera"))?;
-        thread::sleep(Duration::from_millis(if *taken < FIRST_IMAGES { 0 } else { dice % PAUSE_MS_MAX }));
+        thread::sleep(Duration::from_millis(if *taken < FIRST_IMAGES { 0 } else { random % PAUSE_MS_MAX }));
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ fn work(options: &Options, is_over: &AtomicBool) -> Result<(), Problem> {
         Err(error) => Err(Fault::Rejected(error.to_string())),
     };
     while !is_over.load(Ordering::Acquire) {
-        worker.run_until_idle(LOOK, check).map_err(problem("worker"))?;
+        worker.run_until_idle(POLL_INTERVAL, check).map_err(problem("worker"))?;
     }
     Ok(())
 }

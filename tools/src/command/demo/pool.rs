@@ -8,7 +8,7 @@ use client::{Client, Options, Rules, Worker};
 use local::{Problem, problem};
 use proto::checksum::crc64;
 
-use super::arguments::PATIENCE;
+use super::arguments::TIMEOUT;
 use super::images::Photograph;
 
 pub const POOL: &str = "inspect";
@@ -16,19 +16,19 @@ pub const WORKERS: usize = 2;
 const RESULTS: &str = "checksums";
 
 /// The workers, each in a thread of its own. Dropping this stops them.
-pub struct Workers {
+pub struct DemoWorkers {
     options: Options,
     is_over: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Result<(), Problem>>>,
 }
 
-impl Workers {
+impl DemoWorkers {
     /// Registers the pool and the receiver of its results, and starts the workers.
-    pub fn start(options: Options) -> Result<Workers, Problem> {
+    pub fn start(options: Options) -> Result<DemoWorkers, Problem> {
         let mut client = Client::new(options.clone()).map_err(problem("client"))?;
         client.configure(POOL, true, Rules::default(), "").map_err(problem(format!("registering {POOL}")))?;
         client.register(RESULTS).map_err(problem(format!("registering {RESULTS}")))?;
-        let mut workers = Workers { options, is_over: Arc::default(), threads: Vec::new() };
+        let mut workers = DemoWorkers { options, is_over: Arc::default(), threads: Vec::new() };
         for _ in 0..WORKERS {
             let worker = Worker::open(workers.options.clone(), POOL)
                 .and_then(|worker| worker.with_results_to(POOL, &[RESULTS.to_owned()]));
@@ -44,7 +44,7 @@ impl Workers {
     /// Waits for the results, and checks that each photograph has exactly one, made from its bytes.
     pub fn finish(mut self, photographs: &[Photograph]) -> Result<(), Problem> {
         // A lease that was granted just before the kill may have to expire first.
-        let received = local::receive(self.options.clone(), RESULTS, photographs.len(), 3 * PATIENCE)?;
+        let received = local::receive(self.options.clone(), RESULTS, photographs.len(), 3 * TIMEOUT)?;
         self.is_over.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
             thread.join().unwrap_or_else(|_| Err(Problem("a worker ended unexpectedly".into())))?;
@@ -60,7 +60,7 @@ impl Workers {
     }
 }
 
-impl Drop for Workers {
+impl Drop for DemoWorkers {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Release);
     }

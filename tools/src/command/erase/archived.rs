@@ -1,9 +1,9 @@
 //! `helio erase --archive`.
 
 use admin::access::archives;
-use admin::erasure::{self, Erased};
+use admin::erasure::{self, ArchiveErasure};
 use client::Overturned;
-use terminal::consent::need_consent;
+use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;
@@ -11,7 +11,7 @@ use super::{question, report};
 
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query_of_archive()?;
-    let Erased { cluster, reports, overturned, damage } =
+    let ArchiveErasure { cluster, reports, overturned, damage } =
         erasure::with_archives(&arguments.request(), query, |images, overturned| ask(arguments, images, overturned))?;
     match cluster {
         Some(cluster) => report::print(&cluster.finish()?, &reports, &overturned, arguments)?,
@@ -27,7 +27,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
 }
 
 fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Result<(), Failure> {
-    question::tell_kept(overturned);
+    question::print_kept(overturned);
     if let Some(expected) = arguments.at_most
         && images > expected
     {
@@ -37,6 +37,6 @@ fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Re
         );
         return Err(Failure::new(Cause::Refused, text));
     }
-    let question = question::text(images);
-    need_consent(arguments.yes || arguments.dry_run || images == 0, &question, "nothing was erased")
+    let prompt = question::text(images);
+    require_consent(arguments.yes || arguments.dry_run || images == 0, &prompt, "nothing was erased")
 }

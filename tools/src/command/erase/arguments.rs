@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
-use admin::erasure::Request;
+use admin::erasure::ErasureOptions;
 use admin::inboxes::filters::Filters;
 use clap::Args;
 use client::{Erasure, Overturned, Query};
-use terminal::consent::need_consent;
+use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 
 use super::question;
@@ -75,9 +75,9 @@ pub struct EraseArguments {
 }
 
 impl EraseArguments {
-    pub(super) fn request(&self) -> Request<'_> {
+    pub(super) fn request(&self) -> ErasureOptions<'_> {
         let EraseArguments { everywhere, derived, all, dry_run, .. } = *self;
-        Request { nodes: &self.nodes, archive: &self.archive, everywhere, derived, all, dry_run }
+        ErasureOptions { nodes: &self.nodes, archive: &self.archive, everywhere, derived, all, dry_run }
     }
 
     /// `None` if they name an image.
@@ -103,7 +103,7 @@ impl EraseArguments {
             return Err(Failure::new(Cause::Usage, text));
         }
         let query = self.filters.query_of_archive()?;
-        client::order_of(&query)?; // Refuses an empty filter, also for a dry run without a cluster.
+        client::describe_query(&query)?; // Refuses an empty filter, also for a dry run without a cluster.
         Ok(query)
     }
 
@@ -111,10 +111,10 @@ impl EraseArguments {
         Ok(self.at_most.map_or(Ok(()), |expected| erasure.check_at_most(expected))?)
     }
 
-    pub(super) fn need_consent(&self, erasure: &Erasure, overturned: &[Overturned]) -> Result<(), Failure> {
-        question::tell_kept(overturned);
+    pub(super) fn require_consent(&self, erasure: &Erasure, overturned: &[Overturned]) -> Result<(), Failure> {
+        question::print_kept(overturned);
         self.check_count(erasure)?;
-        let question = question::text(erasure.pictures());
-        need_consent(self.yes || self.dry_run || erasure.left() == 0, &question, "nothing was erased")
+        let prompt = question::text(erasure.distinct_images());
+        require_consent(self.yes || self.dry_run || erasure.left() == 0, &prompt, "nothing was erased")
     }
 }

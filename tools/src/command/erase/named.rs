@@ -7,7 +7,7 @@ use client::{Client, Erasure};
 use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;
-use crate::arguments::reference::Reference;
+use crate::arguments::reference::ImageReference;
 
 /// Images with one path that a command takes.
 const IMAGES_MAX: usize = 10_000;
@@ -22,7 +22,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         let text = format!("more than {IMAGES_MAX} images have this path: name its folders, too");
         return Err(Failure::new(Cause::Refused, text));
     }
-    if let Reference::Place(name, _) = reference {
+    if let ImageReference::Place(name, _) = reference {
         // A repetition finds the image only there, so that place must go last.
         named[0].receivers.retain(|at| at.name == name);
         arguments.image.check_address(client, name)?;
@@ -32,10 +32,11 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
     let order = if named.len() > 3 { format!("{order} and more") } else { order };
     let plan = |client: &mut Client| {
         let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach());
-        erasure.map(|erasure| if let Reference::Place(name, _) = reference { erasure.within(name) } else { erasure })
+        erasure
+            .map(|erasure| if let ImageReference::Place(name, _) = reference { erasure.within(name) } else { erasure })
     };
     let erasure = plan(client)?;
-    if let Some(at) = erasure.kept().next().filter(|_| matches!(reference, Reference::Place(..))) {
+    if let Some(at) = erasure.kept().next().filter(|_| matches!(reference, ImageReference::Place(..))) {
         return Err(Failure::new(
             Cause::Refused,
             format!("the key may only read {}: ask an administrator to erase", at.name),
@@ -51,7 +52,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         let path = printable(known.unwrap_or(image).description.shown());
         note!("{}, place {}: image {}, {path}, {}", at.name, at.place, image.image, at.fate);
     }
-    if matches!(reference, Reference::Path(_)) {
+    if matches!(reference, ImageReference::Path(_)) {
         note!("Sealing hides paths, so no sealed image is among these: name those by their ids.");
     }
     let originals = named.iter().map(|image| image.original).collect::<BTreeSet<_>>().len();
@@ -59,7 +60,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         let text = format!("{originals} different images have this path: name one by its id, or add --all");
         return Err(Failure::new(Cause::Refused, text));
     }
-    arguments.need_consent(&erasure, &[])?;
+    arguments.require_consent(&erasure, &[])?;
     // Workers and replays went on while the user was thinking.
     let erasure = plan(client)?;
     erasure.check_inbox()?;

@@ -8,7 +8,7 @@ use terminal::table::counted;
 const LISTED_MAX: usize = 10;
 
 /// Also for a dry run, and with --yes.
-pub fn tell_kept(overturned: &[Overturned]) {
+pub fn print_kept(overturned: &[Overturned]) {
     if overturned.is_empty() {
         return;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::erasure::{ArchiveReport, Outcome};
+use admin::erasure::{ArchiveReport, ErasureOutcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
 use client::{Overturned, Whereabouts};
@@ -18,14 +18,14 @@ const NAMED_MAX: usize = 10;
 
 /// Fails if a place stays, or if --everywhere has left out an archive that the cluster knows.
 pub fn print(
-    cluster: &Outcome,
+    cluster: &ErasureOutcome,
     archives: &[ArchiveReport],
     overturned: &[Overturned],
     arguments: &EraseArguments,
 ) -> Result<(), Failure> {
-    let is_left = |known: &&KnownArchive| !archives.iter().any(|named| known.is(&named.name, named.id));
+    let is_left = |known: &&KnownArchive| !archives.iter().any(|named| known.matches(&named.name, named.id));
     let left = BTreeSet::from_iter(cluster.archives.iter().filter(is_left).map(|known| known.address.as_str()));
-    Report { cluster, archives, left: &left, overturned, is_dry: arguments.dry_run }.print(arguments.json);
+    ErasureSummary { cluster, archives, left: &left, overturned, is_dry_run: arguments.dry_run }.print(arguments.json);
     let text = match cluster.erasure.kept().len() as u64 {
         0 if left.is_empty() || !arguments.everywhere || arguments.dry_run => return Ok(()),
         0 => format!(
@@ -38,15 +38,15 @@ pub fn print(
     Err(Failure::new(Cause::Refused, text))
 }
 
-struct Report<'a> {
-    cluster: &'a Outcome,
+struct ErasureSummary<'a> {
+    cluster: &'a ErasureOutcome,
     archives: &'a [ArchiveReport],
     left: &'a BTreeSet<&'a str>, // known archives that were not named
     overturned: &'a [Overturned],
-    is_dry: bool,
+    is_dry_run: bool,
 }
 
-impl Report<'_> {
+impl ErasureSummary<'_> {
     fn print(&self, is_json: bool) {
         let erasure = &self.cluster.erasure;
         let erased: Vec<&Whereabouts> = erasure.places().map(|(_, at)| at).collect();
@@ -63,8 +63,8 @@ impl Report<'_> {
         if is_json {
             let line = json!({
                 "everywhere": erasure.is_everywhere(),
-                "dry_run": self.is_dry,
-                "images": erasure.pictures(),
+                "dry_run": self.is_dry_run,
+                "images": erasure.distinct_images(),
                 "erased": Vec::from_iter(erased.into_iter().map(history::json_of_fate)),
                 "kept": Vec::from_iter(erasure.kept().map(history::json_of_fate)),
                 "results": Vec::from_iter(self.cluster.results.iter().map(ToString::to_string)),
@@ -80,11 +80,11 @@ impl Report<'_> {
             return say!("{line}");
         }
         for archive in self.archives {
-            say!("{}", headline(archive, self.is_dry));
+            say!("{}", headline(archive, self.is_dry_run));
         }
-        let (images, places) = (counted(erasure.pictures(), "image"), counted(erased.len() as u64, "place"));
+        let (images, places) = (counted(erasure.distinct_images(), "image"), counted(erased.len() as u64, "place"));
         let images = if self.archives.is_empty() { images } else { format!("In the cluster, {images}") };
-        match self.is_dry {
+        match self.is_dry_run {
             true => say!("{images} would be erased from {places}. What would remain:"),
             false => say!("{images} erased from {places}. What remains:"),
         }
@@ -99,7 +99,7 @@ impl Report<'_> {
         for result in &self.cluster.results {
             say!(
                 "  its result {result}: `helio erase {result}`{}",
-                if self.is_dry { ", or add --derived" } else { "" }
+                if self.is_dry_run { ", or add --derived" } else { "" }
             );
         }
         print_other_spelling(self.cluster.other_spelling, "image");
@@ -135,8 +135,8 @@ impl Report<'_> {
     }
 }
 
-fn headline(report: &ArchiveReport, is_dry: bool) -> String {
-    let mood = if is_dry { "would be " } else { "" };
+fn headline(report: &ArchiveReport, is_dry_run: bool) -> String {
+    let mood = if is_dry_run { "would be " } else { "" };
     let verb = if report.versioned { "hidden, not destroyed," } else { "erased" };
     let line = format!("{} {mood}{verb} in {}.", counted(report.images, "image"), report.name);
     match report.relatives {
@@ -174,15 +174,15 @@ fn print_remains_of(report: &ArchiveReport) {
     }
 }
 
-pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturned], is_dry: bool, is_json: bool) {
+pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturned], is_dry_run: bool, is_json: bool) {
     if is_json {
         return say!(
             "{}",
-            json!({ "dry_run": is_dry, "overturned": json_of_overturned(overturned), "archives": archives })
+            json!({ "dry_run": is_dry_run, "overturned": json_of_overturned(overturned), "archives": archives })
         );
     }
-    archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry)));
-    say!("{}", if is_dry { "What would remain:" } else { "What remains:" });
+    archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry_run)));
+    say!("{}", if is_dry_run { "What would remain:" } else { "What remains:" });
     say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
     print_remains_in(archives);
 }

@@ -6,11 +6,11 @@ use std::path::Path;
 use admin::access::archives;
 use admin::access::connect::Nodes;
 use admin::inboxes::filters;
-use archive::{Archive, Intent, Row, Search, in_parallel};
+use archive::{Archive, IndexRow, IndexSearch, OpenMode, in_parallel};
 use client::{FoundImage, Query};
 use terminal::exit::Failure;
 
-use super::source::{Source, Take};
+use super::source::{ChunkSink, SearchSource};
 
 /// Hits whose objects are looked for together. It begins with one, so that a rare hit shows at once.
 const HITS_MAX: usize = 256;
@@ -21,26 +21,26 @@ pub fn search(
     nodes: &Nodes,
     query: &Query,
     latest: Option<&[String]>,
-    show: impl FnOnce(&mut dyn Source) -> Result<(), Failure>,
+    show: impl FnOnce(&mut dyn SearchSource) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let archive = archives::open(address, Intent::Open, nodes)?;
+    let archive = archives::open(address, OpenMode::Open, nodes)?;
     filters::echo_times(archive.name(), query);
     let latest = archives::latest(&archive, query, latest, None)?;
     let search = archives::search(&archive, query, latest.as_ref())?;
-    let mut source = InArchive { archive: &archive, search, hits: VecDeque::new(), count: 1, has_found: false };
+    let mut source = ArchiveSearch { archive: &archive, search, hits: VecDeque::new(), count: 1, has_found: false };
     show(&mut source).and(archives::check_search(&source.search))?;
     if source.has_found { Ok(()) } else { archives::check_path(&archive, query) }
 }
 
-struct InArchive<'a> {
+struct ArchiveSearch<'a> {
     archive: &'a Archive,
-    search: Search<'a>,
-    hits: VecDeque<(Row, Option<u64>)>, // with the size of the object; the first one was given last
+    search: IndexSearch<'a>,
+    hits: VecDeque<(IndexRow, Option<u64>)>, // with the size of the object; the first one was given last
     count: usize,
     has_found: bool,
 }
 
-impl Source for InArchive<'_> {
+impl SearchSource for ArchiveSearch<'_> {
     fn next(&mut self) -> Result<Option<FoundImage>, Failure> {
         self.hits.pop_front();
         if self.hits.is_empty() {
@@ -58,7 +58,7 @@ impl Source for InArchive<'_> {
         }))
     }
 
-    fn read(&mut self, _: &FoundImage, take: Take<'_>) -> Result<(), Failure> {
+    fn read(&mut self, _: &FoundImage, take: ChunkSink<'_>) -> Result<(), Failure> {
         self.archive.read(&self.hits[0].0, |piece| Ok(take(piece)?))
     }
 

@@ -6,20 +6,20 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect;
-use admin::secret_file::{file_failure, is_taken, make_folder};
+use admin::secret_file::{exists, file_failure, make_folder};
 use client::file_name::safe_name;
 use client::{ClientError, Export, FoundImage, Layout};
 use seal::{Keys, OpenError};
-use terminal::details::opened;
+use terminal::details::unsealed;
 use terminal::exit::{Cause, Failure};
 
-use super::source::Source;
+use super::source::SearchSource;
 use crate::output::new_file::NewFile;
 
 /// Names that are tried for one image.
 const NAMES_MAX: u32 = 1000;
 
-pub struct Saver<'a> {
+pub struct ImageSaver<'a> {
     folder: &'a Path,
     export: Option<Export>,
     keys: Option<Keys>,
@@ -27,24 +27,24 @@ pub struct Saver<'a> {
     keeps_sealed: bool,
 }
 
-impl<'a> Saver<'a> {
-    pub fn new(folder: &'a Path, keeps_sealed: bool) -> Result<Saver<'a>, Failure> {
+impl<'a> ImageSaver<'a> {
+    pub fn new(folder: &'a Path, keeps_sealed: bool) -> Result<ImageSaver<'a>, Failure> {
         if folder == Path::new("-") {
             return Err(Failure::new(Cause::Usage, "--out needs a directory, not standard output"));
         }
         make_folder(folder).map_err(file_failure(folder))?;
-        Ok(Saver { folder, export: None, keys: None, keys_of: String::new(), keeps_sealed })
+        Ok(ImageSaver { folder, export: None, keys: None, keys_of: String::new(), keeps_sealed })
     }
 
     /// Names the files as a receiver would.
-    pub fn with_export(self, layout: Option<Layout>, has_sidecars: bool) -> Result<Saver<'a>, Failure> {
-        Ok(Saver { export: Some(Export::open(self.folder, layout, has_sidecars)?), ..self })
+    pub fn with_export(self, layout: Option<Layout>, has_sidecars: bool) -> Result<ImageSaver<'a>, Failure> {
+        Ok(ImageSaver { export: Some(Export::open(self.folder, layout, has_sidecars)?), ..self })
     }
 
     /// Opens sealed images with the keys in the `given` file, or else with those of this inbox, if there are any.
     pub fn use_keys(&mut self, given: Option<&Path>, inbox: &str) -> Result<(), Failure> {
         if self.keys_of != inbox {
-            let file = connect::own_seal_key(given, inbox)?.filter(|path| path.exists());
+            let file = connect::seal_key_file(given, inbox)?.filter(|path| path.exists());
             self.keys = file.as_deref().map(connect::seal_keys).transpose()?;
             inbox.clone_into(&mut self.keys_of);
         }
@@ -53,13 +53,13 @@ impl<'a> Saver<'a> {
 
     /// Returns its durable file. A sealed image gets the description that is inside. `Cause::Damaged` and `Cause::Sealed` concern
     /// only this image.
-    pub fn save(&self, source: &mut dyn Source, image: &mut FoundImage) -> Result<PathBuf, Failure> {
+    pub fn save(&self, source: &mut dyn SearchSource, image: &mut FoundImage) -> Result<PathBuf, Failure> {
         let unwritten = |error| ClientError::File { path: self.folder.to_owned(), error };
         let mut draft = NewFile::in_folder(self.folder).map_err(unwritten)?;
         source.read(image, &mut |piece| draft.file().write_all(piece).map_err(unwritten))?;
         match self.unseal(draft.file(), image) {
             Err(failure) if failure.cause == Cause::Sealed && self.keeps_sealed => {}
-            picture => draft = picture?.unwrap_or(draft),
+            plain_file => draft = plain_file?.unwrap_or(draft),
         }
         match &self.export {
             Some(export) => Ok(export.keep(image, draft.file())?),
@@ -79,14 +79,14 @@ impl<'a> Saver<'a> {
             Failure::new(Cause::Sealed, format!("{why}: name its key with --seal-key, or add --keep-sealed"))
         };
         let keys = self.keys.as_ref().ok_or_else(|| unopened("it is sealed"))?;
-        let mut picture =
+        let mut plain_file =
             sealed.rewind().and_then(|()| NewFile::in_folder(self.folder)).map_err(file_failure(self.folder))?;
-        match seal::open_with(keys, BufReader::new(sealed), picture.file()) {
-            Ok(inside) => image.description = opened(&image.description, inside),
+        match seal::open_with(keys, BufReader::new(sealed), plain_file.file()) {
+            Ok(inside) => image.description = unsealed(&image.description, inside),
             Err(OpenError::Io(error)) => return Err(file_failure(self.folder)(error)),
             Err(error) => return Err(unopened(&error.to_string())),
         }
-        Ok(Some(picture))
+        Ok(Some(plain_file))
     }
 
     fn publish(&self, mut draft: NewFile, image: &FoundImage) -> io::Result<PathBuf> {
@@ -96,9 +96,9 @@ impl<'a> Saver<'a> {
         }
         let name = safe_name(image.description.name());
         for number in 1..=NAMES_MAX {
-            let mark = if number == 1 { String::new() } else { format!("~{number}") };
-            let path = self.folder.join(format!("{:012}{mark}-{name}", image.place().0));
-            if !is_taken(&path) {
+            let suffix = if number == 1 { String::new() } else { format!("~{number}") };
+            let path = self.folder.join(format!("{:012}{suffix}-{name}", image.place().0));
+            if !exists(&path) {
                 return draft.publish(&path).map(|()| path);
             }
             if is_durable_copy(&path, draft.file()).unwrap_or(false) {

@@ -1,18 +1,18 @@
 //! Where `helio find` searches.
 
-use admin::inboxes::history::Search;
+use admin::inboxes::history::PagedSearch;
 use client::{Client, ClientError, FoundImage};
 use proto::error::Refusal;
 use terminal::exit::{Cause, Failure};
 
-pub type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), ClientError>;
+pub type ChunkSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), ClientError>;
 
 /// A search that is under way.
-pub trait Source {
+pub trait SearchSource {
     fn next(&mut self) -> Result<Option<FoundImage>, Failure>;
 
     /// Gives the bytes of the last image to `take`. `Cause::Damaged` concerns only that image.
-    fn read(&mut self, image: &FoundImage, take: Take<'_>) -> Result<(), Failure>;
+    fn read(&mut self, image: &FoundImage, take: ChunkSink<'_>) -> Result<(), Failure>;
 
     /// The object of the last image, if it is an archived one.
     fn object(&self) -> Option<String> {
@@ -25,17 +25,17 @@ pub trait Source {
     }
 }
 
-pub struct InCluster {
+pub struct ClusterSearch {
     pub client: Client,
-    pub search: Search,
+    pub search: PagedSearch,
 }
 
-impl Source for InCluster {
+impl SearchSource for ClusterSearch {
     fn next(&mut self) -> Result<Option<FoundImage>, Failure> {
         Ok(self.search.next(&mut self.client)?)
     }
 
-    fn read(&mut self, image: &FoundImage, take: Take<'_>) -> Result<(), Failure> {
+    fn read(&mut self, image: &FoundImage, take: ChunkSink<'_>) -> Result<(), Failure> {
         let gone = if image.is_erased { "it was erased" } else { "the cluster no longer has its bytes" };
         let gone = Err(Failure::new(Cause::Damaged, gone));
         if image.is_damaged {

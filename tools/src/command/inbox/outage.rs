@@ -14,48 +14,48 @@ use terminal::exit::refusal_of;
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long the inbox may be out of reach before the command says so, and then until it says so again.
 const WARN_AFTER: Duration = Duration::from_secs(3);
-const WARN_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The retries and warnings of `helio inbox --follow` during an outage.
 #[derive(Default)]
-pub struct Outage {
+pub struct OutageRetries {
     was_admitted: bool,
     since: Option<Instant>,
     warned_at: Option<Instant>,
     has_named_error: bool,
 }
 
-impl Outage {
+impl OutageRetries {
     /// Whether the error may pass. A key file may be replaced after its key was revoked, but at the start it is a mistake.
-    pub fn may_pass(&self, error: &ClientError) -> bool {
+    pub fn is_transient(&self, error: &ClientError) -> bool {
         let is_of_key =
             matches!(error, ClientError::KeyUnusable { .. }) || refusal_of(error) == Some(Refusal::NotPermitted);
         matches!(error, ClientError::TimedOut { .. }) || is_of_key && self.was_admitted
     }
 
     /// Tries `open` until it works or fails for good; `None` once `stop` is set. It runs on a thread, since it may block for long.
-    pub fn outlast<T: Send + 'static>(
+    pub fn retry<T: Send + 'static>(
         &mut self,
         stop: &AtomicBool,
         open: impl Fn() -> Result<T, ClientError> + Send + 'static,
     ) -> Result<Option<T>, ClientError> {
-        let (order, orders) = channel();
+        let (request, requests) = channel();
         let (report, reports) = channel();
-        thread::spawn(move || orders.iter().all(|()| report.send(open()).is_ok()));
+        thread::spawn(move || requests.iter().all(|()| report.send(open()).is_ok()));
         let mut why = "no answer from the cluster; `helio status` says why".to_owned();
         // If the thread is gone, receiving fails, too.
-        let _ = order.send(());
+        let _ = request.send(());
         while !stop.load(Ordering::Acquire) {
             match reports.recv_timeout(PAUSE) {
                 Ok(Ok(opened)) => {
                     self.on_connected();
                     return Ok(Some(opened));
                 }
-                Ok(Err(error)) if self.may_pass(&error) => {
+                Ok(Err(error)) if self.is_transient(&error) => {
                     why = error.to_string();
                     self.on_error(&why);
                     thread::sleep(PAUSE);
-                    let _ = order.send(());
+                    let _ = request.send(());
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(RecvTimeoutError::Timeout) => self.on_silence(&why),
@@ -76,7 +76,7 @@ impl Outage {
         if self.warned_at.is_some() {
             note!("helio: the wait is over, and receiving goes on");
         }
-        *self = Outage { was_admitted: true, ..Outage::default() };
+        *self = OutageRetries { was_admitted: true, ..OutageRetries::default() };
     }
 
     /// The first error says more than the silence before it.
@@ -88,7 +88,7 @@ impl Outage {
     }
 
     fn warn(&mut self, why: impl Display) {
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_AGAIN) {
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_INTERVAL) {
             self.warned_at = Some(Instant::now());
             note!("helio: {why}; trying again");
         }

@@ -4,9 +4,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use admin::keys::key_file::{Content, client_file, trusts_any};
-use admin::keys::wording::short;
-use admin::secret_file::{Draft, file_failure, keep_copy};
+use admin::keys::key_file::{KeyFileContent, client_file, trusts_any};
+use admin::keys::wording::short_id;
+use admin::secret_file::{StagedFile, backup, file_failure};
 use client::{Credentials, text_file};
 use node::keys::key_id;
 use proto::grants::KeyId;
@@ -20,8 +20,8 @@ pub struct ClientFiles<'a> {
     path: &'a Path,
     name: &'a str,
     administrator: &'a Credentials,
-    key: Draft,
-    credentials: Option<Draft>,
+    key: StagedFile,
+    credentials: Option<StagedFile>,
 }
 
 impl<'a> ClientFiles<'a> {
@@ -32,9 +32,9 @@ impl<'a> ClientFiles<'a> {
         administrator: &'a Credentials,
     ) -> Result<ClientFiles<'a>, Failure> {
         former_key(path)?;
-        let comment = format!("Id: {}\nMade: {}\n", short(&key_id(token)), moment::show(now_ms()));
+        let comment = format!("Id: {}\nMade: {}\n", short_id(&key_id(token)), moment::format(now_ms()));
         let text = comment + &client_file(name, token, administrator.authorities());
-        let key = Draft::new(path, text).map_err(file_failure(path))?;
+        let key = StagedFile::new(path, text).map_err(file_failure(path))?;
         Ok(ClientFiles { path, name, administrator, key, credentials: None })
     }
 
@@ -44,7 +44,7 @@ impl<'a> ClientFiles<'a> {
             let text = "the S3 credentials would replace the key: let --out end in .pem, not in .s3";
             return Err(Failure::new(Cause::Usage, text));
         }
-        self.credentials = Some(Draft::new(&path, text).map_err(file_failure(&path))?);
+        self.credentials = Some(StagedFile::new(&path, text).map_err(file_failure(&path))?);
         Ok(())
     }
 
@@ -59,7 +59,7 @@ impl<'a> ClientFiles<'a> {
             replace(key, path, former.is_some() && replaced.is_none()).map_err(file_failure(path))?;
         }
         let path = credentials_path(path);
-        if let Some(credentials) = credentials.map_or(Ok(None), Draft::create).map_err(file_failure(&path))? {
+        if let Some(credentials) = credentials.map_or(Ok(None), StagedFile::create).map_err(file_failure(&path))? {
             let is_former = replaced.is_some() && text_file::read(&path).is_ok_and(|text| s3::is_only_for(&text, name));
             replace(credentials, &path, !is_former).map_err(file_failure(&path))?;
         }
@@ -73,10 +73,10 @@ pub fn credentials_path(key: &Path) -> PathBuf {
 }
 
 fn former_key(path: &Path) -> Result<Option<Credentials>, Failure> {
-    match Content::of(path).map_err(file_failure(path))? {
-        Content::Nothing => Ok(None),
-        Content::Key(key) if !key.token().is_empty() => Ok(Some(key)),
-        Content::Key(_) | Content::Other => {
+    match KeyFileContent::read(path).map_err(file_failure(path))? {
+        KeyFileContent::Nothing => Ok(None),
+        KeyFileContent::Key(key) if !key.token().is_empty() => Ok(Some(key)),
+        KeyFileContent::Key(_) | KeyFileContent::Other => {
             let text =
                 format!("{} is no client's key, and would be lost: name another file with --out", path.display());
             Err(Failure::new(Cause::File, text))
@@ -84,9 +84,9 @@ fn former_key(path: &Path) -> Result<Option<Credentials>, Failure> {
     }
 }
 
-fn replace(draft: Draft, path: &Path, needs_copy: bool) -> io::Result<()> {
+fn replace(draft: StagedFile, path: &Path, needs_copy: bool) -> io::Result<()> {
     if needs_copy {
-        let copy = keep_copy(path)?;
+        let copy = backup(path)?;
         note!("{} may have been for another client or cluster; it is kept as {}", path.display(), copy.display());
     }
     draft.replace()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 
 use admin::access::connect::{NODES_DEFAULT, Nodes};
-use admin::keys::wording::short;
+use admin::keys::wording::short_id;
 use client::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
@@ -13,13 +13,13 @@ use terminal::moment::now_ms;
 
 /// A key's rights.
 #[derive(Clone, Copy)]
-pub struct Rights<'a> {
+pub struct KeyRights<'a> {
     pub grant: &'a Grant,
     pub is_restricted: bool,
 }
 
 /// The keys of this client that are not revoked. A sign-in ends with the key that made it.
-pub fn of(client: &mut Client, name: &str) -> Result<Vec<KnownKey>, Failure> {
+pub fn list(client: &mut Client, name: &str) -> Result<Vec<KnownKey>, Failure> {
     // A node that lags would not know a key that was just made.
     client.probe(&[])?;
     let mut former = client.keys()?;
@@ -28,8 +28,8 @@ pub fn of(client: &mut Client, name: &str) -> Result<Vec<KnownKey>, Failure> {
 }
 
 /// Fails unless the new key is the first, or one of the former keys allows all that it does.
-pub fn refuse_gains(former: &[KnownKey], new: Rights<'_>) -> Result<(), Failure> {
-    let gains_over = |key: &KnownKey| gains(Rights { grant: &key.grant, is_restricted: key.is_restricted }, new);
+pub fn refuse_gains(former: &[KnownKey], new: KeyRights<'_>) -> Result<(), Failure> {
+    let gains_over = |key: &KnownKey| gains(KeyRights { grant: &key.grant, is_restricted: key.is_restricted }, new);
     let Some(closest) = former.iter().min_by_key(|key| gains_over(key).len()) else { return Ok(()) };
     let gains = gains_over(closest);
     if gains.is_empty() {
@@ -38,7 +38,7 @@ pub fn refuse_gains(former: &[KnownKey], new: Rights<'_>) -> Result<(), Failure>
     let text = format!(
         "no key was made, since it would have more rights than the key {} of {}: it {}. Give the options of that key, \
          which `helio keys list` shows, or add --more-rights",
-        short(&closest.grant.key),
+        short_id(&closest.grant.key),
         new.grant.name,
         gains.join("; it ")
     );
@@ -46,19 +46,19 @@ pub fn refuse_gains(former: &[KnownKey], new: Rights<'_>) -> Result<(), Failure>
 }
 
 /// `replaced` is the client's key that was in the file.
-pub fn report(former: &[KnownKey], nodes: &Nodes, new: Rights<'_>, replaced: Option<KeyId>) {
-    tell_valid(former, &new.grant.name, nodes);
+pub fn report(former: &[KnownKey], nodes: &Nodes, new: KeyRights<'_>, replaced: Option<KeyId>) {
+    print_valid(former, &new.grant.name, nodes);
     warn_of_gains(former, new);
     if let Some(replaced) = replaced.filter(|replaced| former.iter().all(|key| key.grant.key != *replaced)) {
-        let id = short(&replaced);
+        let id = short_id(&replaced);
         note!("warning: the former key {id} is revoked, so its rights are unknown: check those of the new key");
     }
 }
 
-fn tell_valid(former: &[KnownKey], name: &str, nodes: &Nodes) {
+fn print_valid(former: &[KnownKey], name: &str, nodes: &Nodes) {
     let now_ms = now_ms();
     let valid = former.iter().filter(|key| !(1..=now_ms).contains(&key.grant.until_ms));
-    let ids: Vec<String> = valid.map(|key| short(&key.grant.key)).collect();
+    let ids: Vec<String> = valid.map(|key| short_id(&key.grant.key)).collect();
     match &ids[..] {
         [] => return,
         [id] => say!("\nThe former key {id} of {name} still works. When the client has the new one, revoke it:"),
@@ -67,12 +67,12 @@ fn tell_valid(former: &[KnownKey], name: &str, nodes: &Nodes) {
     say!("  helio keys revoke {}{}", ids.join(" "), flags_of(nodes));
 }
 
-fn warn_of_gains(former: &[KnownKey], new: Rights<'_>) {
+fn warn_of_gains(former: &[KnownKey], new: KeyRights<'_>) {
     let mut ids_by_gains: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
     for KnownKey { grant, is_restricted, .. } in former {
-        let gains = gains(Rights { grant, is_restricted: *is_restricted }, new);
+        let gains = gains(KeyRights { grant, is_restricted: *is_restricted }, new);
         if !gains.is_empty() {
-            ids_by_gains.entry(gains).or_default().push(short(&grant.key));
+            ids_by_gains.entry(gains).or_default().push(short_id(&grant.key));
         }
     }
     for (gains, ids) in &ids_by_gains {
@@ -81,7 +81,7 @@ fn warn_of_gains(former: &[KnownKey], new: Rights<'_>) {
 }
 
 /// What `new` allows and `former` does not. A later end is no gain, since that is why keys are made again.
-fn gains(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
+fn gains(former: KeyRights<'_>, new: KeyRights<'_>) -> Vec<String> {
     let mut gains = match (former.grant.administer, new.grant.administer) {
         (true, _) => Vec::new(),
         (false, true) => vec!["may do everything (--admin)".to_owned()],
@@ -96,10 +96,10 @@ fn gains(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
     gains
 }
 
-fn gained_patterns(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
-    let received = |key: Rights<'_>| Vec::from_iter(key.grant.receiving().map(str::to_owned));
-    let read = |key: Rights<'_>| Vec::from_iter(key.grant.reading().map(str::to_owned));
-    let managed = |key: Rights<'_>| if key.is_restricted { Vec::new() } else { received(key) };
+fn gained_patterns(former: KeyRights<'_>, new: KeyRights<'_>) -> Vec<String> {
+    let received = |key: KeyRights<'_>| Vec::from_iter(key.grant.receiving().map(str::to_owned));
+    let read = |key: KeyRights<'_>| Vec::from_iter(key.grant.reading().map(str::to_owned));
+    let managed = |key: KeyRights<'_>| if key.is_restricted { Vec::new() } else { received(key) };
     let kinds = [
         ("send as", uncovered(&former.grant.send_as, &new.grant.send_as), ""),
         ("send to", uncovered(&former.grant.send_to, &new.grant.send_to), ""),
@@ -154,8 +154,8 @@ mod tests {
                 ..Grant::default()
             }
         });
-        let former = Rights { grant: &grants[0], is_restricted: former.contains("no-manage") };
-        let new = Rights { grant: &grants[1], is_restricted: new.contains("no-manage") };
+        let former = KeyRights { grant: &grants[0], is_restricted: former.contains("no-manage") };
+        let new = KeyRights { grant: &grants[1], is_restricted: new.contains("no-manage") };
         assert_eq!(gains(former, new).join("; "), expected);
     }
 

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use admin::inboxes::pages::warn_if_outdated;
-use admin::keys::wording::{TEXT_OF_RESTRICTION, json_of, rights, short};
+use admin::keys::wording::{RESTRICTION_SUFFIX, json_of, rights, short_id};
 use client::{Client, KnownKey};
-use proto::audit::Action;
+use proto::audit::AuditAction;
 use serde_json::json;
 use terminal::exit::Failure;
 use terminal::moment;
 use terminal::table::Table;
 
-struct Row {
+struct KeyRow {
     key: KnownKey,
-    made: Option<Made>,
+    made: Option<Creation>,
     /// No other key of its name was made later. False if that is unknown, and for sign-ins and revoked keys.
     is_newest: bool,
     /// It is the last of several keys of its name.
@@ -22,7 +22,7 @@ struct Row {
 
 /// The first event of a key. Records give the order, since the leaders' clocks may differ.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Made {
+struct Creation {
     record: u64,
     time_ms: u64,
 }
@@ -44,14 +44,14 @@ pub fn list(client: &mut Client, is_json: bool) -> Result<(), Failure> {
 }
 
 /// By a key's name and `KeyId::short`. Empty if the trail cannot be read.
-fn first_events(client: &mut Client) -> BTreeMap<(String, String), Made> {
-    let action = Action::Key.word();
+fn first_events(client: &mut Client) -> BTreeMap<(String, String), Creation> {
+    let action = AuditAction::Key.as_str();
     let mut first = BTreeMap::new();
     for event in client.audit().unwrap_or_default().events {
         if event.action == action
             && let Some((id, _)) = event.detail.split_once(':')
         {
-            let made = Made { record: event.record.0, time_ms: event.time_ms };
+            let made = Creation { record: event.record.0, time_ms: event.time_ms };
             first.entry((event.subject.clone(), id.to_owned())).or_insert(made);
         }
     }
@@ -59,11 +59,11 @@ fn first_events(client: &mut Client) -> BTreeMap<(String, String), Made> {
 }
 
 /// By name, and the oldest first. A key without an event is older than the trail.
-fn rows_of(keys: Vec<KnownKey>, events: &BTreeMap<(String, String), Made>) -> Vec<Row> {
+fn rows_of(keys: Vec<KnownKey>, events: &BTreeMap<(String, String), Creation>) -> Vec<KeyRow> {
     let mut rows = Vec::new();
     for key in keys {
         let made = events.get(&(key.grant.name.clone(), key.grant.key.short())).copied();
-        rows.push(Row { made: made.filter(|_| is_own(&key)), key, is_newest: false, has_namesakes: false });
+        rows.push(KeyRow { made: made.filter(|_| is_own(&key)), key, is_newest: false, has_namesakes: false });
     }
     rows.sort_by(|one, other| (&one.key.grant.name, one.made).cmp(&(&other.key.grant.name, other.made)));
     for namesakes in rows.chunk_by_mut(|one, other| one.key.grant.name == other.key.grant.name) {
@@ -81,7 +81,7 @@ fn is_own(key: &KnownKey) -> bool {
     key.parent.is_none() && !key.grant.is_revoked()
 }
 
-fn json_of_row(row: &Row) -> serde_json::Value {
+fn json_of_row(row: &KeyRow) -> serde_json::Value {
     let mut fields = json_of(&row.key.grant);
     fields["no_manage"] = json!(row.key.is_restricted);
     fields["sign_in_of"] = json!(row.key.parent.map(|parent| parent.to_string()));
@@ -90,15 +90,15 @@ fn json_of_row(row: &Row) -> serde_json::Value {
     fields
 }
 
-fn cells_of(row: &Row) -> Vec<String> {
+fn cells_of(row: &KeyRow) -> Vec<String> {
     let KnownKey { grant, is_restricted, parent, .. } = &row.key;
-    let made = row.made.map_or_else(|| "-".to_owned(), |made| moment::show(made.time_ms));
-    let expires = if grant.until_ms == 0 { "never".to_owned() } else { moment::show(grant.until_ms) };
-    let restriction = if *is_restricted { TEXT_OF_RESTRICTION } else { "" };
+    let made = row.made.map_or_else(|| "-".to_owned(), |made| moment::format(made.time_ms));
+    let expires = if grant.until_ms == 0 { "never".to_owned() } else { moment::format(grant.until_ms) };
+    let restriction = if *is_restricted { RESTRICTION_SUFFIX } else { "" };
     let remark = match parent {
-        Some(parent) => format!(" (a sign-in of {})", short(parent)),
+        Some(parent) => format!(" (a sign-in of {})", short_id(parent)),
         None if row.is_newest && row.has_namesakes => " (the newest key of this name)".to_owned(),
         None => String::new(),
     };
-    vec![grant.name.clone(), short(&grant.key), made, expires, rights(grant) + restriction + &remark]
+    vec![grant.name.clone(), short_id(&grant.key), made, expires, rights(grant) + restriction + &remark]
 }

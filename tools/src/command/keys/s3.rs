@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use admin::secret_file::{Draft, file_failure, is_taken};
+use admin::secret_file::{StagedFile, exists, file_failure};
 use client::credentials::TOKEN_BYTES;
 use gateway::S3Secret;
 use proto::grants::Grant;
@@ -11,11 +11,11 @@ use terminal::exit::{Cause, Failure};
 
 /// Writes a new secret for the doors, unless there is one: all credentials depend on it. Returns whether it did.
 pub fn make_secret(path: &Path) -> Result<bool, Failure> {
-    if is_taken(path) {
+    if exists(path) {
         return Ok(false);
     }
     let text = S3Secret::new_text().map_err(|error| Failure::new(Cause::Machine, error))?;
-    Ok(Draft::new(path, text).and_then(Draft::create).map_err(file_failure(path))?.is_none())
+    Ok(StagedFile::new(path, text).and_then(StagedFile::create).map_err(file_failure(path))?.is_none())
 }
 
 /// Whether a text has nothing but what `credentials` makes for this sender.

@@ -4,10 +4,10 @@ use admin::inboxes::rules;
 use proto::ids::InboxSeq;
 use proto::pools::{InboxAction, InboxChange};
 use proto::postponing::{ALL_INBOXES, Postponement};
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 use serde_json::{Value, json};
 
-pub fn text_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> String {
+pub fn text_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> String {
     let list = |places: &[InboxSeq]| places.iter().map(InboxSeq::to_string).collect::<Vec<_>>().join(" ");
     let what = match &change.body {
         InboxAction::Configure { is_pool, rules, seal } => {
@@ -23,15 +23,15 @@ pub fn text_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> String {
         InboxAction::Renew { lease, .. } => format!("lease {lease:016x} is renewed"),
         InboxAction::Done { places } => format!("done at place {}", list(places)),
         InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
-        InboxAction::Revive { places } => format!("new attempts for place {}", list(places)),
-        InboxAction::Discard { places, is_received: true, lease: proto::slips::WITHDRAWAL } => {
+        InboxAction::Retry { places } => format!("new attempts for place {}", list(places)),
+        InboxAction::Discard { places, is_received: true, lease: proto::slips::WITHDRAWAL_LEASE } => {
             format!("taken back by its sender at place {}", list(places))
         }
         InboxAction::Discard { places, is_received, lease } => {
             let under = if *lease == 0 { String::new() } else { format!(", if lease {lease:016x} has it") };
             format!("{} at place {}{under}", if *is_received { "received" } else { "deleted" }, list(places))
         }
-        InboxAction::Tidy { .. } => "leases end whose time is over, and limits are kept".to_owned(),
+        InboxAction::EnforceLimits { .. } => "leases end whose time is over, and limits are kept".to_owned(),
     };
     let who = name_of(worker).map(|name| format!(", worker {name:?}"));
     let batch =
@@ -39,7 +39,7 @@ pub fn text_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> String {
     format!("inbox {:?}: {what}{}{}", change.name, batch.unwrap_or_default(), who.unwrap_or_default())
 }
 
-pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
+pub fn json_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> Value {
     let of_places = |action, places: &[InboxSeq]| json!({ "action": action, "places": Vec::from_iter(places.iter().map(|place| place.0)) });
     let id = |lease: &u64| format!("{lease:016x}");
     let mut body = match &change.body {
@@ -56,13 +56,13 @@ pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
         InboxAction::GiveBack { lease, how, reason } => {
             json!({ "action": "give-back", "lease": id(lease), "how": format!("{how:?}").to_lowercase(), "reason": reason })
         }
-        InboxAction::Revive { places } => of_places("revive", places),
+        InboxAction::Retry { places } => of_places("revive", places),
         InboxAction::Discard { places, is_received, lease } => {
             let mut body = of_places(if *is_received { "receive" } else { "discard" }, places);
             body["lease"] = json!((*lease != 0).then(|| id(lease)));
             body
         }
-        InboxAction::Tidy { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
+        InboxAction::EnforceLimits { may_drop } => json!({ "action": "tidy", "may_drop": may_drop }),
     };
     (body["name"], body["inbox"]) = (json!(change.name), json!(change.inbox.0));
     body["worker"] = json!(name_of(worker));
@@ -70,7 +70,7 @@ pub fn json_of(change: &InboxChange, worker: Option<&WorkerFacts>) -> Value {
     body
 }
 
-fn name_of(worker: Option<&WorkerFacts>) -> Option<&str> {
+fn name_of(worker: Option<&WorkerInfo>) -> Option<&str> {
     worker.map(|worker| worker.name.as_str()).filter(|name| !name.is_empty())
 }
 

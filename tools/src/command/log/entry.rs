@@ -6,15 +6,15 @@ use admin::keys::wording::{self, rights};
 use admin::settings::named;
 use clap::ValueEnum;
 use inspect::log::record_of;
-use logic::group::log::{EntryKind, Found, SegmentHeader};
-use proto::capacity::Capacity;
+use logic::group::log::{DecodedEntry, EntryKind, SegmentHeader};
+use proto::capacity::NodeCapacity;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
-use proto::members::{Seat, Settings};
-use proto::record::{Copies, Record, RecordBody};
+use proto::members::{ClusterSettings, SeatChange};
+use proto::record::{HolderCopies, Record, RecordBody};
 use proto::terms::{SignIn, SignInStep};
-use proto::versions::{Report, Span};
+use proto::versions::{VersionRange, VersionReport};
 use serde_json::{Value, json};
 use terminal::details;
 
@@ -23,7 +23,7 @@ use crate::output::routes;
 
 /// The kind of an entry, with its name in the output and for `--kind`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RecordKind {
     /// A client got an inbox.
     Register,
     /// A sender's session began.
@@ -105,64 +105,64 @@ pub enum Kind {
 }
 
 /// An entry whose checksums are right.
-pub struct Entry<'a> {
+pub struct PrintableEntry<'a> {
     pub segment: &'a SegmentHeader,
-    pub found: &'a Found<'a>,
+    pub found: &'a DecodedEntry<'a>,
     /// None: a seal, or the first entry of a term. An error: another version wrote it.
     pub record: Option<Result<Record, String>>,
 }
 
-impl<'a> Entry<'a> {
-    pub fn new(segment: &'a SegmentHeader, found: &'a Found<'a>) -> Entry<'a> {
-        Entry { segment, found, record: record_of(found) }
+impl<'a> PrintableEntry<'a> {
+    pub fn new(segment: &'a SegmentHeader, found: &'a DecodedEntry<'a>) -> PrintableEntry<'a> {
+        PrintableEntry { segment, found, record: record_of(found) }
     }
 
     /// None: this program cannot decode the record.
-    pub fn kind(&self) -> Option<Kind> {
+    pub fn kind(&self) -> Option<RecordKind> {
         match (self.found.header.kind, &self.record) {
-            (EntryKind::Seal, _) => Some(Kind::Seal),
-            (EntryKind::Record, None) => Some(Kind::Empty),
+            (EntryKind::Seal, _) => Some(RecordKind::Seal),
+            (EntryKind::Record, None) => Some(RecordKind::Empty),
             (EntryKind::Record, Some(Err(_))) => None,
             (EntryKind::Record, Some(Ok(record))) => Some(match record.body {
-                RecordBody::Genesis { .. } => Kind::Genesis,
-                RecordBody::Register { .. } => Kind::Register,
-                RecordBody::OpenSession { .. } => Kind::OpenSession,
-                RecordBody::Ready(_) => Kind::Ready,
-                RecordBody::Acked { .. } => Kind::Acked,
-                RecordBody::RingChange { .. } => Kind::RingChange,
-                RecordBody::ExpireSessions { .. } => Kind::ExpireSessions,
-                RecordBody::Probe { ref payload } if Report::decode(payload).is_some() => Kind::Version,
-                RecordBody::Probe { .. } => Kind::Probe,
-                RecordBody::Enable { .. } => Kind::Enable,
-                RecordBody::Capacity(_) => Kind::Capacity,
-                RecordBody::Slow { .. } => Kind::Slow,
-                RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => Kind::Inbox,
-                RecordBody::Forward(_) => Kind::Forward,
+                RecordBody::Genesis { .. } => RecordKind::Genesis,
+                RecordBody::Register { .. } => RecordKind::Register,
+                RecordBody::OpenSession { .. } => RecordKind::OpenSession,
+                RecordBody::Ready(_) => RecordKind::Ready,
+                RecordBody::Acked { .. } => RecordKind::Acked,
+                RecordBody::RingChange { .. } => RecordKind::RingChange,
+                RecordBody::ExpireSessions { .. } => RecordKind::ExpireSessions,
+                RecordBody::Probe { ref payload } if VersionReport::decode(payload).is_some() => RecordKind::Version,
+                RecordBody::Probe { .. } => RecordKind::Probe,
+                RecordBody::Enable { .. } => RecordKind::Enable,
+                RecordBody::Capacity(_) => RecordKind::Capacity,
+                RecordBody::Slow { .. } => RecordKind::Slow,
+                RecordBody::ChangeInbox(..) | RecordBody::Postpone(_) => RecordKind::Inbox,
+                RecordBody::Forward(_) => RecordKind::Forward,
                 RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::DeleteWaiting { .. }, .. }) => {
-                    Kind::Dropped
+                    RecordKind::Dropped
                 }
-                RecordBody::ChangeRoute(_) => Kind::Route,
-                RecordBody::ChangeHistory(_) => Kind::History,
-                RecordBody::Lost(_) => Kind::Lost,
-                RecordBody::Dropped { .. } => Kind::Dropped,
-                RecordBody::Refused { .. } => Kind::Refused,
-                RecordBody::EndSession { .. } => Kind::EndSession,
-                RecordBody::ChangeLink(_) => Kind::ChangeLink,
-                RecordBody::Copying(_) | RecordBody::Replacing(..) => Kind::Copying,
-                RecordBody::Copied(_) | RecordBody::Replaced(..) => Kind::Copied,
-                RecordBody::Gone { .. } => Kind::Gone,
-                RecordBody::Set(_) | RecordBody::RepairRate { .. } => Kind::Set,
-                RecordBody::Grant(ref grant) if grant.is_revoked_token() => Kind::Revoke,
-                RecordBody::SignIn(SignIn { step: SignInStep::End, .. }) => Kind::Revoke,
-                RecordBody::Grant(_) | RecordBody::Restrict(_) | RecordBody::SignIn(_) => Kind::Grant,
-                RecordBody::Revoke { .. } => Kind::Revoke,
-                RecordBody::Seat(_) => Kind::Seat,
-                RecordBody::Voters { .. } => Kind::Voters,
-                RecordBody::Leave { .. } => Kind::Leave,
-                RecordBody::Released(_) => Kind::Released,
-                RecordBody::Found(_) => Kind::Found,
-                RecordBody::Timeline { .. } => Kind::Timeline,
-                RecordBody::Removed { .. } => Kind::Removed,
+                RecordBody::ChangeRoute(_) => RecordKind::Route,
+                RecordBody::ChangeHistory(_) => RecordKind::History,
+                RecordBody::Lost(_) => RecordKind::Lost,
+                RecordBody::Dropped { .. } => RecordKind::Dropped,
+                RecordBody::Refused { .. } => RecordKind::Refused,
+                RecordBody::EndSession { .. } => RecordKind::EndSession,
+                RecordBody::ChangeLink(_) => RecordKind::ChangeLink,
+                RecordBody::Copying(_) | RecordBody::Replacing(..) => RecordKind::Copying,
+                RecordBody::Copied(_) | RecordBody::Replaced(..) => RecordKind::Copied,
+                RecordBody::Gone { .. } => RecordKind::Gone,
+                RecordBody::Set(_) | RecordBody::RepairRate { .. } => RecordKind::Set,
+                RecordBody::Grant(ref grant) if grant.is_revoked_token() => RecordKind::Revoke,
+                RecordBody::SignIn(SignIn { step: SignInStep::End, .. }) => RecordKind::Revoke,
+                RecordBody::Grant(_) | RecordBody::Restrict(_) | RecordBody::SignIn(_) => RecordKind::Grant,
+                RecordBody::Revoke { .. } => RecordKind::Revoke,
+                RecordBody::Seat(_) => RecordKind::Seat,
+                RecordBody::Voters { .. } => RecordKind::Voters,
+                RecordBody::Leave { .. } => RecordKind::Leave,
+                RecordBody::Released(_) => RecordKind::Released,
+                RecordBody::Found(_) => RecordKind::Found,
+                RecordBody::Timeline { .. } => RecordKind::Timeline,
+                RecordBody::Removed { .. } => RecordKind::Removed,
             }),
         }
     }
@@ -170,8 +170,8 @@ impl<'a> Entry<'a> {
     /// The name of the kind in the output.
     pub fn kind_name(&self) -> &'static str {
         static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
-            let name = |kind: &Kind| Some(kind.to_possible_value()?.get_name().to_owned());
-            Kind::value_variants().iter().map(|kind| name(kind).expect("no kind is skipped")).collect()
+            let name = |kind: &RecordKind| Some(kind.to_possible_value()?.get_name().to_owned());
+            RecordKind::value_variants().iter().map(|kind| name(kind).expect("no kind is skipped")).collect()
         });
         self.kind().map_or("unknown", |kind| &NAMES[kind as usize])
     }
@@ -236,9 +236,12 @@ impl<'a> Entry<'a> {
             RecordBody::Ready(ready) => {
                 let receivers = list(&ready.receivers, InboxId::to_string);
                 let holders = list(&ready.holders, |holder| holder.address.to_string());
-                let stored =
-                    if ready.passes() { "with the bytes of its input".to_owned() } else { format!("on {holders}") };
-                let routed = routes::after_comma(ready);
+                let stored = if ready.reuses_input() {
+                    "with the bytes of its input".to_owned()
+                } else {
+                    format!("on {holders}")
+                };
+                let routed = routes::text_suffix(ready);
                 let input = ready
                     .input
                     .map(|(inbox, place)| format!(", result of place {place} in {inbox}"))
@@ -249,7 +252,7 @@ impl<'a> Entry<'a> {
                     ready.image,
                     ready.description.shown(),
                     ready.low_water,
-                    details::after_comma(ready.description.details())
+                    details::text_suffix(ready.description.details())
                 )
             }
             RecordBody::ChangeInbox(change, worker) => changes::text_of(change, worker.as_deref()),
@@ -263,13 +266,13 @@ impl<'a> Entry<'a> {
                 format!("ring: {node} {incarnation}{begins} {}", if *up { "up" } else { "down" })
             }
             RecordBody::ExpireSessions { idle_since_ms } => format!("expire sessions idle since {idle_since_ms} ms"),
-            RecordBody::Probe { payload } => match Report::decode(payload) {
-                Some(Report { node, incarnation, span: Span { floor, runs } }) => {
-                    format!("{node} {incarnation} runs version {runs}, and none below {floor}")
+            RecordBody::Probe { payload } => match VersionReport::decode(payload) {
+                Some(VersionReport { node, incarnation, versions: VersionRange { min_version, running } }) => {
+                    format!("{node} {incarnation} runs version {running}, and none below {min_version}")
                 }
                 None => format!("probe of {} bytes", payload.len()),
             },
-            RecordBody::Capacity(Capacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => {
+            RecordBody::Capacity(NodeCapacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => {
                 let fill = if *is_full {
                     ", nearly full"
                 } else if *is_filling {
@@ -283,20 +286,20 @@ impl<'a> Entry<'a> {
             RecordBody::Lost(copies) => format!("{} lost the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copying(copies) => format!("{} gets the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copied(copies) => format!("{} has the bytes of {}", copies.holder.address, records(copies)),
-            RecordBody::Replacing(copies, yielding) => {
+            RecordBody::Replacing(copies, replaced) => {
                 format!(
                     "{} gets the bytes of {}, to replace {}",
                     copies.holder.address,
                     records(copies),
-                    yielding.address
+                    replaced.address
                 )
             }
-            RecordBody::Replaced(copies, yielding) => {
+            RecordBody::Replaced(copies, replaced) => {
                 format!(
                     "{} has the bytes of {}, in place of {}",
                     copies.holder.address,
                     records(copies),
-                    yielding.address
+                    replaced.address
                 )
             }
             RecordBody::Gone { node, incarnation } => format!("{node} {incarnation} is gone"),
@@ -307,7 +310,7 @@ impl<'a> Entry<'a> {
             RecordBody::Grant(grant) if grant.is_revoked() => format!("{:?} of {} is revoked", grant.key, grant.name),
             RecordBody::Grant(grant) => format!("{:?} of {} {}", grant.key, grant.name, rights(grant)),
             RecordBody::Restrict(grant) => {
-                format!("{:?} of {} {}{}", grant.key, grant.name, rights(grant), wording::TEXT_OF_RESTRICTION)
+                format!("{:?} of {} {}{}", grant.key, grant.name, rights(grant), wording::RESTRICTION_SUFFIX)
             }
             RecordBody::SignIn(SignIn { step, key, by, .. }) => format!("sign-in with {key:?}: {step:?}, by {by:?}"),
             RecordBody::Revoke { key } => format!("{key:?} is revoked"),
@@ -322,7 +325,7 @@ impl<'a> Entry<'a> {
             RecordBody::RepairRate { bytes_per_second } => {
                 format!("repairs of at least {bytes_per_second} bytes a second")
             }
-            RecordBody::Set(Settings {
+            RecordBody::Set(ClusterSettings {
                 copies,
                 image_bytes_max,
                 gone_s,
@@ -341,7 +344,7 @@ impl<'a> Entry<'a> {
                     [copies, bytes, gone, voters, inbox, inbox_bytes].into_iter().flatten().collect::<String>()
                 )
             }
-            RecordBody::Seat(Seat { node, weight, zone }) => {
+            RecordBody::Seat(SeatChange { node, weight, zone }) => {
                 let weight = weight.map(|weight| format!(" weight {weight}")).unwrap_or_default();
                 let zone = zone.as_ref().map(|zone| format!(" zone {zone:?}")).unwrap_or_default();
                 format!("{node} has{weight}{zone}")
@@ -373,13 +376,13 @@ impl<'a> Entry<'a> {
             }),
             RecordBody::Register { name, seal } => json!({ "name": name, "key": seal }),
             RecordBody::OpenSession { sender, key } => json!({ "sender": sender, "key": format!("{key:032x}") }),
-            RecordBody::Ready(ready) => details::added_to(
+            RecordBody::Ready(ready) => details::add_to_json(
                 json!({
                     "image": ready.image.to_string(), "name": ready.description.name(), "low_water": ready.low_water.0,
                     "length": ready.fingerprint.length, "checksum": format!("{:016x}", ready.fingerprint.checksum),
                     "receivers": ready.receivers.iter().map(|inbox| inbox.0).collect::<Vec<_>>(),
                     "input": ready.input.map(|(inbox, place)| json!({ "inbox": inbox.0, "place": place.0 })),
-                    "passed_on": ready.passes(), "routed": ready.routed.as_deref().map(routes::json_of_routed),
+                    "passed_on": ready.reuses_input(), "routed": ready.routed.as_deref().map(routes::json_of_routed),
                     "holders": ready.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
                 }),
                 "path",
@@ -398,13 +401,13 @@ impl<'a> Entry<'a> {
                 "peer": peer_address, "rejoin": rejoin.map(|nonce| format!("{nonce:032x}")),
             }),
             RecordBody::ExpireSessions { idle_since_ms } => json!({ "idle_since_ms": idle_since_ms }),
-            RecordBody::Probe { payload } => match Report::decode(payload) {
-                Some(Report { node, incarnation, span }) => json!({
-                    "node": node.0, "incarnation": incarnation.0, "version": span.runs.0, "floor": span.floor.0,
+            RecordBody::Probe { payload } => match VersionReport::decode(payload) {
+                Some(VersionReport { node, incarnation, versions }) => json!({
+                    "node": node.0, "incarnation": incarnation.0, "version": versions.running.0, "floor": versions.min_version.0,
                 }),
                 None => json!({ "payload_bytes": payload.len() }),
             },
-            RecordBody::Capacity(Capacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => json!({
+            RecordBody::Capacity(NodeCapacity { node, memory_bytes, disk_bytes, is_filling, is_full }) => json!({
                 "node": node.0, "memory_bytes": memory_bytes, "disk_bytes": disk_bytes, "filling": is_filling, "full": is_full,
             }),
             RecordBody::Enable { version, is_new: _ } => json!({ "version": version.0 }),
@@ -412,19 +415,19 @@ impl<'a> Entry<'a> {
                 json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
             }
             RecordBody::Timeline { id, .. } => json!({ "timeline": format!("{id:016x}") }),
-            RecordBody::Lost(Copies { holder, records })
-            | RecordBody::Found(Copies { holder, records })
-            | RecordBody::Copying(Copies { holder, records })
-            | RecordBody::Released(Copies { holder, records })
-            | RecordBody::Copied(Copies { holder, records }) => json!({
+            RecordBody::Lost(HolderCopies { holder, records })
+            | RecordBody::Found(HolderCopies { holder, records })
+            | RecordBody::Copying(HolderCopies { holder, records })
+            | RecordBody::Released(HolderCopies { holder, records })
+            | RecordBody::Copied(HolderCopies { holder, records }) => json!({
                 "node": holder.address.node.0, "core": holder.address.core.0, "incarnation": holder.incarnation.0,
                 "records": records.iter().map(|index| index.0).collect::<Vec<_>>(),
             }),
-            RecordBody::Replacing(Copies { holder, records }, yielding)
-            | RecordBody::Replaced(Copies { holder, records }, yielding) => json!({
+            RecordBody::Replacing(HolderCopies { holder, records }, replaced)
+            | RecordBody::Replaced(HolderCopies { holder, records }, replaced) => json!({
                 "node": holder.address.node.0, "core": holder.address.core.0, "incarnation": holder.incarnation.0,
                 "records": records.iter().map(|index| index.0).collect::<Vec<_>>(),
-                "replaces": { "node": yielding.address.node.0, "core": yielding.address.core.0 },
+                "replaces": { "node": replaced.address.node.0, "core": replaced.address.core.0 },
             }),
             RecordBody::Gone { node, incarnation } | RecordBody::Removed { node, incarnation } => {
                 json!({ "node": node.0, "incarnation": incarnation.0 })
@@ -445,7 +448,9 @@ impl<'a> Entry<'a> {
             }
             RecordBody::RepairRate { bytes_per_second } => json!({ "repair_rate_min": bytes_per_second }),
             RecordBody::Set(settings) => Value::from_iter(named(settings)),
-            RecordBody::Seat(Seat { node, weight, zone }) => json!({ "node": node.0, "weight": weight, "zone": zone }),
+            RecordBody::Seat(SeatChange { node, weight, zone }) => {
+                json!({ "node": node.0, "weight": weight, "zone": zone })
+            }
             RecordBody::Dropped { inbox, upto, unregister } => {
                 json!({ "inbox": inbox.0, "upto": upto.0, "unregister": unregister })
             }
@@ -462,7 +467,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-fn records(copies: &Copies) -> String {
+fn records(copies: &HolderCopies) -> String {
     list(&copies.records, |index| index.0.to_string())
 }
 

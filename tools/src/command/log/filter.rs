@@ -4,15 +4,15 @@ use std::str::FromStr;
 
 use clap::Args;
 use inspect::log::id_of_forward;
-use inspect::log::names::Names;
+use inspect::log::names::ClientNames;
 use logic::group::log::EntryKind;
-use logic::group::state::id_of_returned;
+use logic::group::state::returned_image_id;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId};
 use proto::record::{Ready, Record, RecordBody};
 use terminal::moment;
 
-use super::entry::{Entry, Kind};
+use super::entry::{PrintableEntry, RecordKind};
 
 /// Which entries of a log are shown.
 #[derive(Args, Debug)]
@@ -25,7 +25,7 @@ pub struct FilterArguments {
     pub term: Option<u64>,
     /// Only these kinds, as they are printed.
     #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
-    pub kind: Vec<Kind>,
+    pub kind: Vec<RecordKind>,
     /// Only the records that accept, refuse or erase this image: its id as `helio send` prints it, e.g. s4.1. `helio
     /// trace` shows its whole history.
     #[arg(long, value_name = "SESSION.SEQUENCE")]
@@ -73,7 +73,7 @@ impl FromStr for IndexRange {
 }
 
 /// Whether an entry concerns the client that the user named.
-enum OfClient {
+enum ClientMatch {
     Yes,
     No,
     /// It has this id, whose name is not in the log.
@@ -82,22 +82,22 @@ enum OfClient {
 
 /// The conditions, and the names that are needed to judge them.
 #[derive(Debug, Default)]
-pub struct Filter {
+pub struct EntryFilter {
     index: Option<IndexRange>,
     term: Option<u64>,
-    kinds: Vec<Kind>,
+    kinds: Vec<RecordKind>,
     image: Option<ImageId>,
     client: Option<String>,
     since_ms: Option<u64>,
     until_ms: Option<u64>,
-    pub names: Names,
+    pub names: ClientNames,
     note: Option<String>,
     is_noted: bool,
 }
 
-impl Filter {
-    pub fn new(arguments: &FilterArguments) -> Filter {
-        Filter {
+impl EntryFilter {
+    pub fn new(arguments: &FilterArguments) -> EntryFilter {
+        EntryFilter {
             index: arguments.index,
             term: arguments.term,
             kinds: arguments.kind.clone(),
@@ -105,7 +105,7 @@ impl Filter {
             client: arguments.client.clone(),
             since_ms: arguments.since,
             until_ms: arguments.until,
-            ..Filter::default()
+            ..EntryFilter::default()
         }
     }
 
@@ -117,7 +117,7 @@ impl Filter {
 
     /// Whether an entry is shown. Must be called for every entry in the order of the log, because it learns names from
     /// them.
-    pub fn passes(&mut self, entry: &Entry<'_>) -> bool {
+    pub fn passes(&mut self, entry: &PrintableEntry<'_>) -> bool {
         let header = &entry.found.header;
         if header.kind == EntryKind::Record {
             self.names.learn(header.index, entry.known());
@@ -125,7 +125,9 @@ impl Filter {
         let is_at = self.index.is_none_or(|range| (range.from..=range.upto).contains(&header.index.0))
             && self.term.is_none_or(|term| term == header.term.0);
         // A record of another version cannot be decoded, so it may be one that the user looks for.
-        is_at && (matches!(entry.record, Some(Err(_))) || (self.says(entry) && self.is_of_client(entry.known())))
+        is_at
+            && (matches!(entry.record, Some(Err(_)))
+                || (self.matches_content(entry) && self.is_of_client(entry.known())))
     }
 
     /// A note for the user about records that could not be judged. It comes only once.
@@ -133,7 +135,7 @@ impl Filter {
         self.note.take()
     }
 
-    fn says(&self, entry: &Entry<'_>) -> bool {
+    fn matches_content(&self, entry: &PrintableEntry<'_>) -> bool {
         let time_ms = entry.known().map(|record| record.wall_ms());
         let image = match entry.known().map(|record| &record.body) {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
@@ -145,7 +147,7 @@ impl Filter {
                 if self.image == *result {
                     *result
                 } else {
-                    Some(id_of_returned(entry.found.header.index, *place))
+                    Some(returned_image_id(entry.found.header.index, *place))
                 }
             }
             Some(RecordBody::ChangeHistory(change)) => {
@@ -161,10 +163,10 @@ impl Filter {
 
     fn is_of_client(&mut self, record: Option<&Record>) -> bool {
         let Some(client) = &self.client else { return true };
-        match of_client(client, &self.names, record) {
-            OfClient::Yes => true,
-            OfClient::No => false,
-            OfClient::Unknown(id) => {
+        match match_client(client, &self.names, record) {
+            ClientMatch::Yes => true,
+            ClientMatch::No => false,
+            ClientMatch::Unknown(id) => {
                 if !self.is_noted {
                     self.is_noted = true;
                     self.note = Some(format!(
@@ -178,37 +180,39 @@ impl Filter {
     }
 }
 
-fn of_client(client: &str, names: &Names, record: Option<&Record>) -> OfClient {
-    let Some(record) = record else { return OfClient::No };
+fn match_client(client: &str, names: &ClientNames, record: Option<&Record>) -> ClientMatch {
+    let Some(record) = record else { return ClientMatch::No };
     let session = match &record.body {
-        RecordBody::Register { name, .. } if name == client => return OfClient::Yes,
-        RecordBody::ChangeInbox(change, _) if change.name == client => return OfClient::Yes,
-        RecordBody::Postpone(change) if change.name == client => return OfClient::Yes,
-        RecordBody::OpenSession { sender, .. } if sender == client => return OfClient::Yes,
-        RecordBody::ChangeHistory(change) if change.name == client => return OfClient::Yes,
-        RecordBody::ChangeRoute(change) if change.route.name == client => return OfClient::Yes,
-        RecordBody::ChangeRoute(change) if change.route.targets().any(|name| name == client) => return OfClient::Yes,
-        RecordBody::Ready(Ready { routed: Some(routed), .. }) if routed.names.iter().any(|name| name == client) => {
-            return OfClient::Yes;
+        RecordBody::Register { name, .. } if name == client => return ClientMatch::Yes,
+        RecordBody::ChangeInbox(change, _) if change.name == client => return ClientMatch::Yes,
+        RecordBody::Postpone(change) if change.name == client => return ClientMatch::Yes,
+        RecordBody::OpenSession { sender, .. } if sender == client => return ClientMatch::Yes,
+        RecordBody::ChangeHistory(change) if change.name == client => return ClientMatch::Yes,
+        RecordBody::ChangeRoute(change) if change.route.name == client => return ClientMatch::Yes,
+        RecordBody::ChangeRoute(change) if change.route.targets().any(|name| name == client) => {
+            return ClientMatch::Yes;
         }
-        RecordBody::Forward(forward) if forward.receivers.iter().any(|name| name == client) => return OfClient::Yes,
+        RecordBody::Ready(Ready { routed: Some(routed), .. }) if routed.names.iter().any(|name| name == client) => {
+            return ClientMatch::Yes;
+        }
+        RecordBody::Forward(forward) if forward.receivers.iter().any(|name| name == client) => return ClientMatch::Yes,
         RecordBody::Forward(forward) => Some(forward.session),
         RecordBody::Refused { image, .. } => Some(image.session),
         RecordBody::EndSession { session } => Some(*session),
         RecordBody::Ready(ready) => Some(ready.image.session),
         _ => None,
     };
-    let sender = session.map(|session| (session.to_string(), names.of_session(session)));
-    let receivers = inboxes_of(record).into_iter().map(|inbox| (inbox.to_string(), names.of_inbox(inbox)));
+    let sender = session.map(|session| (session.to_string(), names.sender_name(session)));
+    let receivers = inboxes_of(record).into_iter().map(|inbox| (inbox.to_string(), names.inbox_name(inbox)));
     let mut unknown = None;
     for (id, name) in sender.into_iter().chain(receivers) {
         match name {
-            Some(name) if name == client => return OfClient::Yes,
+            Some(name) if name == client => return ClientMatch::Yes,
             Some(_) => {}
             None => unknown = unknown.or(Some(id)),
         }
     }
-    unknown.map_or(OfClient::No, OfClient::Unknown)
+    unknown.map_or(ClientMatch::No, ClientMatch::Unknown)
 }
 
 /// The inboxes that a record has only the ids of.

@@ -1,21 +1,21 @@
 use clap::Parser;
-use logic::group::log::{EntryHeader, EntryKind, Found};
+use logic::group::log::{DecodedEntry, EntryHeader, EntryKind};
 use proto::ids::{InboxId, InboxSeq, LogIndex, Term};
 use proto::record::RecordBody;
 
-use super::{Filter, FilterArguments, IndexRange};
-use crate::command::log::entry::Entry;
+use super::{EntryFilter, FilterArguments, IndexRange};
+use crate::command::log::entry::PrintableEntry;
 use crate::fake_log::{FakeLog, ready, record};
 
 #[derive(Parser, Debug)]
-struct Line {
+struct CommandLine {
     #[command(flatten)]
     filter: FilterArguments,
 }
 
-fn parse(line: &str) -> Result<Filter, clap::Error> {
+fn parse(line: &str) -> Result<EntryFilter, clap::Error> {
     let words = std::iter::once("dump").chain(line.split_whitespace());
-    Line::try_parse_from(words).map(|line| Filter::new(&line.filter))
+    CommandLine::try_parse_from(words).map(|line| EntryFilter::new(&line.filter))
 }
 
 /// The log of the tests: index, term, kind and record of each entry. The time of a record is 100,000,000,000 ms plus
@@ -47,7 +47,7 @@ fn entries() -> Vec<(u64, u64, EntryKind, Option<RecordBody>)> {
 }
 
 /// The indexes of the entries that pass (negative for a seal), and the notes.
-fn passing(filter: &mut Filter) -> (Vec<i64>, Vec<String>) {
+fn passing(filter: &mut EntryFilter) -> (Vec<i64>, Vec<String>) {
     let header = FakeLog::header(1);
     let (mut passing, mut notes) = (Vec::new(), Vec::new());
     for (index, term, kind, body) in entries() {
@@ -63,8 +63,9 @@ fn passing(filter: &mut Filter) -> (Vec<i64>, Vec<String>) {
             round_continued: false,
             round_last: true,
         };
-        let found = Found { offset: 512, next: 600, header: entry_header, payload: payload.as_deref().unwrap_or(&[]) };
-        if filter.passes(&Entry::new(&header, &found)) {
+        let found =
+            DecodedEntry { offset: 512, next: 600, header: entry_header, payload: payload.as_deref().unwrap_or(&[]) };
+        if filter.passes(&PrintableEntry::new(&header, &found)) {
             passing.push(if kind == EntryKind::Seal { -(index as i64) } else { index as i64 });
         }
         notes.extend(filter.take_note());
@@ -160,9 +161,9 @@ fn an_entry_that_cannot_be_decoded_is_shown_if_it_could_match() {
         round_continued: false,
         round_last: true,
     };
-    let found = Found { offset: 512, next: 600, header: entry_header, payload: &payload };
+    let found = DecodedEntry { offset: 512, next: 600, header: entry_header, payload: &payload };
     for (line, passes) in [("--kind ready --client x --image s1.1", true), ("--index 8..", false)] {
-        assert_eq!(parse(line).unwrap().passes(&Entry::new(&header, &found)), passes, "{line}");
+        assert_eq!(parse(line).unwrap().passes(&PrintableEntry::new(&header, &found)), passes, "{line}");
     }
 }
 

@@ -13,42 +13,42 @@ use std::thread;
 use std::time::Duration;
 
 use disk::dir::segments_in;
-use inspect::log::live_segment::{LiveSegment, Shown};
-use inspect::log::segments::{Log, no_segment, unread};
-use inspect::{Fault, data_dir_at};
+use inspect::log::live_segment::{LiveSegment, ShownEntry};
+use inspect::log::segments::{LogFolder, no_segment, unreadable};
+use inspect::{FileFault, data_dir_at};
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
-use logic::group::log::{Position, Reason};
+use logic::group::log::{EntryError, LogPosition};
 use logic::seam::io::SegmentId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use terminal::exit::{Cause, Failure, printed};
 
 use super::arguments::DumpArguments;
-use super::filter::Filter;
-use super::print::Printer;
-use crate::process::signals::{Second, on_stop};
+use super::filter::EntryFilter;
+use super::print::EntryPrinter;
+use crate::process::signals::{SecondSignal, on_stop};
 
 /// Time between two turns.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum entries that are remembered in case the log is cut: more than fit into the segments that can be cut.
 const SHOWN_MAX: usize = 1 << 20;
 
 /// Shows existing and new entries, until interrupted or until nobody reads the output any more.
 pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
     // A second signal ends it at once, should the output be stuck.
-    let stop = on_stop(Arc::default(), Second::Exits)?;
-    let mut follower = Follower::new(folder(&arguments.path)?);
-    let mut filter = Filter::new(&arguments.filter);
-    let log = Log::in_folder(&follower.folder);
-    log.faults.iter().chain(&filter.names.learn_snapshots(&log)).for_each(Fault::warn);
+    let stop = on_stop(Arc::default(), SecondSignal::Exits)?;
+    let mut tail = LogTail::new(folder(&arguments.path)?);
+    let mut filter = EntryFilter::new(&arguments.filter);
+    let log = LogFolder::from_folder(&tail.folder);
+    log.faults.iter().chain(&filter.names.learn_snapshots(&log)).for_each(FileFault::warn);
     drop(log);
-    let mut printer = Printer::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, true);
+    let mut printer = EntryPrinter::new(BufWriter::new(io::stdout().lock()), arguments.json, filter, true);
     loop {
-        let turn = follower.turn(&mut printer, &stop);
-        match turn.and_then(|()| printer.flush().map_err(Trouble::Print)) {
+        let poll = tail.poll(&mut printer, &stop);
+        match poll.and_then(|()| printer.flush().map_err(FollowError::Print)) {
             Ok(()) if stop.load(Ordering::Acquire) || is_output_closed() => return Ok(()),
-            Ok(()) => thread::sleep(POLL),
-            Err(Trouble::Print(error)) => return printed(Err(error)),
-            Err(Trouble::Read(path, error)) => return Err(unread(&path, &error).into()),
+            Ok(()) => thread::sleep(POLL_INTERVAL),
+            Err(FollowError::Print(error)) => return printed(Err(error)),
+            Err(FollowError::Read(path, error)) => return Err(unreadable(&path, &error).into()),
         }
     }
 }
@@ -65,7 +65,7 @@ fn folder(path: &Path) -> Result<PathBuf, Failure> {
             Cause::Usage,
             format!("{}: --follow goes on from segment to segment: name the data directory", path.display()),
         )),
-        Err(error) => Err(unread(path, &error).into()),
+        Err(error) => Err(unreadable(path, &error).into()),
     }
 }
 
@@ -79,37 +79,37 @@ fn is_output_closed() -> bool {
 
 /// An error that ends the command.
 #[derive(Debug)]
-enum Trouble {
+enum FollowError {
     Print(io::Error),
     Read(PathBuf, io::Error),
 }
 
-fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> Trouble {
+fn read_error(path: &Path) -> impl FnOnce(io::Error) -> FollowError {
     let path = path.to_owned();
-    move |error| Trouble::Read(path, error)
+    move |error| FollowError::Read(path, error)
 }
 
 /// The place of the next entry, and the entries that were shown.
-struct Follower {
+struct LogTail {
     folder: PathBuf,
     open: Option<LiveSegment>,
-    left: Option<SegmentId>, // the segment that was read before; the next one is later
-    shown: VecDeque<Shown>,  // in the order of the log, at most SHOWN_MAX
+    left: Option<SegmentId>,     // the segment that was read before; the next one is later
+    shown: VecDeque<ShownEntry>, // in the order of the log, at most SHOWN_MAX
     // The rest of the open segment was searched for entries after a bad place. After the first turn this is true from
     // the start: the next segment will prove damage, which is cheaper than reading the rest of this one.
     is_searched: bool,
-    is_first_turn: bool,
+    is_first_poll: bool,
 }
 
-impl Follower {
-    fn new(folder: PathBuf) -> Follower {
-        Follower { folder, open: None, left: None, shown: VecDeque::new(), is_searched: false, is_first_turn: true }
+impl LogTail {
+    fn new(folder: PathBuf) -> LogTail {
+        LogTail { folder, open: None, left: None, shown: VecDeque::new(), is_searched: false, is_first_poll: true }
     }
 
     /// Shows all entries that were not shown yet.
-    fn turn(&mut self, printer: &mut Printer<impl Write>, stop: &AtomicBool) -> Result<(), Trouble> {
+    fn poll(&mut self, printer: &mut EntryPrinter<impl Write>, stop: &AtomicBool) -> Result<(), FollowError> {
         if let Some(open) = &mut self.open
-            && !open.begin_turn().map_err(unreadable(&open.path))?
+            && !open.begin_turn().map_err(read_error(&open.path))?
         {
             self.leave_vanished();
         }
@@ -124,20 +124,20 @@ impl Follower {
                 Some(_) => break,
             }
         }
-        self.is_first_turn = false;
+        self.is_first_poll = false;
         Ok(())
     }
 
     /// Opens the next segment; false if it does not exist yet.
-    fn open_next(&mut self, printer: &mut Printer<impl Write>) -> Result<bool, Trouble> {
+    fn open_next(&mut self, printer: &mut EntryPrinter<impl Write>) -> Result<bool, FollowError> {
         for (segment, path, is_last) in self.segments_behind(self.left)? {
             if let Some(left) = self.left.filter(|left| left.0 + 1 < segment.0) {
                 note!("helio: segments {} to {} were removed before they were read", left.0 + 1, segment.0 - 1);
             }
             match LiveSegment::open(&path, SEGMENT_HEADER_BYTES) {
                 Ok(Ok(open)) => {
-                    printer.segment(&path, &open.header).map_err(Trouble::Print)?;
-                    (self.open, self.is_searched) = (Some(open), !self.is_first_turn);
+                    printer.segment(&path, &open.header).map_err(FollowError::Print)?;
+                    (self.open, self.is_searched) = (Some(open), !self.is_first_poll);
                     return Ok(true);
                 }
                 // A segment gets its name after its header. So if the last one has a bad header, it was never used and
@@ -145,7 +145,7 @@ impl Follower {
                 Ok(Err(_)) if is_last => return Ok(false),
                 Ok(Err(error)) => note!("helio: {}: bad: {error}", path.display()),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(Trouble::Read(path, error)),
+                Err(error) => return Err(FollowError::Read(path, error)),
             }
             self.left = Some(segment);
         }
@@ -153,8 +153,8 @@ impl Follower {
     }
 
     /// The segments after `left`, ascending, each with whether it is the last.
-    fn segments_behind(&self, left: Option<SegmentId>) -> Result<Vec<(SegmentId, PathBuf, bool)>, Trouble> {
-        let segments = segments_in(&self.folder).map_err(unreadable(&self.folder))?;
+    fn segments_behind(&self, left: Option<SegmentId>) -> Result<Vec<(SegmentId, PathBuf, bool)>, FollowError> {
+        let segments = segments_in(&self.folder).map_err(read_error(&self.folder))?;
         let last = segments.last().map(|(segment, _)| *segment);
         let after = segments.into_iter().filter(|(segment, _)| left.is_none_or(|left| *segment > left));
         Ok(after.map(|(segment, path)| (segment, path, Some(segment) == last)).collect())
@@ -163,23 +163,23 @@ impl Follower {
     /// Shows entries up to the seal (`None`), or up to the first place without an entry.
     fn show_entries(
         &mut self,
-        printer: &mut Printer<impl Write>,
+        printer: &mut EntryPrinter<impl Write>,
         stop: &AtomicBool,
-    ) -> Result<Option<Reason>, Trouble> {
+    ) -> Result<Option<EntryError>, FollowError> {
         let open = self.open.as_mut().expect("the caller opened it");
         loop {
-            if let Err(reason) = open.fill().map_err(unreadable(&open.path))? {
+            if let Err(reason) = open.fill().map_err(read_error(&open.path))? {
                 return Ok(Some(reason));
             }
             let found = match open.entry() {
                 Ok(found) if !stop.load(Ordering::Acquire) => found,
-                other => return Ok(Some(other.err().unwrap_or(Reason::Zeros))),
+                other => return Ok(Some(other.err().unwrap_or(EntryError::Zeros))),
             };
-            printer.entry(&open.header, &found).map_err(Trouble::Print)?;
+            printer.entry(&open.header, &found).map_err(FollowError::Print)?;
             if self.shown.len() == SHOWN_MAX {
                 self.shown.pop_front();
             }
-            let shown = open.as_shown(&found);
+            let shown = open.identify(&found);
             self.shown.push_back(shown);
             open.offset = shown.next;
             if shown.is_seal {
@@ -189,21 +189,21 @@ impl Follower {
     }
 
     /// Skips a place without an entry if a later entry proves that there was one. False: nothing was written there yet.
-    fn pass_damage(&mut self, reason: Reason, printer: &mut Printer<impl Write>) -> Result<bool, Trouble> {
+    fn pass_damage(&mut self, reason: EntryError, printer: &mut EntryPrinter<impl Write>) -> Result<bool, FollowError> {
         if !self.is_damage()? {
             return Ok(false);
         }
         let open = self.open.as_mut().expect("the caller opened it");
         // Read the place again after the proof: it may have been half written, or the file may be reused for newer entries.
-        if !open.begin_turn().map_err(unreadable(&open.path))? {
+        if !open.begin_turn().map_err(read_error(&open.path))? {
             self.leave_vanished();
             return Ok(true);
         }
-        if open.fill().map_err(unreadable(&open.path))?.is_ok() {
+        if open.fill().map_err(read_error(&open.path))?.is_ok() {
             return Ok(true);
         }
-        let (next, used) = open.look_behind().map_err(unreadable(&open.path))?;
-        printer.bad(&open.header, open.offset, reason, used).map_err(Trouble::Print)?;
+        let (next, used) = open.scan_past_damage().map_err(read_error(&open.path))?;
+        printer.bad(&open.header, open.offset, reason, used).map_err(FollowError::Print)?;
         self.is_searched = false;
         match next {
             Some(next) => open.offset = next,
@@ -212,16 +212,16 @@ impl Follower {
         Ok(true)
     }
 
-    fn is_damage(&mut self) -> Result<bool, Trouble> {
+    fn is_damage(&mut self) -> Result<bool, FollowError> {
         let open = self.open.as_mut().expect("the caller opened it");
-        let bad = Position { segment: open.header.segment, offset: open.offset };
-        if !std::mem::replace(&mut self.is_searched, true) && open.proves_itself().map_err(unreadable(&open.path))? {
+        let bad = LogPosition { segment: open.header.segment, offset: open.offset };
+        if !std::mem::replace(&mut self.is_searched, true) && open.proves_itself().map_err(read_error(&open.path))? {
             return Ok(true);
         }
         for (_, path, _) in self.segments_behind(Some(bad.segment))? {
             // A segment that cannot be read proves nothing. It is handled when its turn comes.
             if let Ok(Ok(mut later)) = LiveSegment::open(&path, SEGMENT_HEADER_BYTES)
-                && later.proves(bad).map_err(unreadable(&path))?
+                && later.proves(bad).map_err(read_error(&path))?
             {
                 return Ok(true);
             }
@@ -241,7 +241,7 @@ impl Follower {
     }
 
     /// Returns to the place where the log was cut, if the entry that was shown last has changed.
-    fn go_back(&mut self, printer: &mut Printer<impl Write>) -> Result<(), Trouble> {
+    fn go_back(&mut self, printer: &mut EntryPrinter<impl Write>) -> Result<(), FollowError> {
         let mut reading = None;
         let Some(last) = self.shown.back() else { return Ok(()) };
         if self.is_there(last, &mut reading)? {
@@ -260,9 +260,9 @@ impl Follower {
         let Some(&cut) = self.shown.get(kept) else { return Ok(()) };
         self.shown.truncate(kept);
         let at = match self.shown.back() {
-            Some(last) if last.is_seal => Position::first(SegmentId(last.segment.0 + 1)),
-            Some(last) => Position { segment: last.segment, offset: last.next },
-            None => Position { segment: cut.segment, offset: cut.offset },
+            Some(last) if last.is_seal => LogPosition::first(SegmentId(last.segment.0 + 1)),
+            Some(last) => LogPosition { segment: last.segment, offset: last.next },
+            None => LogPosition { segment: cut.segment, offset: cut.offset },
         };
         note!("helio: the node cut its log at {at}: the next entries replace those that were shown from there on");
         (self.open, self.left) = (None, Some(SegmentId(at.segment.0 - 1)));
@@ -275,7 +275,7 @@ impl Follower {
     }
 
     /// Whether an entry is still as it was shown. True if its segment was removed, since such a segment cannot have been cut.
-    fn is_there(&self, shown: &Shown, reading: &mut Option<LiveSegment>) -> Result<bool, Trouble> {
+    fn is_there(&self, shown: &ShownEntry, reading: &mut Option<LiveSegment>) -> Result<bool, FollowError> {
         if reading.as_ref().is_none_or(|open| open.header.segment != shown.segment) {
             *reading = None;
             for (segment, path, _) in self.segments_behind(Some(SegmentId(shown.segment.0 - 1)))? {
@@ -287,7 +287,7 @@ impl Follower {
             }
         }
         match reading {
-            Some(open) if open.header.segment == shown.segment => open.holds(shown).map_err(unreadable(&open.path)),
+            Some(open) if open.header.segment == shown.segment => open.holds(shown).map_err(read_error(&open.path)),
             _ => Ok(true),
         }
     }

@@ -2,17 +2,17 @@ use std::fs;
 use std::sync::atomic::AtomicBool;
 
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
-use logic::group::log::{EntryKind, Position};
+use logic::group::log::{EntryKind, LogPosition};
 use logic::seam::io::SegmentId;
 
-use super::{Filter, Follower, Printer};
+use super::{EntryFilter, EntryPrinter, LogTail};
 use crate::fake_log::FakeLog;
 
 /// What is shown in one turn: for each entry its segment and index, "bad" for a damaged place.
-fn turn(follower: &mut Follower) -> Vec<String> {
+fn turn(follower: &mut LogTail) -> Vec<String> {
     let mut out = Vec::new();
-    let mut printer = Printer::new(&mut out, true, Filter::default(), true);
-    follower.turn(&mut printer, &AtomicBool::new(false)).unwrap();
+    let mut printer = EntryPrinter::new(&mut out, true, EntryFilter::default(), true);
+    follower.poll(&mut printer, &AtomicBool::new(false)).unwrap();
     let shown = String::from_utf8(out).unwrap();
     let show = |line: &str| {
         let entry: serde_json::Value = serde_json::from_str(line).unwrap();
@@ -25,8 +25,8 @@ fn turn(follower: &mut Follower) -> Vec<String> {
     shown.lines().map(show).collect()
 }
 
-fn follower(log: &FakeLog) -> Follower {
-    Follower::new(log.folder.path().to_owned())
+fn follower(log: &FakeLog) -> LogTail {
+    LogTail::new(log.folder.path().to_owned())
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn each_entry_is_shown_once_when_it_is_whole_across_segments() {
     let (at, bytes) = (log.end, log.encoded(EntryKind::Record, 3, &[0xff; 1500]));
     for from in [1000, 64, 0] {
         assert_eq!(turn(&mut follower), [""; 0]);
-        log.write(Position { offset: at.offset + from, ..at }, &bytes[from as usize..]);
+        log.write(LogPosition { offset: at.offset + from, ..at }, &bytes[from as usize..]);
     }
     log.end.offset += bytes.len() as u32;
     log.prepare(2);
@@ -60,7 +60,7 @@ fn each_entry_is_shown_once_when_it_is_whole_across_segments() {
 }
 
 /// Four segments. The follower has read only the first entry.
-fn four_segments() -> (FakeLog, Follower) {
+fn four_segments() -> (FakeLog, LogTail) {
     let mut log = FakeLog::new();
     log.append(1, None);
     let mut follower = follower(&log);
@@ -88,7 +88,7 @@ fn removed_segments_are_skipped() {
 #[test]
 fn a_segment_whose_file_was_reused_is_skipped() {
     let (mut log, mut follower) = four_segments();
-    log.write(Position { segment: SegmentId(1), offset: 0 }, &FakeLog::header(5).encode()[..]);
+    log.write(LogPosition { segment: SegmentId(1), offset: 0 }, &FakeLog::header(5).encode()[..]);
     fs::rename(log.path(1), log.path(5)).unwrap();
     assert_eq!(turn(&mut follower), ["2 3", "2 seal", "3 4", "3 seal", "4 5"]);
     log.roll(5);
@@ -113,7 +113,7 @@ fn damage_is_shown_once_it_is_proven() {
     assert_eq!(turn(&mut follower), [""; 0]);
     // An entry in the next segment proves that this one is damaged.
     log.prepare(2);
-    log.end = Position { segment: SegmentId(2), offset: SEGMENT_HEADER_BYTES };
+    log.end = LogPosition { segment: SegmentId(2), offset: SEGMENT_HEADER_BYTES };
     log.append(7, None);
     assert_eq!(turn(&mut follower), ["1 bad", "2 7"]);
 }
@@ -139,8 +139,8 @@ fn following_continues_where_the_log_was_cut() {
     log.roll(4);
     log.append(5, None);
     assert_eq!(turn(&mut follower), ["1 seal", "2 5"]);
-    log.write(Position::first(SegmentId(2)), &[0; 512]);
-    log.end = Position::first(SegmentId(2));
+    log.write(LogPosition::first(SegmentId(2)), &[0; 512]);
+    log.end = LogPosition::first(SegmentId(2));
     log.append(105, None);
     log.append(106, None);
     assert_eq!(turn(&mut follower), ["2 105", "2 106"]);

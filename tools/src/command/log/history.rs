@@ -1,16 +1,16 @@
 //! Forwards and changes of history, as the inspector shows them. Which images they concern is not in the records: `helio trace` knows.
 
 use inspect::log::id_of_forward;
-use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
+use proto::history::{ForwardRecord, HistoryAction, HistoryChange, Retention};
 use serde_json::{Value, json};
 
-pub fn text_of_forward(forward: &Forward) -> String {
-    let Forward { source: (inbox, place), receivers, .. } = forward;
+pub fn text_of_forward(forward: &ForwardRecord) -> String {
+    let ForwardRecord { source: (inbox, place), receivers, .. } = forward;
     format!("forward {} of place {place} in {inbox} for {receivers:?}", id_of_forward(forward))
 }
 
-pub fn json_of_forward(forward: &Forward) -> Value {
-    let Forward { source: (inbox, place), previous, receivers, .. } = forward;
+pub fn json_of_forward(forward: &ForwardRecord) -> Value {
+    let ForwardRecord { source: (inbox, place), previous, receivers, .. } = forward;
     json!({
         "image": id_of_forward(forward).to_string(), "source": { "inbox": inbox.0, "place": place.0 }, "previous": previous.0,
         "to": receivers,

@@ -4,25 +4,25 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use client::file_name::printable;
-use logic::group::log::{Found, Reason, SegmentHeader};
+use logic::group::log::{DecodedEntry, EntryError, SegmentHeader};
 use serde_json::json;
 
-use super::entry::Entry;
-use super::filter::{Filter, inboxes_of};
+use super::entry::PrintableEntry;
+use super::filter::{EntryFilter, inboxes_of};
 
 /// Prints the entries. It must get every entry, in the order of the log.
-pub struct Printer<W> {
+pub struct EntryPrinter<W> {
     out: W,
     is_json: bool,
-    filter: Filter,
+    filter: EntryFilter,
     is_head_kept: bool,
     head: Option<String>, // of a segment, kept until something of it is shown
 }
 
-impl<W: Write> Printer<W> {
+impl<W: Write> EntryPrinter<W> {
     /// With `is_head_kept`, a segment is named only when something of it is shown.
-    pub fn new(out: W, is_json: bool, filter: Filter, is_head_kept: bool) -> Printer<W> {
-        Printer { out, is_json, filter, is_head_kept, head: None }
+    pub fn new(out: W, is_json: bool, filter: EntryFilter, is_head_kept: bool) -> EntryPrinter<W> {
+        EntryPrinter { out, is_json, filter, is_head_kept, head: None }
     }
 
     /// The next entries are from this segment.
@@ -35,8 +35,8 @@ impl<W: Write> Printer<W> {
         if self.is_head_kept { Ok(()) } else { self.show_head() }
     }
 
-    pub fn entry(&mut self, segment: &SegmentHeader, found: &Found<'_>) -> io::Result<()> {
-        let entry = Entry::new(segment, found);
+    pub fn entry(&mut self, segment: &SegmentHeader, found: &DecodedEntry<'_>) -> io::Result<()> {
+        let entry = PrintableEntry::new(segment, found);
         let is_shown = self.filter.passes(&entry);
         if let Some(note) = self.filter.take_note() {
             note!("helio: {note}");
@@ -49,7 +49,7 @@ impl<W: Write> Printer<W> {
         let inboxes = entry.known().map(inboxes_of).unwrap_or_default().into_iter();
         let line = if self.is_json {
             let mut object = entry.json();
-            object["inbox_names"] = inboxes.map(|inbox| (inbox.0.to_string(), names.of_inbox(inbox))).collect();
+            object["inbox_names"] = inboxes.map(|inbox| (inbox.0.to_string(), names.inbox_name(inbox))).collect();
             object.to_string()
         } else {
             let old = inboxes.filter_map(|inbox| Some(format!("; {inbox} is {:?}", names.only_in_snapshot(inbox)?)));
@@ -59,7 +59,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a damaged place. From `offset` on, `used` bytes are in use.
-    pub fn bad(&mut self, segment: &SegmentHeader, offset: u32, reason: Reason, used: u32) -> io::Result<()> {
+    pub fn bad(&mut self, segment: &SegmentHeader, offset: u32, reason: EntryError, used: u32) -> io::Result<()> {
         self.show_head()?;
         let number = segment.segment.0;
         if self.is_json {

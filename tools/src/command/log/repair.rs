@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 
 use disk::DataDir;
-use logic::group::consensus::Outlook;
+use logic::group::consensus::RecoveryPlan;
 use node::forecast;
 use serde_json::json;
 use terminal::exit::{Cause, Failure, printed};
@@ -18,14 +18,14 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     if let Some(in_use) = DataDir::in_use(path) {
         return Err(Failure::new(Cause::Data, in_use));
     }
-    let outlook = || forecast(path).map(|found| found.outlook).map_err(|error| Failure::new(Cause::File, error));
-    let before = outlook()?;
-    if let Outlook::Refuses(_) = before {
+    let recovery = || forecast(path).map(|found| found.plan).map_err(|error| Failure::new(Cause::File, error));
+    let before = recovery()?;
+    if let RecoveryPlan::Refuse(_) = before {
         return Err(refusal(path, &before));
     }
     let steps = if *yes { node::repair::repair(path) } else { node::repair::plan(path) };
     let steps = steps.map_err(|error| Failure::new(Cause::Data, error))?;
-    let now = if *yes { outlook()? } else { before };
+    let now = if *yes { recovery()? } else { before };
     printed(print(&steps, &now, *yes, *json))?;
     match cause(&now).filter(|_| !yes) {
         None => Ok(()),
@@ -33,11 +33,11 @@ pub fn run(arguments: &RepairArguments) -> Result<(), Failure> {
     }
 }
 
-fn print(steps: &[String], outlook: &Outlook, is_done: bool, json: bool) -> io::Result<()> {
+fn print(steps: &[String], recovery: &RecoveryPlan, is_done: bool, json: bool) -> io::Result<()> {
     let mut out = io::stdout().lock();
     if json {
         let value = json!({
-            "steps": steps, "done": is_done, "judgement": outlook.name(), "next_start": outlook.to_string(),
+            "steps": steps, "done": is_done, "judgement": recovery.name(), "next_start": recovery.to_string(),
         });
         return writeln!(out, "{value:#}");
     }
@@ -49,5 +49,5 @@ fn print(steps: &[String], outlook: &Outlook, is_done: bool, json: bool) -> io::
     for step in steps {
         writeln!(out, "  {step}")?;
     }
-    writeln!(out, "{outlook}")
+    writeln!(out, "{recovery}")
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use inspect::log::segment::Segment;
+use inspect::log::segment::MappedSegment;
 use logic::group::log::EntryKind;
 use serde_json::{Value, json};
 use terminal::table::{Table, counted, grouped};
 
-use super::entry::Entry;
+use super::entry::PrintableEntry;
 
 #[derive(Default)]
-struct Count {
+struct KindTotals {
     entries: u64,
     bytes: u64,
 }
@@ -19,7 +19,7 @@ struct Count {
 #[derive(Default)]
 struct Stat {
     segments: u64,
-    kinds: BTreeMap<&'static str, Count>,
+    kinds: BTreeMap<&'static str, KindTotals>,
     bad: u64,
     rounds: Option<(u64, u64)>,
     terms: Option<(u64, u64)>,
@@ -29,7 +29,7 @@ struct Stat {
 }
 
 impl Stat {
-    fn note(&mut self, entry: &Entry<'_>) {
+    fn add(&mut self, entry: &PrintableEntry<'_>) {
         let (header, found) = (&entry.found.header, entry.found);
         let count = self.kinds.entry(entry.kind_name()).or_default();
         count.entries += 1;
@@ -48,9 +48,9 @@ impl Stat {
         }
     }
 
-    fn total(&self) -> Count {
-        let sum = |of: fn(&Count) -> u64| self.kinds.values().map(of).sum();
-        Count { entries: sum(|count| count.entries), bytes: sum(|count| count.bytes) }
+    fn total(&self) -> KindTotals {
+        let sum = |field: fn(&KindTotals) -> u64| self.kinds.values().map(field).sum();
+        KindTotals { entries: sum(|count| count.entries), bytes: sum(|count| count.bytes) }
     }
 
     fn per_ready(&self) -> Option<f64> {
@@ -60,12 +60,12 @@ impl Stat {
 }
 
 /// Prints what the segments hold, by kind.
-pub fn stat(segments: &[Segment], is_json: bool) -> io::Result<()> {
+pub fn stat(segments: &[MappedSegment], is_json: bool) -> io::Result<()> {
     let mut stat = Stat { segments: segments.len() as u64, ..Stat::default() };
     for segment in segments {
         for entry in segment.walk() {
             match entry {
-                Ok(found) => stat.note(&Entry::new(&segment.header, &found)),
+                Ok(found) => stat.add(&PrintableEntry::new(&segment.header, &found)),
                 Err(_) => stat.bad += 1,
             }
         }

@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use inspect::verify::group::{Group, Place, SegmentLook, SnapshotLook};
-use inspect::verify::images::Images;
-use inspect::verify::{Report, Request, verify};
-use logic::group::consensus::Outlook;
-use logic::group::log::vote::Healing;
+use inspect::verify::group::{DamagedRange, GroupReport, SegmentCheck, SnapshotCheck};
+use inspect::verify::images::ImageCheckReport;
+use inspect::verify::{VerifyOptions, VerifyReport, verify};
+use logic::group::consensus::RecoveryPlan;
+use logic::group::log::vote::LogLoss;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure, printed, with_salvage_remedy};
 use terminal::table::{counted, grouped};
@@ -25,7 +25,7 @@ const NAMED_MAX: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The worst finding.
-struct Verdict {
+struct WorstFinding {
     name: &'static str,
     text: String,
     cause: Option<Cause>,
@@ -34,15 +34,16 @@ struct Verdict {
 /// Prints the findings. The exit code is that of the worst one.
 pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
     let path = &arguments.path;
-    let told = Cell::new(Instant::now());
+    let printed_at = Cell::new(Instant::now());
     let on_progress = &|read: u64, all: u64| {
-        if told.get().elapsed() >= PROGRESS_INTERVAL {
-            told.set(Instant::now());
+        if printed_at.get().elapsed() >= PROGRESS_INTERVAL {
+            printed_at.set(Instant::now());
             note!("helio: read {} of {} MiB of images", grouped(read >> 20), grouped(all >> 20));
         }
     };
-    let report = verify(&Request { path, drives: &arguments.drive, reads_images: arguments.images, on_progress })?;
-    let verdict = Verdict::of(&report);
+    let report =
+        verify(&VerifyOptions { path, drives: &arguments.drive, reads_images: arguments.images, on_progress })?;
+    let verdict = WorstFinding::from_report(&report);
     printed(if arguments.json {
         print_json(arguments, &report, &verdict)
     } else {
@@ -50,42 +51,42 @@ pub fn run(arguments: &VerifyArguments) -> Result<(), Failure> {
     })?;
     match verdict.cause {
         None => Ok(()),
-        Some(Cause::Refuses) => Err(refusal(path, &report.group.forecast.outlook)),
+        Some(Cause::WouldNotStart) => Err(refusal(path, &report.group.forecast.plan)),
         Some(cause) => Err(Failure::new(cause, format!("{}: {}", path.display(), verdict.text))),
     }
 }
 
-impl Verdict {
-    fn of(report: &Report) -> Verdict {
-        let outlook = &report.group.forecast.outlook;
-        match cause(outlook) {
-            None | Some(Cause::Torn) if report.group.lacks_names() => {
-                Verdict { name: "rot", text: NAMES_LOST.to_owned(), cause: Some(Cause::Rot) }
+impl WorstFinding {
+    fn from_report(report: &VerifyReport) -> WorstFinding {
+        let recovery = &report.group.forecast.plan;
+        match cause(recovery) {
+            None | Some(Cause::TornWrite) if report.group.lacks_names() => {
+                WorstFinding { name: "rot", text: NAMES_LOST.to_owned(), cause: Some(Cause::Corrupt) }
             }
-            None | Some(Cause::Torn) if report.lacks_images() => {
-                Verdict { name: "incomplete", text: BYTES_LOST.to_owned(), cause: Some(Cause::Damaged) }
+            None | Some(Cause::TornWrite) if report.lacks_images() => {
+                WorstFinding { name: "incomplete", text: BYTES_LOST.to_owned(), cause: Some(Cause::Damaged) }
             }
-            cause => Verdict { name: outlook.name(), text: outlook.to_string(), cause },
+            cause => WorstFinding { name: recovery.name(), text: recovery.to_string(), cause },
         }
     }
 }
 
 /// The failure for a node that would not start.
-pub(super) fn refusal(path: &Path, outlook: &Outlook) -> Failure {
-    with_salvage_remedy(Failure::new(Cause::Refuses, format!("{}: {outlook}", path.display())), path)
+pub(super) fn refusal(path: &Path, recovery: &RecoveryPlan) -> Failure {
+    with_salvage_remedy(Failure::new(Cause::WouldNotStart, format!("{}: {recovery}", path.display())), path)
 }
 
-pub(super) fn cause(outlook: &Outlook) -> Option<Cause> {
-    match outlook {
-        Outlook::Begins | Outlook::Serves => None,
-        Outlook::Drops(_) => Some(Cause::Torn),
-        Outlook::Heals(Healing::Rot, _) => Some(Cause::Rot),
-        Outlook::Heals(..) => Some(Cause::Uncertain),
-        Outlook::Refuses(_) => Some(Cause::Refuses),
+pub(super) fn cause(recovery: &RecoveryPlan) -> Option<Cause> {
+    match recovery {
+        RecoveryPlan::Bootstrap | RecoveryPlan::Serve => None,
+        RecoveryPlan::DropTornRound(_) => Some(Cause::TornWrite),
+        RecoveryPlan::RepairFromPeers(LogLoss::Corruption, _) => Some(Cause::Corrupt),
+        RecoveryPlan::RepairFromPeers(..) => Some(Cause::Uncertain),
+        RecoveryPlan::Refuse(_) => Some(Cause::WouldNotStart),
     }
 }
 
-fn print(arguments: &VerifyArguments, report: &Report, verdict: &Verdict) -> io::Result<()> {
+fn print(arguments: &VerifyArguments, report: &VerifyReport, verdict: &WorstFinding) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let state = if report.is_running { ": its node is running, so the newest writes are left out" } else { "" };
     writeln!(out, "data directory {}{state}", arguments.path.display())?;
@@ -96,7 +97,7 @@ fn print(arguments: &VerifyArguments, report: &Report, verdict: &Verdict) -> io:
     report.faults().try_for_each(|fault| writeln!(out, "{fault}"))?;
     writeln!(out, "{}", text_of_images(report.images.as_ref(), arguments.images))?;
     report.steps.iter().try_for_each(|step| writeln!(out, "the next start {step}"))?;
-    if let Some(evidence) = report.group.forecast.outlook.evidence() {
+    if let Some(evidence) = report.group.forecast.plan.evidence() {
         writeln!(out, "evidence: {evidence}")?;
     }
     if verdict.cause.is_none() && report.faults().next().is_some() {
@@ -105,39 +106,39 @@ fn print(arguments: &VerifyArguments, report: &Report, verdict: &Verdict) -> io:
     writeln!(out, "{}", verdict.text)
 }
 
-fn print_group(out: &mut impl Write, group: &Group) -> io::Result<()> {
-    for SnapshotLook { index, bytes, error, is_usable, .. } in &group.snapshots {
+fn print_group(out: &mut impl Write, group: &GroupReport) -> io::Result<()> {
+    for SnapshotCheck { index, bytes, error, is_usable, .. } in &group.snapshots {
         let use_of_it = if *is_usable { "and not needed, a newer one is whole" } else { "and not used" };
         let found = error.as_ref().map_or("whole".to_owned(), |error| format!("damaged, {use_of_it}: {error}"));
         writeln!(out, "snapshot of index {index}  {} bytes, {found}", grouped(*bytes as u64))?;
     }
-    for look in &group.segments {
-        if let Some(error) = &look.header {
-            writeln!(out, "segment {}  {error}", look.segment)?;
+    for checked in &group.segments {
+        if let Some(error) = &checked.header {
+            writeln!(out, "segment {}  {error}", checked.segment)?;
             continue;
         }
         let range =
-            look.first.zip(look.last).map_or("no index".to_owned(), |(first, last)| format!("{first} to {last}"));
-        let entries = counted(look.entries, "entry").replace("entrys", "entries");
+            checked.first.zip(checked.last).map_or("no index".to_owned(), |(first, last)| format!("{first} to {last}"));
+        let entries = counted(checked.entries, "entry").replace("entrys", "entries");
         writeln!(
             out,
             "segment {}  {entries}, {range}, {} bytes used",
-            look.segment,
-            grouped(u64::from(look.used_bytes))
+            checked.segment,
+            grouped(u64::from(checked.used_bytes))
         )?;
-        for place in &look.places {
-            let Place { offset, reason, intact_behind } = place;
+        for place in &checked.damaged {
+            let DamagedRange { offset, reason, intact_behind } = place;
             writeln!(out, "  damaged at {offset}: {reason}; {intact_behind} intact after it")?;
         }
     }
-    if !group.segments.iter().all(SegmentLook::is_whole) && group.forecast.outlook == Outlook::Serves {
+    if !group.segments.iter().all(SegmentCheck::is_whole) && group.forecast.plan == RecoveryPlan::Serve {
         writeln!(out, "the damaged part is not needed: a snapshot has it")?;
     }
     Ok(())
 }
 
-fn text_of_images(images: Option<&Images>, were_read: bool) -> String {
-    let Some(Images { count, bytes, missing, .. }) = images else {
+fn text_of_images(images: Option<&ImageCheckReport>, were_read: bool) -> String {
+    let Some(ImageCheckReport { count, bytes, missing, .. }) = images else {
         return "images are not checked: only a directory that can start says which it should have".to_owned();
     };
     let all = format!("{} of {} bytes", counted(*count, "image"), grouped(*bytes));
@@ -150,21 +151,20 @@ fn text_of_images(images: Option<&Images>, were_read: bool) -> String {
     }
 }
 
-fn print_json(arguments: &VerifyArguments, report: &Report, verdict: &Verdict) -> io::Result<()> {
-    let Group { forecast, segments, snapshots, .. } = &report.group;
-    let snapshots = snapshots.iter().map(|look| {
+fn print_json(arguments: &VerifyArguments, report: &VerifyReport, verdict: &WorstFinding) -> io::Result<()> {
+    let GroupReport { forecast, segments, snapshots, .. } = &report.group;
+    let snapshots = snapshots.iter().map(|checked| {
         json!({
-            "index": look.index, "bytes": look.bytes, "error": look.error, "usable": look.is_usable,
-            "damaged_pages": Value::from_iter(look.damaged_pages.iter().map(|path| path.to_string_lossy())),
-            "lacks_names": look.lacks_names,
+            "index": checked.index, "bytes": checked.bytes, "error": checked.error, "usable": checked.is_usable,
+            "damaged_pages": Value::from_iter(checked.damaged_pages.iter().map(|path| path.to_string_lossy())),
+            "lacks_names": checked.lacks_names,
         })
     });
-    let place =
-        |place: &Place| json!({"offset": place.offset, "reason": place.reason, "intact_behind": place.intact_behind});
-    let segments = segments.iter().map(|look| {
+    let place = |place: &DamagedRange| json!({"offset": place.offset, "reason": place.reason, "intact_behind": place.intact_behind});
+    let segments = segments.iter().map(|checked| {
         json!({
-            "segment": look.segment, "header_error": look.header, "entries": look.entries, "first": look.first,
-            "last": look.last, "used_bytes": look.used_bytes, "damaged": Value::from_iter(look.places.iter().map(place)),
+            "segment": checked.segment, "header_error": checked.header, "entries": checked.entries, "first": checked.first,
+            "last": checked.last, "used_bytes": checked.used_bytes, "damaged": Value::from_iter(checked.damaged.iter().map(place)),
         })
     });
     let images = report.images.as_ref().map(|images| {
@@ -178,8 +178,8 @@ fn print_json(arguments: &VerifyArguments, report: &Report, verdict: &Verdict) -
     let value = json!({
         "judgement": verdict.name,
         "next_start": verdict.text,
-        "log": {"judgement": forecast.outlook.name(), "next_start": forecast.outlook.to_string()},
-        "evidence": forecast.outlook.evidence().map(ToString::to_string),
+        "log": {"judgement": forecast.plan.name(), "next_start": forecast.plan.to_string()},
+        "evidence": forecast.plan.evidence().map(ToString::to_string),
         "repairs": Value::from_iter(forecast.repairs.iter().map(ToString::to_string)),
         "steps": report.steps,
         "damaged_slots": Value::from_iter(slots),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use admin::access::sending::Destination;
+use admin::access::sending::DestinationArguments;
 use clap::Args;
 
 #[derive(Args, Debug)]
@@ -25,7 +25,7 @@ pub struct MigrateArguments {
     #[arg(long)]
     pub incomplete: bool,
     #[command(flatten)]
-    pub destination: Destination,
+    pub destination: DestinationArguments,
     /// Print one JSON object for each image.
     #[arg(long)]
     pub json: bool,

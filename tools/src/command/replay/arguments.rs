@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
 use admin::inboxes::filters::{Filters, parse_label_key};
-use admin::replay::Request;
+use admin::replay::ReplayOptions;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
@@ -72,8 +72,8 @@ pub struct ReplayArguments {
 }
 
 impl ReplayArguments {
-    pub(super) fn request(&self) -> Request<'_> {
-        Request {
+    pub(super) fn request(&self) -> ReplayOptions<'_> {
+        ReplayOptions {
             nodes: &self.nodes,
             name: &self.name,
             filters: &self.filters,

@@ -7,7 +7,7 @@ use clap::Args;
 use client::{ClientError, Route, RouteRule};
 use proto::name::check_receiver;
 use serde_json::json;
-use terminal::consent::{agrees, has_terminal};
+use terminal::consent::{confirm, has_terminal};
 use terminal::exit::{Cause, Failure};
 
 use super::list;
@@ -68,9 +68,9 @@ impl AddArguments {
     }
 
     /// To leaving the inbox of the route's name without images.
-    fn need_consent(&self) -> Result<(), Failure> {
-        let risk = effects::starving(&self.name);
-        if self.yes || has_terminal() && agrees(&format!("{risk}. Go on?")) {
+    fn require_consent(&self) -> Result<(), Failure> {
+        let risk = effects::starvation_warning(&self.name);
+        if self.yes || has_terminal() && confirm(&format!("{risk}. Go on?")) {
             return Ok(());
         }
         let text = format!(
@@ -98,7 +98,7 @@ impl AddArguments {
 pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let rule = arguments.conditions.rule(arguments.targets()?)?;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let all = client.routes()?;
     let known = client.route(name)?;
     let before = known.as_ref().map(|status| status.route.clone());
@@ -109,7 +109,7 @@ pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     })?;
     let change = |route: &mut Route| outcome = arguments.apply(&rule, route);
     if client.would_starve(known.as_ref(), &planned)? {
-        arguments.need_consent()?;
+        arguments.require_consent()?;
         client.divert_route(name, change)?;
     } else {
         client.change_route(name, change)?;

@@ -1,7 +1,7 @@
 //! `helio route list`, and how the other subcommands look a route up and print it.
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::pages::{first_page, need_contact};
+use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::routing::case_misses::CaseMiss;
 use admin::routing::{effects, routes};
 use clap::Args;
@@ -20,7 +20,7 @@ for its name. Without a leader the list may be out of date, and the exit code is
 Examples:
   helio route list
   helio route list line --json")]
-pub struct ListArguments {
+pub struct RouteListArguments {
     /// Only this route.
     name: Option<String>,
     #[command(flatten)]
@@ -30,8 +30,8 @@ pub struct ListArguments {
     json: bool,
 }
 
-pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+pub fn run(arguments: &RouteListArguments) -> Result<(), Failure> {
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let caught_up = first_page(&mut client, "")?;
     let mut all = client.routes()?;
     all.retain(|status| arguments.name.as_ref().is_none_or(|name| *name == status.route.name));
@@ -42,7 +42,7 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             say!("{}{}", if position == 0 { "" } else { "\n" }, text_of(status));
         }
     }
-    need_contact(&caught_up)?;
+    require_leader_contact(&caught_up)?;
     match &arguments.name {
         Some(name) if all.is_empty() => return Err(unknown(name)),
         None if all.is_empty() && !arguments.json => {
@@ -118,7 +118,7 @@ fn text_of(status: &RouteStatus) -> String {
     let mut senders = Table::new(&["sender", "images", "last sent", "ago"]);
     for sender in &status.senders {
         let ago = age(now_ms().saturating_sub(sender.last_ms));
-        senders.row(vec![sender.name.clone(), grouped(sender.images), when::show(sender.last_ms), ago]);
+        senders.row(vec![sender.name.clone(), grouped(sender.images), when::format(sender.last_ms), ago]);
     }
     let counts = [counted(route.rules.len() as u64, "rule"), counted(status.senders.len() as u64, "sender")];
     let mut parts = vec![format!("{}: {}", route.name, counts.join(", "))];

@@ -5,7 +5,7 @@ use admin::routing::{effects, routes};
 use clap::{ArgGroup, Args};
 use client::{Route, RouteRule};
 use serde_json::json;
-use terminal::consent::need_consent;
+use terminal::consent::require_consent;
 use terminal::exit::Failure;
 
 use super::list;
@@ -58,7 +58,7 @@ impl RemoveArguments {
 
 pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     let name = &arguments.name;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let before = list::readable(&mut client, name)?;
     for number in &arguments.numbers {
         list::position_of(&before.route, *number)?;
@@ -67,10 +67,10 @@ pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     arguments.apply(&mut after);
     let returns_to_inbox = arguments.all && before.has_inbox;
     let starves = !arguments.all && client.would_starve(Some(&before), &after)?;
-    let risks = effects::risk(&before, &after).into_iter().chain(starves.then(|| effects::starving(name)));
+    let risks = effects::risk(&before, &after).into_iter().chain(starves.then(|| effects::starvation_warning(name)));
     let risk = Vec::from_iter(risks).join("; ");
     if !returns_to_inbox && !risk.is_empty() {
-        need_consent(arguments.yes, &format!("{risk}. Go on?"), &format!("{risk}. Nothing was removed"))?;
+        require_consent(arguments.yes, &format!("{risk}. Go on?"), &format!("{risk}. Nothing was removed"))?;
     }
     if arguments.all {
         client.remove_route(name)?;

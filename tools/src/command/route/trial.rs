@@ -56,7 +56,7 @@ impl TestArguments {
             .and_then(|now| when::parse(&self.modified, &now))
             .map_err(|error| Failure::new(Cause::Usage, format!("--modified '{}': {error}", self.modified)))?;
         let mut given =
-            details::of_worked_labels(&self.labels)?.with_modified_ns(modified_ms.saturating_mul(1_000_000));
+            details::from_worker_labels(&self.labels)?.with_modified_ns(modified_ms.saturating_mul(1_000_000));
         if let Some(origin) = &self.origin {
             given = given.with_origin(origin).map_err(|error| invalid("--origin", error))?;
         }
@@ -76,7 +76,7 @@ impl TestArguments {
 pub fn run(arguments: &TestArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let description = arguments.description()?;
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let route = list::readable(&mut client, name)?.route;
     let choice = route.choose_in(client.status()?.enabled, &arguments.from, &description);
     let rules = choice.rules.iter().map(|position| &route.rules[*position]);

@@ -14,14 +14,14 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use admin::secret_file::{file_failure, is_taken, make_folder};
-use client::drafts::Drafts;
+use admin::secret_file::{exists, file_failure, make_folder};
+use client::drafts::DraftPermissions;
 use client::file_name::{safe_name, visible_path};
 use client::{FileSource, ImageSource};
 use inspect::salvage::files::PIECE_BYTES;
-use inspect::salvage::history::Image;
+use inspect::salvage::history::RecordedImage;
 use inspect::salvage::remains::label_of;
-use proto::checksum::Sums;
+use proto::checksum::ChunkChecksums;
 use proto::ids::{ClusterId, Fingerprint};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::Value;
@@ -33,18 +33,18 @@ const DRAFT: &str = "@salvaging";
 const NAMES_TRIED_MAX: u32 = 100;
 
 /// A receiver, and the label of a picture.
-type Picture = (String, String);
+type ImageKey = (String, String);
 
-pub struct Folder {
+pub struct SalvageFolder {
     path: PathBuf,
     list: File, // locked
-    drafts: Drafts,
-    files: BTreeMap<String, Picture>,
-    pictures: BTreeMap<Picture, String>,
+    drafts: DraftPermissions,
+    files: BTreeMap<String, ImageKey>,
+    images: BTreeMap<ImageKey, String>,
 }
 
-impl Folder {
-    pub fn open(path: &Path, cluster: ClusterId) -> Result<Folder, Failure> {
+impl SalvageFolder {
+    pub fn open(path: &Path, cluster: ClusterId) -> Result<SalvageFolder, Failure> {
         let refusal = |text| Failure::new(Cause::Refused, format!("{}: {text}: name another folder", path.display()));
         let mut options = File::options();
         options.read(true).append(true).create(true).custom_flags(libc::O_NOFOLLOW);
@@ -54,9 +54,9 @@ impl Folder {
             locked => locked.map_err(io::Error::from).map_err(file_failure(path))?,
         }
         let lines = BufReader::new(list.try_clone().map_err(file_failure(path))?).split(b'\n');
-        let drafts = Drafts::in_folder(path).map_err(file_failure(path))?;
+        let drafts = DraftPermissions::in_folder(path).map_err(file_failure(path))?;
         let mut folder =
-            Folder { path: path.to_owned(), list, drafts, files: BTreeMap::new(), pictures: BTreeMap::new() };
+            SalvageFolder { path: path.to_owned(), list, drafts, files: BTreeMap::new(), images: BTreeMap::new() };
         for line in lines {
             let Ok(line) = serde_json::from_slice::<Value>(&line.map_err(file_failure(path))?) else { continue };
             if cluster != ClusterId::UNKNOWN && line["cluster"].as_str().is_some_and(|id| id != cluster.to_string()) {
@@ -69,13 +69,18 @@ impl Folder {
     }
 
     /// The file in which an earlier run saved this picture.
-    pub fn find(&self, receiver: &str, image: &Image) -> Option<String> {
-        let file = self.pictures.get(&(receiver.to_owned(), label_of(image)))?;
+    pub fn find(&self, receiver: &str, image: &RecordedImage) -> Option<String> {
+        let file = self.images.get(&(receiver.to_owned(), label_of(image)))?;
         self.holds(file, image.object.fingerprint).then(|| file.clone())
     }
 
     /// Returns the file, or `None` if the source fails.
-    pub fn save(&self, receiver: &str, image: &Image, source: &dyn ImageSource) -> Result<Option<String>, Failure> {
+    pub fn save(
+        &self,
+        receiver: &str,
+        image: &RecordedImage,
+        source: &dyn ImageSource,
+    ) -> Result<Option<String>, Failure> {
         let saved = self
             .write_draft(image, source)
             .and_then(|is_whole| is_whole.then(|| self.publish(receiver, image)).transpose());
@@ -104,9 +109,9 @@ impl Folder {
     /// Returns whether the line is news.
     fn remember(&mut self, line: &Value) -> bool {
         let text = |field: &str| line[field].as_str().unwrap_or_default().to_owned();
-        let picture = (text("receiver"), text("id"));
-        self.files.insert(text("file"), picture.clone());
-        self.pictures.insert(picture, text("file")) != Some(text("file"))
+        let key = (text("receiver"), text("id"));
+        self.files.insert(text("file"), key.clone());
+        self.images.insert(key, text("file")) != Some(text("file"))
     }
 
     /// A crash may have cut off the last line.
@@ -123,7 +128,7 @@ impl Folder {
         }
     }
 
-    fn write_draft(&self, image: &Image, source: &dyn ImageSource) -> io::Result<bool> {
+    fn write_draft(&self, image: &RecordedImage, source: &dyn ImageSource) -> io::Result<bool> {
         let mut file =
             File::options().write(true).create_new(true).mode(self.drafts.mode()).open(self.path.join(DRAFT))?;
         let is_whole = copy(source, image.object.fingerprint, &mut file)?;
@@ -137,10 +142,10 @@ impl Folder {
     }
 
     /// Gives the draft the first name that works.
-    fn publish(&self, receiver: &str, image: &Image) -> io::Result<String> {
-        let picture = (receiver.to_owned(), label_of(image));
+    fn publish(&self, receiver: &str, image: &RecordedImage) -> io::Result<String> {
+        let key = (receiver.to_owned(), label_of(image));
         let mut outcome = Err(ErrorKind::AlreadyExists.into());
-        for file in names(receiver, image).filter(|file| self.files.get(file).is_none_or(|owner| *owner == picture)) {
+        for file in names(receiver, image).filter(|file| self.files.get(file).is_none_or(|owner| *owner == key)) {
             outcome = self.rename_to(&file, image.object.fingerprint).map(|()| file);
             if outcome.is_ok() {
                 break;
@@ -163,7 +168,7 @@ impl Folder {
         match renameat_with(CWD, &draft, CWD, &target, RenameFlags::NOREPLACE) {
             Ok(()) => Ok(()),
             // Not every filesystem knows the flag.
-            Err(_) if !is_taken(&target) => fs::rename(draft, target),
+            Err(_) if !exists(&target) => fs::rename(draft, target),
             Err(_) if self.holds(file, fingerprint) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -182,7 +187,7 @@ pub fn name_of(receiver: &str) -> String {
 }
 
 /// The paths that a picture may get in the folder, the best one first.
-fn names(receiver: &str, image: &Image) -> impl Iterator<Item = String> {
+fn names(receiver: &str, image: &RecordedImage) -> impl Iterator<Item = String> {
     let inbox = name_of(receiver);
     let id = image.object.image;
     let path = image.description.shown();
@@ -199,7 +204,7 @@ fn names(receiver: &str, image: &Image) -> impl Iterator<Item = String> {
 
 /// Returns whether the source gave the expected bytes. An error is one of the target.
 fn copy(source: &dyn ImageSource, expected: Fingerprint, target: &mut impl Write) -> io::Result<bool> {
-    let mut sums = Sums::new();
+    let mut sums = ChunkChecksums::new();
     let mut buffer = Vec::new();
     for offset in (0..expected.length).step_by(PIECE_BYTES) {
         buffer.resize((expected.length - offset).min(PIECE_BYTES as u64) as usize, 0);

@@ -3,9 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use admin::migration::transfer::Outcome;
-use inspect::salvage::history::{Image, Need};
-use inspect::salvage::remains::{Remains, UNKNOWN, label_of};
+use admin::migration::transfer::TransferOutcome;
+use inspect::salvage::history::{DeliveryState, RecordedImage};
+use inspect::salvage::remains::{Salvage, UNKNOWN, label_of};
 use proto::ids::ClusterId;
 use serde_json::{Value, json};
 use terminal::details;
@@ -13,21 +13,21 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::{Table, counted, grouped};
 
 /// Time between two lines about the progress.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const PRINT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub struct Report<'a> {
-    remains: &'a Remains,
+pub struct SalvageReport<'a> {
+    remains: &'a Salvage,
     is_json: bool,
-    tally: Mutex<Tally>,
+    tally: Mutex<SalvageCounts>,
 }
 
-struct Tally {
-    inboxes: Vec<Count>,
-    told_at: Instant,
+struct SalvageCounts {
+    inboxes: Vec<InboxTotals>,
+    printed_at: Instant,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Count {
+struct InboxTotals {
     saved: u64,
     bytes: u64,
     doubtful: u64, // of the saved ones
@@ -36,26 +36,29 @@ struct Count {
     lost_doubtful: u64,
 }
 
-impl<'a> Report<'a> {
-    pub fn new(remains: &'a Remains, is_json: bool) -> Report<'a> {
-        let tally = Tally { inboxes: vec![Count::default(); remains.inboxes.len()], told_at: Instant::now() };
-        Report { remains, is_json, tally: Mutex::new(tally) }
+impl<'a> SalvageReport<'a> {
+    pub fn new(remains: &'a Salvage, is_json: bool) -> SalvageReport<'a> {
+        let tally =
+            SalvageCounts { inboxes: vec![InboxTotals::default(); remains.inboxes.len()], printed_at: Instant::now() };
+        SalvageReport { remains, is_json, tally: Mutex::new(tally) }
     }
 
     /// Returns the picture's line of JSON.
-    pub fn on_picture(&self, number: usize, position: usize, outcome: Outcome, file: Option<&str>) -> Value {
+    pub fn on_image(&self, number: usize, position: usize, outcome: TransferOutcome, file: Option<&str>) -> Value {
         let inbox = &self.remains.inboxes[number];
         let name = &inbox.receiver.name;
-        let picture = &inbox.pictures[position];
-        let image = &picture.image;
-        let is_doubtful = picture.need != Need::Waiting;
+        let salvaged = &inbox.copies[position];
+        let image = &salvaged.image;
+        let is_doubtful = salvaged.state != DeliveryState::Waiting;
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         let count = &mut tally.inboxes[number];
-        let remark = match (outcome, picture.need) {
-            (Outcome::Lost, Need::Waiting) => Some((&mut count.lost, "lost")),
-            (Outcome::Lost, Need::Retained) => Some((&mut count.lost_doubtful, "lost after it was received")),
-            (Outcome::Lost, _) => Some((&mut count.lost_doubtful, "lost, unless it was received")),
-            (_, Need::Waiting | Need::Retained | Need::Received) => None,
+        let remark = match (outcome, salvaged.state) {
+            (TransferOutcome::Lost, DeliveryState::Waiting) => Some((&mut count.lost, "lost")),
+            (TransferOutcome::Lost, DeliveryState::Retained) => {
+                Some((&mut count.lost_doubtful, "lost after it was received"))
+            }
+            (TransferOutcome::Lost, _) => Some((&mut count.lost_doubtful, "lost, unless it was received")),
+            (_, DeliveryState::Waiting | DeliveryState::Retained | DeliveryState::Received) => None,
             _ => Some((&mut count.doubtful, "may have been received")),
         };
         if let Some((counter, text)) = remark {
@@ -64,32 +67,32 @@ impl<'a> Report<'a> {
                 say!("{name}: {text}: {}", title_of(image));
             }
         }
-        if outcome != Outcome::Lost {
+        if outcome != TransferOutcome::Lost {
             count.saved += 1;
-            count.retained += u64::from(picture.need.may_be_retained());
+            count.retained += u64::from(salvaged.state.may_be_retained());
             count.bytes += image.object.fingerprint.length;
         }
         let outcome = match outcome {
-            Outcome::Intact => "intact",
-            Outcome::Moved => "saved",
-            Outcome::Lost => "lost",
+            TransferOutcome::Intact => "intact",
+            TransferOutcome::Moved => "saved",
+            TransferOutcome::Lost => "lost",
         };
         let cluster = (self.remains.cluster != ClusterId::UNKNOWN).then(|| self.remains.cluster.to_string());
         let line = json!({
             "cluster": cluster, "id": label_of(image), "image": image.object.image.to_string(), "receiver": name,
             "sender": image.sender.as_deref(), "name": image.description.name(), "bytes": image.object.fingerprint.length,
-            "accepted_ms": image.accepted_ms, "old_place": picture.place, "stage": picture.stage.map(|stage| stage.to_string()),
+            "accepted_ms": image.accepted_ms, "old_place": salvaged.place, "stage": salvaged.stage.map(|stage| stage.to_string()),
             "maybe_received": is_doubtful, "outcome": outcome, "file": file,
-            "retained": picture.need.may_be_retained(), "original": image.original.to_string(),
+            "retained": salvaged.state.may_be_retained(), "original": image.original.to_string(),
         });
-        let mut line = details::added_to(line, "path", image.description.details());
+        let mut line = details::add_to_json(line, "path", image.description.details());
         line["origin"] = json!(image.origin());
         if self.is_json {
             say!("{line}");
-        } else if tally.told_at.elapsed() >= TELL_EVERY {
-            tally.told_at = Instant::now();
+        } else if tally.printed_at.elapsed() >= PRINT_INTERVAL {
+            tally.printed_at = Instant::now();
             let done = tally.inboxes.iter().map(|count| count.saved + count.lost + count.lost_doubtful).sum();
-            let all = self.remains.inboxes.iter().map(|inbox| inbox.pictures.len() as u64).sum();
+            let all = self.remains.inboxes.iter().map(|inbox| inbox.copies.len() as u64).sum();
             note!("{} of {}", grouped(done), counted(all, "picture"));
         }
         line
@@ -124,7 +127,7 @@ impl<'a> Report<'a> {
 }
 
 /// Names a picture for people.
-pub fn title_of(image: &Image) -> String {
+pub fn title_of(image: &RecordedImage) -> String {
     let sender = image.sender.as_deref().unwrap_or(UNKNOWN);
     let bytes = grouped(image.object.fingerprint.length);
     format!("{:?} from {sender} ({bytes} bytes, {})", image.description.shown(), image.object.image)

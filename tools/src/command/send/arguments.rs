@@ -7,9 +7,9 @@ use std::time::Duration;
 use admin::access::connect::Nodes;
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
-use client::sidecar::Fields;
+use client::sidecar::SidecarFields;
 use client::{ClientError, Options, Sender};
-use sources::request::Request;
+use sources::request::InputOptions;
 use terminal::details::SidecarFormat;
 use watch::{PathLabels, Settings};
 
@@ -103,7 +103,7 @@ pub struct SendArguments {
     /// Take only these fields of each sidecar, as verdict,lens.mm,'sensor*'. A field that is named without a * must be
     /// present. Unnamed fields are not sent, and --remove deletes them with the sidecar.
     #[arg(long, requires = "sidecar", value_name = "FIELD,...")]
-    pub sidecar_fields: Option<Fields>,
+    pub sidecar_fields: Option<SidecarFields>,
     /// Content type of every image [default: by the extension of its name]
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
@@ -172,8 +172,8 @@ pub struct WatchArguments {
 }
 
 impl SendArguments {
-    pub(super) fn request(&self) -> Request<'_> {
-        Request {
+    pub(super) fn request(&self) -> InputOptions<'_> {
+        InputOptions {
             files: &self.files,
             name: self.name.as_deref(),
             recursive: self.recursive,

@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use admin::access::connect::Watch;
+use admin::access::connect::StallMonitor;
 use client::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
 use proto::error::Refusal;
 use proto::name::check_file_name;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use sources::image::Subject;
-use splitter::{FRAME_BYTES_MAX, Format, Piece, Run, Skip, Splitter, TRAILER_GROWTH_BYTES_MAX};
+use sources::image::ImageName;
+use splitter::{FRAME_BYTES_MAX, Format, SkipReason, SkippedRun, Splitter, StreamPiece, TRAILER_GROWTH_BYTES_MAX};
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 
 use super::arguments::SendArguments;
-use super::tally::Tally;
-use crate::process::signals::{self, Second};
+use super::tally::SendReport;
+use crate::process::signals::{self, SecondSignal};
 
 /// The frames under way have at most so many bytes, unless it is only one.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
@@ -31,7 +31,7 @@ const SKIPPED_FRAME_BYTES_MAX: usize = 8 << 20;
 const REPORTS_MAX: usize = 4096;
 const READ_BYTES: usize = 64 << 10;
 /// How often results and signals are checked while no bytes come.
-const LOOK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
 /// Ctrl-C also reaches the writer, which gets this long for its last frames.
 const GRACE: Duration = Duration::from_secs(2);
 const REMEDY: &str =
@@ -45,17 +45,17 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     }
     check_file_name(&name_of(arguments, u64::MAX, Format::Jpeg))
         .map_err(|reason| Failure::new(Cause::Usage, format!("--name, with the number of a frame: {reason}")))?;
-    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let monitor = StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
     let sender =
         arguments.connect_for_receivers(options).map_err(Failure::from).inspect_err(|failure| advise(failure.cause))?;
-    watch.follow(&sender);
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
-    let mut stream = Stream {
+    monitor.follow(&sender);
+    let stop = signals::on_stop(Arc::default(), SecondSignal::Exits)?;
+    let mut stream = FrameStream {
         arguments,
         given,
         sender,
-        watch,
-        tally: Tally::new(arguments),
+        monitor,
+        results: SendReport::new(arguments),
         in_flight: VecDeque::new(),
         maybe_trailer: None,
         has_trailers: false,
@@ -66,12 +66,12 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     };
     let read = stream.read_all(&stop);
     stream.give_up_trailer();
-    while stream.settle_oldest() {}
+    while stream.wait_for_oldest() {}
     stream.halted_by.into_iter().for_each(advise);
     if stream.harmless_bytes > 0 {
         note!("helio: skipped {} of repeated end markers or text", counted(stream.harmless_bytes, "byte"));
     }
-    match (stream.tally.finish(), read) {
+    match (stream.results.finish(), read) {
         (Err(first), Err(last)) => {
             note!("helio: {last}");
             Err(first)
@@ -80,15 +80,15 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     }
 }
 
-struct Stream<'a> {
+struct FrameStream<'a> {
     arguments: &'a SendArguments,
     given: Details, // by the user, for all frames
     sender: Sender,
-    watch: Watch,
-    tally: Tally<'a>,
-    in_flight: VecDeque<Flight>,
+    monitor: StallMonitor,
+    results: SendReport<'a>,
+    in_flight: VecDeque<InFlightFrame>,
     /// With the number of the frame that it follows.
-    maybe_trailer: Option<(Run, u64)>,
+    maybe_trailer: Option<(SkippedRun, u64)>,
     has_trailers: bool,
     frames: u64, // so far, with the broken ones
     harmless_bytes: u64,
@@ -97,27 +97,27 @@ struct Stream<'a> {
 }
 
 /// A frame that was handed to the client.
-struct Flight {
+struct InFlightFrame {
     description: Description,
     bytes: usize,
     pending: PendingImage,
     /// Those that follow it in the stream. Results are printed in that order, and reading does not wait for them.
-    faults: Vec<Fault>,
+    faults: Vec<StreamFault>,
 }
 
 /// What was not sent.
-enum Fault {
+enum StreamFault {
     Broken { name: String },
-    Skipped(Run),
+    Skipped(SkippedRun),
 }
 
-impl Stream<'_> {
+impl FrameStream<'_> {
     fn read_all(&mut self, stop: &AtomicBool) -> Result<(), Failure> {
         let mut splitter = Splitter::default();
         let mut buffer = vec![0; READ_BYTES];
         let mut stopped_at = None;
         loop {
-            self.settle_finished();
+            self.take_finished();
             if let Some(cause) = self.halted_by {
                 return Err(self.ended_early(cause, "stopped"));
             }
@@ -168,35 +168,36 @@ impl Stream<'_> {
         Failure::new(cause, format!("{why}; the stream was not sent from frame {} on", self.frames + 1))
     }
 
-    fn on_piece(&mut self, piece: Piece) -> Result<(), Failure> {
-        if !matches!(piece, Piece::Skipped(_)) && self.maybe_trailer.is_some_and(|(_, frame)| frame < self.frames) {
+    fn on_piece(&mut self, piece: StreamPiece) -> Result<(), Failure> {
+        if !matches!(piece, StreamPiece::Skipped(_)) && self.maybe_trailer.is_some_and(|(_, frame)| frame < self.frames)
+        {
             self.give_up_trailer();
         }
         match piece {
-            Piece::Frame(format, bytes) => return self.begin(format, bytes),
-            Piece::Broken(format) => {
+            StreamPiece::FrameScanner(format, bytes) => return self.begin(format, bytes),
+            StreamPiece::Broken(format) => {
                 self.frames += 1;
-                self.on_fault(Fault::Broken { name: name_of(self.arguments, self.frames, format) });
+                self.on_fault(StreamFault::Broken { name: name_of(self.arguments, self.frames, format) });
             }
-            Piece::Foreign => return Err(no_frames()),
-            Piece::Skipped(run) => self.on_skipped(run),
+            StreamPiece::Foreign => return Err(no_frames()),
+            StreamPiece::Skipped(run) => self.on_skipped(run),
         }
         Ok(())
     }
 
-    fn on_skipped(&mut self, run: Run) {
+    fn on_skipped(&mut self, run: SkippedRun) {
         match run.kind {
-            Skip::Harmless => self.harmless_bytes += run.bytes,
-            Skip::Broken => self.on_fault(Fault::Skipped(run)),
-            Skip::Unknown => {
+            SkipReason::Harmless => self.harmless_bytes += run.bytes,
+            SkipReason::Broken => self.on_fault(StreamFault::Skipped(run)),
+            SkipReason::Unknown => {
                 self.unknown_bytes += run.bytes;
-                self.on_fault(Fault::Skipped(run));
+                self.on_fault(StreamFault::Skipped(run));
             }
-            Skip::MaybeTrailer => {
+            SkipReason::MaybeTrailer => {
                 self.give_up_trailer();
                 self.maybe_trailer = Some((run, self.frames));
             }
-            Skip::Trailer => {
+            SkipReason::Trailer => {
                 self.maybe_trailer.take_if(|(first, _)| first.bytes.abs_diff(run.bytes) <= TRAILER_GROWTH_BYTES_MAX);
                 if !std::mem::replace(&mut self.has_trailers, true) {
                     let bytes = counted(run.bytes, "byte");
@@ -209,34 +210,34 @@ impl Stream<'_> {
     /// The next frame had no trailer, so these bytes were none either.
     fn give_up_trailer(&mut self) {
         if let Some((run, _)) = self.maybe_trailer.take() {
-            self.on_skipped(Run { kind: Skip::Unknown, ..run });
+            self.on_skipped(SkippedRun { kind: SkipReason::Unknown, ..run });
         }
     }
 
-    fn on_fault(&mut self, fault: Fault) {
-        while self.in_flight.iter().map(|flight| flight.faults.len()).sum::<usize>() >= REPORTS_MAX {
-            self.settle_oldest();
+    fn on_fault(&mut self, fault: StreamFault) {
+        while self.in_flight.iter().map(|frame| frame.faults.len()).sum::<usize>() >= REPORTS_MAX {
+            self.wait_for_oldest();
         }
         match self.in_flight.back_mut() {
-            Some(flight) => flight.faults.push(fault),
+            Some(frame) => frame.faults.push(fault),
             None => self.report_fault(fault),
         }
     }
 
-    fn report_fault(&mut self, fault: Fault) {
+    fn report_fault(&mut self, fault: StreamFault) {
         match fault {
-            Fault::Broken { name } => {
+            StreamFault::Broken { name } => {
                 let text = "is cut or damaged; nothing is sent up to the next whole frame";
-                self.tally.failed(&subject_of(&name), &Failure::new(Cause::File, text));
+                self.results.failed(&subject_of(&name), &Failure::new(Cause::File, text));
             }
-            Fault::Skipped(run) => {
+            StreamFault::Skipped(run) => {
                 let subject = subject_of("standard input");
                 let skipped = format!("skipped {}", counted(run.bytes, "byte"));
-                if run.kind == Skip::Broken {
-                    return self.tally.warn(&subject, &format!("{skipped} from byte {} on", run.offset));
+                if run.kind == SkipReason::Broken {
+                    return self.results.warn(&subject, &format!("{skipped} from byte {} on", run.offset));
                 }
                 let text = format!("byte {} begins no JPEG or PNG: {skipped}", run.offset);
-                self.tally.passed_over(&subject, &Failure::new(Cause::File, text));
+                self.results.skipped(&subject, &Failure::new(Cause::File, text));
             }
         }
     }
@@ -244,13 +245,13 @@ impl Stream<'_> {
     fn begin(&mut self, format: Format, frame: Vec<u8>) -> Result<(), Failure> {
         let time = SystemTime::now();
         let bytes = frame.len();
-        while !self.has_room(bytes) && self.settle_oldest() {}
+        while !self.has_capacity(bytes) && self.wait_for_oldest() {}
         if let Some(cause) = self.halted_by {
             return Err(self.ended_early(cause, "stopped"));
         }
         self.frames += 1;
         let name = name_of(self.arguments, self.frames, format);
-        let warn = |text: &str| self.tally.warn(&subject_of(&name), text);
+        let warn = |text: &str| self.results.warn(&subject_of(&name), text);
         let description = watch::describe(&name, Some(&name), Some(time), &self.given, warn)
             .map_err(|error| Failure::new(Cause::Usage, error))?;
         let mut image = Image::from_bytes(frame, &name).description(description.clone()).to(&self.arguments.to);
@@ -258,66 +259,66 @@ impl Stream<'_> {
             image = image.idempotency_key(format!("{key}/frame/{}", self.frames));
         }
         match self.sender.start(image) {
-            Ok(pending) => self.in_flight.push_back(Flight { description, bytes, pending, faults: Vec::new() }),
+            Ok(pending) => self.in_flight.push_back(InFlightFrame { description, bytes, pending, faults: Vec::new() }),
             Err(error) => {
-                while self.settle_oldest() {}
+                while self.wait_for_oldest() {}
                 self.report(&description, Err(error));
             }
         }
         Ok(())
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
-        let held: usize = self.in_flight.iter().map(|flight| flight.bytes).sum();
+    fn has_capacity(&self, bytes: usize) -> bool {
+        let held: usize = self.in_flight.iter().map(|frame| frame.bytes).sum();
         self.in_flight.len() < self.arguments.in_flight && held + bytes <= IN_FLIGHT_BYTES_MAX
     }
 
     /// Reports the results that have come, without waiting.
-    fn settle_finished(&mut self) {
-        while let Some(outcome) = self.in_flight.front().and_then(|flight| flight.pending.outcome()) {
-            let flight = self.in_flight.pop_front().expect("it has an outcome");
-            self.report(&flight.description, outcome);
-            self.report_faults(flight.faults);
+    fn take_finished(&mut self) {
+        while let Some(outcome) = self.in_flight.front().and_then(|frame| frame.pending.outcome()) {
+            let frame = self.in_flight.pop_front().expect("it has an outcome");
+            self.report(&frame.description, outcome);
+            self.report_faults(frame.faults);
         }
         if self.in_flight.is_empty() {
-            self.watch.on_news(); // A quiet camera is no reason to check the cluster.
+            self.monitor.on_progress(); // A quiet camera is no reason to check the cluster.
         }
     }
 
     /// Waits for the oldest frame under way. Returns whether there was one.
-    fn settle_oldest(&mut self) -> bool {
-        let Some(flight) = self.in_flight.pop_front() else { return false };
-        let outcome = flight.pending.wait_with(|_, _| self.watch.on_news());
-        self.report(&flight.description, outcome);
-        self.report_faults(flight.faults);
+    fn wait_for_oldest(&mut self) -> bool {
+        let Some(frame) = self.in_flight.pop_front() else { return false };
+        let outcome = frame.pending.wait_with(|_, _| self.monitor.on_progress());
+        self.report(&frame.description, outcome);
+        self.report_faults(frame.faults);
         true
     }
 
-    fn report_faults(&mut self, faults: Vec<Fault>) {
+    fn report_faults(&mut self, faults: Vec<StreamFault>) {
         faults.into_iter().for_each(|fault| self.report_fault(fault));
     }
 
     fn report(&mut self, description: &Description, outcome: Result<Receipt, SendError>) {
-        self.watch.on_news();
+        self.monitor.on_progress();
         let subject = subject_of(description.name());
         let error = match outcome {
-            Ok(receipt) => return self.tally.accepted(&subject, description.details(), receipt),
+            Ok(receipt) => return self.results.accepted(&subject, description.details(), receipt),
             Err(error) => error,
         };
         let failure = send_failure(&error);
         let is_too_large = matches!(error, SendError::Refused { refusal: Refusal::ImageTooLarge, .. });
-        if failure.cause != Cause::NoRoom && !is_too_large {
+        if failure.cause != Cause::NoSpace && !is_too_large {
             self.halted_by.get_or_insert(failure.cause);
         }
-        self.tally.failed(&subject, &failure);
+        self.results.failed(&subject, &failure);
     }
 }
 
 /// Reads standard input, without the buffer of `Stdin`, which `poll` cannot see. `AGAIN` if nothing comes within
-/// `LOOK`.
+/// `POLL_INTERVAL`.
 fn read_briefly(buffer: &mut [u8]) -> Result<usize, Errno> {
     let stdin = io::stdin();
-    if poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&LOOK))? == 0 {
+    if poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&POLL_INTERVAL))? == 0 {
         return Err(Errno::AGAIN);
     }
     rustix::io::read(&stdin, buffer)
@@ -343,8 +344,8 @@ fn advise(cause: Cause) {
     }
 }
 
-fn subject_of(name: &str) -> Subject {
-    Subject { name: name.to_owned(), path: None, is_name_clear: true }
+fn subject_of(name: &str) -> ImageName {
+    ImageName { name: name.to_owned(), path: None, is_name_clear: true }
 }
 
 fn no_frames() -> Failure {

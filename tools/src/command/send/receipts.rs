@@ -8,9 +8,9 @@ use client::{Client, ClientError, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 use serde_json::json;
-use sources::image::Subject;
+use sources::image::ImageName;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
@@ -20,8 +20,8 @@ use super::arguments::SendArguments;
 pub fn wait(
     arguments: &SendArguments,
     cluster: ClusterId,
-    pasts: &[Past],
-    receipts: &[(Subject, Receipt)],
+    pasts: &[TimelinePosition],
+    receipts: &[(ImageName, Receipt)],
 ) -> Result<(), Failure> {
     if receipts.is_empty() {
         return Ok(());
@@ -52,7 +52,7 @@ pub fn wait(
         bar.inc(u64::from(missing == 0));
         if arguments.json {
             let image = receipt.image.to_string();
-            say!("{}", subject.added_to(json!({ "image": image, "received": missing == 0 && deleted == 0, "missing": missing, "deleted": deleted })));
+            say!("{}", subject.add_to_json(json!({ "image": image, "received": missing == 0 && deleted == 0, "missing": missing, "deleted": deleted })));
         }
         bar.suspend(|| match missing {
             _ if deleted > 0 => {
@@ -69,7 +69,7 @@ pub fn wait(
     bar.finish_and_clear();
     match late {
         0 if lost == 0 => Ok(()),
-        _ if receipts.len() == 1 => Err(Failure::said(Cause::Unreceived)),
+        _ if receipts.len() == 1 => Err(Failure::already_printed(Cause::Unreceived)),
         0 => Err(Failure::new(
             Cause::Unreceived,
             format!("{} accepted, and deleted before being received", counted(lost, "image")),

@@ -7,7 +7,7 @@ use client::file_name::printable;
 use client::{Details, Receipt};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
-use sources::image::Subject;
+use sources::image::ImageName;
 use terminal::details;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
@@ -16,14 +16,14 @@ use super::arguments::{SendArguments, WaitFor};
 use crate::output::holders::node_names;
 
 /// The results of all images.
-pub struct Tally<'a> {
+pub struct SendReport<'a> {
     arguments: &'a SendArguments,
     /// Counts bytes.
     pub bar: ProgressBar,
     /// Whether the cluster did not answer until the deadline.
-    pub is_cut_off: bool,
+    pub is_unreachable: bool,
     /// Of images whose receipt is awaited.
-    pub receipts: Vec<(Subject, Receipt)>,
+    pub receipts: Vec<(ImageName, Receipt)>,
     start: Instant,
     accepted: usize,
     accepted_bytes: u64,
@@ -32,9 +32,9 @@ pub struct Tally<'a> {
     last_reason: String, // without its numbers
 }
 
-impl Tally<'_> {
+impl SendReport<'_> {
     /// No results yet.
-    pub fn new(arguments: &SendArguments) -> Tally<'_> {
+    pub fn new(arguments: &SendArguments) -> SendReport<'_> {
         let is_endless = arguments.watching.watch || arguments.frames;
         let is_shown = !arguments.json && !is_endless && std::io::stderr().is_terminal();
         let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
@@ -42,10 +42,10 @@ impl Tally<'_> {
             "{bar:30} {binary_bytes} of {binary_total_bytes}  {binary_bytes_per_sec}  {msg}",
         )
         .expect("the template is constant");
-        Tally {
+        SendReport {
             arguments,
             bar: ProgressBar::with_draw_target(Some(0), target).with_style(style),
-            is_cut_off: false,
+            is_unreachable: false,
             receipts: Vec::new(),
             start: Instant::now(),
             accepted: 0,
@@ -57,7 +57,7 @@ impl Tally<'_> {
     }
 
     /// Reports an image that was accepted with these details.
-    pub fn accepted(&mut self, subject: &Subject, sent: &Details, receipt: Receipt) {
+    pub fn accepted(&mut self, subject: &ImageName, sent: &Details, receipt: Receipt) {
         let bytes = receipt.fingerprint.length;
         self.accepted += 1;
         self.accepted_bytes += bytes;
@@ -67,7 +67,7 @@ impl Tally<'_> {
                 "checksum": format!("{:016x}", receipt.fingerprint.checksum), "index": receipt.index.0,
                 "holders": receipt.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
                 "accepted_ms": ms });
-            say!("{}", details::added_to(subject.added_to(line), "relative_path", sent));
+            say!("{}", details::add_to_json(subject.add_to_json(line), "relative_path", sent));
         } else {
             let stored = match receipt.holders.is_empty() {
                 true => "and no node has it any more".to_owned(),
@@ -88,30 +88,30 @@ impl Tally<'_> {
     }
 
     /// Reports an image whose acceptance was not heard of at the time.
-    pub fn accepted_earlier(&self, subject: &Subject, image: proto::ids::ImageId) {
+    pub fn accepted_earlier(&self, subject: &ImageName, image: proto::ids::ImageId) {
         if self.arguments.json {
-            say!("{}", subject.added_to(json!({ "accepted": true, "image": image.to_string() })));
+            say!("{}", subject.add_to_json(json!({ "accepted": true, "image": image.to_string() })));
         } else {
             say!("{subject}: was accepted earlier, as {image}");
         }
     }
 
     /// Reports what was not sent, or not accepted.
-    pub fn failed(&mut self, subject: &Subject, failure: &Failure) {
+    pub fn failed(&mut self, subject: &ImageName, failure: &Failure) {
         self.failed += 1;
         self.first.get_or_insert(failure.cause);
-        self.is_cut_off |= failure.cause == Cause::Unreachable;
-        self.passed_over(subject, failure);
+        self.is_unreachable |= failure.cause == Cause::Unreachable;
+        self.skipped(subject, failure);
         self.last_reason = without_numbers(&failure.text);
     }
 
     /// As `failed`, without counting it.
-    pub fn passed_over(&self, subject: &Subject, failure: &Failure) {
+    pub fn skipped(&self, subject: &ImageName, failure: &Failure) {
         if self.arguments.json {
             let code = failure.cause as u8;
-            say!("{}", subject.added_to(json!({ "accepted": false, "error": failure.text, "exit_code": code })));
+            say!("{}", subject.add_to_json(json!({ "accepted": false, "error": failure.text, "exit_code": code })));
         }
-        if failure.cause == Cause::NoRoom && without_numbers(&failure.text) == self.last_reason {
+        if failure.cause == Cause::NoSpace && without_numbers(&failure.text) == self.last_reason {
             return self.warn(subject, "not accepted, for the same reason");
         }
         // The text may begin with the image's name or path already.
@@ -121,7 +121,7 @@ impl Tally<'_> {
     }
 
     /// Tells the user something about a file.
-    pub fn warn(&self, subject: &Subject, text: &str) {
+    pub fn warn(&self, subject: &ImageName, text: &str) {
         self.bar.suspend(|| note!("helio: {subject}: {}", printable(text)));
     }
 
@@ -132,7 +132,7 @@ impl Tally<'_> {
         let all = self.accepted + self.failed;
         if let Some(cause) = self.first {
             if all == 1 {
-                return Err(Failure::said(cause));
+                return Err(Failure::already_printed(cause));
             }
             return Err(Failure::new(cause, format!("{} of {all} images accepted", self.accepted)));
         }

@@ -13,25 +13,25 @@ use client::file_name::{name_as_text, printable, printable_path};
 use client::{ClientError, Details, KeySource, Options, Sender};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use sources::image::Subject;
+use sources::image::ImageName;
 use terminal::exit::{Cause, Failure, watch_failure};
 use terminal::table::counted;
 use watch::{AfterSending, Connector, Event, JournalPlace, Settings};
 
 use super::arguments::SendArguments;
-use super::tally::Tally;
-use crate::process::signals::{self, Second};
+use super::tally::SendReport;
+use crate::process::signals::{self, SecondSignal};
 
 /// How long images that are under way may take after a signal. The next run finds out what became of the rest.
-const END_PATIENCE: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const SIGNAL_POLL: Duration = Duration::from_millis(250);
-const WARN_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Watches until a signal comes, or the journal cannot be written. `given` are the user's details for all images.
 pub fn run(arguments: &SendArguments, given: Details) -> Result<(), Failure> {
-    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let stop = signals::on_stop(Arc::default(), SecondSignal::Exits)?;
     let settings = settings_of(arguments, given)?;
-    let cluster = Cluster { arguments: arguments.clone(), options: connect::options(&arguments.nodes)? };
+    let cluster = CommandConnector { arguments: arguments.clone(), options: connect::options(&arguments.nodes)? };
     // The watcher holds renamed files open. If this fails, it holds fewer.
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
@@ -40,13 +40,14 @@ pub fn run(arguments: &SendArguments, given: Details) -> Result<(), Failure> {
         let stop = stop.clone();
         move || {
             let _alive = alive;
-            let printer = Printer { tally: Mutex::new(Tally::new(&cluster.arguments)), outage: Mutex::default() };
+            let printer =
+                EventPrinter { report: Mutex::new(SendReport::new(&cluster.arguments)), outage: Mutex::default() };
             watch::run(&cluster, &settings, &stop, |event| printer.print(event)).map_err(|error| watch_failure(&error))
         }
     });
     let outlasts = |time| ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
     while outlasts(SIGNAL_POLL) {
-        if stop.load(Ordering::Relaxed) && outlasts(END_PATIENCE) {
+        if stop.load(Ordering::Relaxed) && outlasts(SHUTDOWN_TIMEOUT) {
             return Ok(());
         }
     }
@@ -58,7 +59,7 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
     let [folder] = &arguments.files[..] else {
         return Err(Failure::new(Cause::Usage, "--watch is for one directory; run the command once for each"));
     };
-    let usual = || Some(JournalPlace::Below(connect::own_folder("XDG_STATE_HOME", ".local/state")?.join("watch")));
+    let usual = || Some(JournalPlace::Below(connect::user_folder("XDG_STATE_HOME", ".local/state")?.join("watch")));
     let missing = || Failure::new(Cause::Usage, "you have no home folder: name a directory with --journal");
     let journal = options.journal.clone().map(JournalPlace::In).or_else(usual).ok_or_else(missing)?;
     let mut settings = Settings::new(folder, &arguments.to, journal);
@@ -87,12 +88,12 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
 }
 
 /// The cluster that the command line names.
-struct Cluster {
+struct CommandConnector {
     arguments: SendArguments,
     options: Options,
 }
 
-impl Connector for Cluster {
+impl Connector for CommandConnector {
     fn options(&self) -> Options {
         // The usual key file may appear while the watcher runs.
         Options { key: connect::key_file(&self.arguments.nodes).map(KeySource::File), ..self.options.clone() }
@@ -103,18 +104,18 @@ impl Connector for Cluster {
     }
 
     fn diagnose(&self) -> Option<Box<dyn std::error::Error + Send + Sync>> {
-        Some(Box::new(survey::trouble(&connect::options(&self.arguments.nodes).ok()?)?))
+        Some(Box::new(survey::diagnose(&connect::options(&self.arguments.nodes).ok()?)?))
     }
 }
 
-struct Printer<'a> {
-    tally: Mutex<Tally<'a>>,
+struct EventPrinter<'a> {
+    report: Mutex<SendReport<'a>>,
     outage: Mutex<Vec<(Cause, Instant)>>, // what was printed about it, and when
 }
 
-impl Printer<'_> {
+impl EventPrinter<'_> {
     fn print(&self, event: Event<'_>) {
-        let tally = || self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let report = || self.report.lock().unwrap_or_else(PoisonError::into_inner);
         let outage = || self.outage.lock().unwrap_or_else(PoisonError::into_inner);
         match event {
             Event::Opened { folder, journal, files, .. } => {
@@ -128,11 +129,11 @@ impl Printer<'_> {
             }
             Event::Ready => notify(NotifyState::Ready),
             Event::Accepted { path, description, receipt, .. } => {
-                tally().accepted(&subject_of(path), description.details(), receipt);
+                report().accepted(&subject_of(path), description.details(), receipt);
             }
-            Event::AcceptedEarlier { path, image, .. } => tally().accepted_earlier(&subject_of(path), image),
+            Event::AcceptedEarlier { path, image, .. } => report().accepted_earlier(&subject_of(path), image),
             Event::PassedOver { path, reason, .. } => {
-                tally().passed_over(&subject_of(path), &Failure::new(Cause::File, reason));
+                report().skipped(&subject_of(path), &Failure::new(Cause::File, reason));
             }
             Event::HeldUp(error) => warn_once(&mut outage(), &watch_failure(error)),
             Event::Resumed => {
@@ -153,19 +154,19 @@ impl Printer<'_> {
 }
 
 /// Prints each cause of an outage once, and again after a while.
-fn warn_once(told: &mut Vec<(Cause, Instant)>, failure: &Failure) {
-    if told.last().is_some_and(|(_, at)| at.elapsed() >= WARN_AGAIN) {
-        told.clear();
+fn warn_once(warned: &mut Vec<(Cause, Instant)>, failure: &Failure) {
+    if warned.last().is_some_and(|(_, at)| at.elapsed() >= WARN_INTERVAL) {
+        warned.clear();
     }
-    if told.iter().all(|(cause, _)| *cause != failure.cause) {
-        told.push((failure.cause, Instant::now()));
+    if warned.iter().all(|(cause, _)| *cause != failure.cause) {
+        warned.push((failure.cause, Instant::now()));
         note!("helio: waiting, and the files stay where they are: {failure}");
     }
 }
 
-fn subject_of(path: &Path) -> Subject {
+fn subject_of(path: &Path) -> ImageName {
     let name = name_as_text(path.file_name().unwrap_or_default());
-    Subject { name, path: Some(path.to_owned()), is_name_clear: false }
+    ImageName { name, path: Some(path.to_owned()), is_name_clear: false }
 }
 
 fn notify(state: NotifyState<'_>) {

@@ -1,13 +1,13 @@
 use std::fmt::Write;
 
-use inspect::trace::life::{At, Life};
+use inspect::trace::life::{ImageTrace, LogLocation};
 use logic::group::state::State;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 
-use crate::command::trace::print::told;
+use crate::command::trace::print::describe_event;
 use crate::fake_log;
 
 /// The second of its session.
@@ -46,18 +46,18 @@ fn begun() -> Vec<(u64, RecordBody)> {
 }
 
 fn check(entries: &[(u64, RecordBody)], expected: &str) {
-    let mut life = Life::new(IMAGE);
+    let mut timeline = ImageTrace::new(IMAGE);
     for (index, body) in entries {
-        let at = At { index: *index, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
-        life.on_entry(at, Some(&Ok(Record::at(1000, 1000, body.clone()))));
+        let at = LogLocation { index: *index, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
+        timeline.on_entry(at, Some(&Ok(Record::new(1000, 1000, body.clone()))));
     }
-    assert_eq!(text_of(&life), expected.trim());
+    assert_eq!(text_of(&timeline), expected.trim());
 }
 
-fn text_of(life: &Life) -> String {
-    let mut text = life.notes.iter().fold(String::new(), |text, note| text + note + "\n");
-    for event in &life.events {
-        writeln!(text, "{} {}", event.at.index, told(&event.what)).unwrap();
+fn text_of(timeline: &ImageTrace) -> String {
+    let mut text = timeline.notes.iter().fold(String::new(), |text, note| text + note + "\n");
+    for event in &timeline.events {
+        writeln!(text, "{} {}", event.at.index, describe_event(&event.kind)).unwrap();
     }
     text.trim().to_owned()
 }
@@ -84,7 +84,7 @@ fn an_image_for_two_is_freed_when_both_have_it() {
 }
 
 #[test]
-fn record_that_does_not_count_is_told_as_such() {
+fn record_that_does_not_count_is_reported_as_such() {
     let end = RecordBody::EndSession { session: IMAGE.session };
     let rest = [
         (5, ready(2, &[2])),
@@ -108,7 +108,7 @@ fn record_that_does_not_count_is_told_as_such() {
 }
 
 #[test]
-fn refusal_is_told_with_its_reason() {
+fn refusal_is_reported_with_its_reason() {
     let refused = RecordBody::Refused {
         image: IMAGE,
         low_water: Sequence(1),
@@ -127,7 +127,7 @@ fn refusal_is_told_with_its_reason() {
 }
 
 #[test]
-fn a_log_that_does_not_begin_at_1_is_told_record_by_record() {
+fn a_log_that_does_not_begin_at_1_is_reported_record_by_record() {
     let entries = [
         (6, register("press")),
         (7, ready(2, &[2, 6])),
@@ -163,7 +163,7 @@ entries 7 to 8 are in none of the logs: places in inboxes are not known from the
 fn state_behind(entries: &[(u64, RecordBody)]) -> State {
     let mut state = State::default();
     for (index, body) in entries {
-        state.apply(LogIndex(*index), &Record::at(1000, 1000, body.clone()));
+        state.apply(LogIndex(*index), &Record::new(1000, 1000, body.clone()));
     }
     state
 }
@@ -172,7 +172,7 @@ fn state_behind(entries: &[(u64, RecordBody)]) -> State {
 fn a_snapshot_replaces_the_entries_that_it_covers() {
     let gone = [(5, ready(1, &[2])), (6, ready(2, &[2, 3])), (7, acked(&[(3, 1)]))];
     let gone = [begun(), gone.to_vec()].concat();
-    let at = |index| At { index, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
+    let at = |index| LogLocation { index, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
     // The log begins right after the snapshot, before it, or later.
     let cases: [(&[u64], &str); 3] = [
         (
@@ -204,41 +204,41 @@ entry 8 is in none of the logs: places in inboxes are not known from there on
         ),
     ];
     for (log, expected) in cases {
-        let mut life = Life::new(IMAGE);
-        let entry = |life: &mut Life, index: u64| {
+        let mut timeline = ImageTrace::new(IMAGE);
+        let entry = |timeline: &mut ImageTrace, index: u64| {
             let body = match index {
                 8 => ready(3, &[3]),
                 9 => acked(&[(2, 2)]),
                 _ => gone[index as usize - 1].1.clone(),
             };
-            life.on_entry(at(index), Some(&Ok(Record::at(1000, 1000, body))));
+            timeline.on_entry(at(index), Some(&Ok(Record::new(1000, 1000, body))));
         };
-        log.iter().filter(|index| **index <= 7).for_each(|index| entry(&mut life, *index));
-        assert!(life.asks_for(7));
-        life.on_snapshot(at(7), state_behind(&gone));
-        assert!(!life.asks_for(7) && !life.is_blind());
-        log.iter().filter(|index| **index > 7).for_each(|index| entry(&mut life, *index));
-        entry(&mut life, 9);
-        assert_eq!(text_of(&life), expected.trim());
-        assert_eq!(life.sender.as_deref(), Some("camera"));
+        log.iter().filter(|index| **index <= 7).for_each(|index| entry(&mut timeline, *index));
+        assert!(timeline.needs_snapshot(7));
+        timeline.on_snapshot(at(7), state_behind(&gone));
+        assert!(!timeline.needs_snapshot(7) && !timeline.is_state_unknown());
+        log.iter().filter(|index| **index > 7).for_each(|index| entry(&mut timeline, *index));
+        entry(&mut timeline, 9);
+        assert_eq!(text_of(&timeline), expected.trim());
+        assert_eq!(timeline.sender.as_deref(), Some("camera"));
     }
 }
 
 #[test]
 fn a_snapshot_knows_a_finished_image_and_nothing_of_one_that_never_came() {
-    let at = At { index: 9, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
+    let at = LogLocation { index: 9, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
     let mut later = ready(5, &[2]);
     if let RecordBody::Ready(ready) = &mut later {
         ready.low_water = Sequence(5);
     }
     let rest = [(5, ready(1, &[2])), (6, ready(2, &[2])), (7, acked(&[(2, 2)])), (8, later)];
-    let mut life = Life::new(IMAGE);
-    life.on_snapshot(at.clone(), state_behind(&[begun(), rest.to_vec()].concat()));
-    let told = "entries below 10 are gone: a snapshot covers them\n9 snapshot: its sender needs no answer any more";
-    assert_eq!(text_of(&life), told);
-    let mut life = Life::new(IMAGE);
-    life.on_snapshot(at, state_behind(&begun()));
-    assert!(life.events.is_empty());
+    let mut timeline = ImageTrace::new(IMAGE);
+    timeline.on_snapshot(at.clone(), state_behind(&[begun(), rest.to_vec()].concat()));
+    let printed = "entries below 10 are gone: a snapshot covers them\n9 snapshot: its sender needs no answer any more";
+    assert_eq!(text_of(&timeline), printed);
+    let mut timeline = ImageTrace::new(IMAGE);
+    timeline.on_snapshot(at, state_behind(&begun()));
+    assert!(timeline.events.is_empty());
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use admin::access::connect::Nodes;
 use clap::{ArgGroup, Args};
 use client::DetailsError;
-use client::shell::worker::{Changes, REMOVE_KEY};
+use client::shell::worker::{REMOVE_KEY, ResultChanges};
 use proto::name::check_file_name;
 use terminal::exit::{Cause, Failure};
-use workers::subprocess::collecting::Wanted;
+use workers::subprocess::collecting::ResultOptions;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("receivers").args(["result_to", "outputs_to"]).multiple(true))]
@@ -96,8 +96,8 @@ pub struct WorkArguments {
 }
 
 impl WorkArguments {
-    pub fn wanted(&self) -> Wanted<'_> {
-        Wanted {
+    pub fn result_options(&self) -> ResultOptions<'_> {
+        ResultOptions {
             changes: self.changes().expect("they were checked at the start"),
             result_name: self.result_name.clone(),
             outputs_to: &self.outputs_to,
@@ -125,8 +125,8 @@ impl WorkArguments {
     }
 
     /// What the flags say about every result and output.
-    pub(super) fn changes(&self) -> Result<Changes, DetailsError> {
-        let mut changes = Changes::default();
+    pub(super) fn changes(&self) -> Result<ResultChanges, DetailsError> {
+        let mut changes = ResultChanges::default();
         changes.add_labels(self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())))?;
         changes.add_labels(self.removed_labels.iter().map(|keys| (REMOVE_KEY, keys.as_str())))?;
         Ok(changes)
@@ -147,5 +147,5 @@ fn parse_template(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_name(text: &str) -> Result<String, String> {
-    proto::workers::fault_of_name(text).map_or_else(|| Ok(text.to_owned()), Err)
+    proto::workers::name_error(text).map_or_else(|| Ok(text.to_owned()), Err)
 }

@@ -6,25 +6,25 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archive, Error, Fate, Fates, ObjectName, Row};
+use archive::{Archive, Error, IndexRow, ObjectName, WriteOutcome, WriteOutcomes};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
-use proto::activity::REST_MS;
-use proto::batches::BATCH_BYTES_MAX;
+use proto::activity::BATCH_GRACE_MS;
+use proto::batches::LEASE_BATCH_BYTES_MAX;
 use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
 use terminal::exit::Failure;
 
-use super::progress::Progress;
-use super::upkeep::Upkeep;
+use super::progress::ArchiverProgress;
+use super::upkeep::IndexMaintenance;
 
 /// How long a job waits for an image before it looks whether it should end.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same without --follow, and during a pause.
-const LOOK_FOR_END: Duration = Duration::from_millis(50);
+const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Each batch costs an index file and four requests. So after a small one, images gather in the pool for this long.
-const GATHERING: Duration = Duration::from_secs(2);
+const LINGER: Duration = Duration::from_secs(2);
 // After a longer pause, the leader would count no worker.
-const _: () = assert!(GATHERING.as_millis() + LOOK_FOR_END.as_millis() < REST_MS as u128);
+const _: () = assert!(LINGER.as_millis() + SHORT_POLL_INTERVAL.as_millis() < BATCH_GRACE_MS as u128);
 const SMALL_IMAGES: usize = 16;
 const SMALL_BYTES: u64 = 4 << 20;
 /// Batches are sized to take about this long, so that on a thin line images leave the pool steadily, and a stop is
@@ -36,7 +36,7 @@ const IMAGES_MIN: usize = 2;
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(500);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-pub struct Settings {
+pub struct ArchiverSettings {
     pub options: Options,
     /// Go on when the pool is empty, and through any outage.
     pub follow: bool,
@@ -46,10 +46,10 @@ pub struct Settings {
 
 /// What the jobs share.
 pub struct Archiver<'a> {
-    settings: Settings,
+    settings: ArchiverSettings,
     archive: &'a Archive,
-    upkeep: &'a Upkeep,
-    progress: &'a Progress,
+    maintenance: &'a IndexMaintenance,
+    progress: &'a ArchiverProgress,
     stop: &'a AtomicBool,
     batch_images: AtomicUsize,
     next_lease: Mutex<Instant>, // held while a job asks
@@ -58,16 +58,16 @@ pub struct Archiver<'a> {
 
 impl<'a> Archiver<'a> {
     pub fn new(
-        settings: Settings,
+        settings: ArchiverSettings,
         archive: &'a Archive,
-        upkeep: &'a Upkeep,
-        progress: &'a Progress,
+        maintenance: &'a IndexMaintenance,
+        progress: &'a ArchiverProgress,
         stop: &'a AtomicBool,
     ) -> Archiver<'a> {
         Archiver {
             settings,
             archive,
-            upkeep,
+            maintenance,
             progress,
             stop,
             batch_images: AtomicUsize::new(FIRST_IMAGES),
@@ -90,7 +90,7 @@ impl<'a> Archiver<'a> {
                     break;
                 }
                 // Another archiver may have taken the images that failed here.
-                if self.progress.is_held_up() && worker.is_drained().unwrap_or(false) && self.archive.check().is_ok() {
+                if self.progress.is_stalled() && worker.is_drained().unwrap_or(false) && self.archive.check().is_ok() {
                     self.on_store_works();
                 }
                 continue;
@@ -104,7 +104,7 @@ impl<'a> Archiver<'a> {
                         return Err(failure);
                     }
                     note!("helio: {failure}; trying again");
-                    self.pause_until(Instant::now() + LOOK);
+                    self.pause_until(Instant::now() + POLL_INTERVAL);
                 }
             }
         }
@@ -114,15 +114,15 @@ impl<'a> Archiver<'a> {
     fn take<'w>(&self, worker: &'w mut Worker) -> Result<Option<RawBatch<'w>>, ClientError> {
         let images = self.batch_images.load(Ordering::Relaxed);
         if !self.settings.follow {
-            return RawBatch::take_up_to(worker, images, LOOK_FOR_END);
+            return RawBatch::take_up_to(worker, images, SHORT_POLL_INTERVAL);
         }
         let mut due = self.next_lease.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.pause_until(*due) {
             return Ok(None);
         }
-        let Some(batch) = RawBatch::take_up_to(worker, images, LOOK)? else { return Ok(None) };
+        let Some(batch) = RawBatch::take_up_to(worker, images, POLL_INTERVAL)? else { return Ok(None) };
         if batch.jobs().len() < SMALL_IMAGES.min(images) && bytes_of(&batch) < SMALL_BYTES && !batch.is_alone() {
-            *due = Instant::now() + GATHERING;
+            *due = Instant::now() + LINGER;
         }
         Ok(Some(batch))
     }
@@ -133,25 +133,28 @@ impl<'a> Archiver<'a> {
         cluster: ClusterId,
         pool: &str,
         jobs: &[Job],
-    ) -> Result<Vec<Row>, Failure> {
+    ) -> Result<Vec<IndexRow>, Failure> {
         let client = match client {
             Some(client) => client,
             none => none.insert(Client::new(self.settings.options.clone())?),
         };
         let timelines = client.timelines()?;
         let found = find_leased(client, pool, jobs)?;
-        Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, found.get(&job.head.image)).within(&timelines)).collect())
+        Ok(jobs
+            .iter()
+            .map(|job| IndexRow::from_job(cluster, pool, job, found.get(&job.head.image)).with_timelines(&timelines))
+            .collect())
     }
 
     /// What the store has confirmed is finished, also if other images fail.
-    fn store(&self, rows: Vec<Row>, mut batch: RawBatch<'_>) -> Result<(), Failure> {
+    fn store(&self, rows: Vec<IndexRow>, mut batch: RawBatch<'_>) -> Result<(), Failure> {
         let names = Vec::from_iter(rows.iter().map(|row| row.object));
-        let mut fates = Fates::new();
+        let mut fates = WriteOutcomes::new();
         let written = self.write(rows, &mut batch, &mut fates);
         for (at, fate) in names.iter().enumerate().filter_map(|(at, name)| Some((at, fates.get(name)?))) {
             let head = &batch.jobs()[at].head;
             self.progress.on_fate(fate, head.fingerprint.length);
-            if let Fate::Refused(reason) = fate {
+            if let WriteOutcome::Refused(reason) = fate {
                 note!(
                     "helio: {reason}. The image stays in the pool as failed, at place {}: see `helio retry`",
                     head.seq
@@ -168,13 +171,13 @@ impl<'a> Archiver<'a> {
         Ok(self.wait_for_store(error, has_suspects)?)
     }
 
-    fn write(&self, rows: Vec<Row>, batch: &mut RawBatch<'_>, fates: &mut Fates) -> Result<(), Error> {
-        let _alone = (bytes_of(batch) > BATCH_BYTES_MAX).then(|| self.large_image.lock());
+    fn write(&self, rows: Vec<IndexRow>, batch: &mut RawBatch<'_>, fates: &mut WriteOutcomes) -> Result<(), Error> {
+        let _alone = (bytes_of(batch) > LEASE_BATCH_BYTES_MAX).then(|| self.large_image.lock());
         let images = Vec::from_iter(rows.into_iter().zip(batch.read().into_iter().map(Into::into)));
         let names = Vec::from_iter(images.iter().map(|(row, _)| row.object));
         let began = Instant::now();
         let written = self.archive.write_each(images, fates);
-        self.upkeep.on_written(&Vec::from_iter(names.iter().map(ObjectName::day)));
+        self.maintenance.on_written(&Vec::from_iter(names.iter().map(ObjectName::day)));
         let fitting = match written {
             Ok(()) => (names.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as usize,
             // The images that have failed come first again, and must leave room for others.
@@ -186,7 +189,7 @@ impl<'a> Archiver<'a> {
 
     fn on_store_works(&self) {
         if self.progress.on_store_works() {
-            self.upkeep.on_outage_over();
+            self.maintenance.on_outage_over();
         }
     }
 
@@ -215,7 +218,7 @@ impl<'a> Archiver<'a> {
     /// Returns false if the archiver is to end.
     fn pause_until(&self, due: Instant) -> bool {
         while !self.is_stopped() && Instant::now() < due {
-            thread::sleep(LOOK_FOR_END);
+            thread::sleep(SHORT_POLL_INTERVAL);
         }
         !self.is_stopped()
     }

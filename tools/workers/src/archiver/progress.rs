@@ -4,41 +4,41 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use archive::{Damage, Error, Fate, Location};
+use archive::{ArchiveLocation, Damage, Error, WriteOutcome};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
 use terminal::table::counted;
 use watch::MetricsFile;
 
-const WARN_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Between two lines of progress, without and with --follow.
-const LINE_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
-const METRICS_PAUSE: Duration = Duration::from_secs(1);
+const PRINT_INTERVALS: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All threads of an archiver share it.
 #[derive(Default)]
-pub struct Progress(Mutex<Counts>);
+pub struct ArchiverProgress(Mutex<ArchiverCounts>);
 
 #[derive(Default)]
-struct Counts {
+struct ArchiverCounts {
     images: u64,
     bytes: u64,
     erased: u64,
     success_ms: u64,
     store_failures: u64,
     is_running: bool, // from the opening of the archive until an error ends the archiver
-    outage: Option<Outage>,
-    is_upkeep_failing: bool,
+    outage: Option<StoreOutage>,
+    is_maintenance_failing: bool,
     damage: Damage,
 }
 
-struct Outage {
+struct StoreOutage {
     since: Instant,
     warn_at: Instant,
 }
 
-impl Progress {
+impl ArchiverProgress {
     pub fn on_opened(&self) {
         self.on_store_works();
         self.lock().is_running = true;
@@ -48,12 +48,12 @@ impl Progress {
         self.lock().is_running = false;
     }
 
-    pub fn on_fate(&self, fate: &Fate, bytes: u64) {
+    pub fn on_fate(&self, fate: &WriteOutcome, bytes: u64) {
         let mut counts = self.lock();
         match fate {
-            Fate::Stored => counts.images += 1,
-            Fate::Erased => counts.erased += 1,
-            Fate::Refused(_) => return,
+            WriteOutcome::Stored => counts.images += 1,
+            WriteOutcome::Erased => counts.erased += 1,
+            WriteOutcome::Refused(_) => return,
         }
         counts.bytes += bytes;
         counts.success_ms = now_ms();
@@ -64,9 +64,9 @@ impl Progress {
         let now = Instant::now();
         let mut counts = self.lock();
         counts.store_failures += 1;
-        let outage = counts.outage.get_or_insert(Outage { since: now, warn_at: now });
+        let outage = counts.outage.get_or_insert(StoreOutage { since: now, warn_at: now });
         if now >= outage.warn_at {
-            outage.warn_at = now + WARN_AGAIN;
+            outage.warn_at = now + WARN_INTERVAL;
             note!("helio: {error}. The images wait in the pool; trying again");
         }
         now - outage.since
@@ -77,18 +77,18 @@ impl Progress {
         self.lock().outage.take().inspect(|_| note!("helio: the archive works again")).is_some()
     }
 
-    pub fn is_held_up(&self) -> bool {
+    pub fn is_stalled(&self) -> bool {
         self.lock().outage.is_some()
     }
 
-    pub fn on_upkeep(&self, error: Option<&Error>) {
+    pub fn on_maintenance(&self, error: Option<&Error>) {
         let mut counts = self.lock();
         if let Some(error) = error
             && counts.outage.is_none()
         {
             note!("helio: cannot merge the index or complete erasures: {error}; trying again");
         }
-        counts.is_upkeep_failing = error.is_some();
+        counts.is_maintenance_failing = error.is_some();
     }
 
     /// With `is_all`, files that were damaged before are forgotten.
@@ -103,52 +103,52 @@ impl Progress {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Counts> {
+    fn lock(&self) -> MutexGuard<'_, ArchiverCounts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Prints the progress, and writes the metrics.
-pub struct Reporter {
-    progress: Arc<Progress>,
+pub struct ProgressReporter {
+    progress: Arc<ArchiverProgress>,
     pool: String,
     archive: String,
     is_json: bool,
-    line_pause: Duration,
-    told_at: Instant,
-    told_images: u64,
+    print_interval: Duration,
+    printed_at: Instant,
+    printed_images: u64,
     file: Option<MetricsFile>,
     written_at: Instant,
 }
 
 /// The flags of `helio archive` with these names.
-pub struct Reporting<'a> {
+pub struct ReportOptions<'a> {
     pub metrics_file: Option<&'a Path>,
     pub json: bool,
     pub follow: bool,
 }
 
-impl Reporter {
+impl ProgressReporter {
     pub fn new(
-        reporting: &Reporting<'_>,
+        reporting: &ReportOptions<'_>,
         pool: &str,
-        location: &Location,
-        progress: Arc<Progress>,
-    ) -> Result<Reporter, Failure> {
+        location: &ArchiveLocation,
+        progress: Arc<ArchiverProgress>,
+    ) -> Result<ProgressReporter, Failure> {
         let archive = location.to_string();
         let file = reporting.metrics_file.map(|path| {
             MetricsFile::create(path, "heliograph_archive_", &[("pool", pool), ("archive", &archive)])
                 .map_err(|error| Failure::new(Cause::File, format!("--metrics-file {}: {error}", path.display())))
         });
-        let mut reporter = Reporter {
+        let mut reporter = ProgressReporter {
             progress,
             pool: pool.to_owned(),
             file: file.transpose()?,
             archive,
             is_json: reporting.json,
-            line_pause: LINE_PAUSES[usize::from(reporting.follow)],
-            told_at: Instant::now(),
-            told_images: 0,
+            print_interval: PRINT_INTERVALS[usize::from(reporting.follow)],
+            printed_at: Instant::now(),
+            printed_images: 0,
             written_at: Instant::now(),
         };
         reporter.write_metrics();
@@ -156,14 +156,14 @@ impl Reporter {
     }
 
     pub fn update(&mut self) {
-        if self.written_at.elapsed() >= METRICS_PAUSE {
+        if self.written_at.elapsed() >= METRICS_INTERVAL {
             self.write_metrics();
         }
         let images = self.progress.lock().images;
-        let pause = if self.told_images == 0 { LINE_PAUSES[0] } else { self.line_pause };
-        if images > self.told_images && self.told_at.elapsed() >= pause {
-            self.told_at = Instant::now();
-            self.told_images = images;
+        let pause = if self.printed_images == 0 { PRINT_INTERVALS[0] } else { self.print_interval };
+        if images > self.printed_images && self.printed_at.elapsed() >= pause {
+            self.printed_at = Instant::now();
+            self.printed_images = images;
             note!("{}", self.line());
         }
     }
@@ -173,7 +173,7 @@ impl Reporter {
         if !self.is_json {
             return say!("{}", self.line());
         }
-        let Counts { images, bytes, erased, .. } = *self.progress.lock();
+        let ArchiverCounts { images, bytes, erased, .. } = *self.progress.lock();
         say!(
             "{}",
             json!({ "name": self.pool, "archive": self.archive, "images": images, "bytes": bytes, "erased": erased })
@@ -181,7 +181,7 @@ impl Reporter {
     }
 
     fn line(&self) -> String {
-        let Counts { images, bytes, erased, .. } = *self.progress.lock();
+        let ArchiverCounts { images, bytes, erased, .. } = *self.progress.lock();
         let line = format!(
             "{}: {} ({}) archived in {}",
             self.pool,
@@ -214,7 +214,11 @@ impl Reporter {
                 "1 while the store takes no images, or the archiver cannot start",
                 f64::from(counts.outage.is_some() || !counts.is_running),
             ),
-            ("upkeep_failing", "1 while merging or completing erasures fails", f64::from(counts.is_upkeep_failing)),
+            (
+                "upkeep_failing",
+                "1 while merging or completing erasures fails",
+                f64::from(counts.is_maintenance_failing),
+            ),
             ("damaged_files", "Index files that a merge could not read", counts.damage.len() as f64),
         ];
         drop(counts);

@@ -13,9 +13,9 @@ use serde_json::{Map, Value};
 use terminal::details;
 
 use super::collecting::{LABELS, OUTPUTS};
-use super::guard::Guard;
-use super::running::{End, Output, Running};
-use super::scratch::Scratch;
+use super::guard::ProcessGuard;
+use super::running::{CommandEnd, OutputCapture, RunningCommand};
+use super::scratch::ScratchFolder;
 
 /// `EX_DATAERR` of sysexits.h.
 const REJECTED: i32 = 65;
@@ -29,31 +29,33 @@ pub fn file_name(name: &str) -> String {
 }
 
 /// One run of the command.
-pub struct Task<'a> {
+pub struct Invocation<'a> {
     pub command: &'a [OsString],
     pub job: &'a Job,
     pub input: &'a Path,
-    pub scratch: &'a Scratch,
-    pub output: Option<Output<'a>>,
-    pub guard: &'a Guard,
+    pub scratch: &'a ScratchFolder,
+    pub output: Option<OutputCapture<'a>>,
+    pub guard: &'a ProcessGuard,
 }
 
-impl Task<'_> {
+impl Invocation<'_> {
     /// Returns why the attempt failed, if it did, and the same without the command's words. An error is none of this image.
     pub fn run(&self, overtime: impl Fn() -> Option<Duration>) -> io::Result<Option<(Fault, String)>> {
-        let (child, ward) = self.guard.spawn(&mut self.command()?, self.scratch)?;
-        let (end, said) = Running::new(child, ward, self.output).finish(overtime)?;
+        let (child, registration) = self.guard.spawn(&mut self.command()?, self.scratch)?;
+        let (end, stderr_tail) = RunningCommand::new(child, registration, self.output).finish(overtime)?;
         let (code, summary) = match end {
-            End::Exited(status) => (status.code(), status.to_string()),
-            End::Killed(reason) => (None, reason),
+            CommandEnd::Exited(status) => (status.code(), status.to_string()),
+            CommandEnd::Killed(reason) => (None, reason),
         };
-        let fault = match (code, String::from_utf8_lossy(&said).trim_start_matches(char::REPLACEMENT_CHARACTER).trim())
-        {
+        let fault = match (
+            code,
+            String::from_utf8_lossy(&stderr_tail).trim_start_matches(char::REPLACEMENT_CHARACTER).trim(),
+        ) {
             (Some(0), _) => return Ok(None),
             (Some(REJECTED), "") => Fault::Rejected(summary.clone()),
-            (Some(REJECTED), said) => Fault::Rejected(said.to_owned()),
+            (Some(REJECTED), stderr_tail) => Fault::Rejected(stderr_tail.to_owned()),
             (_, "") => Fault::Failed(summary.clone()),
-            (_, said) => Fault::Failed(format!("{said}; {summary}")),
+            (_, stderr_tail) => Fault::Failed(format!("{stderr_tail}; {summary}")),
         };
         Ok(Some((fault, summary)))
     }

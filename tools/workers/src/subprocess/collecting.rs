@@ -7,12 +7,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::shell::worker::{Changes, OUTPUTS_MAX, Outcome, Output};
+use client::shell::worker::{OUTPUTS_MAX, Outcome, Output, ResultChanges};
 use client::{FileSource, ImageSource};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use super::labels;
-use super::scratch::Scratch;
+use super::scratch::ScratchFolder;
 
 /// The file with the command's standard output.
 pub const PRINTED: &str = "result";
@@ -24,8 +24,8 @@ pub const OUTPUTS: &str = "result.outputs";
 const LABELS_ENDING: &str = ".labels";
 
 /// What the flags of `helio work` say about results and outputs.
-pub struct Wanted<'a> {
-    pub changes: Changes,
+pub struct ResultOptions<'a> {
+    pub changes: ResultChanges,
     pub result_name: Option<String>,
     pub outputs_to: &'a [String],
     /// Whether results or outputs have any.
@@ -35,36 +35,40 @@ pub struct Wanted<'a> {
 }
 
 /// Why the attempt fails.
-pub struct Unusable {
+pub struct UnusableResult {
     /// It says nothing about the image.
     pub summary: &'static str,
     pub detail: Option<String>,
 }
 
 /// `printed` is the file `PRINTED`, if results have receivers.
-pub fn outcome(wanted: Wanted<'_>, scratch: &Scratch, printed: Option<FileSource>) -> Result<Outcome, Unusable> {
-    let refused = |summary| Err(Unusable { summary, detail: None });
-    let because = |summary| move |detail| Unusable { summary, detail: Some(detail) };
-    let mut changes = wanted.changes;
+pub fn outcome(
+    options: ResultOptions<'_>,
+    scratch: &ScratchFolder,
+    printed: Option<FileSource>,
+) -> Result<Outcome, UnusableResult> {
+    let refused = |summary| Err(UnusableResult { summary, detail: None });
+    let because = |summary| move |detail| UnusableResult { summary, detail: Some(detail) };
+    let mut changes = options.changes;
     let outputs = outputs(&scratch.path(OUTPUTS), &changes).map_err(because("HELIO_OUTPUTS cannot be sent"))?;
-    if !outputs.is_empty() && !wanted.has_receivers {
+    if !outputs.is_empty() && !options.has_receivers {
         return refused("the command wrote into HELIO_OUTPUTS, which needs --result-to or --outputs-to");
     }
-    changes.name_template = wanted.result_name;
-    let mut said = labels::read(&scratch.path(LABELS))
-        .and_then(|said| labels::add(&said, &mut changes).map(|()| said))
+    changes.name_template = options.result_name;
+    let mut reported = labels::read(&scratch.path(LABELS))
+        .and_then(|reported| labels::add(&reported, &mut changes).map(|()| reported))
         .map_err(because("HELIO_RESULT_LABELS takes KEY=VALUE lines or a JSON object"))?;
     let outcome = match printed {
-        Some(_) if wanted.pass_on => {
+        Some(_) if options.pass_on => {
             // Standard output comes last, so its values count.
             labels::read(&scratch.path(PRINTED))
-                .map(|printed| said.extend(printed))
-                .and_then(|()| labels::add(&said, &mut changes))
+                .map(|printed| reported.extend(printed))
+                .and_then(|()| labels::add(&reported, &mut changes))
                 .map_err(because("with --pass-on, standard output takes only KEY=VALUE lines or a JSON object"))?;
             Outcome::pass_on()
         }
         Some(result) if result.length() > 0 => result_of(result),
-        Some(_) if !wanted.allow_empty => {
+        Some(_) if !options.allow_empty => {
             return refused(
                 "the command wrote no result to standard output; with --allow-empty, such an image is done",
             );
@@ -74,7 +78,7 @@ pub fn outcome(wanted: Wanted<'_>, scratch: &Scratch, printed: Option<FileSource
         }
         _ => Outcome::done(),
     };
-    let outputs = outputs.into_iter().map(|output| output.to(wanted.outputs_to));
+    let outputs = outputs.into_iter().map(|output| output.to(options.outputs_to));
     Ok(outputs.fold(outcome.changes(changes), Outcome::output))
 }
 
@@ -90,7 +94,7 @@ fn result_of(file: FileSource) -> Outcome {
 }
 
 /// In the order of their names. The folder is about to be removed, so nothing in it is skipped.
-fn outputs(folder: &Path, fixed: &Changes) -> Result<Vec<Output>, String> {
+fn outputs(folder: &Path, fixed: &ResultChanges) -> Result<Vec<Output>, String> {
     let names = names_in(folder).map_err(|error| error.to_string())?;
     let mut outputs = Vec::new();
     for name in &names {
@@ -105,7 +109,7 @@ fn outputs(folder: &Path, fixed: &Changes) -> Result<Vec<Output>, String> {
         changes.name = Some(name.clone());
         if let Some(file) = names.get(&format!("{name}{LABELS_ENDING}")) {
             labels::read(&folder.join(file))
-                .and_then(|said| labels::add(&said, &mut changes))
+                .and_then(|reported| labels::add(&reported, &mut changes))
                 .map_err(|error| format!("{file:?}: {error}"))?;
         }
         outputs.push(Output::from_source(Arc::new(ClosedFile { path, length })).changes(changes));

@@ -15,7 +15,7 @@ use std::time::Duration;
 use rustix::process::Pid;
 
 use super::killing;
-use super::scratch::{self, Scratch};
+use super::scratch::{self, ScratchFolder};
 
 /// For the commands to end, and the worker's locks to be released.
 const SETTLE: Duration = Duration::from_millis(100);
@@ -24,56 +24,56 @@ const STARTING: char = '@';
 
 /// The worker's side. The process starts with the first command, and again if it has died.
 #[derive(Default)]
-pub struct Guard(Mutex<Guarded>);
+pub struct ProcessGuard(Mutex<GuardState>);
 
 #[derive(Default)]
-struct Guarded {
+struct GuardState {
     /// By the names of their scratch folders. One that is starting has no group yet.
     commands: BTreeMap<String, Option<Pid>>,
     process: Option<Child>,
 }
 
 /// While this lives, a command ends with the worker.
-pub struct Ward<'a> {
-    guard: &'a Guard,
+pub struct Registration<'a> {
+    guard: &'a ProcessGuard,
     name: String,
     group: Pid,
 }
 
-impl Guard {
+impl ProcessGuard {
     /// Starts a command in a process group of its own, which Ctrl-C does not reach. Its environment must name a file in `scratch`.
-    pub fn spawn(&self, command: &mut Command, scratch: &Scratch) -> io::Result<(Child, Ward<'_>)> {
+    pub fn spawn(&self, command: &mut Command, scratch: &ScratchFolder) -> io::Result<(Child, Registration<'_>)> {
         let name = scratch.name();
         self.change(|commands| commands.insert(name.clone(), None));
         let child = command.process_group(0).spawn().inspect_err(|_| self.change(|commands| commands.remove(&name)))?;
         let group = Pid::from_child(&child);
         self.change(|commands| commands.insert(name.clone(), Some(group)));
-        Ok((child, Ward { guard: self, name, group }))
+        Ok((child, Registration { guard: self, name, group }))
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Option<Pid>>) -> T) {
         let mut guarded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut guarded.commands);
-        if let Err(error) = guarded.tell().or_else(|_| guarded.tell()) {
+        if let Err(error) = guarded.send_commands().or_else(|_| guarded.send_commands()) {
             note!("helio: commands would outlive a killed worker, since their guard does not run: {error}");
         }
     }
 }
 
-impl Ward<'_> {
+impl Registration<'_> {
     pub fn group(&self) -> Pid {
         self.group
     }
 }
 
-impl Drop for Ward<'_> {
+impl Drop for Registration<'_> {
     fn drop(&mut self) {
         self.guard.change(|commands| commands.remove(&self.name));
     }
 }
 
-impl Guarded {
-    fn tell(&mut self) -> io::Result<()> {
+impl GuardState {
+    fn send_commands(&mut self) -> io::Result<()> {
         let process = self.process.take().map_or_else(start, Ok)?;
         let pipe = self.process.insert(process).stdin.as_mut().expect("it was started with one");
         let word = |(name, group): (&String, &Option<Pid>)| match group {
@@ -93,7 +93,7 @@ impl Guarded {
     }
 }
 
-impl Drop for Guarded {
+impl Drop for GuardState {
     fn drop(&mut self) {
         self.end();
     }

@@ -5,7 +5,7 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, getpid, kill_process_group};
 
-struct Process {
+struct ProcessInfo {
     parent: i32,
     group: i32,
     session: i32,
@@ -16,7 +16,7 @@ pub fn kill(group: Pid) {
     let all = processes();
     let mut groups = BTreeSet::from([group.as_raw_nonzero().get()]);
     while let Some((&leader, _)) = all.iter().find(|&(id, process)| {
-        let is_ours = |parent: &Process| groups.contains(&parent.group) && parent.session == process.session;
+        let is_ours = |parent: &ProcessInfo| groups.contains(&parent.group) && parent.session == process.session;
         *id == process.group && !groups.contains(id) && all.get(&process.parent).is_some_and(is_ours)
     }) {
         groups.insert(leader);
@@ -37,19 +37,20 @@ pub fn groups_that_mention(texts: &[String]) -> Vec<Pid> {
         texts.iter().any(|text| environment.contains(text))
     };
     // Group 1 would mean every process.
-    let is_near = |process: &Process| process.session == own.session && process.group != own.group && process.group > 1;
+    let is_near =
+        |process: &ProcessInfo| process.session == own.session && process.group != own.group && process.group > 1;
     let found = all.iter().filter(|&(&id, process)| is_near(process) && mentions(id));
     found.filter_map(|(_, process)| Pid::from_raw(process.group)).collect()
 }
 
-fn processes() -> BTreeMap<i32, Process> {
+fn processes() -> BTreeMap<i32, ProcessInfo> {
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry)).collect()
 }
 
-fn read(entry: &fs::DirEntry) -> Option<(i32, Process)> {
+fn read(entry: &fs::DirEntry) -> Option<(i32, ProcessInfo)> {
     let id = entry.file_name().to_str()?.parse().ok()?;
     let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
     // After the name in parentheses comes the state.
     let mut numbers = stat.rsplit_once(") ")?.1.split(' ').skip(1).map_while(|field| field.parse().ok());
-    Some((id, Process { parent: numbers.next()?, group: numbers.next()?, session: numbers.next()? }))
+    Some((id, ProcessInfo { parent: numbers.next()?, group: numbers.next()?, session: numbers.next()? }))
 }

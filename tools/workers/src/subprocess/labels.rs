@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use client::shell::worker::{Changes, REMOVE_KEY};
+use client::shell::worker::{REMOVE_KEY, ResultChanges};
 use client::sidecar::{BYTES_MAX, labels_of_json};
 use client::text_file;
 use proto::spelling::is_same_value;
@@ -28,7 +28,7 @@ pub fn read(path: &Path) -> Result<Pairs, String> {
 }
 
 /// Adds all that a command has said about one image. The last value of a key counts.
-pub fn add(pairs: &Pairs, changes: &mut Changes) -> Result<(), String> {
+pub fn add(pairs: &Pairs, changes: &mut ResultChanges) -> Result<(), String> {
     let mut labels: BTreeMap<&str, &str> = BTreeMap::new();
     let mut removed = Vec::new();
     for (key, value) in pairs {

@@ -14,12 +14,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open, test_kill_process_group};
 
-use super::guard::Ward;
+use super::guard::Registration;
 
 /// What a pipe holds.
 const PIPE_BYTES: usize = 1 << 16;
 /// How often the process group is checked. No event says that it is empty.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After waiting so long for a command's children, the worker says why.
 const NOTE_AFTER: Duration = Duration::from_secs(5);
 const LINGERING: &str = "the command has exited, but a process that it started keeps its output open; \
@@ -27,47 +27,54 @@ const LINGERING: &str = "the command has exited, but a process that it started k
 
 /// Where a command's standard output goes.
 #[derive(Clone, Copy)]
-pub struct Output<'a> {
+pub struct OutputCapture<'a> {
     pub file: &'a File,
     pub bytes_max: u64,
 }
 
 /// How a command ended.
-pub enum End {
+pub enum CommandEnd {
     Exited(ExitStatus),
     /// It was killed for this reason.
     Killed(String),
 }
 
 /// A command that leads its own process group.
-pub struct Running<'a> {
+pub struct RunningCommand<'a> {
     child: Child,
-    ward: Option<Ward<'a>>, // none once the group is empty, since its id may then be reused
+    registration: Option<Registration<'a>>, // none once the group is empty, since its id may then be reused
     exit: Option<(ExitStatus, Instant)>,
-    output: Option<Output<'a>>,
+    output: Option<OutputCapture<'a>>,
     output_bytes: u64,
-    said: Vec<u8>,
+    stderr_tail: Vec<u8>,
 }
 
-impl<'a> Running<'a> {
+impl<'a> RunningCommand<'a> {
     /// The child's standard error is a pipe; with `output`, so is its standard output.
-    pub fn new(child: Child, ward: Ward<'a>, output: Option<Output<'a>>) -> Running<'a> {
-        Running { child, ward: Some(ward), exit: None, output, output_bytes: 0, said: Vec::new() }
+    pub fn new(child: Child, registration: Registration<'a>, output: Option<OutputCapture<'a>>) -> RunningCommand<'a> {
+        RunningCommand {
+            child,
+            registration: Some(registration),
+            exit: None,
+            output,
+            output_bytes: 0,
+            stderr_tail: Vec::new(),
+        }
     }
 
     /// Waits for its end, and kills it once it is in `overtime`. Also returns the end of its standard error.
-    pub fn finish(mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<(End, Vec<u8>)> {
+    pub fn finish(mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<(CommandEnd, Vec<u8>)> {
         let end = self.follow(overtime);
-        if let Some(ward) = self.ward.take()
-            && !matches!(end, Ok(End::Exited(_)))
+        if let Some(registration) = self.registration.take()
+            && !matches!(end, Ok(CommandEnd::Exited(_)))
         {
-            super::killing::kill(ward.group());
+            super::killing::kill(registration.group());
         }
         self.child.wait()?;
-        Ok((end?, self.said))
+        Ok((end?, self.stderr_tail))
     }
 
-    fn follow(&mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<End> {
+    fn follow(&mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<CommandEnd> {
         let process = pidfd_open(Pid::from_child(&self.child), PidfdFlags::empty())?;
         let mut buffer = vec![0; PIPE_BYTES];
         let mut is_noted = false;
@@ -75,21 +82,21 @@ impl<'a> Running<'a> {
             if let Some(time) = overtime() {
                 break time;
             }
-            let [has_exited, has_output, has_said] = self.wait(&process)?;
+            let [has_exited, has_output, has_stderr] = self.wait(&process)?;
             if has_output && let Err(reason) = self.keep_output(&mut buffer) {
-                return Ok(End::Killed(reason));
+                return Ok(CommandEnd::Killed(reason));
             }
-            if has_said {
+            if has_stderr {
                 self.pass_on_errors(&mut buffer)?;
             }
             if has_exited {
                 self.exit = Some((self.child.wait()?, Instant::now()));
             }
             let Some((status, exited)) = self.exit else { continue };
-            self.ward.take_if(|ward| test_kill_process_group(ward.group()) == Err(Errno::SRCH));
-            let is_working = self.child.stdout.is_some() || self.child.stderr.is_some() && self.ward.is_some();
+            self.registration.take_if(|registration| test_kill_process_group(registration.group()) == Err(Errno::SRCH));
+            let is_working = self.child.stdout.is_some() || self.child.stderr.is_some() && self.registration.is_some();
             if !status.success() || !is_working {
-                return Ok(End::Exited(status));
+                return Ok(CommandEnd::Exited(status));
             }
             if !is_noted && exited.elapsed() > NOTE_AFTER {
                 note!("helio: waiting: {LINGERING}");
@@ -97,10 +104,10 @@ impl<'a> Running<'a> {
             }
         };
         let reason = format!("killed after {} s, the pool's time for an attempt", time.as_secs());
-        Ok(End::Killed(if self.exit.is_some() { format!("{reason}: {LINGERING}") } else { reason }))
+        Ok(CommandEnd::Killed(if self.exit.is_some() { format!("{reason}: {LINGERING}") } else { reason }))
     }
 
-    /// Whether the process, its standard output and its standard error have news, within `LOOK`.
+    /// Whether the process, its standard output and its standard error have news, within `POLL_INTERVAL`.
     fn wait(&self, process: &OwnedFd) -> io::Result<[bool; 3]> {
         let sources = [
             self.exit.is_none().then(|| process.as_fd()),
@@ -108,14 +115,14 @@ impl<'a> Running<'a> {
             self.child.stderr.as_ref().map(AsFd::as_fd),
         ];
         let mut watched: Vec<_> = sources.iter().flatten().map(|source| PollFd::new(source, PollFlags::IN)).collect();
-        rustix::io::retry_on_intr(|| poll(&mut watched, Timespec::try_from(LOOK).ok().as_ref()))?;
-        let mut news = watched.iter().map(|source| !source.revents().is_empty());
-        Ok(sources.map(|source| source.is_some() && news.next() == Some(true)))
+        rustix::io::retry_on_intr(|| poll(&mut watched, Timespec::try_from(POLL_INTERVAL).ok().as_ref()))?;
+        let mut ready = watched.iter().map(|source| !source.revents().is_empty());
+        Ok(sources.map(|source| source.is_some() && ready.next() == Some(true)))
     }
 
     /// The error is the reason why the attempt fails.
     fn keep_output(&mut self, buffer: &mut [u8]) -> Result<(), String> {
-        let Some(Output { mut file, bytes_max }) = self.output else { return Ok(()) };
+        let Some(OutputCapture { mut file, bytes_max }) = self.output else { return Ok(()) };
         let piece = read(&mut self.child.stdout, buffer).map_err(|error| format!("cannot read its result: {error}"))?;
         self.output_bytes += piece.len() as u64;
         if self.output_bytes > bytes_max {
@@ -128,8 +135,8 @@ impl<'a> Running<'a> {
         let piece = read(&mut self.child.stderr, buffer)?;
         // The job does not depend on whether anybody reads along.
         let _ = io::stderr().write_all(piece);
-        self.said.extend_from_slice(piece);
-        self.said.drain(..self.said.len().saturating_sub(REASON_BYTES_MAX));
+        self.stderr_tail.extend_from_slice(piece);
+        self.stderr_tail.drain(..self.stderr_tail.len().saturating_sub(REASON_BYTES_MAX));
         Ok(())
     }
 }

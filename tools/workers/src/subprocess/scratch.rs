@@ -14,14 +14,14 @@ const PRIVATE: u32 = 0o700;
 const TRIES: usize = 3;
 
 /// Dropping it removes the folder.
-pub struct Scratch {
+pub struct ScratchFolder {
     folder: TempDir,
     _lock: File,
 }
 
-impl Scratch {
-    pub fn new() -> io::Result<Scratch> {
-        (1..TRIES).fold(Scratch::make(), |made, _| made.or_else(|_| Scratch::make()))
+impl ScratchFolder {
+    pub fn new() -> io::Result<ScratchFolder> {
+        (1..TRIES).fold(ScratchFolder::make(), |made, _| made.or_else(|_| ScratchFolder::make()))
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -38,7 +38,7 @@ impl Scratch {
         File::options().read(true).write(true).create_new(true).mode(0o600).open(self.path(name))
     }
 
-    fn make() -> io::Result<Scratch> {
+    fn make() -> io::Result<ScratchFolder> {
         let mut builder = tempfile::Builder::new();
         let folder =
             builder.prefix(PREFIX).rand_bytes(RANDOM_BYTES).permissions(Permissions::from_mode(PRIVATE)).tempdir()?;
@@ -46,11 +46,11 @@ impl Scratch {
         // Where there are no locks, nothing is swept either.
         let _ = lock.lock();
         folder.path().metadata()?;
-        Ok(Scratch { folder, _lock: lock })
+        Ok(ScratchFolder { folder, _lock: lock })
     }
 }
 
-/// The last part of the path of the folder with this [`Scratch::name`].
+/// The last part of the path of the folder with this [`ScratchFolder::name`].
 pub fn folder_name(name: &str) -> String {
     format!("{PREFIX}{name}")
 }
@@ -77,9 +77,9 @@ fn lock_if_left(path: &Path) -> Option<File> {
 }
 
 /// Writes a file, and keeps its first error to itself: to a `Worker`, that would be no fault of the image.
-pub struct Download(pub io::Result<File>);
+pub struct DownloadFile(pub io::Result<File>);
 
-impl Write for Download {
+impl Write for DownloadFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Ok(file) = &mut self.0
             && let Err(error) = file.write_all(bytes)

@@ -18,18 +18,18 @@ use crate::traffic::sending::Workload;
 pub type Acceptance<'a> = Box<dyn FnOnce() -> Result<(), String> + 'a>;
 
 /// Who waits for the outcome of each image, by its name. `None` once the process has ended.
-type Waiting = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
+type PendingImages = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
 
 /// Dropping it ends the process.
-pub struct Python {
+pub struct PythonCameras {
     child: Child,
     orders: Mutex<ChildStdin>,
-    waiting: Arc<Waiting>,
+    waiting: Arc<PendingImages>,
     _image: NamedTempFile,
 }
 
-impl Python {
-    pub fn start(load: &Workload, gateways: &[String], keys: &[PathBuf]) -> Result<Python, String> {
+impl PythonCameras {
+    pub fn start(load: &Workload, gateways: &[String], keys: &[PathBuf]) -> Result<PythonCameras, String> {
         let image = python::file_with(&load.image)?;
         let keys = Vec::from_iter(keys.iter().map(|path| path.to_string_lossy()));
         let threads = keys.len() * load.in_flight;
@@ -44,7 +44,12 @@ impl Python {
             let waiting = waiting.clone();
             move || pass_on(outcomes, &waiting)
         });
-        Ok(Python { orders: Mutex::new(child.stdin.take().expect("piped above")), child, waiting, _image: image })
+        Ok(PythonCameras {
+            orders: Mutex::new(child.stdin.take().expect("piped above")),
+            child,
+            waiting,
+            _image: image,
+        })
     }
 
     pub fn submit(&self, camera: usize, count: u64, to: &str) -> Result<Acceptance<'static>, String> {
@@ -62,7 +67,7 @@ impl Python {
     }
 }
 
-impl Drop for Python {
+impl Drop for PythonCameras {
     fn drop(&mut self) {
         // Both fail only for a child that is gone already.
         _ = self.child.kill();
@@ -70,7 +75,7 @@ impl Drop for Python {
     }
 }
 
-fn pass_on(outcomes: impl BufRead, waiting: &Waiting) {
+fn pass_on(outcomes: impl BufRead, waiting: &PendingImages) {
     let lock = || waiting.lock().unwrap_or_else(PoisonError::into_inner);
     for line in outcomes.lines().map_while(Result::ok) {
         let (name, error) = line.split_once(' ').unwrap_or((&line, ""));

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::trial::{CAMERAS_OF_A_NODE, Measured, Trial};
-use crate::commands::scaling::case::{Case, Destination};
+use super::trial::{BandwidthMeasurement, BandwidthTrial, CAMERAS_PER_NODE};
+use crate::commands::scaling::case::{Destination, ScalingCase};
 use crate::commands::scaling::results::{BUILDS, Point, Results};
-use crate::report::chart::{Axis, Chart, Line, Style};
+use crate::report::chart::{Axis, Chart, ChartLine, LineStyle};
 use crate::report::numbers::{round, shown};
 
-pub struct Rates<'a> {
-    pub trial: &'a Trial,
+pub struct BandwidthReport<'a> {
+    pub trial: &'a BandwidthTrial,
     pub rounds: usize,
     /// In the order of their cases.
-    pub points: Vec<Point<Measured>>,
+    pub points: Vec<Point<BandwidthMeasurement>>,
 }
 
 /// The medians of one build at one point.
@@ -26,7 +26,7 @@ struct Figures {
     written: Option<f64>,
 }
 
-impl Measured {
+impl BandwidthMeasurement {
     fn rate(&self) -> f64 {
         self.images as f64 / self.seconds
     }
@@ -36,13 +36,13 @@ impl Measured {
     }
 }
 
-impl Results for Rates<'_> {
+impl Results for BandwidthReport<'_> {
     fn title(&self) -> String {
-        let Trial { bits_per_second, cameras, load, copies, restarts, .. } = self.trial;
+        let BandwidthTrial { bits_per_second, cameras, load, copies, restarts, .. } = self.trial;
         format!(
             "bandwidth={}Mbit cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}{}",
             *bits_per_second as f64 / 1e6,
-            cameras.map_or(format!("{CAMERAS_OF_A_NODE}/node"), |count| count.to_string()),
+            cameras.map_or(format!("{CAMERAS_PER_NODE}/node"), |count| count.to_string()),
             load.in_flight,
             load.image.len(),
             self.rounds,
@@ -90,7 +90,7 @@ impl Results for Rates<'_> {
 
     /// One for each load, all on the same scale.
     fn charts(&self) -> Vec<Chart> {
-        let rates = self.points.iter().flat_map(|point| point.builds.iter().flatten().map(Measured::rate));
+        let rates = self.points.iter().flat_map(|point| point.builds.iter().flatten().map(BandwidthMeasurement::rate));
         let rate_max = rates.chain(self.points.iter().map(|point| self.trial.allowed(point.case))).fold(1.0, f64::max);
         let nodes = BTreeSet::from_iter(self.points.iter().map(|point| point.case.nodes).chain([0]));
         let loads = self.points.chunk_by(|one, next| one.case.load() == next.case.load());
@@ -105,10 +105,11 @@ impl Results for Rates<'_> {
     }
 }
 
-impl Rates<'_> {
-    fn figures(&self, point: &Point<Measured>, build: usize) -> Figures {
-        let rate_at = |point: &Point<Measured>| point.median(build, |run| Some(run.rate())).unwrap_or(0.0);
-        let is_alike = |other: &&Point<Measured>| Case { nodes: point.case.nodes, ..other.case } == point.case;
+impl BandwidthReport<'_> {
+    fn figures(&self, point: &Point<BandwidthMeasurement>, build: usize) -> Figures {
+        let rate_at = |point: &Point<BandwidthMeasurement>| point.median(build, |run| Some(run.rate())).unwrap_or(0.0);
+        let is_alike =
+            |other: &&Point<BandwidthMeasurement>| ScalingCase { nodes: point.case.nodes, ..other.case } == point.case;
         Figures {
             rate: rate_at(point),
             growth: rate_at(point) / rate_at(self.points.iter().find(is_alike).unwrap_or(point)),
@@ -118,7 +119,7 @@ impl Rates<'_> {
         }
     }
 
-    fn point_json(&self, point: &Point<Measured>) -> Value {
+    fn point_json(&self, point: &Point<BandwidthMeasurement>) -> Value {
         let mut object = point.case_json();
         object["cameras"] = self.trial.cameras_of(point.case).into();
         object["allowed_per_second"] = round(self.trial.allowed(point.case)).into();
@@ -139,10 +140,11 @@ impl Rates<'_> {
         object
     }
 
-    fn lines(&self, points: &[Point<Measured>]) -> Vec<Line> {
+    fn lines(&self, points: &[Point<BandwidthMeasurement>]) -> Vec<ChartLine> {
         let label = format!("what {} Mbit/s a node allow", self.trial.bits_per_second as f64 / 1e6);
         let allowed = points.iter().map(|point| (point.case.nodes as f64, self.trial.allowed(point.case)));
-        let mut lines = vec![Line { style: Style { label, color: 2, is_dashed: true }, points: allowed.collect() }];
+        let mut lines =
+            vec![ChartLine { style: LineStyle { label, color: 2, is_dashed: true }, points: allowed.collect() }];
         let all_cores = BTreeSet::from_iter(points.iter().map(|point| point.case.cores));
         for &cores in &all_cores {
             for (build, name) in ["measured", "other build"].into_iter().enumerate().take(points[0].builds.len()) {
@@ -150,13 +152,13 @@ impl Rates<'_> {
                 let color = lines.len() - usize::from(lines.len() <= 2);
                 let own = points.iter().filter(|point| point.case.cores == cores);
                 let points = own.map(|point| (point.case.nodes as f64, self.figures(point, build).rate)).collect();
-                lines.push(Line { style: Style { label, color, is_dashed: false }, points });
+                lines.push(ChartLine { style: LineStyle { label, color, is_dashed: false }, points });
             }
         }
         lines
     }
 }
 
-fn verb_of(case: Case) -> &'static str {
+fn verb_of(case: ScalingCase) -> &'static str {
     if case.to == Destination::Pool { "accepted" } else { "delivered" }
 }

@@ -10,62 +10,62 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Image, KeySource, MemorySource, Options, Sender};
 
-use super::python::{Acceptance, Python};
-use crate::commands::scaling::case::{Case, Destination, Language};
+use super::python::{Acceptance, PythonCameras};
+use crate::commands::scaling::case::{Destination, Language, ScalingCase};
 use crate::commands::scaling::trial::POOL;
 use crate::failure::failed;
-use crate::harness::names::{Kind, Names};
-use crate::harness::testbed::{PATIENCE, Testbed};
+use crate::harness::names::{InboxKind, RunNames};
+use crate::harness::testbed::{TIMEOUT, Testbed};
 use crate::parallel;
-use crate::traffic::audit::{Audit, Tally};
+use crate::traffic::audit::{ArrivalTally, DeliveryAudit};
 use crate::traffic::receiving::take_until;
 use crate::traffic::sending::Workload;
 
-const WORKERS_OF_A_NODE: usize = 2;
+const WORKERS_PER_NODE: usize = 2;
 /// How often a thread that waits looks whether the run is over.
-const LOOK: Duration = Duration::from_millis(20);
-const READER_LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const READER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Background senders and receivers whose images are counted and checked.
-pub struct Traffic<'a> {
-    case: Case,
+pub struct BandwidthTraffic<'a> {
+    case: ScalingCase,
     load: &'a Workload,
     options: Options,
     gateways: Vec<String>,
     keys: Vec<PathBuf>, // of each camera
-    queues: Vec<Queue>,
+    queues: Vec<ReaderQueue>,
     accepted: AtomicU64,
     received: AtomicU64,
-    tally: Mutex<Tally>,
+    tally: Mutex<ArrivalTally>,
     stops_sending: AtomicBool,
     stops_reading: AtomicBool,
 }
 
 /// An inbox or a pool.
-struct Queue {
+struct ReaderQueue {
     name: String,
     backlog: AtomicU64, // submitted and not yet received
 }
 
-impl<'a> Traffic<'a> {
+impl<'a> BandwidthTraffic<'a> {
     /// Registers the names, and makes the cameras' keys.
-    pub fn prepare(case: Case, cameras: usize, load: &'a Workload, testbed: &Testbed) -> Result<Self, String> {
-        let names = Names::fixed(&testbed.options)?;
+    pub fn prepare(case: ScalingCase, cameras: usize, load: &'a Workload, testbed: &Testbed) -> Result<Self, String> {
+        let names = RunNames::fixed(&testbed.options)?;
         let queues = match case.to {
-            Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.of(&camera.to_string()))),
+            Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.name_for(&camera.to_string()))),
             _ => vec![POOL.to_owned()],
         };
         for name in &queues {
-            names.register(name, if case.to == Destination::Inboxes { Kind::Ordered } else { Kind::Pool })?;
+            names.register(name, if case.to == Destination::Inboxes { InboxKind::Ordered } else { InboxKind::Pool })?;
         }
 
-        Ok(Traffic {
+        Ok(BandwidthTraffic {
             case,
             load,
             options: testbed.options.clone(),
             gateways: testbed.urls(),
-            keys: testbed.camera_keys(cameras, &names.of("*"))?,
-            queues: queues.into_iter().map(|name| Queue { name, backlog: AtomicU64::new(0) }).collect(),
+            keys: testbed.camera_keys(cameras, &names.name_for("*"))?,
+            queues: queues.into_iter().map(|name| ReaderQueue { name, backlog: AtomicU64::new(0) }).collect(),
             accepted: AtomicU64::new(0),
             received: AtomicU64::new(0),
             tally: Mutex::default(),
@@ -89,11 +89,11 @@ impl<'a> Traffic<'a> {
     /// Images flow while `measure` runs. Fails if one is lost, repeated, changed or out of order.
     pub fn run_beside<T>(&self, measure: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
         let is_python = self.case.from == Language::Python;
-        let python = is_python.then(|| Python::start(self.load, &self.gateways, &self.keys)).transpose()?;
+        let python = is_python.then(|| PythonCameras::start(self.load, &self.gateways, &self.keys)).transpose()?;
         let python = python.as_ref();
         let readers = match self.case.to {
             Destination::Inboxes => self.queues.len(),
-            Destination::Workers => WORKERS_OF_A_NODE * self.case.nodes as usize,
+            Destination::Workers => WORKERS_PER_NODE * self.case.nodes as usize,
             _ => 0,
         };
         let (measured, counts) = thread::scope(|scope| {
@@ -126,7 +126,7 @@ impl<'a> Traffic<'a> {
                 .then_some(())
                 .ok_or(format!("{accepted} images were accepted, but {waiting} wait"));
         }
-        let mut audit: Audit = self.tally.lock().unwrap_or_else(PoisonError::into_inner).judge(counts);
+        let mut audit: DeliveryAudit = self.tally.lock().unwrap_or_else(PoisonError::into_inner).judge(counts);
         // Workers and the threads of a Python camera keep no order.
         if self.case.to == Destination::Workers || self.case.from == Language::Python {
             audit.out_of_order = 0;
@@ -135,7 +135,7 @@ impl<'a> Traffic<'a> {
     }
 
     /// Returns how many of its images were accepted.
-    fn camera(&self, number: usize, python: Option<&Python>) -> Result<u64, String> {
+    fn camera(&self, number: usize, python: Option<&PythonCameras>) -> Result<u64, String> {
         let queue = &self.queues[number % self.queues.len()];
         if let Some(python) = python {
             return self.send(queue, |count| python.submit(number, count, &queue.name));
@@ -154,7 +154,11 @@ impl<'a> Traffic<'a> {
     }
 
     /// Waits for readers that fall behind, so that the rate is one that can last.
-    fn send<'s>(&self, queue: &Queue, submit: impl Fn(u64) -> Result<Acceptance<'s>, String>) -> Result<u64, String> {
+    fn send<'s>(
+        &self,
+        queue: &ReaderQueue,
+        submit: impl Fn(u64) -> Result<Acceptance<'s>, String>,
+    ) -> Result<u64, String> {
         let backlog_max = ((2 * self.load.in_flight + 8) * self.keys.len() / self.queues.len()) as u64;
         let may_submit = || !self.has_readers() || queue.backlog.load(Relaxed) < backlog_max;
         let mut pending = VecDeque::new();
@@ -172,7 +176,7 @@ impl<'a> Traffic<'a> {
                     self.accepted.fetch_add(1, Relaxed);
                 }
                 None if stops => return Ok(count),
-                None => thread::sleep(LOOK),
+                None => thread::sleep(POLL_INTERVAL),
             }
         }
     }
@@ -185,7 +189,7 @@ impl<'a> Traffic<'a> {
             _ = queue.backlog.fetch_update(Relaxed, Relaxed, |backlog| backlog.checked_sub(1));
         };
         let worker = (self.case.to == Destination::Workers).then(|| format!("worker-{number}"));
-        take_until(&self.options, &queue.name, worker.as_deref(), READER_LOOK, &self.stops_reading, note)
+        take_until(&self.options, &queue.name, worker.as_deref(), READER_POLL_INTERVAL, &self.stops_reading, note)
     }
 }
 
@@ -193,8 +197,8 @@ impl<'a> Traffic<'a> {
 fn await_count(count: impl Fn() -> u64, goal: u64) {
     let mut reached = count();
     let mut progressed_at = Instant::now();
-    while reached < goal && progressed_at.elapsed() < PATIENCE {
-        thread::sleep(LOOK);
+    while reached < goal && progressed_at.elapsed() < TIMEOUT {
+        thread::sleep(POLL_INTERVAL);
         if count() > reached {
             reached = count();
             progressed_at = Instant::now();

@@ -7,17 +7,17 @@ use std::time::{Duration, Instant};
 
 use cluster::network::{NODES_MAX, Network};
 
-use super::traffic::Traffic;
-use crate::commands::scaling::case::{Case, Destination};
+use super::traffic::BandwidthTraffic;
+use crate::commands::scaling::case::{Destination, ScalingCase};
 use crate::commands::scaling::deployment;
 use crate::failure::{failed, text};
 use crate::harness::testbed::Testbed;
-use crate::measure::leader::Leader;
+use crate::measure::leader::LeaderCounters;
 use crate::measure::load;
 use crate::traffic::sending::Workload;
 
 /// Unless `--cameras` is given.
-pub const CAMERAS_OF_A_NODE: usize = 4;
+pub const CAMERAS_PER_NODE: usize = 4;
 /// The least warm-up once images flow: senders move to their homes, and a busy inbox is spread.
 const WARM_UP: Duration = Duration::from_secs(3);
 /// The bandwidth must allow so many in the measured time.
@@ -26,7 +26,7 @@ const IMAGES_MIN: usize = 50;
 const AFTER_RESTART: Duration = Duration::from_secs(20);
 
 /// What all runs have in common.
-pub struct Trial {
+pub struct BandwidthTrial {
     pub bits_per_second: u64,
     pub cameras: Option<usize>,
     pub load: Workload,
@@ -38,7 +38,7 @@ pub struct Trial {
 
 /// What happened during the measured time of one run.
 #[derive(Clone, Copy)]
-pub struct Measured {
+pub struct BandwidthMeasurement {
     pub seconds: f64,
     /// Delivered, or accepted if nobody receives.
     pub images: u64,
@@ -49,7 +49,7 @@ pub struct Measured {
 }
 
 /// The counts so far.
-struct Totals {
+struct TrafficTotals {
     at: Instant,
     accepted: u64,
     received: u64,
@@ -57,9 +57,9 @@ struct Totals {
     written_bytes: u64,
 }
 
-impl Trial {
+impl BandwidthTrial {
     /// Finds what cannot be measured, before anything starts.
-    pub fn check(&self, cases: &BTreeSet<Case>) -> Result<(), String> {
+    pub fn check(&self, cases: &BTreeSet<ScalingCase>) -> Result<(), String> {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed(&self.dir.display().to_string()))?;
         for case in cases {
             if !matches!(case.to, Destination::Inboxes | Destination::Pool | Destination::Workers) {
@@ -93,19 +93,19 @@ impl Trial {
     }
 
     /// Images a second, if each entered as many nodes as it has copies, and nothing else used the network.
-    pub fn allowed(&self, case: Case) -> f64 {
+    pub fn allowed(&self, case: ScalingCase) -> f64 {
         let copies = u64::from(self.copies);
         (case.nodes * self.bits_per_second / 8) as f64 / (copies * self.load.image.len() as u64) as f64
     }
 
-    pub fn cameras_of(&self, case: Case) -> usize {
-        self.cameras.unwrap_or(CAMERAS_OF_A_NODE * case.nodes as usize)
+    pub fn cameras_of(&self, case: ScalingCase) -> usize {
+        self.cameras.unwrap_or(CAMERAS_PER_NODE * case.nodes as usize)
     }
 
-    pub fn run(&self, case: Case, program: &Path) -> Result<Measured, String> {
+    pub fn run(&self, case: ScalingCase, program: &Path) -> Result<BandwidthMeasurement, String> {
         let network = Network::make(case.nodes).map_err(text)?;
         let mut testbed = deployment::start(case, self.copies, program, &self.dir, network.places())?;
-        let traffic = Traffic::prepare(case, self.cameras_of(case), &self.load, &testbed)?;
+        let traffic = BandwidthTraffic::prepare(case, self.cameras_of(case), &self.load, &testbed)?;
         network.limit(self.bits_per_second).map_err(text)?;
         let measured = traffic.run_beside(|| self.measure(&mut testbed, &network, &traffic));
         testbed.check_alive()?;
@@ -116,7 +116,12 @@ impl Trial {
         WARM_UP.max(self.load.duration / 4)
     }
 
-    fn measure(&self, testbed: &mut Testbed, network: &Network, traffic: &Traffic<'_>) -> Result<Measured, String> {
+    fn measure(
+        &self,
+        testbed: &mut Testbed,
+        network: &Network,
+        traffic: &BandwidthTraffic<'_>,
+    ) -> Result<BandwidthMeasurement, String> {
         traffic.await_flow();
         thread::sleep(self.warm_up());
         if self.restarts {
@@ -124,7 +129,7 @@ impl Trial {
             thread::sleep(AFTER_RESTART);
         }
         let totals = || {
-            Ok::<_, String>(Totals {
+            Ok::<_, String>(TrafficTotals {
                 at: Instant::now(),
                 accepted: traffic.accepted(),
                 received: traffic.received(),
@@ -132,18 +137,20 @@ impl Trial {
                 written_bytes: testbed.process_ids().into_iter().map(|id| load::figure(id, "io", "write_bytes:")).sum(),
             })
         };
-        let leader = Leader::now(&testbed.options);
+        let leader = LeaderCounters::now(&testbed.options);
         let before = totals()?;
         thread::sleep(self.load.duration);
         let after = totals()?;
         let accepted = after.accepted - before.accepted;
-        Ok(Measured {
+        Ok(BandwidthMeasurement {
             seconds: (after.at - before.at).as_secs_f64(),
             images: if traffic.has_readers() { after.received - before.received } else { accepted },
             accepted_bytes: accepted * self.load.image.len() as u64,
             entered_bytes: after.entered_bytes - before.entered_bytes,
             written_bytes: after.written_bytes - before.written_bytes,
-            has_same_leader: leader.zip(Leader::now(&testbed.options)).is_some_and(|(then, now)| now.is_still(then)),
+            has_same_leader: leader
+                .zip(LeaderCounters::now(&testbed.options))
+                .is_some_and(|(then, now)| now.is_still(then)),
         })
     }
 }

@@ -19,23 +19,23 @@ use crate::seam::small_map::SmallMap;
 
 /// Round-trip times between voters, which lengthen the election timeouts of distant ones.
 #[derive(Debug, Default)]
-pub(super) struct Distance {
+pub(super) struct LatencySlack {
     round_trips_us: SmallMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one
-    told_ticks: u8,                                  // by the last leader
-    held_back: usize,                                // see `holds_back`
+    own_ticks: u8,                                   // by the last leader
+    skipped: usize,                                  // see `skips_tick`
 }
 
-impl Distance {
+impl LatencySlack {
     /// The slack of this node as a follower.
-    pub fn told_ticks(&self) -> u8 {
-        self.told_ticks
+    pub fn own_ticks(&self) -> u8 {
+        self.own_ticks
     }
 
     /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the last leader.
     pub fn ticks_of(&self, node: NodeId) -> u8 {
         let shortest_us = self.round_trips_us.get(&node).and_then(|all| all.iter().min());
         let ticks = |us: &u64| (us.saturating_mul(SLACK_ROUND_TRIPS) / TICK_US).min(SLACK_TICKS_MAX.into()) as u8;
-        shortest_us.map_or(self.told_ticks, ticks)
+        shortest_us.map_or(self.own_ticks, ticks)
     }
 
     /// Gives the heartbeats among `messages` their context.
@@ -49,7 +49,7 @@ impl Distance {
     pub fn on_message(&mut self, message: &mut RaftMessage, voters: &BTreeSet<NodeId>, now: Now) {
         let kind = kind_of(message.kind);
         if kind == Some(MessageType::MsgHeartbeat) {
-            self.told_ticks = message.context.get(8).map_or(0, |ticks| SLACK_TICKS_MAX.min(*ticks));
+            self.own_ticks = message.context.get(8).map_or(0, |ticks| SLACK_TICKS_MAX.min(*ticks));
         } else if kind == Some(MessageType::MsgHeartbeatResponse) {
             let context = std::mem::take(&mut message.context);
             let Some(sent) = context.first_chunk() else { return };
@@ -61,10 +61,10 @@ impl Distance {
     }
 
     /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack` longer.
-    pub fn holds_back(&mut self, ticks: usize, slack: u8) -> bool {
+    pub fn skips_tick(&mut self, ticks: usize, slack: u8) -> bool {
         let (slack, all) = (usize::from(slack), ticks + usize::from(slack));
-        let sum = self.held_back % all + slack;
-        self.held_back = sum % all;
+        let sum = self.skipped % all + slack;
+        self.skipped = sum % all;
         sum >= all
     }
 }
@@ -77,8 +77,8 @@ mod tests {
     const FOLLOWER: NodeId = NodeId(2);
 
     /// The slack that a follower is told after heartbeats with these round trips.
-    fn told_after(round_trips_ms: &[u64]) -> u8 {
-        let (mut leader, mut follower) = (Distance::default(), Distance::default());
+    fn slack_after(round_trips_ms: &[u64]) -> u8 {
+        let (mut leader, mut follower) = (LatencySlack::default(), LatencySlack::default());
         let (voters, mut now) = (BTreeSet::from([NodeId(1), FOLLOWER]), Now::default());
         for ms in round_trips_ms.iter().chain([&0]) {
             let kind = number_of(MessageType::MsgHeartbeat);
@@ -91,23 +91,23 @@ mod tests {
             leader.on_message(&mut answer, &voters, now);
             assert!(answer.context.is_empty());
         }
-        follower.told_ticks()
+        follower.own_ticks()
     }
 
     #[test]
     fn only_a_lasting_distance_gives_slack() {
-        assert_eq!(told_after(&[1, 10, 2]), 0);
-        assert_eq!(told_after(&[1, 900, 800, 700]), 0, "a pause");
-        assert_eq!(told_after(&[300, 900, 310]), 24);
-        assert_eq!(told_after(&[[1].as_slice(), &[300; ROUND_TRIPS_KEPT]].concat()), 24, "it moved away");
-        assert_eq!(told_after(&[60_000]), SLACK_TICKS_MAX);
+        assert_eq!(slack_after(&[1, 10, 2]), 0);
+        assert_eq!(slack_after(&[1, 900, 800, 700]), 0, "a pause");
+        assert_eq!(slack_after(&[300, 900, 310]), 24);
+        assert_eq!(slack_after(&[[1].as_slice(), &[300; ROUND_TRIPS_KEPT]].concat()), 24, "it moved away");
+        assert_eq!(slack_after(&[60_000]), SLACK_TICKS_MAX);
     }
 
     #[test]
     fn timeout_takes_as_many_ticks_longer_as_the_slack_says() {
         for slack in 0..=SLACK_TICKS_MAX {
-            let mut distance = Distance::default();
-            let held = (0..10 + slack).filter(|_| distance.holds_back(10, slack)).count();
+            let mut distance = LatencySlack::default();
+            let held = (0..10 + slack).filter(|_| distance.skips_tick(10, slack)).count();
             assert_eq!(held, usize::from(slack));
         }
     }

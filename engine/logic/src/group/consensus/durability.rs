@@ -16,12 +16,12 @@ use proto::ids::{NodeId, Term};
 use proto::peer::RaftMessage;
 
 use crate::group::consensus::settings::WAITING_MAX;
-use crate::group::log::vote::{Healing, Vote};
+use crate::group::log::vote::{LogLoss, Vote};
 use crate::seam::mutant::Mutant;
 
 /// A Ready that was handed to the disk.
 #[derive(Debug)]
-struct Waiting {
+struct PendingReady {
     number: u64,
     // Durable once `vote_done` and `entries_done` have reached these.
     vote: u64,
@@ -33,7 +33,7 @@ struct Waiting {
 #[derive(Debug)]
 pub(super) struct Durability {
     // Ascending by number, vote and entries.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingReady>,
     // The current term and vote. The counter identifies the write.
     vote: Vote,
     vote_done: u64,
@@ -46,7 +46,7 @@ pub(super) struct Durability {
 
 /// A released Ready: everything it promised is durable.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Released {
+pub(super) struct DurableReady {
     pub number: u64,
     pub messages: Vec<RaftMessage>,
 }
@@ -67,26 +67,26 @@ impl Durability {
     }
 
     /// Sets the current term and vote.
-    pub fn want_vote(&mut self, term: Term, voted: NodeId) {
+    pub fn set_vote(&mut self, term: Term, voted: NodeId) {
         if (term, voted) != (self.vote.term, self.vote.voted) {
             self.vote = self.vote.next(term, voted);
         }
     }
 
     /// The log is complete again.
-    pub fn want_whole(&mut self) {
-        if self.vote.healing != Healing::Whole {
-            self.vote = Vote { healing: Healing::Whole, ..self.vote.next(self.vote.term, self.vote.voted) };
+    pub fn clear_log_loss(&mut self) {
+        if self.vote.log_loss != LogLoss::Nothing {
+            self.vote = Vote { log_loss: LogLoss::Nothing, ..self.vote.next(self.vote.term, self.vote.voted) };
         }
     }
 
     /// The log lost entries. This must be durable before the node votes again.
-    pub fn want_healing(&mut self, lost: Healing) {
-        self.vote = Vote { healing: lost, ..self.vote.next(self.vote.term, self.vote.voted) };
+    pub fn set_log_loss(&mut self, lost: LogLoss) {
+        self.vote = Vote { log_loss: lost, ..self.vote.next(self.vote.term, self.vote.voted) };
     }
 
     /// Whether other nodes vote, too. No entry is written before this is durable.
-    pub fn want_others(&mut self, others_vote: bool) {
+    pub fn set_others_vote(&mut self, others_vote: bool) {
         if self.vote.others_vote != others_vote {
             self.vote = Vote { others_vote, ..self.vote.next(self.vote.term, self.vote.voted) };
         }
@@ -98,37 +98,37 @@ impl Durability {
     }
 
     /// What the log lost; perhaps not yet durable.
-    pub fn healing(&self) -> Healing {
-        self.vote.healing
+    pub fn log_loss(&self) -> LogLoss {
+        self.vote.log_loss
     }
 
     /// Entries were appended to the log in memory.
-    pub fn add_entries(&mut self, mark: u64) {
-        assert!(mark > self.entries_added, "mark {mark} after {}", self.entries_added);
-        self.entries_added = mark;
+    pub fn add_entries(&mut self, append_seq: u64) {
+        assert!(append_seq > self.entries_added, "mark {append_seq} after {}", self.entries_added);
+        self.entries_added = append_seq;
     }
 
     /// Queues a Ready until everything wanted and added so far is durable. Its messages are sent when it is released.
-    pub fn wait(&mut self, number: u64, messages: Vec<RaftMessage>) {
+    pub fn enqueue(&mut self, number: u64, messages: Vec<RaftMessage>) {
         assert!(self.waiting.back().is_none_or(|last| last.number < number));
         assert!(self.waiting.len() < WAITING_MAX, "the caller must check `has_room`");
-        self.waiting.push_back(Waiting { number, vote: self.vote.counter, entries: self.entries_added, messages });
+        self.waiting.push_back(PendingReady { number, vote: self.vote.counter, entries: self.entries_added, messages });
     }
 
     /// The next Ready that is durable, in order.
-    pub fn release(&mut self) -> Option<Released> {
+    pub fn release(&mut self) -> Option<DurableReady> {
         let first = self.waiting.front()?;
         let vote_owed = first.vote > self.vote_done && !Mutant::VoteBeforeSync.is_planted();
         let entries_owed = first.entries > self.entries_done && !Mutant::AckBeforeSync.is_planted();
         if vote_owed || entries_owed {
             return None;
         }
-        self.waiting.pop_front().map(|first| Released { number: first.number, messages: first.messages })
+        self.waiting.pop_front().map(|first| DurableReady { number: first.number, messages: first.messages })
     }
 
     /// The vote to write now, if it is not durable and no write is running.
     pub fn start_vote(&mut self) -> Option<Vote> {
-        if self.vote_writing.is_some() || self.vote_durable() {
+        if self.vote_writing.is_some() || self.is_vote_durable() {
             return None;
         }
         self.vote_writing = Some(self.vote.counter);
@@ -136,14 +136,14 @@ impl Durability {
     }
 
     /// The vote write finished: both copies are durable.
-    pub fn vote_written(&mut self) {
+    pub fn on_vote_written(&mut self) {
         self.vote_done = self.vote_writing.take().expect("a vote write was under way");
         assert!(self.vote_done <= self.vote.counter);
     }
 
     /// Whether a flush may start: only one runs at a time, and term and vote must be durable first.
     pub fn may_flush(&self) -> bool {
-        !self.flushing && self.vote_durable() && self.entries_done < self.entries_added
+        !self.flushing && self.is_vote_durable() && self.entries_done < self.entries_added
     }
 
     /// A flush starts.
@@ -152,12 +152,16 @@ impl Durability {
         self.flushing = true;
     }
 
-    /// The flush finished, and everything up to `mark` is durable. A long append may need several flushes.
-    pub fn flushed(&mut self, mark: u64) {
+    /// The flush finished, and everything up to `append_seq` is durable. A long append may need several flushes.
+    pub fn on_flushed(&mut self, append_seq: u64) {
         assert!(self.flushing, "a flush was under way");
-        assert!(self.entries_done <= mark && mark <= self.entries_added, "mark {mark} of {}", self.entries_added);
+        assert!(
+            self.entries_done <= append_seq && append_seq <= self.entries_added,
+            "mark {append_seq} of {}",
+            self.entries_added
+        );
         self.flushing = false;
-        self.entries_done = mark;
+        self.entries_done = append_seq;
     }
 
     /// Whether these are the current term and vote.
@@ -166,17 +170,17 @@ impl Durability {
     }
 
     /// Whether the current term and vote are durable.
-    pub fn vote_durable(&self) -> bool {
+    pub fn is_vote_durable(&self) -> bool {
         self.vote_done == self.vote.counter
     }
 
     /// Whether everything is durable.
-    pub fn settled(&self) -> bool {
-        (self.vote_durable() || Mutant::VoteBeforeSync.is_planted()) && self.entries_done == self.entries_added
+    pub fn is_all_durable(&self) -> bool {
+        (self.is_vote_durable() || Mutant::VoteBeforeSync.is_planted()) && self.entries_done == self.entries_added
     }
 
     /// Whether another Ready can wait.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.waiting.len() < WAITING_MAX
     }
 }
@@ -195,12 +199,12 @@ mod tests {
             voted: NodeId(voted),
             cluster: ClusterId(1),
             node: NodeId(1),
-            healing: Healing::Whole,
+            log_loss: LogLoss::Nothing,
             others_vote: true,
         };
         let mut durability = Durability::new(vote);
         assert!(durability.start_vote().is_some());
-        durability.vote_written();
+        durability.on_vote_written();
         durability
     }
 
@@ -216,13 +220,13 @@ mod tests {
     fn ready_without_anything_to_write_waits_for_earlier_ones() {
         let mut durability = started(1, 0);
         durability.add_entries(1);
-        durability.wait(1, Vec::new());
-        durability.wait(2, Vec::new());
+        durability.enqueue(1, Vec::new());
+        durability.enqueue(2, Vec::new());
         assert_eq!(released(&mut durability), []);
         durability.start_flush();
-        durability.flushed(1);
+        durability.on_flushed(1);
         assert_eq!(released(&mut durability), [1, 2]);
-        durability.wait(3, Vec::new());
+        durability.enqueue(3, Vec::new());
         assert_eq!(released(&mut durability), [3]);
     }
 
@@ -230,31 +234,31 @@ mod tests {
     fn entries_added_while_a_flush_runs_wait_for_the_next_one() {
         let mut durability = started(1, 0);
         durability.add_entries(1);
-        durability.wait(1, Vec::new());
+        durability.enqueue(1, Vec::new());
         durability.start_flush();
         durability.add_entries(2);
-        durability.wait(2, Vec::new());
+        durability.enqueue(2, Vec::new());
         assert!(!durability.may_flush());
-        durability.flushed(1);
+        durability.on_flushed(1);
         assert_eq!(released(&mut durability), [1]);
         assert!(durability.may_flush());
         durability.start_flush();
-        durability.flushed(2);
+        durability.on_flushed(2);
         assert_eq!(released(&mut durability), [2]);
-        assert!(durability.settled());
+        assert!(durability.is_all_durable());
     }
 
     /// Raft paper, figure 2: currentTerm and votedFor are on stable storage before anything that depends on them.
     #[test]
     fn no_flush_starts_before_term_and_vote_are_durable() {
         let mut durability = started(1, 1);
-        durability.want_vote(Term(2), NodeId(0));
+        durability.set_vote(Term(2), NodeId(0));
         durability.add_entries(1);
-        durability.wait(1, Vec::new());
+        durability.enqueue(1, Vec::new());
         assert!(!durability.may_flush());
         assert_eq!(written(&mut durability), Some((2, 0)));
         assert!(!durability.may_flush());
-        durability.vote_written();
+        durability.on_vote_written();
         assert!(durability.may_flush());
         assert_eq!(released(&mut durability), []);
     }
@@ -262,18 +266,18 @@ mod tests {
     #[test]
     fn vote_that_changed_during_its_write_is_written_again_before_its_message_is_sent() {
         let mut durability = started(4, 0);
-        durability.want_vote(Term(5), NodeId(2));
-        durability.wait(1, Vec::new());
+        durability.set_vote(Term(5), NodeId(2));
+        durability.enqueue(1, Vec::new());
         assert_eq!(written(&mut durability), Some((5, 2)));
-        durability.want_vote(Term(6), NodeId(0));
-        durability.want_vote(Term(6), NodeId(3));
-        durability.wait(2, Vec::new());
+        durability.set_vote(Term(6), NodeId(0));
+        durability.set_vote(Term(6), NodeId(3));
+        durability.enqueue(2, Vec::new());
         assert_eq!(written(&mut durability), None);
-        durability.vote_written();
+        durability.on_vote_written();
         assert_eq!(released(&mut durability), [1]);
-        assert!(!durability.vote_durable());
+        assert!(!durability.is_vote_durable());
         assert_eq!(written(&mut durability), Some((6, 3)));
-        durability.vote_written();
+        durability.on_vote_written();
         assert_eq!(released(&mut durability), [2]);
         assert_eq!(written(&mut durability), None);
     }
@@ -286,14 +290,14 @@ mod tests {
             voted: NodeId(2),
             cluster: ClusterId(1),
             node: NodeId(1),
-            healing: Healing::Whole,
+            log_loss: LogLoss::Nothing,
             others_vote: true,
         };
         let mut durability = Durability::new(vote);
-        durability.wait(1, Vec::new());
+        durability.enqueue(1, Vec::new());
         assert_eq!(released(&mut durability), []);
         assert_eq!(durability.start_vote(), Some(Vote { counter: 10, ..vote }));
-        durability.vote_written();
+        durability.on_vote_written();
         assert_eq!(released(&mut durability), [1]);
     }
 
@@ -301,12 +305,12 @@ mod tests {
     #[test]
     #[should_panic(expected = "second vote")]
     fn second_vote_in_one_term_stops_the_process() {
-        started(4, 1).want_vote(Term(4), NodeId(2));
+        started(4, 1).set_vote(Term(4), NodeId(2));
     }
 
     #[test]
     #[should_panic(expected = "term 3 after 4")]
     fn falling_term_stops_the_process() {
-        started(4, 1).want_vote(Term(3), NodeId(1));
+        started(4, 1).set_vote(Term(3), NodeId(1));
     }
 }

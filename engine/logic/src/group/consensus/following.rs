@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! child -> parent: Follow     what it has; may the parent send again from there, or only further
-//! parent -> child: Passed     committed entries as soon as the parent knows of them, at most `PASSED_BYTES_MAX` past the last `Follow`
+//! parent -> child: Passed     committed entries as soon as the parent knows of them, at most `FANOUT_BYTES_MAX` past the last `Follow`
 //! ```
 //! Only committed entries are passed on. They are the same on all nodes, so it does not matter who sent them, in which term, or how often.
 //! A child asks anew when its parent changes, and when entries that the leader named do not come.
@@ -15,11 +15,11 @@ use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
 use raft::{GetEntriesContext, INVALID_ID, Raft, RawNode, StateRole, StorageError};
 
 use crate::group::consensus::settings::{APPEND_BYTES_MAX, FRAMING_BYTES};
-use crate::group::consensus::validate::{self, Invalid};
+use crate::group::consensus::validate::{self, InvalidMessage};
 use crate::group::consensus::{convert, outgoing};
-use crate::group::log::Log;
+use crate::group::log::LogStore;
 use crate::seam::io::Effect;
-use crate::seam::limits::{CHILD_SILENT_TICKS, CHILDREN_KNOWN_MAX, FOLLOW_BEATS, PASSED_BYTES_MAX};
+use crate::seam::limits::{CHILD_SILENT_TICKS, CHILDREN_KNOWN_MAX, FANOUT_BYTES_MAX, FOLLOW_HEARTBEATS};
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
@@ -39,19 +39,19 @@ pub(super) struct Children {
 
 impl Children {
     /// A node asks for the entries after that one.
-    pub fn on_follow(&mut self, node: NodeId, after: LogIndex, anew: bool) {
+    pub fn on_follow(&mut self, node: NodeId, after: LogIndex, from_scratch: bool) {
         if !self.known.contains_key(&node) && self.known.len() >= CHILDREN_KNOWN_MAX {
             return; // It asks again, or has another parent by then.
         }
         let next = match self.known.get(&node) {
-            Some(child) if !anew => child.next.max(after.0 + 1),
+            Some(child) if !from_scratch => child.next.max(after.0 + 1),
             _ => after.0 + 1,
         };
-        self.known.insert(node, Child { next, bytes_left: PASSED_BYTES_MAX, ticks: 0 });
+        self.known.insert(node, Child { next, bytes_left: FANOUT_BYTES_MAX, ticks: 0 });
     }
 
     /// Sends the children what is committed here.
-    pub fn pass_on(&mut self, raw: &mut RawNode<Log>, effects: &mut Vec<Effect>) {
+    pub fn pass_on(&mut self, raw: &mut RawNode<LogStore>, effects: &mut Vec<Effect>) {
         let log = &raw.raft.raft_log;
         let upto = if Mutant::PassUncommitted.is_planted() { log.last_index() } else { log.committed };
         for (node, child) in self.known.iter_mut() {
@@ -65,7 +65,7 @@ impl Children {
                         child.next += entries.len() as u64;
                         child.bytes_left = child.bytes_left.saturating_sub(bytes);
                         let entries = entries.into_iter().map(convert::entry_to_wire).collect();
-                        effects.push(outgoing::to_group(*node, PeerMessage::Passed { entries }));
+                        effects.push(outgoing::to_group(*node, PeerMessage::LogEntries { entries }));
                     }
                     Err(raft::Error::Store(StorageError::Compacted)) => {
                         raw.mut_store().want_snapshot(*node);
@@ -78,7 +78,7 @@ impl Children {
     }
 
     /// Voters get the log from raft.
-    pub fn forget(&mut self, voters: &BTreeSet<NodeId>) {
+    pub fn forget_voters(&mut self, voters: &BTreeSet<NodeId>) {
         self.known.retain(|node, _| !voters.contains(node));
     }
 
@@ -91,16 +91,16 @@ impl Children {
 
 /// What an observer knows of its parent.
 #[derive(Debug, Default)]
-pub(super) struct Following {
+pub(super) struct Upstream {
     parent: Option<NodeId>,
-    beats: u32,         // since it asked
-    bytes: usize,       // that came since then
-    named: u64,         // what the leader said last that is committed
-    had: u64,           // what this node had then
-    pub is_stuck: bool, // nothing came between the last two beats, although something was due
+    beats_since_request: u32, // since it asked
+    bytes: usize,             // that came since then
+    leader_commit: u64,       // what the leader said last that is committed
+    own_commit: u64,          // what this node had then
+    pub is_stuck: bool,       // nothing came between the last two beats, although something was due
 }
 
-impl Following {
+impl Upstream {
     /// The node from which this one gets the log.
     pub fn parent(&self) -> Option<NodeId> {
         self.parent
@@ -108,12 +108,12 @@ impl Following {
 
     /// The leader says what is committed, and whom to follow. `own`: what is committed here. Returns whether to ask the parent, and if so,
     /// whether anew.
-    pub fn on_beat(&mut self, parent: NodeId, named: LogIndex, own: LogIndex) -> Option<bool> {
-        self.is_stuck = own.0 < self.named && own.0 == self.had;
-        let anew = self.is_stuck || self.parent != Some(parent);
-        (self.parent, self.named, self.had) = (Some(parent), named.0, own.0);
-        self.beats += 1;
-        self.ask_if(anew || self.beats >= FOLLOW_BEATS, anew)
+    pub fn on_beat(&mut self, parent: NodeId, leader_commit: LogIndex, own: LogIndex) -> Option<bool> {
+        self.is_stuck = own.0 < self.leader_commit && own.0 == self.own_commit;
+        let from_scratch = self.is_stuck || self.parent != Some(parent);
+        (self.parent, self.leader_commit, self.own_commit) = (Some(parent), leader_commit.0, own.0);
+        self.beats_since_request += 1;
+        self.ask_if(from_scratch || self.beats_since_request >= FOLLOW_HEARTBEATS, from_scratch)
     }
 
     /// Entries came. Returns whether to ask for more.
@@ -122,36 +122,36 @@ impl Following {
             return None;
         }
         self.bytes += bytes;
-        self.ask_if(self.bytes >= PASSED_BYTES_MAX / 2, false)
+        self.ask_if(self.bytes >= FANOUT_BYTES_MAX / 2, false)
     }
 
-    fn ask_if(&mut self, is_due: bool, anew: bool) -> Option<bool> {
+    fn ask_if(&mut self, is_due: bool, from_scratch: bool) -> Option<bool> {
         is_due.then(|| {
-            (self.beats, self.bytes) = (0, 0);
-            anew
+            (self.beats_since_request, self.bytes) = (0, 0);
+            from_scratch
         })
     }
 }
 
 /// Asks the parent for the entries after that one.
-pub(super) fn ask(parent: NodeId, after: LogIndex, anew: bool) -> Effect {
-    outgoing::to_group(parent, PeerMessage::Follow { after, anew })
+pub(super) fn follow_request(parent: NodeId, after: LogIndex, from_scratch: bool) -> Effect {
+    outgoing::to_group(parent, PeerMessage::FollowLog { after, restarts: from_scratch })
 }
 
-/// What a record counts towards `PASSED_BYTES_MAX`.
+/// What a record counts towards `FANOUT_BYTES_MAX`.
 pub(super) fn bytes_of(record: &[u8]) -> usize {
     record.len() + FRAMING_BYTES as usize
 }
 
 /// Those of the passed entries that continue the committed log, if any do. After a gap, the leader's next messages show
 /// that something is missing.
-pub(super) fn news(raft: &Raft<Log>, mut entries: Vec<RaftEntry>) -> Option<Vec<RaftEntry>> {
+pub(super) fn new_entries(raft: &Raft<LogStore>, mut entries: Vec<RaftEntry>) -> Option<Vec<RaftEntry>> {
     entries.retain(|entry| entry.index.0 > raft.raft_log.committed);
     (entries.first()?.index.0 == raft.raft_log.committed + 1 && raft.state != StateRole::Leader).then_some(entries)
 }
 
-/// Checks the entries from `news`, and appends them as committed.
-pub(super) fn append(raft: &mut Raft<Log>, entries: Vec<RaftEntry>) -> Result<(), Invalid> {
+/// Checks the entries from `new_entries`, and appends them as committed.
+pub(super) fn append(raft: &mut Raft<LogStore>, entries: Vec<RaftEntry>) -> Result<(), InvalidMessage> {
     let index = raft.raft_log.committed;
     let log_term = Term(raft.raft_log.term(index).expect("the last committed entry has a term"));
     let &RaftEntry { term, index: last, .. } = entries.last().expect("news are not empty");
@@ -171,20 +171,20 @@ pub(super) fn append(raft: &mut Raft<Log>, entries: Vec<RaftEntry>) -> Result<()
 mod tests {
     use super::*;
 
-    fn beat(following: &mut Following, parent: u64, named: u64, own: u64) -> Option<bool> {
-        following.on_beat(NodeId(parent), LogIndex(named), LogIndex(own))
+    fn beat(following: &mut Upstream, parent: u64, leader_commit: u64, own: u64) -> Option<bool> {
+        following.on_beat(NodeId(parent), LogIndex(leader_commit), LogIndex(own))
     }
 
     #[test]
     fn observer_asks_anew_when_its_parent_changes_or_entries_do_not_come() {
-        let mut following = Following::default();
+        let mut following = Upstream::default();
         assert_eq!(beat(&mut following, 2, 9, 0), Some(true), "the first parent");
         assert_eq!(beat(&mut following, 2, 9, 4), None, "they are coming");
         assert_eq!(beat(&mut following, 2, 9, 4), Some(true), "nothing came since");
         assert_eq!(beat(&mut following, 2, 12, 9), None);
         assert_eq!(beat(&mut following, 2, 12, 12), None);
         assert_eq!(beat(&mut following, 3, 12, 12), Some(true), "another parent");
-        let later: Vec<_> = (0..FOLLOW_BEATS).filter_map(|_| beat(&mut following, 3, 12, 12)).collect();
+        let later: Vec<_> = (0..FOLLOW_HEARTBEATS).filter_map(|_| beat(&mut following, 3, 12, 12)).collect();
         assert_eq!(later, [false], "now and then, so that the parent knows that it is there");
     }
 
@@ -203,10 +203,10 @@ mod tests {
 
     #[test]
     fn observer_asks_for_more_before_its_parent_has_to_stop() {
-        let mut following = Following::default();
+        let mut following = Upstream::default();
         beat(&mut following, 2, 9, 0);
-        assert_eq!(following.on_passed(NodeId(2), PASSED_BYTES_MAX / 4), None);
-        assert_eq!(following.on_passed(NodeId(3), PASSED_BYTES_MAX), None, "a former parent");
-        assert_eq!(following.on_passed(NodeId(2), PASSED_BYTES_MAX / 4), Some(false));
+        assert_eq!(following.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), None);
+        assert_eq!(following.on_passed(NodeId(3), FANOUT_BYTES_MAX), None, "a former parent");
+        assert_eq!(following.on_passed(NodeId(2), FANOUT_BYTES_MAX / 4), Some(false));
     }
 }

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use proto::ids::NodeId;
 use raft::{Progress, ProgressState, Raft, StateRole};
 
-use crate::group::log::Log;
-use crate::seam::limits::HAND_OVER_TICKS;
+use crate::group::log::LogStore;
+use crate::seam::limits::LEADER_TRANSFER_RETRY_TICKS;
 use crate::seam::mutant::Mutant;
 
 /// The wait between the attempts of a slow leader doubles so many times.
@@ -18,7 +18,7 @@ const DOUBLINGS_MAX: usize = 6;
 
 /// For which records the leader's log has room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogRoom {
+pub enum LogSpace {
     /// All.
     Enough,
     /// The disk is full: only what frees space or keeps the cluster running. Another voter is asked to lead instead.
@@ -29,7 +29,7 @@ pub enum LogRoom {
 
 /// When leadership is handed over, and to whom.
 #[derive(Debug, Default)]
-pub(super) struct HandOver {
+pub(super) struct LeaderTransfer {
     wait_ticks: u32,      // until the next attempt
     slow_wait_ticks: u32, // the same, if this node is only slow, or cut off from some
     attempts: usize,      // since this node leads
@@ -38,42 +38,42 @@ pub(super) struct HandOver {
     is_refused: bool,
     is_starved: bool,
     /// Another node gets the vote of this one.
-    pub retires: bool,
+    pub is_retiring: bool,
     /// This node ends.
-    pub ends: bool,
+    pub is_shutting_down: bool,
 }
 
-impl HandOver {
+impl LeaderTransfer {
     /// The disk created the requested segment, or refused it.
-    pub fn on_segment(&mut self, is_there: bool) {
-        self.is_refused = !is_there;
-        if is_there {
+    pub fn on_segment(&mut self, is_created: bool) {
+        self.is_refused = !is_created;
+        if is_created {
             (self.unfit_ticks, self.is_starved) = (0, false);
         }
     }
 
     /// Whether so many bytes of records fit into the log. Remembers if they do not.
-    pub fn has_room(&mut self, log: &Log, bytes: u64, room: LogRoom) -> bool {
-        let reserve = if room == LogRoom::Enough { log.reserve_bytes() } else { 0 };
-        let is_starved = self.is_refused && log.waiting_bytes() + bytes + reserve > log.room_bytes();
+    pub fn has_space(&mut self, log: &LogStore, bytes: u64, space: LogSpace) -> bool {
+        let reserve = if space == LogSpace::Enough { log.reserve_bytes() } else { 0 };
+        let is_starved = self.is_refused && log.waiting_bytes() + bytes + reserve > log.free_bytes();
         self.is_starved |= is_starved;
         !is_starved
     }
 
-    fn lacks_room(&self, log: &Log) -> bool {
-        let is_low = || log.room_bytes() < log.waiting_bytes() + log.reserve_bytes();
+    fn lacks_space(&self, log: &LogStore) -> bool {
+        let is_low = || log.free_bytes() < log.waiting_bytes() + log.reserve_bytes();
         self.is_refused && (self.is_starved || is_low())
     }
 
     /// Why another node should lead; `None` if this one is fit.
-    pub fn unfit(&self, log: &Log) -> Option<&'static str> {
-        if log.rot().is_some() {
+    pub fn why_unfit(&self, log: &LogStore) -> Option<&'static str> {
+        if log.corruption().is_some() {
             Some("its log is damaged on disk")
-        } else if self.lacks_room(log) {
+        } else if self.lacks_space(log) {
             Some("its log has no room")
-        } else if self.retires {
+        } else if self.is_retiring {
             Some("another node gets its vote")
-        } else if self.ends {
+        } else if self.is_shutting_down {
             Some("it ends")
         } else {
             None
@@ -81,77 +81,77 @@ impl HandOver {
     }
 
     /// For which records the log has room. `others`: how many voters can be asked to lead instead.
-    pub fn room(&self, log: &Log, others: usize) -> LogRoom {
-        if !self.lacks_room(log) {
-            LogRoom::Enough
-        } else if (self.unfit_ticks as usize) < others * HAND_OVER_TICKS as usize {
-            LogRoom::Reserve
+    pub fn space(&self, log: &LogStore, others: usize) -> LogSpace {
+        if !self.lacks_space(log) {
+            LogSpace::Enough
+        } else if (self.unfit_ticks as usize) < others * LEADER_TRANSFER_RETRY_TICKS as usize {
+            LogSpace::Reserve
         } else {
-            LogRoom::ReserveForLong
+            LogSpace::ReserveForLong
         }
     }
 
     /// Whether to hand over now to a voter that more nodes hear. If that fails, the attempts get rarer.
-    pub fn yields_to(&mut self, raft: &Raft<Log>, heir: NodeId) -> bool {
-        let is_in_step =
-            other_voters(raft).any(|(node, progress)| node == heir.0 && progress.state == ProgressState::Replicate);
+    pub fn should_transfer_to(&mut self, raft: &Raft<LogStore>, transferee: NodeId) -> bool {
+        let is_in_step = other_voters(raft)
+            .any(|(node, progress)| node == transferee.0 && progress.state == ProgressState::Replicate);
         if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true) {
             return false;
         }
-        self.on_attempt(raft, heir.0, "it does not reach all nodes");
+        self.on_attempt(raft, transferee.0, "it does not reach all nodes");
         true
     }
 
     /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose log goes
     /// furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
-    pub fn on_tick(&mut self, raft: &Raft<Log>, slow: &BTreeSet<NodeId>) -> Option<u64> {
+    pub fn on_tick(&mut self, raft: &Raft<LogStore>, slow: &BTreeSet<NodeId>) -> Option<u64> {
         let log = raft.store();
         let is_serving = raft.state == StateRole::Leader && raft.apply_to_current_term();
         self.wait_ticks = self.wait_ticks.saturating_sub(1);
-        self.unfit_ticks = if is_serving && self.lacks_room(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
+        self.unfit_ticks = if is_serving && self.lacks_space(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
         if raft.state != StateRole::Leader {
             (self.attempts, self.slow_wait_ticks) = (0, 0);
         }
         self.slow_wait_ticks = self.slow_wait_ticks.saturating_sub(1);
         let is_slow = slow.contains(&NodeId(raft.id)) && !Mutant::SlowLeaderStays.is_planted();
-        let unfit = self.unfit(log);
+        let unfit = self.why_unfit(log);
         let reason = unfit.or((is_slow && self.slow_wait_ticks == 0).then_some("it is slow"));
         let reason = reason.filter(|_| is_serving && self.wait_ticks == 0)?;
         // A leader that is only slow, or gives up its vote, still casts it in the election.
-        let votes = !self.ends && !self.lacks_room(log);
-        if log.rot().is_none() && !can_elect_another(raft, votes) {
+        let votes = !self.is_shutting_down && !self.lacks_space(log);
+        if log.corruption().is_none() && !can_elect_another(raft, votes) {
             return None;
         }
         let is_fast = |node: u64| !slow.contains(&NodeId(node));
-        let mut heirs: Vec<_> = other_voters(raft)
+        let mut transferees: Vec<_> = other_voters(raft)
             .filter(|(node, progress)| unfit.is_some() || is_fast(*node) && progress.recent_active)
             .filter(|(_, progress)| progress.state == ProgressState::Replicate)
             .map(|(node, progress)| (Reverse((progress.recent_active, is_fast(node), progress.matched)), node))
             .collect();
-        heirs.sort_unstable();
-        let (_, heir) = *heirs.get(self.attempts % heirs.len().max(1))?;
-        self.on_attempt(raft, heir, reason);
-        Some(heir)
+        transferees.sort_unstable();
+        let (_, transferee) = *transferees.get(self.attempts % transferees.len().max(1))?;
+        self.on_attempt(raft, transferee, reason);
+        Some(transferee)
     }
 
-    fn on_attempt(&mut self, raft: &Raft<Log>, heir: u64, reason: &str) {
+    fn on_attempt(&mut self, raft: &Raft<LogStore>, transferee: u64, reason: &str) {
         // If nobody takes over, a slow leader serves better than one that keeps trying.
-        self.slow_wait_ticks = HAND_OVER_TICKS << self.attempts.min(DOUBLINGS_MAX);
-        (self.wait_ticks, self.attempts) = (HAND_OVER_TICKS, self.attempts + 1);
-        tracing::info!(node = %NodeId(raft.id), heir, reason, "handing leadership over");
+        self.slow_wait_ticks = LEADER_TRANSFER_RETRY_TICKS << self.attempts.min(DOUBLINGS_MAX);
+        (self.wait_ticks, self.attempts) = (LEADER_TRANSFER_RETRY_TICKS, self.attempts + 1);
+        tracing::info!(node = %NodeId(raft.id), heir = transferee, reason, "handing leadership over");
     }
 }
 
 /// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack room, too. Then
 /// nobody could be elected after a hand-over, because a node whose log waits for room cannot vote.
-fn can_elect_another(leader: &Raft<Log>, votes: bool) -> bool {
+fn can_elect_another(leader: &Raft<LogStore>, votes: bool) -> bool {
     let committed = leader.raft_log.committed;
     let has_all = |progress: &Progress| progress.recent_active && progress.matched >= committed;
     let voters = other_voters(leader).count() + 1;
     2 * (other_voters(leader).filter(|(_, progress)| has_all(progress)).count() + usize::from(votes)) > voters
 }
 
-fn other_voters(leader: &Raft<Log>) -> impl Iterator<Item = (u64, &Progress)> {
+fn other_voters(leader: &Raft<LogStore>) -> impl Iterator<Item = (u64, &Progress)> {
     let voters = leader.prs().conf().voters();
     let all = leader.prs().iter().map(|(node, progress)| (*node, progress));
     all.filter(move |(node, _)| *node != leader.id && voters.contains(*node))

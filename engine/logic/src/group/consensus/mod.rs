@@ -34,17 +34,18 @@ mod succession;
 mod validate;
 
 pub(crate) use self::convert::{is_from_follower, is_from_leader};
-pub use hand_over::LogRoom;
-pub use healing::HealAnswer;
-pub use manager::{Committed, ProposeError, Proposed, RaftManager, TICKET_SPACE};
+pub use hand_over::LogSpace;
+pub use healing::RepairReply;
+pub use manager::{CommittedEntry, ProposeError, ProposedBatch, RaftManager, TICKET_SPACE};
 pub use notices::Audience;
 pub(crate) use outgoing::group_address;
-pub use outlook::Outlook;
+pub use outlook::RecoveryPlan;
 pub use role::{
-    Candidate, Desk, Follower, HOLD_US, Held, Leader, REQUESTS_HELD_MAX, Request, Role, RoleKind, may_become,
+    CandidateRole, FollowerRole, HOLD_US, HeldRequests, LeaderRole, REQUESTS_HELD_MAX, RaftRole, RequestSink,
+    RoleBehavior, RoutedRequest, may_become,
 };
 pub use settings::{
     APPEND_BYTES_MAX, APPENDS_INFLIGHT_MAX, COMMITTED_BYTES_MAX, COMMITTED_ENTRIES_MAX, ManagerConfig,
     UNCOMMITTED_BYTES_MAX,
 };
-pub use standing::{Dropped, Standing};
+pub use standing::{DroppedMessages, RaftStatus};

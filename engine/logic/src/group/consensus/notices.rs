@@ -46,12 +46,12 @@ impl Audience {
 
 /// The newest notice to each node that was held back. Bounded by the number of members.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(super) struct CommitNotices {
     held: SmallMap<NodeId, RaftMessage>,
     answered: (Term, LogIndex, LogIndex), // as follower: term, index and commit of the last answer to an append
 }
 
-impl Notices {
+impl CommitNotices {
     /// Returns the messages to send now, in order, and holds back the notices. Only notices to followers known to be in
     /// step (`is_in_step`) are held back: to any other follower, an empty append is a question.
     pub fn hold(&mut self, messages: Vec<RaftMessage>, is_in_step: impl Fn(NodeId) -> bool) -> Vec<RaftMessage> {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn notice_waits_for_its_audience_and_only_the_newest_is_kept() {
         use MessageType::MsgAppend;
-        let mut notices = Notices::default();
+        let mut notices = CommitNotices::default();
         let first = vec![message(MsgAppend, 2, 5, 0), message(MsgAppend, 3, 5, 0), message(MsgAppend, 4, 5, 0)];
         assert_eq!(seen(&notices.hold(first, |_| true)), []);
         assert_eq!(seen(&notices.hold(vec![message(MsgAppend, 2, 6, 0)], |_| true)), []);
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn append_with_entries_replaces_the_notice_to_its_node() {
         use MessageType::{MsgAppend, MsgHeartbeat};
-        let mut notices = Notices::default();
+        let mut notices = CommitNotices::default();
         notices.hold(vec![message(MsgAppend, 2, 5, 0), message(MsgAppend, 3, 5, 0)], |_| true);
         let next = vec![message(MsgHeartbeat, 3, 5, 0), message(MsgAppend, 2, 6, 2)];
         assert_eq!(seen(&notices.hold(next, |_| true)), [(3, 5, 0), (2, 6, 2)]);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn follower_answers_everything_but_a_notice() {
-        let mut notices = Notices::default();
+        let mut notices = CommitNotices::default();
         let mut is_sent = |term, index, commit, reject| {
             let (term, index) = (Term(term), LogIndex(index));
             let answer = RaftMessage { term, index, reject, ..message(MessageType::MsgAppendResponse, 1, commit, 0) };
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn empty_append_to_a_follower_out_of_step_is_sent_at_once() {
-        let mut notices = Notices::default();
+        let mut notices = CommitNotices::default();
         let sent = notices.hold(vec![message(MessageType::MsgAppend, 2, 5, 0)], |_| false);
         assert_eq!(seen(&sent), [(2, 5, 0)]);
     }

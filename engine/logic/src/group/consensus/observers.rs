@@ -15,38 +15,40 @@ use proto::peer::PeerMessage;
 use raft::{Raft, StateRole};
 
 use crate::group::consensus::outgoing;
-use crate::group::log::Log;
+use crate::group::log::LogStore;
 use crate::seam::io::Effect;
-use crate::seam::limits::{BEAT_TICKS, BEAT_TICKS_OF_MANY, CHILDREN_MAX, CHILDREN_OF_LEADER, OBSERVER_SILENT_TICKS};
+use crate::seam::limits::{
+    CHILDREN_MAX, CHILDREN_OF_LEADER, HEARTBEAT_TICKS_LARGE_CLUSTER, HEARTBEAT_TICKS_OBSERVER, OBSERVER_SILENT_TICKS,
+};
 use crate::seam::small_map::SmallMap;
 
 /// What the leader knows of another member.
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct PeerProgress {
     committed: u64,    // as it said last
     silent_ticks: u32, // since then, or since this node leads
 }
 
-/// In which order nodes pass the log on: those of `feeders`, and then those of `up`.
+/// In which order nodes pass the log on: those of `relaying_voters`, and then those of `up`.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Order {
-    feeders: Vec<NodeId>, // other voters that are up and not slow
-    up: Vec<NodeId>,      // such observers
-    down: Vec<NodeId>,    // the other observers
+struct FanOutOrder {
+    relaying_voters: Vec<NodeId>, // other voters that are up and not slow
+    up: Vec<NodeId>,              // such observers
+    down: Vec<NodeId>,            // the other observers
 }
 
 /// All other members, and from whom the observers among them get the log.
 #[derive(Debug, Default)]
 pub(super) struct Observers {
-    others: SmallMap<NodeId, Heard>,
+    others: SmallMap<NodeId, PeerProgress>,
     parents: SmallMap<NodeId, NodeId>,
-    order: Order, // from which `parents` came
-    ticks: u32,   // as leader
+    order: FanOutOrder, // from which `parents` came
+    ticks: u32,         // as leader
 }
 
 impl Observers {
     pub fn new(others: impl Iterator<Item = NodeId>) -> Observers {
-        Observers { others: others.map(|node| (node, Heard::default())).collect(), ..Observers::default() }
+        Observers { others: others.map(|node| (node, PeerProgress::default())).collect(), ..Observers::default() }
     }
 
     /// A node is a member.
@@ -61,20 +63,20 @@ impl Observers {
 
     /// A node has the log up to `committed`.
     pub fn on_answer(&mut self, node: NodeId, committed: u64) {
-        if let Some(heard) = self.others.get_mut(&node) {
-            *heard = Heard { committed, silent_ticks: 0 };
+        if let Some(progress) = self.others.get_mut(&node) {
+            *progress = PeerProgress { committed, silent_ticks: 0 };
         }
     }
 
     /// What an observer said last that it has.
     pub fn committed(&self, node: NodeId) -> Option<u64> {
-        self.others.get(&node).map(|heard| heard.committed)
+        self.others.get(&node).map(|progress| progress.committed)
     }
 
     /// A tick has passed. As leader, tells the observers whose turn it is who leads, and whom to follow.
-    pub fn beat(
+    pub fn send_beats(
         &mut self,
-        raft: &Raft<Log>,
+        raft: &Raft<LogStore>,
         (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
         effects: &mut Vec<Effect>,
     ) {
@@ -85,23 +87,23 @@ impl Observers {
             }
             return;
         }
-        self.others.values_mut().for_each(|heard| heard.silent_ticks += 1);
+        self.others.values_mut().for_each(|progress| progress.silent_ticks += 1);
         let is_up = |node: &NodeId| self.others[node].silent_ticks <= OBSERVER_SILENT_TICKS && !slow.contains(node);
         let (up, down): (Vec<NodeId>, Vec<NodeId>) =
             self.others.keys().filter(|node| !voters.contains(node)).partition(|node| is_up(node));
-        let is_feeder = |node: &&NodeId| self.others.contains_key(node) && is_up(node);
-        let order = Order { feeders: voters.iter().filter(is_feeder).copied().collect(), up, down };
+        let can_relay = |node: &&NodeId| self.others.contains_key(node) && is_up(node);
+        let order = FanOutOrder { relaying_voters: voters.iter().filter(can_relay).copied().collect(), up, down };
         if order != self.order {
             self.parents = order.parents(NodeId(raft.id));
             self.order = order;
         }
         let is_first = self.ticks == 0;
         self.ticks = self.ticks.wrapping_add(1).max(1);
-        let pace = if self.parents.len() > 100 { BEAT_TICKS_OF_MANY } else { BEAT_TICKS };
+        let pace = if self.parents.len() > 100 { HEARTBEAT_TICKS_LARGE_CLUSTER } else { HEARTBEAT_TICKS_OBSERVER };
         let is_due = |node: NodeId| is_first || (node.0 + u64::from(self.ticks)).is_multiple_of(pace);
         let (term, committed) = (Term(raft.term), LogIndex(raft.raft_log.committed));
         for (&node, &parent) in self.parents.iter().filter(|(node, _)| is_due(**node)) {
-            effects.push(outgoing::to_group(node, PeerMessage::Beat { term, committed, parent }));
+            effects.push(outgoing::to_group(node, PeerMessage::Heartbeat { term, committed, parent }));
         }
     }
 
@@ -114,10 +116,10 @@ impl Observers {
     }
 }
 
-impl Order {
+impl FanOutOrder {
     /// From whom each observer gets the log: always from a node that comes earlier, so never in a circle. A change moves few.
     fn parents(&self, leader: NodeId) -> SmallMap<NodeId, NodeId> {
-        let feeder = |place: usize| self.feeders.iter().chain(&self.up).nth(place).copied();
+        let feeder = |place: usize| self.relaying_voters.iter().chain(&self.up).nth(place).copied();
         let parent_of = |place: usize| match place.checked_sub(CHILDREN_OF_LEADER) {
             Some(place) => feeder(place / CHILDREN_MAX).unwrap_or(leader),
             None => leader,
@@ -135,7 +137,8 @@ mod tests {
     }
 
     fn tree(voters: u64, all: u64) -> SmallMap<NodeId, NodeId> {
-        Order { feeders: nodes(2..=voters), up: nodes(voters + 1..=all), down: Vec::new() }.parents(NodeId(1))
+        FanOutOrder { relaying_voters: nodes(2..=voters), up: nodes(voters + 1..=all), down: Vec::new() }
+            .parents(NodeId(1))
     }
 
     fn depth(tree: &SmallMap<NodeId, NodeId>, node: NodeId) -> usize {
@@ -160,7 +163,7 @@ mod tests {
     fn everybody_is_reached_when_only_one_node_votes() {
         let tree = tree(1, 50);
         assert!(tree.keys().all(|node| depth(&tree, *node) <= 5));
-        let down = Order { down: nodes(2..=50), ..Order::default() }.parents(NodeId(1));
+        let down = FanOutOrder { down: nodes(2..=50), ..FanOutOrder::default() }.parents(NodeId(1));
         assert!(down.values().all(|parent| *parent == NodeId(1)), "nobody else is up");
     }
 
@@ -168,7 +171,7 @@ mod tests {
     fn few_move_when_one_node_fails() {
         let before = tree(3, 1000);
         let up = nodes((4..=1000).filter(|node| *node != 500));
-        let after = Order { feeders: nodes(2..=3), up, down: nodes(500..=500) }.parents(NodeId(1));
+        let after = FanOutOrder { relaying_voters: nodes(2..=3), up, down: nodes(500..=500) }.parents(NodeId(1));
         let moved = before.iter().filter(|(node, parent)| after.get(node) != Some(parent)).count();
         assert!(moved < 100, "{moved}");
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::ids::{Address, CoreId, NodeId};
+use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::limits::RAFT_ENTRIES_MAX;
 use proto::peer::{Lane, PeerMessage, RaftMessage};
 use raft::eraftpb::{Message, MessageType};
@@ -29,7 +29,7 @@ pub(super) fn prepare(messages: Vec<Message>) -> Vec<RaftMessage> {
         }
         let last = followed.insert(message.to);
         if last || !message.entries.is_empty() {
-            cut(convert::to_wire(message), RAFT_ENTRIES_MAX, &mut prepared);
+            split_append(convert::to_wire(message), RAFT_ENTRIES_MAX, &mut prepared);
         }
     }
     prepared.reverse();
@@ -47,7 +47,7 @@ pub(super) fn shorten_probes(messages: &mut [Message], is_in_step: impl Fn(NodeI
 }
 
 /// Splits an append so that no part has more than `entries_max` entries. Adds the parts to `parts`, the last one first.
-fn cut(mut message: RaftMessage, entries_max: usize, parts: &mut Vec<RaftMessage>) {
+fn split_append(mut message: RaftMessage, entries_max: usize, parts: &mut Vec<RaftMessage>) {
     while message.entries.len() > entries_max {
         let begin = (message.entries.len() - 1) / entries_max * entries_max;
         let entries = message.entries.split_off(begin);
@@ -74,8 +74,8 @@ pub(super) fn to_group(node: NodeId, message: PeerMessage) -> Effect {
 }
 
 /// The address of a node's consensus group.
-pub(crate) fn group_address(node: NodeId) -> Address {
-    Address { node, core: CoreId(0) }
+pub(crate) fn group_address(node: NodeId) -> CoreAddress {
+    CoreAddress { node, core: CoreId(0) }
 }
 
 #[cfg(test)]
@@ -118,7 +118,7 @@ mod tests {
         let whole = convert::to_wire(message(MessageType::MsgAppend, 2, 9, 10));
         for entries_max in 1..=11 {
             let mut parts = Vec::new();
-            cut(whole.clone(), entries_max, &mut parts);
+            split_append(whole.clone(), entries_max, &mut parts);
             parts.reverse();
             let joined: Vec<RaftEntry> = parts.iter().flat_map(|part| part.entries.clone()).collect();
             assert_eq!(joined, whole.entries);

@@ -3,12 +3,12 @@
 
 /// SplitMix64 (Steele, Lea, Flood 2014): every seed is good, one addition and three multiplications a number.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     /// Begins the sequence of that seed.
     pub fn new(seed: u64) -> Self {
-        Random(seed)
+        SplitMix64(seed)
     }
 
     /// The next number.
@@ -33,14 +33,14 @@ mod tests {
 
     #[test]
     fn sequence_matches_the_reference() {
-        let mut random = Random::new(1_234_567);
+        let mut random = SplitMix64::new(1_234_567);
         let drawn: Vec<u64> = (0..3).map(|_| random.draw()).collect();
         assert_eq!(drawn, [6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423]);
     }
 
     #[test]
     fn every_value_of_a_range_is_drawn_and_no_other() {
-        let mut random = Random::new(7);
+        let mut random = SplitMix64::new(7);
         let mut seen = [false; 5];
         for _ in 0..1000 {
             seen[(random.within(10, 15) - 10) as usize] = true;

@@ -7,7 +7,7 @@ use proto::ids::NodeId;
 use raft::{Raft, StateRole, Storage};
 use slog::{Drain, KV, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 
-use super::role::RoleKind;
+use super::role::RaftRole;
 
 /// A logger for raft that writes to `tracing`.
 pub fn logger() -> Logger {
@@ -15,11 +15,11 @@ pub fn logger() -> Logger {
 }
 
 /// Our name for raft's role. Its pre-candidate is a candidate here: it knows no leader and asks for votes.
-pub fn kind_of(role: StateRole) -> RoleKind {
+pub fn kind_of(role: StateRole) -> RaftRole {
     match role {
-        StateRole::Follower => RoleKind::Follower,
-        StateRole::PreCandidate | StateRole::Candidate => RoleKind::Candidate,
-        StateRole::Leader => RoleKind::Leader,
+        StateRole::Follower => RaftRole::Follower,
+        StateRole::PreCandidate | StateRole::Candidate => RaftRole::Candidate,
+        StateRole::Leader => RaftRole::Leader,
     }
 }
 
@@ -36,9 +36,9 @@ impl Drain for ToTracing {
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), Never> {
         match record.level() {
-            Level::Critical | Level::Error => tracing::error!("raft: {}", line(record, values)),
-            Level::Warning => tracing::warn!("raft: {}", line(record, values)),
-            Level::Info => tracing::debug!("raft: {}", line(record, values)),
+            Level::Critical | Level::Error => tracing::error!("raft: {}", format_line(record, values)),
+            Level::Warning => tracing::warn!("raft: {}", format_line(record, values)),
+            Level::Info => tracing::debug!("raft: {}", format_line(record, values)),
             Level::Debug | Level::Trace => {}
         }
         Ok(())
@@ -50,18 +50,18 @@ impl Drain for ToTracing {
 }
 
 /// The message followed by its values.
-fn line(record: &Record<'_>, values: &OwnedKVList) -> String {
-    let mut line = Line(record.msg().to_string());
-    let told = record.kv().serialize(record, &mut line).and_then(|()| values.serialize(record, &mut line));
-    if told.is_err() {
+fn format_line(record: &Record<'_>, values: &OwnedKVList) -> String {
+    let mut line = LineSerializer(record.msg().to_string());
+    let result = record.kv().serialize(record, &mut line).and_then(|()| values.serialize(record, &mut line));
+    if result.is_err() {
         line.0.push_str(" (values not printable)");
     }
     line.0
 }
 
-struct Line(String);
+struct LineSerializer(String);
 
-impl Serializer for Line {
+impl Serializer for LineSerializer {
     fn emit_arguments(&mut self, key: Key, value: &fmt::Arguments<'_>) -> slog::Result {
         write!(self.0, " {key}={value}").map_err(slog::Error::from)
     }
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn line_has_the_message_and_all_values() {
         let owned = OwnedKVList::from(slog::o!("raft_id" => 3));
-        let text = line(
+        let text = format_line(
             &slog::record!(Level::Info, "", &format_args!("became {}", "leader"), slog::b!("term" => 7, "log" => "a")),
             &owned,
         );

@@ -14,15 +14,15 @@
 //! - the leader admits requests once it has applied the first entry of its own term: until then its state may lack
 //!   entries that an earlier leader committed.
 //!
-//! Invariant: each request given to `on_request` leaves through exactly one call of the `Desk`: forwarded, refused or
+//! Invariant: each request given to `on_request` leaves through exactly one call of the `RequestSink`: forwarded, refused or
 //! admitted. When the role changes, the held requests move along, in their order and with their deadlines.
 
 use std::collections::VecDeque;
 use std::fmt;
 
-pub use proto::client::RoleKind;
+pub use proto::client::RaftRole;
 use proto::error::Refusal;
-use proto::ids::{Address, NodeId, RequestId};
+use proto::ids::{CoreAddress, NodeId, RequestId};
 use proto::peer::LeaderRequest;
 
 use crate::seam::io::Now;
@@ -34,11 +34,11 @@ pub const HOLD_US: u64 = 2_000_000;
 /// Requests held while no leader is known. Most take about 300 bytes; one for an image with 64 receivers takes 8 KiB.
 pub const REQUESTS_HELD_MAX: usize = 2048;
 
-/// A request on its way to the leader (`PeerMessage::Request`).
+/// A request on its way to the leader (`PeerMessage::RoutedRequest`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct RoutedRequest {
     /// Who waits for the answer.
-    pub origin: Address,
+    pub origin: CoreAddress,
     /// Unique at the origin.
     pub request: RequestId,
     /// How often it may still be passed on to another node.
@@ -52,64 +52,64 @@ pub struct Request {
 }
 
 /// Where requests go once the role has decided. Implemented by the owner of the `RaftManager`.
-pub trait Desk {
+pub trait RequestSink {
     /// Send it to core 0 of `to`. Its `hops` are already counted down.
-    fn forward(&mut self, to: NodeId, request: Request);
+    fn forward(&mut self, to: NodeId, request: RoutedRequest);
     /// Answer its origin with a refusal.
-    fn refuse(&mut self, request: Request, refusal: Refusal, text: &str);
+    fn refuse(&mut self, request: RoutedRequest, refusal: Refusal, text: &str);
     /// This node is the leader and serves: check the request and propose its record.
-    fn admit(&mut self, request: Request);
+    fn admit(&mut self, request: RoutedRequest);
 }
 
 /// Whether a node may go from one role to another in one step (Raft paper, figure 4).
-pub fn may_become(from: RoleKind, to: RoleKind) -> bool {
+pub fn may_become(from: RaftRole, to: RaftRole) -> bool {
     matches!(
         (from, to),
-        (RoleKind::Follower, RoleKind::Candidate)
-            | (RoleKind::Candidate, RoleKind::Leader | RoleKind::Follower)
-            | (RoleKind::Leader, RoleKind::Follower)
+        (RaftRole::Follower, RaftRole::Candidate)
+            | (RaftRole::Candidate, RaftRole::Leader | RaftRole::Follower)
+            | (RaftRole::Leader, RaftRole::Follower)
     )
 }
 
 /// What a node does with requests for the leader while it has one role.
-pub trait Role: fmt::Debug {
+pub trait RoleBehavior: fmt::Debug {
     /// Which role it is.
-    fn kind(&self) -> RoleKind;
+    fn kind(&self) -> RaftRole;
     /// A request for the leader has arrived.
-    fn on_request(&mut self, now: Now, request: Request, desk: &mut dyn Desk);
+    fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink);
     /// A leader is known and, as far as this node can tell, serves. For the leader itself: it has applied the first
     /// entry of its own term.
-    fn on_leader_known(&mut self, leader: NodeId, desk: &mut dyn Desk);
+    fn on_leader_known(&mut self, leader: NodeId, sink: &mut dyn RequestSink);
     /// The known leader no longer leads, and no other is known.
     fn on_leader_lost(&mut self);
     /// The requests that it holds.
-    fn held(&mut self) -> &mut Held;
+    fn held(&mut self) -> &mut HeldRequests;
     /// Time passes: requests that waited too long are refused.
-    fn on_tick(&mut self, now: Now, desk: &mut dyn Desk) {
+    fn on_tick(&mut self, now: Now, sink: &mut dyn RequestSink) {
         while let Some((_, request)) = self.held().queue.pop_front_if(|(deadline_us, _)| *deadline_us <= now.mono_us) {
-            desk.refuse(request, Refusal::NoLeader, NO_LEADER);
+            sink.refuse(request, Refusal::NoLeader, NO_LEADER);
         }
     }
 }
 
 /// Requests that wait for a leader, oldest first, each with its deadline.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct HeldRequests {
     // Deadlines ascend: each is the time of arrival plus `HOLD_US`, and time never runs backwards.
-    queue: VecDeque<(u64, Request)>,
+    queue: VecDeque<(u64, RoutedRequest)>,
 }
 
-impl Held {
-    fn hold(&mut self, now: Now, request: Request, desk: &mut dyn Desk) {
+impl HeldRequests {
+    fn hold(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
         if self.queue.len() >= REQUESTS_HELD_MAX {
-            desk.refuse(request, Refusal::Busy, "too many requests already wait for a leader");
+            sink.refuse(request, Refusal::Busy, "too many requests already wait for a leader");
             return;
         }
         self.queue.push_back((now.mono_us.saturating_add(HOLD_US), request));
         assert!(self.queue.len() <= REQUESTS_HELD_MAX);
     }
 
-    fn drain(&mut self) -> impl Iterator<Item = Request> + '_ {
+    fn drain(&mut self) -> impl Iterator<Item = RoutedRequest> + '_ {
         self.queue.drain(..).map(|(_, request)| request)
     }
 }
@@ -117,42 +117,42 @@ impl Held {
 const NO_LEADER: &str = "no leader is known: fewer than a majority of the voters can be reached";
 
 /// Forwards a request, if it may still be forwarded.
-fn pass_on(leader: NodeId, mut request: Request, desk: &mut dyn Desk) {
+fn forward(leader: NodeId, mut request: RoutedRequest, sink: &mut dyn RequestSink) {
     if request.hops == 0 {
         // The sender mistook this node for the leader. It asks again once it knows the new one.
-        desk.refuse(request, Refusal::NoLeader, "the leader has just changed; ask again");
+        sink.refuse(request, Refusal::NoLeader, "the leader has just changed; ask again");
         return;
     }
     // It went to a former leader, so its origin sends it to the new one, too.
     request.is_repeat |= request.hops < REQUEST_HOPS;
     request.hops -= 1;
-    desk.forward(leader, request);
+    sink.forward(leader, request);
 }
 
 /// Forwards requests to the leader; holds them while it knows none.
 #[derive(Debug, Default)]
-pub struct Follower {
+pub struct FollowerRole {
     leader: Option<NodeId>,
     // Empty while a leader is known.
-    held: Held,
+    held: HeldRequests,
 }
 
-impl Role for Follower {
-    fn kind(&self) -> RoleKind {
-        RoleKind::Follower
+impl RoleBehavior for FollowerRole {
+    fn kind(&self) -> RaftRole {
+        RaftRole::Follower
     }
 
-    fn on_request(&mut self, now: Now, request: Request, desk: &mut dyn Desk) {
+    fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
         match self.leader {
-            Some(leader) => pass_on(leader, request, desk),
-            None => self.held.hold(now, request, desk),
+            Some(leader) => forward(leader, request, sink),
+            None => self.held.hold(now, request, sink),
         }
     }
 
-    fn on_leader_known(&mut self, leader: NodeId, desk: &mut dyn Desk) {
+    fn on_leader_known(&mut self, leader: NodeId, sink: &mut dyn RequestSink) {
         self.leader = Some(leader);
         for request in self.held.drain() {
-            pass_on(leader, request, desk);
+            forward(leader, request, sink);
         }
     }
 
@@ -160,62 +160,62 @@ impl Role for Follower {
         self.leader = None;
     }
 
-    fn held(&mut self) -> &mut Held {
+    fn held(&mut self) -> &mut HeldRequests {
         &mut self.held
     }
 }
 
 /// Holds all requests until it becomes the leader, another node does, or the deadline passes.
 #[derive(Debug, Default)]
-pub struct Candidate {
-    held: Held,
+pub struct CandidateRole {
+    held: HeldRequests,
 }
 
-impl Role for Candidate {
-    fn kind(&self) -> RoleKind {
-        RoleKind::Candidate
+impl RoleBehavior for CandidateRole {
+    fn kind(&self) -> RaftRole {
+        RaftRole::Candidate
     }
 
-    fn on_request(&mut self, now: Now, request: Request, desk: &mut dyn Desk) {
-        self.held.hold(now, request, desk);
+    fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
+        self.held.hold(now, request, sink);
     }
 
-    fn on_leader_known(&mut self, _leader: NodeId, _desk: &mut dyn Desk) {
+    fn on_leader_known(&mut self, _leader: NodeId, _sink: &mut dyn RequestSink) {
         unreachable!("a candidate that learns of a leader becomes a follower first");
     }
 
     fn on_leader_lost(&mut self) {}
 
-    fn held(&mut self) -> &mut Held {
+    fn held(&mut self) -> &mut HeldRequests {
         &mut self.held
     }
 }
 
 /// Admits requests; holds them until it has applied the first entry of its own term (Raft paper, section 8).
 #[derive(Debug, Default)]
-pub struct Leader {
+pub struct LeaderRole {
     serving: bool,
     // Empty while serving.
-    held: Held,
+    held: HeldRequests,
 }
 
-impl Role for Leader {
-    fn kind(&self) -> RoleKind {
-        RoleKind::Leader
+impl RoleBehavior for LeaderRole {
+    fn kind(&self) -> RaftRole {
+        RaftRole::Leader
     }
 
-    fn on_request(&mut self, now: Now, request: Request, desk: &mut dyn Desk) {
+    fn on_request(&mut self, now: Now, request: RoutedRequest, sink: &mut dyn RequestSink) {
         if self.serving {
-            desk.admit(request);
+            sink.admit(request);
         } else {
-            self.held.hold(now, request, desk);
+            self.held.hold(now, request, sink);
         }
     }
 
-    fn on_leader_known(&mut self, _leader: NodeId, desk: &mut dyn Desk) {
+    fn on_leader_known(&mut self, _leader: NodeId, sink: &mut dyn RequestSink) {
         self.serving = true;
         for request in self.held.drain() {
-            desk.admit(request);
+            sink.admit(request);
         }
     }
 
@@ -223,21 +223,21 @@ impl Role for Leader {
         assert!(!self.serving, "a leader that served loses its leadership only by becoming a follower");
     }
 
-    fn held(&mut self) -> &mut Held {
+    fn held(&mut self) -> &mut HeldRequests {
         &mut self.held
     }
 }
 
 /// Changes the role of `node`. The held requests move along.
-pub fn change(node: NodeId, mut role: Box<dyn Role>, to: RoleKind) -> Box<dyn Role> {
+pub fn change(node: NodeId, mut role: Box<dyn RoleBehavior>, to: RaftRole) -> Box<dyn RoleBehavior> {
     let from = role.kind();
     assert!(may_become(from, to), "{node} cannot go from {from} to {to}");
     let held = std::mem::take(role.held());
     tracing::info!(%node, %from, %to, held = held.queue.len(), "role changes");
     match to {
-        RoleKind::Follower => Box::new(Follower { leader: None, held }),
-        RoleKind::Candidate => Box::new(Candidate { held }),
-        RoleKind::Leader => Box::new(Leader { serving: false, held }),
+        RaftRole::Follower => Box::new(FollowerRole { leader: None, held }),
+        RaftRole::Candidate => Box::new(CandidateRole { held }),
+        RaftRole::Leader => Box::new(LeaderRole { serving: false, held }),
     }
 }
 

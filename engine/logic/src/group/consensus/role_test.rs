@@ -6,25 +6,25 @@ use super::*;
 
 /// Records what the role decided: `f2:7/1` forwarded request 7 to n2 with 1 hop left, `a7` admitted, `r7:Busy` refused.
 #[derive(Default)]
-struct Notes(Vec<String>);
+struct SinkLog(Vec<String>);
 
-impl Desk for Notes {
-    fn forward(&mut self, to: NodeId, request: Request) {
+impl RequestSink for SinkLog {
+    fn forward(&mut self, to: NodeId, request: RoutedRequest) {
         self.0.push(format!("f{}:{}/{}", to.0, request.request.0, request.hops));
     }
 
-    fn refuse(&mut self, request: Request, refusal: Refusal, _text: &str) {
+    fn refuse(&mut self, request: RoutedRequest, refusal: Refusal, _text: &str) {
         self.0.push(format!("r{}:{refusal:?}", request.request.0));
     }
 
-    fn admit(&mut self, request: Request) {
+    fn admit(&mut self, request: RoutedRequest) {
         self.0.push(format!("a{}", request.request.0));
     }
 }
 
-fn request(id: u64, hops: u8) -> Request {
-    Request {
-        origin: Address { node: NodeId(9), core: CoreId(1) },
+fn request(id: u64, hops: u8) -> RoutedRequest {
+    RoutedRequest {
+        origin: CoreAddress { node: NodeId(9), core: CoreId(1) },
         request: RequestId(id),
         hops,
         is_repeat: false,
@@ -42,8 +42,8 @@ fn at(us: u64) -> Now {
 /// `q7`: request 7 with two hops, `q7/0`: with none; `l2`: leader n2 is known; `x`: the leader is lost; `F`, `C`, `L`:
 /// the role changes; `t1500`: the time is 1500 ms.
 fn check(script: &str, expected: &str) {
-    let mut role: Box<dyn Role> = Box::new(Follower::default());
-    let mut notes = Notes::default();
+    let mut role: Box<dyn RoleBehavior> = Box::new(FollowerRole::default());
+    let mut notes = SinkLog::default();
     let mut now = at(0);
     for word in script.split_whitespace() {
         let (verb, rest) = word.split_at(1);
@@ -54,9 +54,9 @@ fn check(script: &str, expected: &str) {
             }
             "l" => role.on_leader_known(NodeId(rest.parse().unwrap()), &mut notes),
             "x" => role.on_leader_lost(),
-            "F" => role = change(NodeId(1), role, RoleKind::Follower),
-            "C" => role = change(NodeId(1), role, RoleKind::Candidate),
-            "L" => role = change(NodeId(1), role, RoleKind::Leader),
+            "F" => role = change(NodeId(1), role, RaftRole::Follower),
+            "C" => role = change(NodeId(1), role, RaftRole::Candidate),
+            "L" => role = change(NodeId(1), role, RaftRole::Leader),
             "t" => {
                 now = at(rest.parse::<u64>().unwrap() * 1000);
                 role.on_tick(now, &mut notes);
@@ -111,8 +111,8 @@ fn request_is_refused_when_its_deadline_passes_and_not_before() {
 
 #[test]
 fn full_queue_answers_busy() {
-    let mut role = Candidate::default();
-    let mut notes = Notes::default();
+    let mut role = CandidateRole::default();
+    let mut notes = SinkLog::default();
     for id in 0..REQUESTS_HELD_MAX as u64 {
         role.on_request(at(0), request(id, 1), &mut notes);
     }
@@ -125,7 +125,7 @@ fn full_queue_answers_busy() {
 /// Raft paper, figure 4: the arrows between the three states, and no other.
 #[test]
 fn only_the_transitions_of_the_paper_are_allowed() {
-    use RoleKind::{Candidate, Follower, Leader};
+    use RaftRole::{Candidate, Follower, Leader};
     let allowed = [(Follower, Candidate), (Candidate, Leader), (Candidate, Follower), (Leader, Follower)];
     for from in [Follower, Candidate, Leader] {
         for to in [Follower, Candidate, Leader] {
@@ -137,5 +137,5 @@ fn only_the_transitions_of_the_paper_are_allowed() {
 #[test]
 #[should_panic(expected = "cannot go from follower to leader")]
 fn forbidden_transition_stops_the_process() {
-    change(NodeId(1), Box::new(Follower::default()), RoleKind::Leader);
+    change(NodeId(1), Box::new(FollowerRole::default()), RaftRole::Leader);
 }

@@ -2,13 +2,13 @@
 
 use proto::ids::{LogIndex, NodeId, Term};
 
-use crate::group::consensus::role::RoleKind;
+use crate::group::consensus::role::RaftRole;
 
 /// The state of consensus at this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct RaftStatus {
     /// Its role.
-    pub role: RoleKind,
+    pub role: RaftRole,
     /// Its term; perhaps not yet durable.
     pub term: Term,
     /// The leader of that term, if known.
@@ -21,16 +21,16 @@ pub struct Standing {
     pub applied: LogIndex,
     /// Whether it leads and has applied an entry of its own term, and so everything committed earlier (Raft paper,
     /// section 8). Only then does it decide on requests.
-    pub serving: bool,
+    pub is_serving: bool,
     /// Whether its log lost entries and is not complete again: the node follows, but neither votes nor campaigns.
-    pub healing: bool,
+    pub is_repairing: bool,
     /// Whether its log is corrupt on disk, and no snapshot covers the damage yet: another node should lead.
-    pub rotten: bool,
+    pub is_corrupt: bool,
 }
 
 /// Number of messages from peers that raft never received, since the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Dropped {
+pub struct DroppedMessages {
     /// Came over a link that a newer one has replaced, or answer a campaign that is over.
     pub stale: u64,
     /// Broke a rule (`Invalid`), as no correct peer does.

@@ -15,21 +15,21 @@ use raft::eraftpb::MessageType;
 use raft::{INVALID_ID, RawNode, StateRole};
 
 use crate::group::consensus::convert::kind_of;
-use crate::group::log::Log;
+use crate::group::log::LogStore;
 use crate::seam::limits::SUCCESSION_TICKS;
 
 /// The turns after a leader's death.
 #[derive(Debug, Default)]
-pub(super) struct Succession {
+pub(super) struct FastFailover {
     dead: NodeId,
     ticks_left: u32,
-    wait_ticks: u8,                            // until the next turn
-    early: Option<(NodeId, u64, RaftMessage)>, // a question for a pre-vote while the leader seemed alive, with sender and link
+    wait_ticks: u8,                                     // until the next turn
+    early_pre_vote: Option<(NodeId, u64, RaftMessage)>, // a question for a pre-vote while the leader seemed alive, with sender and link
 }
 
-impl Succession {
+impl FastFailover {
     /// The process of `node` does not run. Returns whether it led.
-    pub fn on_unreachable(&mut self, raw: &mut RawNode<Log>, node: NodeId) -> bool {
+    pub fn on_unreachable(&mut self, raw: &mut RawNode<LogStore>, node: NodeId) -> bool {
         let raft = &mut raw.raft;
         if raft.state != StateRole::Follower || raft.leader_id != node.0 {
             return false;
@@ -41,21 +41,21 @@ impl Succession {
     }
 
     /// A message comes. raft ignores questions for votes while a leader is known.
-    pub fn on_message(&mut self, raw: &RawNode<Log>, from: NodeId, link: u64, message: &RaftMessage) {
+    pub fn on_message(&mut self, raw: &RawNode<LogStore>, from: NodeId, connection: u64, message: &RaftMessage) {
         if kind_of(message.kind) == Some(MessageType::MsgRequestPreVote) && raw.raft.leader_id != INVALID_ID {
-            self.early = Some((from, link, message.clone()));
+            self.early_pre_vote = Some((from, connection, message.clone()));
         }
     }
 
     /// The question that was ignored, if there was one.
-    pub fn take_early(&mut self) -> Option<(NodeId, u64, RaftMessage)> {
-        self.early.take()
+    pub fn take_early_pre_vote(&mut self) -> Option<(NodeId, u64, RaftMessage)> {
+        self.early_pre_vote.take()
     }
 
     /// Campaigns if it is this node's turn. Call it at once, and then with every tick.
     pub fn advance(
         &mut self,
-        raw: &mut RawNode<Log>,
+        raw: &mut RawNode<LogStore>,
         (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
         slack_ticks: u8,
     ) {
@@ -69,13 +69,13 @@ impl Succession {
         }
         // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
         let (_, refused, _) = raft.prs().tally_votes();
-        let heirs = voters.difference(slow).chain(voters.intersection(slow)).filter(|voter| **voter != self.dead);
-        if raft.state == StateRole::Candidate && heirs.clone().count() > voters.len() / 2 + refused {
+        let successors = voters.difference(slow).chain(voters.intersection(slow)).filter(|voter| **voter != self.dead);
+        if raft.state == StateRole::Candidate && successors.clone().count() > voters.len() / 2 + refused {
             return;
         }
         let turn = (SUCCESSION_TICKS - self.ticks_left) as usize;
         (self.ticks_left, self.wait_ticks) = (self.ticks_left - 1, slack_ticks / 2);
-        if raft.promotable() && heirs.cycle().nth(turn) == Some(&NodeId(raft.id)) {
+        if raft.promotable() && successors.cycle().nth(turn) == Some(&NodeId(raft.id)) {
             // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
             let _ = raw.campaign();
         }

@@ -18,7 +18,7 @@ pub const CONTEXT_BYTES_MAX: usize = 32;
 
 /// What this node knows about itself, to check a message against.
 #[derive(Debug)]
-pub struct Facts {
+pub struct LocalView {
     /// This node.
     pub node: NodeId,
     /// raft's role.
@@ -32,19 +32,19 @@ pub struct Facts {
     /// Most bytes of data that the log accepts in one entry.
     pub entry_bytes_max: usize,
     /// Whether this node's term, vote and whole log are durable. Until then its vote request is not sent.
-    pub settled: bool,
+    pub is_all_durable: bool,
 }
 
 /// Why a message was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub enum InvalidMessage {
     /// The message names a sender other than the node at the other end of the link.
-    #[error("says it is from {said}, came from {came}")]
+    #[error("says it is from {claimed}, came from {actual}")]
     ForeignSender {
         /// The sender that the message names.
-        said: NodeId,
+        claimed: NodeId,
         /// The node at the other end of the link.
-        came: NodeId,
+        actual: NodeId,
     },
     /// The message is for another node.
     #[error("is for {to}")]
@@ -169,42 +169,42 @@ pub enum Invalid {
     },
 }
 
-impl Invalid {
+impl InvalidMessage {
     /// Whether correct peers can cause it on a network that delays and repeats messages.
     pub fn is_ordinary(self) -> bool {
-        matches!(self, Invalid::VoteNotAsked { .. })
+        matches!(self, InvalidMessage::VoteNotAsked { .. })
     }
 }
 
-/// Checks a message that arrived over the link from `came`.
-pub fn check(message: &RaftMessage, came: NodeId, facts: &Facts) -> Result<(), Invalid> {
-    let kind = convert::kind_of(message.kind).ok_or(Invalid::Kind { kind: message.kind })?;
-    check_parties(message, kind, came, facts)?;
+/// Checks a message that arrived over the link from `actual`.
+pub fn check(message: &RaftMessage, actual: NodeId, local: &LocalView) -> Result<(), InvalidMessage> {
+    let kind = convert::kind_of(message.kind).ok_or(InvalidMessage::Kind { kind: message.kind })?;
+    check_parties(message, kind, actual, local)?;
     check_numbers(message)?;
-    check_jump(message.term, facts.term)?;
+    check_jump(message.term, local.term)?;
     check_attachments(message, kind)?;
     match kind {
         MessageType::MsgAppend => {
-            check_leader(message, facts)?;
+            check_leader(message, local)?;
             check_term_of_index(message.index, message.log_term)?;
-            check_entries(message, facts.entry_bytes_max)
+            check_entries(message, local.entry_bytes_max)
         }
-        MessageType::MsgTimeoutNow => check_leader(message, facts),
+        MessageType::MsgTimeoutNow => check_leader(message, local),
         MessageType::MsgHeartbeat => {
-            check_leader(message, facts)?;
+            check_leader(message, local)?;
             // The leader limits it to what this node acknowledged. Otherwise raft panics: "to_commit out of range".
             // raft answers a message of an older term without reading it.
-            require(message.term < facts.term || message.commit <= facts.last, || Invalid::BeyondLog {
+            require(message.term < local.term || message.commit <= local.last, || InvalidMessage::BeyondLog {
                 index: message.commit,
-                last: facts.last,
+                last: local.last,
             })
         }
         MessageType::MsgAppendResponse => {
             // Otherwise the leader would continue from there, and the follower would panic.
-            let counts = facts.role == StateRole::Leader && message.term == facts.term && !message.reject;
-            require(!counts || message.index <= facts.last, || Invalid::BeyondLog {
+            let counts = local.role == StateRole::Leader && message.term == local.term && !message.reject;
+            require(!counts || message.index <= local.last, || InvalidMessage::BeyondLog {
                 index: message.index,
-                last: facts.last,
+                last: local.last,
             })
         }
         MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
@@ -212,35 +212,42 @@ pub fn check(message: &RaftMessage, came: NodeId, facts: &Facts) -> Result<(), I
             check_term_of_index(message.commit, message.commit_term)?;
             check_entry_term(Term(0), message.term, message.log_term)?;
             // Otherwise raft panics if a fresh node rejects: "term should be set when sending".
-            require(message.priority == 0, || Invalid::Priority { priority: message.priority })
+            require(message.priority == 0, || InvalidMessage::Priority { priority: message.priority })
         }
         MessageType::MsgRequestVoteResponse => {
             check_term_of_index(message.commit, message.commit_term)?;
             // raft asserts that a new leader's log is durable.
-            let counts = facts.role == StateRole::Candidate && message.term == facts.term && !message.reject;
-            require(!counts || facts.settled, || Invalid::VoteNotAsked { term: message.term })
+            let counts = local.role == StateRole::Candidate && message.term == local.term && !message.reject;
+            require(!counts || local.is_all_durable, || InvalidMessage::VoteNotAsked { term: message.term })
         }
         MessageType::MsgRequestPreVoteResponse => {
             check_term_of_index(message.commit, message.commit_term)?;
             // raft counts a granted pre-vote whatever its term.
-            let counts = facts.role == StateRole::PreCandidate && !message.reject;
-            require(!counts || message.term.0 == facts.term.0 + 1, || Invalid::VoteNotAsked { term: message.term })
+            let counts = local.role == StateRole::PreCandidate && !message.reject;
+            require(!counts || message.term.0 == local.term.0 + 1, || InvalidMessage::VoteNotAsked {
+                term: message.term,
+            })
         }
         _ => Ok(()),
     }
 }
 
-fn require(holds: bool, otherwise: impl FnOnce() -> Invalid) -> Result<(), Invalid> {
+fn require(holds: bool, otherwise: impl FnOnce() -> InvalidMessage) -> Result<(), InvalidMessage> {
     if holds { Ok(()) } else { Err(otherwise()) }
 }
 
 /// Checks who may send which kind to whom. Whether the sender votes does not matter: a node that lags may not know that it does.
 /// The link has checked that it belongs to this cluster, and the group that its life is not over.
-fn check_parties(message: &RaftMessage, kind: MessageType, came: NodeId, facts: &Facts) -> Result<(), Invalid> {
+fn check_parties(
+    message: &RaftMessage,
+    kind: MessageType,
+    actual: NodeId,
+    local: &LocalView,
+) -> Result<(), InvalidMessage> {
     let from = message.from;
-    require(from == came, || Invalid::ForeignSender { said: from, came })?;
-    require(message.to == facts.node, || Invalid::ForeignTarget { to: message.to })?;
-    require(from != facts.node && from.0 != 0, || Invalid::UnknownSender { from })?;
+    require(from == actual, || InvalidMessage::ForeignSender { claimed: from, actual })?;
+    require(message.to == local.node, || InvalidMessage::ForeignTarget { to: message.to })?;
+    require(from != local.node && from.0 != 0, || InvalidMessage::UnknownSender { from })?;
     match kind {
         MessageType::MsgAppend
         | MessageType::MsgHeartbeat
@@ -253,14 +260,14 @@ fn check_parties(message: &RaftMessage, kind: MessageType, came: NodeId, facts: 
         | MessageType::MsgHeartbeatResponse => Ok(()),
         // Local kinds, proposals (a follower would forward them silently), snapshots, a follower's request to lead and
         // reads by index (neither is used).
-        _ => Err(Invalid::Kind { kind: message.kind }),
+        _ => Err(InvalidMessage::Kind { kind: message.kind }),
     }
 }
 
 /// raft treats a message with term 0 as its own, and adds to numbers without checking for overflow. The sums must still
 /// be valid when they are read back from disk.
-fn check_numbers(message: &RaftMessage) -> Result<(), Invalid> {
-    require(message.term.0 != 0, || Invalid::Position { value: 0 })?;
+fn check_numbers(message: &RaftMessage) -> Result<(), InvalidMessage> {
+    require(message.term.0 != 0, || InvalidMessage::Position { value: 0 })?;
     for value in [
         message.term.0,
         message.log_term.0,
@@ -269,35 +276,41 @@ fn check_numbers(message: &RaftMessage) -> Result<(), Invalid> {
         message.commit_term.0,
         message.reject_hint.0,
     ] {
-        require(value <= POSITION_START_MAX, || Invalid::Position { value })?;
+        require(value <= POSITION_START_MAX, || InvalidMessage::Position { value })?;
     }
     Ok(())
 }
 
 /// Whether a node of term `known` may move on to `term`.
-pub(super) fn check_jump(term: Term, known: Term) -> Result<(), Invalid> {
-    require(term.0 <= known.0 + TERM_JUMP_MAX, || Invalid::TermJump { term, known })
+pub(super) fn check_jump(term: Term, known: Term) -> Result<(), InvalidMessage> {
+    require(term.0 <= known.0 + TERM_JUMP_MAX, || InvalidMessage::TermJump { term, known })
 }
 
 /// Checks that entries, context and flags are only where they belong.
-fn check_attachments(message: &RaftMessage, kind: MessageType) -> Result<(), Invalid> {
-    require(message.request_snapshot.0 == 0, || Invalid::Snapshot)?;
+fn check_attachments(message: &RaftMessage, kind: MessageType) -> Result<(), InvalidMessage> {
+    require(message.request_snapshot.0 == 0, || InvalidMessage::Snapshot)?;
     let count = message.entries.len();
-    require(count == 0 || kind == MessageType::MsgAppend, || Invalid::UnexpectedEntries { kind: message.kind, count })?;
+    require(count == 0 || kind == MessageType::MsgAppend, || InvalidMessage::UnexpectedEntries {
+        kind: message.kind,
+        count,
+    })?;
     let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();
-    require(count <= RAFT_ENTRIES_MAX && bytes <= RAFT_MESSAGE_BYTES_MAX, || Invalid::TooLarge { count, bytes })?;
+    require(count <= RAFT_ENTRIES_MAX && bytes <= RAFT_MESSAGE_BYTES_MAX, || InvalidMessage::TooLarge {
+        count,
+        bytes,
+    })?;
     // In a vote request, this context means "vote although you have a leader": that leader asked for it.
     let hands_over = kind == MessageType::MsgRequestVote && message.context == CAMPAIGN_TRANSFER;
     let beats = matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse);
     let length = message.context.len();
-    require(length == 0 || hands_over || (beats && length <= CONTEXT_BYTES_MAX), || Invalid::Context { length })
+    require(length == 0 || hands_over || (beats && length <= CONTEXT_BYTES_MAX), || InvalidMessage::Context { length })
 }
 
 /// At most one leader per term (Raft paper, section 5.2).
-fn check_leader(message: &RaftMessage, facts: &Facts) -> Result<(), Invalid> {
-    match facts.leader {
-        Some(leader) if message.term == facts.term && leader != message.from => {
-            Err(Invalid::SecondLeader { from: message.from, term: message.term, leader })
+fn check_leader(message: &RaftMessage, local: &LocalView) -> Result<(), InvalidMessage> {
+    match local.leader {
+        Some(leader) if message.term == local.term && leader != message.from => {
+            Err(InvalidMessage::SecondLeader { from: message.from, term: message.term, leader })
         }
         _ => Ok(()),
     }
@@ -305,26 +318,26 @@ fn check_leader(message: &RaftMessage, facts: &Facts) -> Result<(), Invalid> {
 
 /// raft reports term 0 for every entry that it does not have. So a message with term 0 would match past the end of the
 /// log.
-fn check_term_of_index(index: LogIndex, term: Term) -> Result<(), Invalid> {
-    require((index.0 == 0) == (term.0 == 0), || Invalid::TermOfIndex { index, term })
+fn check_term_of_index(index: LogIndex, term: Term) -> Result<(), InvalidMessage> {
+    require((index.0 == 0) == (term.0 == 0), || InvalidMessage::TermOfIndex { index, term })
 }
 
-fn check_entry_term(low: Term, high: Term, found: Term) -> Result<(), Invalid> {
-    require(low <= found && found <= high, || Invalid::EntryTerm { low, high, found })
+fn check_entry_term(low: Term, high: Term, found: Term) -> Result<(), InvalidMessage> {
+    require(low <= found && found <= high, || InvalidMessage::EntryTerm { low, high, found })
 }
 
 /// Checks that entries are consecutive from `index + 1`, with terms that ascend to at most the leader's (Raft paper,
 /// section 5.3).
-pub(super) fn check_entries(message: &RaftMessage, bytes_max: usize) -> Result<(), Invalid> {
+pub(super) fn check_entries(message: &RaftMessage, bytes_max: usize) -> Result<(), InvalidMessage> {
     check_entry_term(Term(0), message.term, message.log_term)?;
     let mut before = (message.index, message.log_term);
     for entry in &message.entries {
         let expected = LogIndex(before.0.0 + 1);
-        require(entry.index == expected, || Invalid::Gap { expected, found: entry.index })?;
-        require(entry.term.0 != 0, || Invalid::TermOfIndex { index: entry.index, term: entry.term })?;
+        require(entry.index == expected, || InvalidMessage::Gap { expected, found: entry.index })?;
+        require(entry.term.0 != 0, || InvalidMessage::TermOfIndex { index: entry.index, term: entry.term })?;
         check_entry_term(before.1, message.term, entry.term)?;
         let bytes = entry.data.len();
-        require(bytes <= bytes_max, || Invalid::EntryTooLarge { index: entry.index, bytes })?;
+        require(bytes <= bytes_max, || InvalidMessage::EntryTooLarge { index: entry.index, bytes })?;
         before = (entry.index, entry.term);
     }
     Ok(())

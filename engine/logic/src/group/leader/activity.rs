@@ -7,58 +7,58 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX, PoolActivity, REST_MS};
-use proto::batches::leases_from;
+use proto::activity::{ACTIVITY_PAGE, ActivityPage, BATCH_GRACE_MS, POOL_WORKERS_MAX, PoolActivity};
+use proto::batches::lease_ids;
 use proto::ids::{InboxId, InboxSeq};
-use proto::pools::{Back, InboxAction, InboxChange};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::record::RecordBody;
-use proto::snapshot::OutItem;
-use proto::workers::WorkerFacts;
+use proto::snapshot::AttemptedItem;
+use proto::workers::WorkerInfo;
 
-use super::last_minute::{LastMinute, Sums};
-use super::stopwatch::{Ending, Stopwatch};
-use crate::group::state::{Outcome, State};
+use super::last_minute::{JobCounts, SlidingWindow};
+use super::stopwatch::{JobEnd, JobTimer};
+use crate::group::state::{ApplyOutcome, State};
 use crate::seam::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
 /// How often leases are looked for that have ended without a word of their worker.
 const SWEEP_MS: u64 = 1000;
 
-type Place = (InboxId, InboxSeq);
+type JobKey = (InboxId, InboxSeq);
 
 /// The leader's statistics of pools and workers. All times are log time.
 #[derive(Debug, Default)]
-pub(super) struct Activity {
-    pools: BTreeMap<InboxId, Pool>,
+pub(super) struct ActivityTracker {
+    pools: BTreeMap<InboxId, PoolStats>,
     named: usize,                               // workers in all pools; at most `TIMED_WORKERS_MAX`
-    jobs: BTreeMap<Place, Job>,                 // at most `TIMED_JOBS_MAX`
+    jobs: BTreeMap<JobKey, TimedJob>,           // at most `TIMED_JOBS_MAX`
     places: BTreeMap<(InboxId, u64), InboxSeq>, // the same jobs by lease
     now_ms: u64,                                // never falls
     sweep_ms: u64,
 }
 
 #[derive(Debug)]
-struct Pool {
-    minute: LastMinute,
-    total: Sums,
-    workers: BTreeMap<Arc<str>, Stopwatch>, // the empty name stands for all that have none, or find no room
+struct PoolStats {
+    minute: SlidingWindow,
+    total: JobCounts,
+    workers: BTreeMap<Arc<str>, JobTimer>, // the empty name stands for all that have none, or find no room
 }
 
 /// An image that a worker has.
 #[derive(Debug)]
-struct Job {
+struct TimedJob {
     worker: Arc<str>,
     lease: u64,
     request: u64, // the first lease of its batch
     is_shared: bool,
 }
 
-impl Activity {
+impl ActivityTracker {
     /// This node begins to lead, and takes over the jobs that run.
     pub fn begin(&mut self, state: &State) {
         self.now_ms = state.log_time_ms();
-        let mut former: Option<(&OutItem, u64)> = None;
+        let mut former: Option<(&AttemptedItem, u64)> = None;
         for out in state.leases().leased().take(TIMED_JOBS_MAX) {
-            let is_same_batch = |(other, _): &(&OutItem, u64)| {
+            let is_same_batch = |(other, _): &(&AttemptedItem, u64)| {
                 out.is_shared && other.inbox == out.inbox && other.worker == out.worker && other.lease == out.lease - 1
             };
             let request = former.filter(is_same_batch).map_or(out.lease, |(_, request)| request);
@@ -68,24 +68,25 @@ impl Activity {
     }
 
     /// A worker asks for the next image of a pool.
-    pub fn on_asked(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) {
+    pub fn on_lease_request(&mut self, inbox: InboxId, worker: Option<&WorkerInfo>) {
         let now_ms = self.now_ms;
-        let (_, stopwatch) = self.worker(inbox, worker.map_or("", |worker| &worker.name));
-        stopwatch.heard_ms = now_ms;
-        stopwatch.rests_until_ms = 0;
+        let (_, timer) = self.worker(inbox, worker.map_or("", |worker| &worker.name));
+        timer.heard_ms = now_ms;
+        timer.rests_until_ms = 0;
     }
 
     /// A record was applied.
-    pub fn on_record(&mut self, state: &State, record: &RecordBody, outcome: &Outcome) {
+    pub fn on_record(&mut self, state: &State, record: &RecordBody, outcome: &ApplyOutcome) {
         self.now_ms = self.now_ms.max(state.log_time_ms());
         for &inbox in outcome.accepted().unwrap_or_default().iter().filter(|inbox| state.inboxes().is_pool(**inbox)) {
-            self.count(inbox, Sums { arrived: 1, ..Sums::default() });
+            self.count(inbox, JobCounts { arrived: 1, ..JobCounts::default() });
         }
-        if let (RecordBody::Ready(ready), Outcome::Result(..)) = (record, outcome)
+        if let (RecordBody::Ready(ready), ApplyOutcome::Result(..)) = (record, outcome)
             && let Some((inbox, place)) = ready.input
         {
             self.on_finished(state, inbox, &[place], 1);
-        } else if let (RecordBody::ChangeInbox(change, worker), Outcome::Inbox(Ok(changed), _)) = (record, outcome) {
+        } else if let (RecordBody::ChangeInbox(change, worker), ApplyOutcome::Inbox(Ok(changed), _)) = (record, outcome)
+        {
             self.on_change(state, change, worker.as_deref(), changed.images);
         }
     }
@@ -101,25 +102,25 @@ impl Activity {
         let leases = state.leases();
         let over = self.jobs.iter().filter(|(place, job)| leases.get(**place).is_none_or(|out| out.lease != job.lease));
         for place in Vec::from_iter(over.map(|(place, _)| *place)) {
-            self.end_job(place, if leases.is_out(place) { Ending::Expired } else { Ending::Untouched });
+            self.end_job(place, if leases.is_dispatched(place) { JobEnd::Expired } else { JobEnd::Untouched });
         }
         self.pools.retain(|inbox, _| state.inboxes().is_pool(*inbox));
-        self.pools.values_mut().for_each(|pool| pool.workers.retain(|_, stopwatch| !stopwatch.is_gone(now_ms)));
-        self.named = self.pools.values().map(Pool::named).sum();
+        self.pools.values_mut().for_each(|pool| pool.workers.retain(|_, timer| !timer.is_gone(now_ms)));
+        self.named = self.pools.values().map(PoolStats::named).sum();
     }
 
     /// The pool of each worker that pauses between two batches, as an archiver does.
     pub fn resting(&self) -> impl Iterator<Item = InboxId> {
         self.pools.iter().flat_map(|(&inbox, pool)| {
-            pool.workers.values().filter(|stopwatch| stopwatch.is_resting(self.now_ms)).map(move |_| inbox)
+            pool.workers.values().filter(|timer| timer.is_resting(self.now_ms)).map(move |_| inbox)
         })
     }
 
     /// One pool with its workers.
-    pub fn of_pool(&self, state: &State, inbox: InboxId) -> PoolActivity {
+    pub fn pool_activity(&self, state: &State, inbox: InboxId) -> PoolActivity {
         let mut activity = self.summary(state, inbox);
         let workers = self.pools.get(&inbox).into_iter().flat_map(|pool| &pool.workers);
-        activity.workers = workers.map(|(name, stopwatch)| stopwatch.activity(name, self.now_ms)).collect();
+        activity.workers = workers.map(|(name, timer)| timer.activity(name, self.now_ms)).collect();
         // A worker that hangs is slow, whatever its former jobs took. Only whole seconds count, or the order flickers.
         activity.workers.sort_by_key(|worker| Reverse(worker.job_us.max(worker.running_ms / 1000 * 1_000_000)));
         activity
@@ -149,7 +150,7 @@ impl Activity {
     }
 
     /// The change has finished or given back so many `images`.
-    fn on_change(&mut self, state: &State, change: &InboxChange, worker: Option<&WorkerFacts>, images: u64) {
+    fn on_change(&mut self, state: &State, change: &InboxChange, worker: Option<&WorkerInfo>, images: u64) {
         let inbox = change.inbox;
         let batch = worker.map_or(0, |worker| worker.batch);
         match change.body {
@@ -164,21 +165,21 @@ impl Activity {
             }
             InboxAction::GiveBack { lease, how, .. } => {
                 let mut ending = match how {
-                    Back::Untouched => Ending::Untouched,
-                    Back::Retry | Back::Reject if batch > 1 => Ending::FailedBatch,
-                    Back::Retry | Back::Reject => Ending::Failed,
+                    GiveBackKind::Untouched => JobEnd::Untouched,
+                    GiveBackKind::Retry | GiveBackKind::Reject if batch > 1 => JobEnd::FailedBatch,
+                    GiveBackKind::Retry | GiveBackKind::Reject => JobEnd::Failed,
                 };
-                for lease in leases_from(lease, batch) {
+                for lease in lease_ids(lease, batch) {
                     if let Some(&place) = self.places.get(&(inbox, lease)) {
-                        self.end_job((inbox, place), std::mem::replace(&mut ending, Ending::Untouched));
+                        self.end_job((inbox, place), std::mem::replace(&mut ending, JobEnd::Untouched));
                     }
                 }
             }
             InboxAction::Configure { .. }
             | InboxAction::Renew { .. }
-            | InboxAction::Revive { .. }
+            | InboxAction::Retry { .. }
             | InboxAction::Discard { .. }
-            | InboxAction::Tidy { .. } => {}
+            | InboxAction::EnforceLimits { .. } => {}
         }
     }
 
@@ -187,53 +188,53 @@ impl Activity {
         if images == 0 {
             return;
         }
-        self.count(inbox, Sums { finished: images, ..Sums::default() });
-        for &place in places.iter().filter(|place| !state.leases().is_out((inbox, **place))) {
-            self.end_job((inbox, place), Ending::Done);
+        self.count(inbox, JobCounts { finished: images, ..JobCounts::default() });
+        for &place in places.iter().filter(|place| !state.leases().is_dispatched((inbox, **place))) {
+            self.end_job((inbox, place), JobEnd::Done);
         }
     }
 
     /// A repeated request changes nothing. Reviewers are people, and are not timed.
-    fn begin_job(&mut self, out: &OutItem, request: u64, is_ahead: bool) {
-        let &OutItem { inbox, place, lease, is_shared, .. } = out;
+    fn begin_job(&mut self, out: &AttemptedItem, request: u64, is_ahead: bool) {
+        let &AttemptedItem { inbox, place, lease, is_shared, .. } = out;
         if self.jobs.get(&(inbox, place)).is_some_and(|job| job.lease == lease) {
             return;
         }
         // The image or the lease's id may be used again before the next sweep.
-        self.end_job((inbox, place), Ending::Expired);
+        self.end_job((inbox, place), JobEnd::Expired);
         if let Some(&former) = self.places.get(&(inbox, lease)) {
-            self.end_job((inbox, former), Ending::Expired);
+            self.end_job((inbox, former), JobEnd::Expired);
         }
         if !out.reviewer.is_empty() || self.jobs.len() >= TIMED_JOBS_MAX {
             return;
         }
         let since_ms = out.since_ms.min(self.now_ms);
-        let (worker, stopwatch) = self.worker(inbox, &out.worker);
-        stopwatch.begin(request, is_ahead, since_ms);
-        self.jobs.insert((inbox, place), Job { worker, lease, request, is_shared });
+        let (worker, timer) = self.worker(inbox, &out.worker);
+        timer.begin(request, is_ahead, since_ms);
+        self.jobs.insert((inbox, place), TimedJob { worker, lease, request, is_shared });
         self.places.insert((inbox, lease), place);
     }
 
-    fn end_job(&mut self, place: Place, ending: Ending) {
+    fn end_job(&mut self, place: JobKey, ending: JobEnd) {
         let Some(job) = self.jobs.remove(&place) else { return };
         self.places.remove(&(place.0, job.lease));
         let pool = self.pools.get_mut(&place.0).expect("a pool is forgotten after its jobs");
-        let stopwatch = pool.workers.get_mut(&job.worker).expect("a worker with images is not forgotten");
-        pool.total.add(stopwatch.end(job.request, ending, self.now_ms));
-        if ending == Ending::Done && job.is_shared {
-            stopwatch.rests_until_ms = self.now_ms + REST_MS;
+        let timer = pool.workers.get_mut(&job.worker).expect("a worker with images is not forgotten");
+        pool.total.add(timer.end(job.request, ending, self.now_ms));
+        if ending == JobEnd::Done && job.is_shared {
+            timer.rests_until_ms = self.now_ms + BATCH_GRACE_MS;
         }
     }
 
-    fn count(&mut self, inbox: InboxId, sums: Sums) {
+    fn count(&mut self, inbox: InboxId, sums: JobCounts) {
         let now_ms = self.now_ms;
-        self.pools.entry(inbox).or_insert_with(|| Pool::new(now_ms)).minute.at(now_ms).add(sums);
+        self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now_ms)).minute.at(now_ms).add(sums);
     }
 
     /// The name under which a worker is counted, and its stopwatch.
-    fn worker(&mut self, inbox: InboxId, name: &str) -> (Arc<str>, &mut Stopwatch) {
+    fn worker(&mut self, inbox: InboxId, name: &str) -> (Arc<str>, &mut JobTimer) {
         let now_ms = self.now_ms;
-        let pool = self.pools.entry(inbox).or_insert_with(|| Pool::new(now_ms));
+        let pool = self.pools.entry(inbox).or_insert_with(|| PoolStats::new(now_ms));
         let name = match pool.workers.get_key_value(name) {
             Some((known, _)) => Arc::clone(known),
             None if !name.is_empty() && pool.named() < POOL_WORKERS_MAX && self.named < TIMED_WORKERS_MAX => {
@@ -242,13 +243,13 @@ impl Activity {
             }
             None => Arc::default(),
         };
-        (Arc::clone(&name), pool.workers.entry(name).or_insert_with(|| Stopwatch::new(now_ms)))
+        (Arc::clone(&name), pool.workers.entry(name).or_insert_with(|| JobTimer::new(now_ms)))
     }
 }
 
-impl Pool {
-    fn new(now_ms: u64) -> Pool {
-        Pool { minute: LastMinute::new(now_ms), total: Sums::default(), workers: BTreeMap::new() }
+impl PoolStats {
+    fn new(now_ms: u64) -> PoolStats {
+        PoolStats { minute: SlidingWindow::new(now_ms), total: JobCounts::default(), workers: BTreeMap::new() }
     }
 
     fn named(&self) -> usize {

@@ -1,39 +1,40 @@
 //! What the leader makes of the records of workers.
 
-use proto::activity::{POOL_WORKERS_MAX, PoolActivity, REST_MS};
+use proto::activity::{BATCH_GRACE_MS, POOL_WORKERS_MAX, PoolActivity};
 use proto::audit::Author;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::pools::{Back, InboxAction, InboxChange};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::rules::Rules;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
-use super::Activity;
+use super::ActivityTracker;
 use crate::group::state::{PoolFeed, State};
 use crate::seam::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
 /// A leader with one pool.
-struct Site {
+struct PoolFixture {
     state: State,
     inbox: InboxId,
-    activity: Activity,
+    activity: ActivityTracker,
     now_ms: u64,
     lease: u64,
 }
 
 /// The first lease of a request, and the places that it got.
-type Taken = (u64, Vec<InboxSeq>);
+type LeasedBatch = (u64, Vec<InboxSeq>);
 
-impl Site {
-    fn with(images: usize) -> Site {
+impl PoolFixture {
+    fn with(images: usize) -> PoolFixture {
         let PoolFeed { state, inbox, .. } = PoolFeed::of(true, Rules::default()).with(images);
-        let mut site = Site { now_ms: state.log_time_ms(), state, inbox, activity: Activity::default(), lease: 0 };
+        let mut site =
+            PoolFixture { now_ms: state.log_time_ms(), state, inbox, activity: ActivityTracker::default(), lease: 0 };
         site.elect();
         site
     }
 
     fn elect(&mut self) {
-        self.activity = Activity::default();
+        self.activity = ActivityTracker::default();
         self.activity.begin(&self.state);
     }
 
@@ -43,25 +44,25 @@ impl Site {
     }
 
     fn apply(&mut self, body: RecordBody, by: Option<Author>) {
-        let record = Record { by: by.map(Box::new), ..Record::at(self.now_ms, self.now_ms, body) };
+        let record = Record { by: by.map(Box::new), ..Record::new(self.now_ms, self.now_ms, body) };
         let outcome = self.state.apply(LogIndex(self.state.applied().0 + 1), &record);
         self.activity.on_record(&self.state, &record.body, &outcome);
     }
 
-    fn change(&mut self, body: InboxAction, worker: Option<WorkerFacts>) {
+    fn change(&mut self, body: InboxAction, worker: Option<WorkerInfo>) {
         let change = InboxChange { name: "a".into(), inbox: self.inbox, body };
         self.apply(RecordBody::ChangeInbox(change, worker.map(Box::new)), None);
     }
 
-    fn take(&mut self, name: &str, batch: u32, is_ahead: bool) -> Taken {
+    fn take(&mut self, name: &str, batch: u32, is_ahead: bool) -> LeasedBatch {
         self.lease += 1000;
         self.take_again(name, batch, is_ahead)
     }
 
-    fn take_again(&mut self, name: &str, batch: u32, is_ahead: bool) -> Taken {
-        let mut worker = WorkerFacts::new(name, 0);
+    fn take_again(&mut self, name: &str, batch: u32, is_ahead: bool) -> LeasedBatch {
+        let mut worker = WorkerInfo::new(name, 0);
         (worker.batch, worker.is_waiting) = (batch, is_ahead);
-        self.activity.on_asked(self.inbox, Some(&worker));
+        self.activity.on_lease_request(self.inbox, Some(&worker));
         self.change(lease(self.lease, 0), Some(worker));
         (self.lease, self.state.leases().held_by(self.inbox, self.lease, batch).map(|out| out.place).collect())
     }
@@ -71,14 +72,14 @@ impl Site {
         self.change(InboxAction::Done { places: places.to_vec() }, None);
     }
 
-    fn give_back(&mut self, lease: u64, batch: u32, how: Back) {
-        let mut worker = WorkerFacts::default();
+    fn give_back(&mut self, lease: u64, batch: u32, how: GiveBackKind) {
+        let mut worker = WorkerInfo::default();
         worker.batch = batch;
         self.change(InboxAction::GiveBack { lease, how, reason: String::new() }, Some(worker));
     }
 
     fn pool(&self) -> PoolActivity {
-        self.activity.of_pool(&self.state, self.inbox)
+        self.activity.pool_activity(&self.state, self.inbox)
     }
 
     #[track_caller]
@@ -97,7 +98,7 @@ fn lease(lease: u64, place: u64) -> InboxAction {
 
 #[test]
 fn slowest_worker_comes_first_and_repeated_requests_count_once() {
-    let mut site = Site::with(11);
+    let mut site = PoolFixture::with(11);
     let (_, slow) = site.take("slow", 0, false);
     for _ in 0..10 {
         let (_, quick) = site.take("quick", 0, false);
@@ -116,7 +117,7 @@ fn slowest_worker_comes_first_and_repeated_requests_count_once() {
 #[test]
 fn wait_behind_prefetched_images_is_no_job_time_however_many_jobs_run_at_once() {
     for jobs in [1, 4] {
-        let mut site = Site::with(jobs * 50);
+        let mut site = PoolFixture::with(jobs * 50);
         let mut running = Vec::from_iter((0..jobs).map(|_| site.take("w", 10, false).1));
         for _ in 0..5 {
             site.pass(100);
@@ -130,18 +131,18 @@ fn wait_behind_prefetched_images_is_no_job_time_however_many_jobs_run_at_once() 
 
 #[test]
 fn failures_rejections_and_expiries_count_and_a_whole_batch_counts_once() {
-    let mut site = Site::with(40);
+    let mut site = PoolFixture::with(40);
     let taken = [("fails", 0), ("rejects", 0), ("returns", 8), ("batch", 8), ("dies", 8)];
     let [fails, rejects, returns, batch, _] = taken.map(|(name, batch)| site.take(name, batch, false).0);
     site.pass(300);
-    site.give_back(fails, 0, Back::Retry);
+    site.give_back(fails, 0, GiveBackKind::Retry);
     site.pass(100);
-    site.give_back(rejects, 0, Back::Reject);
-    site.give_back(returns, 8, Back::Untouched);
-    site.give_back(batch, 8, Back::Retry);
+    site.give_back(rejects, 0, GiveBackKind::Reject);
+    site.give_back(returns, 8, GiveBackKind::Untouched);
+    site.give_back(batch, 8, GiveBackKind::Retry);
     site.pass(15_000);
     assert_eq!((&*site.pool().workers[0].name, site.pool().workers[0].running_ms), ("dies", 15_400));
-    site.change(InboxAction::Tidy { may_drop: false }, None);
+    site.change(InboxAction::EnforceLimits { may_drop: false }, None);
     site.pass(1000);
     site.check(&[
         "rejects absent: 0 done, 1 failed, 400 ms",
@@ -155,12 +156,12 @@ fn failures_rejections_and_expiries_count_and_a_whole_batch_counts_once() {
 
 #[test]
 fn image_that_is_leased_again_at_once_is_a_failure_of_its_former_worker() {
-    let mut site = Site::with(1);
-    let mut brief = WorkerFacts::new("dies", 0);
+    let mut site = PoolFixture::with(1);
+    let mut brief = WorkerInfo::new("dies", 0);
     brief.batch = 2;
     site.change(lease(1, 0), Some(brief));
     site.pass(15_000);
-    site.change(InboxAction::Tidy { may_drop: false }, None);
+    site.change(InboxAction::EnforceLimits { may_drop: false }, None);
     let (_, places) = site.take("next", 0, false);
     site.pass(50);
     site.finish(&places);
@@ -169,7 +170,7 @@ fn image_that_is_leased_again_at_once_is_a_failure_of_its_former_worker() {
 
 #[test]
 fn new_leader_times_the_jobs_that_run() {
-    let mut site = Site::with(9);
+    let mut site = PoolFixture::with(9);
     let [(_, single), (_, batch)] = [("single", 0), ("batch", 8)].map(|(name, batch)| site.take(name, batch, false));
     site.pass(3000);
     site.elect();
@@ -180,9 +181,9 @@ fn new_leader_times_the_jobs_that_run() {
 
 #[test]
 fn figures_cover_the_last_minute_and_a_longer_job_keeps_its_time() {
-    let mut site = Site::with(3);
+    let mut site = PoolFixture::with(3);
     let (failed, _) = site.take("w", 0, false);
-    site.give_back(failed, 0, Back::Reject);
+    site.give_back(failed, 0, GiveBackKind::Reject);
     let (_, places) = site.take("w", 0, false);
     site.pass(100_000);
     site.finish(&places);
@@ -198,15 +199,15 @@ fn figures_cover_the_last_minute_and_a_longer_job_keeps_its_time() {
 
 #[test]
 fn worker_rests_after_a_batch_until_it_asks_again_or_its_time_is_over() {
-    let mut site = Site::with(3);
+    let mut site = PoolFixture::with(3);
     for asks_again in [true, false] {
         let (_, places) = site.take("archiver", 1, false);
         assert_eq!(site.activity.resting().count(), 0, "it counts as busy");
         site.finish(&places);
-        site.pass(REST_MS - 1);
+        site.pass(BATCH_GRACE_MS - 1);
         assert_eq!(site.activity.resting().count(), 1);
         match asks_again {
-            true => site.activity.on_asked(site.inbox, Some(&WorkerFacts::new("archiver", 0))),
+            true => site.activity.on_lease_request(site.inbox, Some(&WorkerInfo::new("archiver", 0))),
             false => site.pass(1),
         }
         assert_eq!(site.activity.resting().count(), 0);
@@ -215,7 +216,7 @@ fn worker_rests_after_a_batch_until_it_asks_again_or_its_time_is_over() {
 
 #[test]
 fn reviewer_is_no_worker_but_finishes_images() {
-    let mut site = Site::with(1);
+    let mut site = PoolFixture::with(1);
     let change = InboxChange { name: "a".into(), inbox: site.inbox, body: lease(1, 1) };
     site.apply(RecordBody::ChangeInbox(change, None), Some(Author::new("anna", "0a1b2c3d")));
     site.finish(&[InboxSeq(1)]);
@@ -225,10 +226,10 @@ fn reviewer_is_no_worker_but_finishes_images() {
 
 #[test]
 fn workers_beyond_the_bounds_share_one_row_until_others_are_forgotten() {
-    let mut site = Site::with(1);
-    let flood = |site: &mut Site, inbox| {
+    let mut site = PoolFixture::with(1);
+    let flood = |site: &mut PoolFixture, inbox| {
         for number in 0..2 * POOL_WORKERS_MAX {
-            site.activity.on_asked(inbox, Some(&WorkerFacts::new(&format!("host:{number}"), 0)));
+            site.activity.on_lease_request(inbox, Some(&WorkerInfo::new(&format!("host:{number}"), 0)));
         }
     };
     let inbox = site.inbox;
@@ -251,7 +252,7 @@ fn workers_beyond_the_bounds_share_one_row_until_others_are_forgotten() {
 
 #[test]
 fn jobs_beyond_the_bound_are_not_timed_and_all_go_with_their_pool() {
-    let mut site = Site::with(1);
+    let mut site = PoolFixture::with(1);
     let (_, places) = site.take("w", 0, false);
     let mut out = site.state.leases().at((site.inbox, places[0])).clone();
     for number in 2..TIMED_JOBS_MAX as u64 + 100 {

@@ -11,114 +11,116 @@ use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{
-    Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, SessionId, Term,
+    CoreAddress, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, SessionId, Term,
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES};
-use proto::members::{ClusterChange, Leaving};
-use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::members::{ClusterChange, LeaveMode};
+use proto::peer::{Intent, Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::ring::Member;
-use proto::runs::Run;
+use proto::runs::IntentRun;
 use proto::terms::SignInStep;
 use proto::versions::Version;
 
-use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
-use crate::group::leader::activity::Activity;
-use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_all};
-use crate::group::leader::fence::Fence;
-use crate::group::leader::full_there::FullThere;
-use crate::group::leader::other_copies::{OtherCopies, text_of_doubted};
+use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
+use crate::group::leader::activity::ActivityTracker;
+use crate::group::leader::answers::{Acceptances, ReplyTo, answer, refuse, refuse_all};
+use crate::group::leader::fence::CopyFence;
+use crate::group::leader::full_there::RemoteFullInboxes;
+use crate::group::leader::other_copies::{CopyChecks, text_of_doubted};
 use crate::group::leader::rules;
-use crate::group::leader::runs::{Proposed, hardest_of};
-use crate::group::leader::tidying::Tidying;
-use crate::group::leader::trimming::Trimming;
-use crate::group::leader::undecided::{Undecided, answer_to};
-use crate::group::leader::workers::Workers;
-use crate::group::leader::yielders::Yielders;
+use crate::group::leader::runs::{RunImage, worst_case_intent};
+use crate::group::leader::tidying::ExpiryScheduler;
+use crate::group::leader::trimming::HistoryTrimmer;
+use crate::group::leader::undecided::{UndecidedImages, answer_to};
+use crate::group::leader::workers::IdleWorkers;
+use crate::group::leader::yielders::ReplacementRequests;
 use crate::group::membership::revoking::revoked_by;
-use crate::group::state::{Addressed, Outcome, State, text_of_pool, text_of_unknown};
+use crate::group::state::{ApplyOutcome, Recipients, State, is_a_pool_text, unknown_receiver_text};
 use crate::seam::io::{Effect, Now};
-use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US, TICK_US};
-use crate::seam::load::Load;
+use crate::seam::limits::{
+    PROPOSALS_MAX, PROPOSALS_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_CHANGE_TIMEOUT_US, TICK_US,
+};
+use crate::seam::load::ShardUsage;
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
-const TEXT_OF_CROWDED: &str = "the leader has too many images under way; try again";
-const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
+const TEXT_OF_TOO_MANY_IMAGES: &str = "the leader has too many images under way; try again";
+const TEXT_OF_FOREIGN_SESSION: &str = "the image is in the session of another sender";
 
 /// Requests and records that the leader is working on.
 #[derive(Debug, Default)]
-pub(crate) struct Admission {
-    due: Vec<(Waiter, RecordBody)>,        // for the next `turn`
-    pending: VecDeque<(LogIndex, Waiter)>, // proposed, not yet applied; ascending
-    riders: Vec<(Asker, RecordBody)>,      // they wait for other records, or for the next tick
-    riding_us: u64,                        // until when more images are expected
+pub(crate) struct Proposer {
+    due: Vec<(ProposalWaiter, RecordBody)>,        // for the next `turn`
+    pending: VecDeque<(LogIndex, ProposalWaiter)>, // proposed, not yet applied; ascending
+    deferred_acks: Vec<(ReplyTo, RecordBody)>,     // they wait for other records, or for the next tick
+    defer_acks_until_us: u64,                      // until when more images are expected
     pub acceptances: Acceptances,
-    pub other_copies: OtherCopies,
-    undecided: Undecided,
-    pub(super) full_there: FullThere,
-    pub(super) trimming: Trimming,
-    pub(super) workers: Workers,
-    pub(super) activity: Activity,
-    pub(super) tidying: Tidying,
-    pub(super) yielders: Yielders,
-    pub(super) fence: Fence,
-    pub log_ms: u64,                      // log time, as of the last turn or tick
-    ring_asked: SmallMap<NodeId, u64>,    // until when no further ring change is proposed for a node
-    look_us: u64,                         // when undecided images are looked through next
-    lives: SmallMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
+    pub copy_checks: CopyChecks,
+    undecided: UndecidedImages,
+    pub(super) remote_full: RemoteFullInboxes,
+    pub(super) trimmer: HistoryTrimmer,
+    pub(super) workers: IdleWorkers,
+    pub(super) activity: ActivityTracker,
+    pub(super) expiry: ExpiryScheduler,
+    pub(super) replacements: ReplacementRequests,
+    pub(super) fence: CopyFence,
+    pub log_ms: u64,                                      // log time, as of the last turn or tick
+    ring_change_blocked_until: SmallMap<NodeId, u64>,     // until when no further ring change is proposed for a node
+    sweep_due_us: u64,                                    // when undecided images are looked through next
+    proposed_incarnations: SmallMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
 }
 
 /// Who waits for a record, if anyone.
 #[derive(Debug, Default)]
-struct Waiter {
+struct ProposalWaiter {
     term: Term, // set when proposed
-    origin: Option<Asker>,
+    origin: Option<ReplyTo>,
     key: Option<Box<KeyId>>, // that the record revokes, forgets or derives
-    change: Option<Change>,
+    change: Option<ExclusiveChange>,
     forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
-    of_run: Option<Proposed>,
+    run_image: Option<RunImage>,
     by: Option<Box<Author>>, // until it is proposed
 }
 
 /// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    Life,
+enum ExclusiveChange {
+    Incarnation,
     Version,
     Timeline, // a term has only one
 }
 
 /// The `Desk` for one request.
-pub(crate) struct LeaderDesk<'a> {
-    pub admission: &'a mut Admission,
+pub(crate) struct Admitter<'a> {
+    pub proposer: &'a mut Proposer,
     pub state: &'a State,
     pub now: Now,
     pub out: &'a mut Vec<Effect>,
 }
 
-impl Desk for LeaderDesk<'_> {
-    fn forward(&mut self, to: NodeId, request: Request) {
-        let Request { origin, request, hops, is_repeat, body, by } = request;
+impl RequestSink for Admitter<'_> {
+    fn forward(&mut self, to: NodeId, request: RoutedRequest) {
+        let RoutedRequest { origin, request, hops, is_repeat, body, by } = request;
         let message = PeerMessage::Request { origin, request, hops, is_repeat, body, by };
         self.out.push(Effect::Send { to: group_address(to), lane: Lane::Control, message, body: None });
     }
 
-    fn refuse(&mut self, request: Request, refusal: Refusal, text: &str) {
+    fn refuse(&mut self, request: RoutedRequest, refusal: Refusal, text: &str) {
         refuse_all(self.out, &request, refusal, text);
     }
 
-    fn admit(&mut self, mut request: Request) {
-        if let Err((refusal, text)) = rules::check(self.state, self.admission.proposals(), &request) {
+    fn admit(&mut self, mut request: RoutedRequest) {
+        if let Err((refusal, text)) = rules::check(self.state, self.proposer.proposals(), &request) {
             return self.refuse(request, refusal, &text);
         }
         let asker = (request.origin, request.request);
-        let by = request.by.take().filter(|_| !self.merely_passes(&request.body));
-        let first = self.admission.due.len();
-        self.take_up(asker, request.body, request.is_repeat);
-        for (waiter, body) in self.admission.due[first..].iter_mut().filter(|_| by.is_some()) {
+        let by = request.by.take().filter(|_| !self.is_done_by_worker(&request.body));
+        let first = self.proposer.due.len();
+        self.dispatch(asker, request.body, request.is_repeat);
+        for (waiter, body) in self.proposer.due[first..].iter_mut().filter(|_| by.is_some()) {
             if waiter.origin == Some(asker) || matches!(body, RecordBody::Forward(_)) {
                 waiter.by.clone_from(&by);
             }
@@ -126,9 +128,9 @@ impl Desk for LeaderDesk<'_> {
     }
 }
 
-impl LeaderDesk<'_> {
+impl Admitter<'_> {
     /// Only the leader knows whether a worker or a reviewer is done.
-    fn merely_passes(&self, request: &LeaderRequest) -> bool {
+    fn is_done_by_worker(&self, request: &LeaderRequest) -> bool {
         let LeaderRequest::ChangeInbox(InboxChange { inbox, body: InboxAction::Done { places }, .. }, _) = request
         else {
             return false;
@@ -137,8 +139,8 @@ impl LeaderDesk<'_> {
     }
 
     /// Answers a request that has passed the rules, or makes its records.
-    fn take_up(&mut self, asker: Asker, request: LeaderRequest, is_repeat: bool) {
-        let mut propose = |record| self.admission.propose(Some(asker), record);
+    fn dispatch(&mut self, asker: ReplyTo, request: LeaderRequest, is_repeat: bool) {
+        let mut propose = |record| self.proposer.propose(Some(asker), record);
         match request {
             // Also a known name: this may be a leader that was deposed while it was paused, and the name may be gone.
             LeaderRequest::Register { name, seal } => propose(RecordBody::Register { name, seal }),
@@ -149,14 +151,14 @@ impl LeaderDesk<'_> {
             LeaderRequest::Postpone(change) => propose(RecordBody::Postpone(change)),
             LeaderRequest::SignIn(sign_in) => propose(RecordBody::SignIn(sign_in)),
             LeaderRequest::EndSession { session, key } => self.end_session(asker, session, key),
-            LeaderRequest::Intent(intent) => self.want(asker, intent),
-            LeaderRequest::Batch { runs } => runs.into_iter().for_each(|run| self.want_run(asker.0, run)),
+            LeaderRequest::Intent(intent) => self.admit_image(asker, intent),
+            LeaderRequest::Batch { runs } => runs.into_iter().for_each(|run| self.admit_run(asker.0, run)),
             LeaderRequest::Withdraw { .. } => self.withdraw(asker, request),
             LeaderRequest::Ack { upto } => self.acknowledge(asker, upto),
             LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) if is_repeat => self.repeat_inbox_change(asker, change, worker),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
-            LeaderRequest::Activity { name, first } => self.tell_activity(asker, &name, first),
+            LeaderRequest::Activity { name, first } => self.answer_activity(asker, &name, first),
             LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {
                 if let Err((refusal, text)) = self.forward_images(asker, forwarding) {
@@ -164,35 +166,35 @@ impl LeaderDesk<'_> {
                 }
             }
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
-            LeaderRequest::Return { .. } => self.on_return(asker, request),
+            LeaderRequest::MarkUp { .. } => self.on_return(asker, request),
             LeaderRequest::Lost(copies) => self.on_lost(asker, copies),
             LeaderRequest::Copied(copies, as_of) => self.on_copied(asker, copies, as_of),
-            LeaderRequest::Yielding(copies) => {
-                answer(self.out, asker, LeaderAnswer::Noted);
-                self.admission.yielders.note(&copies);
+            LeaderRequest::ReplaceHolder(copies) => {
+                answer(self.out, asker, LeaderReply::Noted);
+                self.proposer.replacements.note(&copies);
             }
             LeaderRequest::ChangeCluster(change) => self.change_cluster(asker, change),
             LeaderRequest::Restrict(grant) => self.restrict(asker, grant),
         }
     }
 
-    fn end_session(&mut self, asker: Asker, session: SessionId, key: u128) {
+    fn end_session(&mut self, asker: ReplyTo, session: SessionId, key: u128) {
         if !self.state.sessions().is_key_of(session, key) {
-            return answer(self.out, asker, LeaderAnswer::Noted);
+            return answer(self.out, asker, LeaderReply::Noted);
         }
-        self.admission.propose(Some(asker), RecordBody::EndSession { session });
+        self.proposer.propose(Some(asker), RecordBody::EndSession { session });
     }
 
-    fn withdraw(&mut self, asker: Asker, request: LeaderRequest) {
+    fn withdraw(&mut self, asker: ReplyTo, request: LeaderRequest) {
         let LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } = request else {
             unreachable!("the caller has matched it")
         };
-        if self.lags_behind(image) {
-            return self.mark(asker);
+        if self.is_unknown_session(image) {
+            return self.propose_read_barrier(asker);
         }
         let (description, receivers) = Default::default();
         if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
-            return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
+            return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_FOREIGN_SESSION);
         }
         let intent = Intent {
             key: 0,
@@ -205,104 +207,105 @@ impl LeaderDesk<'_> {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         };
-        if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
-            return answer(self.out, asker, LeaderAnswer::Noted);
+        if key.is_none() && (self.proposer.undecided.has_intent(image) || self.is_of_link(image)) {
+            return answer(self.out, asker, LeaderReply::Noted);
         }
         if refusal == Refusal::NoSpace
             && !self.state.is_decided(image)
-            && self.admission.trimming.makes_room(self.state, image, fingerprint.length, self.now.mono_us)
+            && self.proposer.trimmer.frees_space_for(self.state, image, fingerprint.length, self.now.mono_us)
         {
             return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
         }
         self.refuse_image(asker, intent, refusal, text);
     }
 
-    fn acknowledge(&mut self, asker: Asker, upto: Vec<(InboxId, InboxSeq)>) {
-        if !self.state.inboxes().acks_are_news(&upto) {
+    fn acknowledge(&mut self, asker: ReplyTo, upto: Vec<(InboxId, InboxSeq)>) {
+        if !self.state.inboxes().acks_advance(&upto) {
             let upto = self.state.inboxes().acked(&upto);
-            answer(self.out, asker, LeaderAnswer::Acked { upto });
-        } else if self.now.mono_us < self.admission.riding_us {
+            answer(self.out, asker, LeaderReply::Acked { upto });
+        } else if self.now.mono_us < self.proposer.defer_acks_until_us {
             // A round of the log for it alone would hold up the next batch.
-            self.admission.riders.push((asker, RecordBody::Acked { upto }));
+            self.proposer.deferred_acks.push((asker, RecordBody::Acked { upto }));
         } else {
-            self.admission.propose(Some(asker), RecordBody::Acked { upto });
+            self.proposer.propose(Some(asker), RecordBody::Acked { upto });
         }
     }
 
-    fn change_history(&mut self, asker: Asker, change: HistoryChange) {
+    fn change_history(&mut self, asker: ReplyTo, change: HistoryChange) {
         let HistoryAction::Trim { bytes } = change.body else {
-            return self.admission.propose(Some(asker), RecordBody::ChangeHistory(change));
+            return self.proposer.propose(Some(asker), RecordBody::ChangeHistory(change));
         };
-        self.admission.trimming.on_repair(self.state, bytes);
-        answer(self.out, asker, LeaderAnswer::InboxChanged(InboxChanged::default()));
+        self.proposer.trimmer.on_repair(self.state, bytes);
+        answer(self.out, asker, LeaderReply::InboxChanged(InboxChanged::default()));
     }
 
-    fn on_return(&mut self, asker: Asker, request: LeaderRequest) {
-        let LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } = request
+    fn on_return(&mut self, asker: ReplyTo, request: LeaderRequest) {
+        let LeaderRequest::MarkUp { node, incarnation, cores, client_address, peer_address, applied, is_catching_up } =
+            request
         else {
             unreachable!("the caller has matched it")
         };
-        answer(self.out, asker, LeaderAnswer::Noted);
-        let is_level = !heals && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
+        answer(self.out, asker, LeaderReply::Noted);
+        let is_caught_up = !is_catching_up && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
         let member = self.state.ring().member(node).filter(|member| member.incarnation == incarnation);
         // The others must know where it is before it can be in step.
         let has_moved =
             |member: &Member| (&member.client_address, &member.peer_address) != (&client_address, &peer_address);
         let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
-        let is_news = member.is_some_and(|member| !is_right(member) && (is_level || has_moved(member)));
-        if is_news && self.admission.may_change_ring(node, self.now) {
-            let (up, rejoin) = (is_level, None);
+        let is_new = member.is_some_and(|member| !is_right(member) && (is_caught_up || has_moved(member)));
+        if is_new && self.proposer.may_change_ring(node, self.now) {
+            let (up, rejoin) = (is_caught_up, None);
             let change = RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
-            self.admission.propose(None, change);
+            self.proposer.propose(None, change);
         }
     }
 
-    fn on_lost(&mut self, asker: Asker, mut lost: Copies) {
-        answer(self.out, asker, LeaderAnswer::Noted);
+    fn on_lost(&mut self, asker: ReplyTo, mut lost: HolderCopies) {
+        answer(self.out, asker, LeaderReply::Noted);
         lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
-        self.admission.propose_lost(self.state, lost);
+        self.proposer.propose_lost(self.state, lost);
     }
 
-    fn on_copied(&mut self, asker: Asker, mut copied: Copies, as_of: LogIndex) {
+    fn on_copied(&mut self, asker: ReplyTo, mut copied: HolderCopies, as_of: LogIndex) {
         copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
-        if !copied.records.is_empty() && !self.admission.fence.admits(asker.0, as_of) {
+        if !copied.records.is_empty() && !self.proposer.fence.admits(asker.0, as_of) {
             return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
         }
-        let mut records = self.admission.yielders.conclude(copied);
-        let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
-        records.into_iter().for_each(|record| self.admission.propose(None, record));
-        self.admission.propose(Some(asker), last);
+        let mut records = self.proposer.replacements.records_for_copied(copied);
+        let Some(last) = records.pop() else { return answer(self.out, asker, LeaderReply::Noted) };
+        records.into_iter().for_each(|record| self.proposer.propose(None, record));
+        self.proposer.propose(Some(asker), last);
     }
 
     /// Whether the image's session may be in a log that this node does not know: it may be deposed.
-    fn lags_behind(&self, image: ImageId) -> bool {
+    fn is_unknown_session(&self, image: ImageId) -> bool {
         image.session.0 > self.state.applied().0
     }
 
     /// Sets a read barrier, which alone proves that there is no such session.
-    fn mark(&mut self, asker: Asker) {
-        self.admission.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
+    fn propose_read_barrier(&mut self, asker: ReplyTo) {
+        self.proposer.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
     }
 
     /// An ingest wants images accepted that have their copies.
-    fn want_run(&mut self, origin: Address, run: Run) {
+    fn admit_run(&mut self, origin: CoreAddress, run: IntentRun) {
         let (state, now, last) = (self.state, self.now, run.last());
-        self.admission.riding_us = now.mono_us + TICK_US;
+        self.proposer.defer_acks_until_us = now.mono_us + TICK_US;
         // Routes choose for each image.
-        let inboxes = hardest_of(state, &run).and_then(|hardest| {
+        let inboxes = worst_case_intent(state, &run).and_then(|hardest| {
             self.judge(&hardest).ok().filter(|addressed| addressed.routed.is_none()).map(|addressed| addressed.inboxes)
         });
-        let low_water = inboxes.as_ref().and_then(|_| self.admission.undecided.take_turn(state, &run.intent, last));
+        let low_water = inboxes.as_ref().and_then(|_| self.proposer.undecided.take_turn(state, &run.intent, last));
         let (shared, images) = run.into_images();
         let Some((inboxes, low_water)) = inboxes.zip(low_water) else {
             for (image, own) in images {
-                self.want((origin, own.request), own.intent(image, &shared));
-                if self.admission.undecided.is_wanted(image) {
-                    self.admission.note_holders(state, image, own.fingerprint, &own.holders, now.mono_us);
+                self.admit_image((origin, own.request), own.intent(image, &shared));
+                if self.proposer.undecided.has_intent(image) {
+                    self.proposer.note_holders(state, image, own.fingerprint, &own.holders, now.mono_us);
                 }
             }
             return;
@@ -310,16 +313,18 @@ impl LeaderDesk<'_> {
         let shared = Arc::new(shared);
         for (image, own) in images {
             let origin = Some((origin, own.request));
-            let proposed = Proposed { image, own, shared: Arc::clone(&shared), admitted_us: now.mono_us };
+            let proposed = RunImage { image, own, shared: Arc::clone(&shared), admitted_us: now.mono_us };
             let record = RecordBody::Ready(proposed.record(low_water, &inboxes));
-            self.admission.due.push((Waiter { origin, of_run: Some(proposed), ..Waiter::default() }, record));
+            self.proposer
+                .due
+                .push((ProposalWaiter { origin, run_image: Some(proposed), ..ProposalWaiter::default() }, record));
         }
         // Later images may have come first.
-        self.admission.advance(state, last.session);
+        self.proposer.advance(state, last.session);
     }
 
     /// Who gets an open image, or why it is refused for good.
-    fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Addressed<'i>, (Refusal, String)> {
+    fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Recipients<'i>, (Refusal, String)> {
         let bytes_max = self.state.cluster().image_bytes_max();
         if intent.fingerprint.length > bytes_max {
             return Err((Refusal::ImageTooLarge, format!("this cluster accepts images up to {bytes_max} bytes")));
@@ -328,9 +333,9 @@ impl LeaderDesk<'_> {
         if let Some(fault) = self.fault_of_input(intent) {
             return Err(fault);
         }
-        let addressed = self.state.address(intent)?;
-        if !self.admission.undecided.is_wanted(intent.image)
-            && let Some(name) = self.admission.full_there.find(&addressed.names, self.now.mono_us)
+        let addressed = self.state.resolve_recipients(intent)?;
+        if !self.proposer.undecided.has_intent(intent.image)
+            && let Some(name) = self.proposer.remote_full.find(&addressed.names, self.now.mono_us)
         {
             return Err((
                 Refusal::NoSpace,
@@ -341,13 +346,13 @@ impl LeaderDesk<'_> {
     }
 
     /// An ingest wants an image accepted.
-    fn want(&mut self, asker: Asker, intent: Intent) {
+    fn admit_image(&mut self, asker: ReplyTo, intent: Intent) {
         let (state, image) = (self.state, intent.image);
-        if self.lags_behind(image) {
-            return self.mark(asker);
+        if self.is_unknown_session(image) {
+            return self.propose_read_barrier(asker);
         }
         if !state.sessions().is_key_of(image.session, intent.key) {
-            return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
+            return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_FOREIGN_SESSION);
         }
         if let Some(known) = answer_to(state, &intent, None) {
             return answer(self.out, asker, known);
@@ -356,23 +361,26 @@ impl LeaderDesk<'_> {
             Ok(addressed) => addressed,
             Err((refusal, text)) => return self.refuse_image(asker, intent, refusal, text),
         };
-        if state.sessions().is_of_link(image.session) != intent.origin.is_some() {
+        if state.sessions().is_link_session(image.session) != intent.origin.is_some() {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
         // That one may never have been accepted. Its sender learns so, and then decides about this one.
-        if intent.after.is_some_and(|after| !self.lags_behind(after) && state.sessions().get(after.session).is_none()) {
+        if intent
+            .after
+            .is_some_and(|after| !self.is_unknown_session(after) && state.sessions().get(after.session).is_none())
+        {
             return refuse(self.out, asker, Refusal::Busy, "the key of the image before it has expired; try again");
         }
         let choice = addressed.into_choice();
-        if !self.admission.undecided.want(state, asker, intent, choice, self.now.mono_us) {
-            return refuse(self.out, asker, Refusal::Busy, TEXT_OF_CROWDED);
+        if !self.proposer.undecided.add_intent(state, asker, intent, choice, self.now.mono_us) {
+            return refuse(self.out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
-        self.admission.advance(state, image.session);
+        self.proposer.advance(state, image.session);
     }
 
     /// An image will never be accepted. That becomes a record, since others may still have its bytes.
-    fn refuse_image(&mut self, asker: Asker, intent: Intent, refusal: Refusal, text: String) {
+    fn refuse_image(&mut self, asker: ReplyTo, intent: Intent, refusal: Refusal, text: String) {
         if let Some(known) = answer_to(self.state, &intent, None) {
             return answer(self.out, asker, known);
         }
@@ -380,26 +388,26 @@ impl LeaderDesk<'_> {
         if self.is_of_link(image) {
             return refuse(self.out, asker, refusal, &text); // Not for good: the other cluster asks again.
         }
-        if self.admission.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono_us) {
-            self.admission.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
+        if self.proposer.undecided.begin_refusal(image, Some((asker, intent)), self.now.mono_us) {
+            self.proposer.propose(None, RecordBody::Refused { image, low_water, fingerprint, refusal, text });
         }
     }
 
     /// Whether another cluster sends the image.
     fn is_of_link(&self, image: ImageId) -> bool {
-        self.state.sessions().is_of_link(image.session) && !Mutant::LinkRefusalIsFinal.is_planted()
+        self.state.sessions().is_link_session(image.session) && !Mutant::LinkRefusalIsFinal.is_planted()
     }
 
-    fn change_cluster(&mut self, asker: Asker, change: ClusterChange) {
+    fn change_cluster(&mut self, asker: ReplyTo, change: ClusterChange) {
         if let ClusterChange::Leave(node, _) = change
             && self.state.members().is_removed(node)
         {
-            return answer(self.out, asker, LeaderAnswer::Applied { index: self.state.applied() }); // The command is repeated.
+            return answer(self.out, asker, LeaderReply::Applied { index: self.state.applied() }); // The command is repeated.
         }
-        if let Some(text) = self.state.fault_of_change(&change) {
+        if let Some(text) = self.state.why_cannot_change_cluster(&change) {
             return refuse(self.out, asker, Refusal::BadRequest, &text);
         }
-        if let ClusterChange::Leave(node, Leaving::Safely) = change
+        if let ClusterChange::Leave(node, LeaveMode::Safely) = change
             && let Err((refusal, text)) = self.check_removal(node)
         {
             return refuse(self.out, asker, refusal, &text);
@@ -421,7 +429,7 @@ impl LeaderDesk<'_> {
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
         };
-        self.admission.propose(Some(asker), body);
+        self.proposer.propose(Some(asker), body);
     }
 
     /// A node that is down cannot hand over its last copies.
@@ -429,7 +437,7 @@ impl LeaderDesk<'_> {
         if self.state.ring().member(node).is_some_and(|member| member.up) {
             return Ok(());
         }
-        let Some(last) = self.admission.other_copies.last_copies(self.state, node, self.now) else {
+        let Some(last) = self.proposer.copy_checks.last_copies(self.state, node, self.now) else {
             return Err((Refusal::Busy, "the other nodes are checking their copies; try again".to_owned()));
         };
         if last.images == 0 {
@@ -446,12 +454,12 @@ impl LeaderDesk<'_> {
         Err((Refusal::BadRequest, text))
     }
 
-    fn restrict(&mut self, asker: Asker, grant: Grant) {
+    fn restrict(&mut self, asker: ReplyTo, grant: Grant) {
         if grant.administer || grant.is_revoked() {
             let text = "a restricted key must send or receive, and cannot be an administrator's";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
-        match self.state.keys().fault_of_grant(&grant) {
+        match self.state.keys().why_cannot_grant(&grant) {
             Some(text) => refuse(self.out, asker, Refusal::BadRequest, &text),
             None => self.change_key(asker, grant, RecordBody::Restrict),
         }
@@ -459,41 +467,41 @@ impl LeaderDesk<'_> {
 
     /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must apply
     /// a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
-    fn change_key(&mut self, asker: Asker, grant: Grant, record: fn(Grant) -> RecordBody) {
-        let changing = self.admission.changing_keys();
+    fn change_key(&mut self, asker: ReplyTo, grant: Grant, record: fn(Grant) -> RecordBody) {
+        let changing = self.proposer.changing_keys();
         if !grant.is_revoked() && changing.contains(&grant.key) {
             let text = "this key is being revoked; make a new one with `helio keys`";
             return refuse(self.out, asker, Refusal::Busy, text);
         }
-        if self.state.keys().lacks_room_for(grant.key)
+        if self.state.keys().is_full_for(grant.key)
             && let Some(key) = self.state.keys().oldest_revoked_token(|key| !changing.contains(key))
         {
-            self.admission.propose(None, RecordBody::Revoke { key });
+            self.proposer.propose(None, RecordBody::Revoke { key });
         }
-        self.admission.propose(Some(asker), record(grant));
+        self.proposer.propose(Some(asker), record(grant));
     }
 
     /// A link gets its outboxes first.
-    fn change_link(&mut self, asker: Asker, change: LinkChange) {
-        if let Some(text) = self.state.fault_of_link_change(&change) {
+    fn change_link(&mut self, asker: ReplyTo, change: LinkChange) {
+        if let Some(text) = self.state.why_cannot_change_link(&change) {
             return refuse(self.out, asker, Refusal::LinkInvalid, &text);
         }
         let outboxes = (0..OUTBOXES).map(|number| links::outbox(&change.link.name, number));
         if matches!(change.action, LinkAction::Add | LinkAction::Reset) {
             for name in outboxes.filter(|name| self.state.inboxes().inbox_of(name).is_none()) {
-                self.admission.propose(None, RecordBody::Register { name, seal: String::new() });
+                self.proposer.propose(None, RecordBody::Register { name, seal: String::new() });
             }
         }
-        self.admission.propose(Some(asker), RecordBody::ChangeLink(change));
+        self.proposer.propose(Some(asker), RecordBody::ChangeLink(change));
     }
 
     /// Proposes a drop that would change anything. Otherwise the answer is the current state of the inbox.
-    fn on_inbox_request(&mut self, asker: Asker, sent: &InboxDrop) {
+    fn on_inbox_request(&mut self, asker: ReplyTo, sent: &InboxDrop) {
         let &InboxDrop { ref name, inbox, upto, unregister } = sent;
         let found = self.state.inboxes().inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
-        let (left, is_news) = match (InboxRequest::from(sent), found) {
+        let (left, is_new) = match (InboxRequest::from(sent), found) {
             (InboxRequest::LookUp(_), Some(mut left)) => {
-                let idle = || self.admission.idle_workers().get(&left.inbox).copied().unwrap_or(0);
+                let idle = || self.proposer.idle_workers().get(&left.inbox).copied().unwrap_or(0);
                 left.receivers = left.pool.map_or(0, |_| self.state.leases().busy_workers(left.inbox) + idle());
                 (left, false)
             }
@@ -502,21 +510,21 @@ impl LeaderDesk<'_> {
                 (InboxStatus { name: name.clone(), inbox, ..InboxStatus::default() }, false)
             }
             (InboxRequest::Drop(_), None) if self.state.routes().rules().contains_key(name) => {
-                return refuse(self.out, asker, Refusal::UnknownReceiver, &self.state.text_of_no_inbox(name));
+                return refuse(self.out, asker, Refusal::UnknownReceiver, &self.state.no_inbox_text(name));
             }
             (InboxRequest::LookUp(_), None) => {
-                return refuse(self.out, asker, Refusal::UnknownReceiver, &text_of_unknown(name));
+                return refuse(self.out, asker, Refusal::UnknownReceiver, &unknown_receiver_text(name));
             }
             (InboxRequest::Drop(_), Some(left)) if left.inbox == inbox && left.pool.is_some() => {
                 if !unregister {
-                    return refuse(self.out, asker, Refusal::BadRequest, &text_of_pool(name));
+                    return refuse(self.out, asker, Refusal::BadRequest, &is_a_pool_text(name));
                 }
-                let is_news = left.images == 0 || upto.0 == u64::MAX;
-                (left, is_news)
+                let is_new = left.images == 0 || upto.0 == u64::MAX;
+                (left, is_new)
             }
             (InboxRequest::Drop(_), Some(left)) if left.inbox == inbox => {
-                let is_news = if left.images == 0 { unregister } else { upto > left.acked };
-                (left, is_news)
+                let is_new = if left.images == 0 { unregister } else { upto > left.acked };
+                (left, is_new)
             }
             (InboxRequest::Drop(_), _) => {
                 let text = format!("{name:?} does not have inbox {inbox} any more");
@@ -528,51 +536,51 @@ impl LeaderDesk<'_> {
             refuse(self.out, asker, Refusal::BadRequest, text);
         } else if unregister && let Err((refusal, text)) = self.state.check_unregistration(name) {
             refuse(self.out, asker, refusal, &text);
-        } else if is_news {
-            self.admission.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
+        } else if is_new {
+            self.proposer.propose(Some(asker), RecordBody::Dropped { inbox, upto, unregister });
         } else {
-            answer(self.out, asker, LeaderAnswer::Dropped(InboxDropped { images: 0, bytes: 0, left }));
+            answer(self.out, asker, LeaderReply::Dropped(InboxDropped { images: 0, bytes: 0, left }));
         }
     }
 }
 
-impl Admission {
+impl Proposer {
     /// Adds a record to the batch of this turn.
-    pub fn propose(&mut self, asker: Option<Asker>, body: RecordBody) {
+    pub fn propose(&mut self, asker: Option<ReplyTo>, body: RecordBody) {
         let key = match &body {
             RecordBody::SignIn(sign_in) => Some(Box::new(sign_in.key)),
             other => revoked_by(other).map(Box::new),
         };
         let change = match body {
-            RecordBody::RingChange { rejoin: Some(_), .. } => Some(Change::Life),
-            RecordBody::Enable { .. } => Some(Change::Version),
-            RecordBody::Timeline { .. } => Some(Change::Timeline),
+            RecordBody::RingChange { rejoin: Some(_), .. } => Some(ExclusiveChange::Incarnation),
+            RecordBody::Enable { .. } => Some(ExclusiveChange::Version),
+            RecordBody::Timeline { .. } => Some(ExclusiveChange::Timeline),
             _ => None,
         };
-        self.due.push((Waiter { origin: asker, key, change, ..Waiter::default() }, body));
+        self.due.push((ProposalWaiter { origin: asker, key, change, ..ProposalWaiter::default() }, body));
     }
 
     /// Proposes a timeline before all other records of this turn, unless one is under way.
     pub fn begin_timeline(&mut self, id: u64, directory: u64) {
-        if self.waiters().all(|waiter| waiter.change != Some(Change::Timeline)) {
+        if self.waiters().all(|waiter| waiter.change != Some(ExclusiveChange::Timeline)) {
             self.propose(None, RecordBody::Timeline { id, directory });
             self.due.rotate_right(1);
         }
     }
 
     /// A record damages at most one image, so each last copy gets a record of its own.
-    pub fn propose_lost(&mut self, state: &State, Copies { holder, records }: Copies) {
+    pub fn propose_lost(&mut self, state: &State, HolderCopies { holder, records }: HolderCopies) {
         let is_last = |index: &LogIndex| state.images().holders_of(*index) == Some(&[holder]);
         let (last, others): (Vec<LogIndex>, Vec<LogIndex>) = records.into_iter().partition(is_last);
         let batches = [others].into_iter().chain(last.into_iter().map(|index| vec![index]));
         for records in batches.filter(|records| !records.is_empty()) {
-            self.propose(None, RecordBody::Lost(Copies { holder, records }));
+            self.propose(None, RecordBody::Lost(HolderCopies { holder, records }));
         }
     }
 
     /// Opens a session, or finds it again, and then tells how far it has forwarded.
-    pub fn propose_progress(&mut self, asker: Asker, sender: String, key: u128) {
-        let waiter = Waiter { origin: Some(asker), forwards: Some(key.into()), ..Waiter::default() };
+    pub fn propose_progress(&mut self, asker: ReplyTo, sender: String, key: u128) {
+        let waiter = ProposalWaiter { origin: Some(asker), forwards: Some(key.into()), ..ProposalWaiter::default() };
         self.due.push((waiter, RecordBody::OpenSession { sender, key }));
     }
 
@@ -586,11 +594,11 @@ impl Admission {
 
     /// Whether a record that enables a version is not applied yet. Until it is, no node may be admitted.
     pub fn is_enabling(&self) -> bool {
-        self.waiters().any(|waiter| waiter.change == Some(Change::Version))
+        self.waiters().any(|waiter| waiter.change == Some(ExclusiveChange::Version))
     }
 
     /// Those of all records that are not applied yet.
-    fn waiters(&self) -> impl Iterator<Item = &Waiter> {
+    fn waiters(&self) -> impl Iterator<Item = &ProposalWaiter> {
         self.pending.iter().map(|(_, waiter)| waiter).chain(self.due.iter().map(|(waiter, _)| waiter))
     }
 
@@ -615,11 +623,11 @@ impl Admission {
 
     /// Records that are not applied yet.
     fn proposals(&self) -> usize {
-        self.pending.len() + self.due.len() + self.riders.len()
+        self.pending.len() + self.due.len() + self.deferred_acks.len()
     }
 
-    fn propose_riders(&mut self) {
-        std::mem::take(&mut self.riders).into_iter().for_each(|(asker, body)| self.propose(Some(asker), body));
+    fn propose_deferred_acks(&mut self) {
+        std::mem::take(&mut self.deferred_acks).into_iter().for_each(|(asker, body)| self.propose(Some(asker), body));
     }
 
     /// The records that wait for `turn`.
@@ -633,19 +641,19 @@ impl Admission {
     }
 
     /// Passes the batch of this turn to `propose`, which returns its position in the log. Refuses records for which the
-    /// log has no `room`. They get the times `log_ms` and `wall_ms`.
+    /// log has no `space`. They get the times `log_ms` and `wall_ms`.
     pub fn turn(
         &mut self,
         out: &mut Vec<Effect>,
-        (room, wall_ms): (LogRoom, u64),
+        (space, wall_ms): (LogSpace, u64),
         propose: impl FnOnce(Vec<Record>) -> Result<(Term, LogIndex), ProposeError>,
     ) {
         if self.has_due() {
-            self.propose_riders();
+            self.propose_deferred_acks();
         }
-        let fits = |(_, body): &mut (Waiter, RecordBody)| room == LogRoom::Enough || may_use_reserve(body);
-        let (refusal, text) = match room {
-            LogRoom::ReserveForLong => (Refusal::NoSpace, "the leader's disk is full: free space on it"),
+        let fits = |(_, body): &mut (ProposalWaiter, RecordBody)| space == LogSpace::Enough || may_use_reserve(body);
+        let (refusal, text) = match space {
+            LogSpace::ReserveForLong => (Refusal::NoSpace, "the leader's disk is full: free space on it"),
             _ => (Refusal::Busy, "the leader's disk is full; another node is asked to lead"),
         };
         for (waiter, body) in self.due.extract_if(.., |due| !fits(due)).collect::<Vec<_>>() {
@@ -655,18 +663,18 @@ impl Admission {
         if self.due.is_empty() {
             return;
         }
-        let record_of = |(mut waiter, body): (Waiter, RecordBody)| {
+        let record_of = |(mut waiter, body): (ProposalWaiter, RecordBody)| {
             let by = waiter.by.take();
-            (waiter, Record { by, ..Record::at(self.log_ms, wall_ms, body) })
+            (waiter, Record { by, ..Record::new(self.log_ms, wall_ms, body) })
         };
-        let (waiters, records): (Vec<Waiter>, Vec<Record>) = self.due.drain(..).map(record_of).unzip();
+        let (waiters, records): (Vec<ProposalWaiter>, Vec<Record>) = self.due.drain(..).map(record_of).unzip();
         let images: Vec<(u64, ImageId)> =
             (0..).zip(&records).filter_map(|(position, record)| Some((position, image_of(&record.body)?))).collect();
         match propose(records) {
             Ok((term, first)) => {
                 // Those of a former term were replaced.
                 self.pending.truncate(self.pending.partition_point(|(index, _)| *index < first));
-                let waiters = waiters.into_iter().map(|waiter| Waiter { term, ..waiter });
+                let waiters = waiters.into_iter().map(|waiter| ProposalWaiter { term, ..waiter });
                 self.pending.extend((first.0..).map(LogIndex).zip(waiters));
                 if Mutant::AcceptBeforeCommit.is_planted() {
                     accept_before_commit(&mut self.undecided, out, first, &images);
@@ -686,7 +694,7 @@ impl Admission {
     }
 
     /// Who waits for the record at `index`.
-    pub fn asker_of(&self, index: LogIndex) -> Option<Address> {
+    pub fn asker_of(&self, index: LogIndex) -> Option<CoreAddress> {
         self.pending
             .iter()
             .find(|(at, _)| *at >= index)
@@ -704,65 +712,67 @@ impl Admission {
         state: &State,
         index: LogIndex,
         term: Term,
-        outcome: &Outcome,
-    ) -> Option<(Asker, InboxChanged)> {
+        outcome: &ApplyOutcome,
+    ) -> Option<(ReplyTo, InboxChanged)> {
         while self.pending.pop_front_if(|(at, _)| *at < index).is_some() {}
         let (_, waiter) = self.pending.pop_front_if(|(at, _)| *at == index)?;
         let asker = waiter.origin?;
-        if let Some(proposed) = waiter.of_run.filter(|_| waiter.term == term || Mutant::AnswerByIndex.is_planted()) {
+        if let Some(proposed) = waiter.run_image.filter(|_| waiter.term == term || Mutant::AnswerByIndex.is_planted()) {
             match outcome {
-                Outcome::Ready(_) => self.acceptances.add(state, asker, index, &proposed.own.holders),
-                _ => self.take_apart(out, state, asker, &proposed),
+                ApplyOutcome::Ready(_) => self.acceptances.add(state, asker, index, &proposed.own.holders),
+                _ => self.admit_singly(out, state, asker, &proposed),
             }
             return None;
         }
-        let refused = |refusal, text: &str| LeaderAnswer::Refused { refusal, text: text.to_owned() };
+        let refused = |refusal, text: &str| LeaderReply::Refused { refusal, text: text.to_owned() };
         let body = match outcome {
             _ if waiter.term != term && !Mutant::AnswerByIndex.is_planted() => {
                 refused(Refusal::NoLeader, "the leader changed; try again")
             }
-            Outcome::Registered(inbox) => LeaderAnswer::Registered { inbox: *inbox },
-            Outcome::SessionOpened(..)
+            ApplyOutcome::Registered(inbox) => LeaderReply::Registered { inbox: *inbox },
+            ApplyOutcome::SessionOpened(..)
                 if let Some(forwarded) =
                     waiter.forwards.as_deref().and_then(|key| state.sessions().forwarded_by(*key)) =>
             {
-                LeaderAnswer::Forwarded(forwarded)
+                LeaderReply::Forwarded(forwarded)
             }
-            Outcome::SessionOpened(session, next, accepted) => {
-                LeaderAnswer::SessionOpened { session: LogIndex(session.0), next: *next, accepted: *accepted }
+            ApplyOutcome::SessionOpened(session, next, accepted) => {
+                LeaderReply::SessionOpened { session: LogIndex(session.0), next: *next, accepted: *accepted }
             }
-            Outcome::Acked(upto, _) => LeaderAnswer::Acked { upto: upto.clone() },
-            Outcome::Nothing | Outcome::Changed => LeaderAnswer::Applied { index },
-            Outcome::Ignored => refused(Refusal::Busy, "the cluster changed meanwhile; try again"),
-            Outcome::Inbox(Ok(changed), _) | Outcome::History(changed, ..) => return Some((asker, changed.clone())),
-            Outcome::Inbox(Err((refusal, text)), _) => refused(*refusal, text),
-            Outcome::Denied(refusal, text) => refused(*refusal, text),
-            Outcome::Dropped(Some(dropped), _) => LeaderAnswer::Dropped(dropped.clone()),
-            Outcome::Dropped(None, _) => refused(Refusal::UnknownReceiver, "the inbox was unregistered meanwhile"),
-            Outcome::Copying(..)
-            | Outcome::Copied(_)
-            | Outcome::Founded
-            | Outcome::RingChanged
-            | Outcome::Removed(_)
-            | Outcome::Lost(..)
-            | Outcome::Ready(_)
-            | Outcome::Result(..)
-            | Outcome::Refused => LeaderAnswer::Noted,
+            ApplyOutcome::Acked(upto, _) => LeaderReply::Acked { upto: upto.clone() },
+            ApplyOutcome::Nothing | ApplyOutcome::Changed => LeaderReply::Applied { index },
+            ApplyOutcome::Ignored => refused(Refusal::Busy, "the cluster changed meanwhile; try again"),
+            ApplyOutcome::Inbox(Ok(changed), _) | ApplyOutcome::History(changed, ..) => {
+                return Some((asker, changed.clone()));
+            }
+            ApplyOutcome::Inbox(Err((refusal, text)), _) => refused(*refusal, text),
+            ApplyOutcome::Denied(refusal, text) => refused(*refusal, text),
+            ApplyOutcome::Dropped(Some(dropped), _) => LeaderReply::Dropped(dropped.clone()),
+            ApplyOutcome::Dropped(None, _) => refused(Refusal::UnknownReceiver, "the inbox was unregistered meanwhile"),
+            ApplyOutcome::Copying(..)
+            | ApplyOutcome::Copied(_)
+            | ApplyOutcome::Formed
+            | ApplyOutcome::RingChanged
+            | ApplyOutcome::Removed(_)
+            | ApplyOutcome::Lost(..)
+            | ApplyOutcome::Ready(_)
+            | ApplyOutcome::Result(..)
+            | ApplyOutcome::Refused => LeaderReply::Noted,
         };
         answer(out, asker, body);
         None
     }
 
     /// The record of an image of a run has not accepted it. From now on it is like one that came alone.
-    fn take_apart(&mut self, out: &mut Vec<Effect>, state: &State, asker: Asker, proposed: &Proposed) {
-        let Proposed { image, ref own, ref shared, admitted_us } = *proposed;
+    fn admit_singly(&mut self, out: &mut Vec<Effect>, state: &State, asker: ReplyTo, proposed: &RunImage) {
+        let RunImage { image, ref own, ref shared, admitted_us } = *proposed;
         let intent = own.intent(image, shared);
         if let Some(known) = answer_to(state, &intent, None) {
             answer(out, asker, known);
-        } else if self.undecided.want(state, asker, intent, None, admitted_us) {
+        } else if self.undecided.add_intent(state, asker, intent, None, admitted_us) {
             self.note_holders(state, image, own.fingerprint, &own.holders, admitted_us);
         } else {
-            refuse(out, asker, Refusal::Busy, TEXT_OF_CROWDED);
+            refuse(out, asker, Refusal::Busy, TEXT_OF_TOO_MANY_IMAGES);
         }
     }
 
@@ -780,8 +790,8 @@ impl Admission {
     }
 
     /// Another cluster has no room for more images for these.
-    pub fn on_full_there(&mut self, receivers: Vec<String>, now: Now) {
-        self.full_there.on_told(receivers, now.mono_us);
+    pub fn on_remote_full(&mut self, receivers: Vec<String>, now: Now) {
+        self.remote_full.on_reported(receivers, now.mono_us);
     }
 
     /// A node has all bytes of an image. Returns false if there is no room to note that.
@@ -796,10 +806,10 @@ impl Admission {
         if state.is_decided(image) {
             let lost = state.images().lost_record_of(image);
             let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
-            let has_room = self.proposals() < PENDING_MAX - PENDING_RESERVED;
+            let has_capacity = self.proposals() < PROPOSALS_MAX - PROPOSALS_RESERVED;
             // Otherwise the core tells again.
-            if let Some(index) = found.filter(|_| has_room) {
-                self.propose(None, RecordBody::Found(Copies { holder, records: vec![index] }));
+            if let Some(index) = found.filter(|_| has_capacity) {
+                self.propose(None, RecordBody::Found(HolderCopies { holder, records: vec![index] }));
             }
             return true;
         }
@@ -809,9 +819,9 @@ impl Admission {
     }
 
     /// A record about an image was applied.
-    pub fn on_image(&mut self, out: &mut Vec<Effect>, state: &State, record: &RecordBody, outcome: &Outcome) {
+    pub fn on_image(&mut self, out: &mut Vec<Effect>, state: &State, record: &RecordBody, outcome: &ApplyOutcome) {
         let Some(image) = image_of(record) else { return };
-        if *outcome == Outcome::Ignored && !state.is_decided(image) {
+        if *outcome == ApplyOutcome::Ignored && !state.is_decided(image) {
             self.undecided.on_ignored(image);
         } else if self.undecided.count() == 0 {
             return;
@@ -835,13 +845,13 @@ impl Admission {
     }
 
     /// A tick: forgets images that nobody asks for, and refuses those that others wait for.
-    pub fn look_after(&mut self, state: &State, now: Now) {
-        self.propose_riders();
-        if now.mono_us < self.look_us {
+    pub fn sweep_undecided(&mut self, state: &State, now: Now) {
+        self.propose_deferred_acks();
+        if now.mono_us < self.sweep_due_us {
             return;
         }
-        self.look_us = now.mono_us + REQUEST_RETRY_US;
-        for (image, low_water) in self.undecided.look_after(state, now.mono_us) {
+        self.sweep_due_us = now.mono_us + REQUEST_RETRY_US;
+        for (image, low_water) in self.undecided.sweep(state, now.mono_us) {
             if self.undecided.begin_refusal(image, None, now.mono_us) {
                 let (fingerprint, refusal) = (Fingerprint::default(), Refusal::Withdrawn);
                 let text = "its sender did not continue it, and later images wait for it".to_owned();
@@ -851,26 +861,26 @@ impl Admission {
     }
 
     /// Adds the figures of the leader.
-    pub fn load(&self, load: Load) -> Load {
-        Load { pending: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
+    pub fn load(&self, load: ShardUsage) -> ShardUsage {
+        ShardUsage { proposals: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
     }
 
     /// A new life of that node was proposed. Holders of an older one no longer count.
-    pub fn begin_life(&mut self, node: NodeId, incarnation: Incarnation) {
-        self.lives.insert(node, incarnation);
+    pub fn note_incarnation(&mut self, node: NodeId, incarnation: Incarnation) {
+        self.proposed_incarnations.insert(node, incarnation);
     }
 
     /// The incarnation of that node that this node proposed as leader; 0 if none.
-    pub fn life_of(&self, node: NodeId) -> Incarnation {
-        self.lives.get(&node).copied().unwrap_or_default()
+    pub fn proposed_incarnation(&self, node: NodeId) -> Incarnation {
+        self.proposed_incarnations.get(&node).copied().unwrap_or_default()
     }
 
     /// Whether a change of the ring may be proposed for that node. If so, no other one is allowed for a while.
     pub fn may_change_ring(&mut self, node: NodeId, now: Now) -> bool {
-        if self.ring_asked.get(&node).is_some_and(|&until_us| now.mono_us < until_us) {
+        if self.ring_change_blocked_until.get(&node).is_some_and(|&until_us| now.mono_us < until_us) {
             return false;
         }
-        self.ring_asked.insert(node, now.mono_us + RING_PATIENCE_US);
+        self.ring_change_blocked_until.insert(node, now.mono_us + RING_CHANGE_TIMEOUT_US);
         true
     }
 }
@@ -910,7 +920,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         RecordBody::ChangeInbox(change, _) => !matches!(change.body, InboxAction::Configure { is_pool: true, .. }),
         RecordBody::Grant(grant) => grant.is_revoked(),
         RecordBody::SignIn(sign_in) => sign_in.step == SignInStep::End,
-        _ => body.is_mark(),
+        _ => body.is_read_barrier(),
     }
 }
 
@@ -924,9 +934,14 @@ fn image_of(record: &RecordBody) -> Option<ImageId> {
 }
 
 /// `Mutant::AcceptBeforeCommit`: answers for the images of a proposal, by their positions in it.
-fn accept_before_commit(undecided: &mut Undecided, out: &mut Vec<Effect>, first: LogIndex, images: &[(u64, ImageId)]) {
+fn accept_before_commit(
+    undecided: &mut UndecidedImages,
+    out: &mut Vec<Effect>,
+    first: LogIndex,
+    images: &[(u64, ImageId)],
+) {
     for &(position, image) in images {
-        let ready = LeaderAnswer::Ready {
+        let ready = LeaderReply::Ready {
             index: LogIndex(first.0 + position),
             holders: Vec::new(),
             full: Vec::new(),

@@ -1,7 +1,7 @@
 use proto::description::Description;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
+    CoreAddress, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId, Term,
 };
 use proto::limits::GRANTS_MAX;
@@ -11,22 +11,22 @@ use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::terms::{SignIn, SignInStep};
 use proto::versions::Version;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
-use super::{Admission, LeaderDesk};
-use crate::group::consensus::{Desk, LogRoom, Request};
+use super::{Admitter, Proposer};
+use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
 use crate::group::leader::undecided::tests::cluster;
-use crate::group::state::{Outcome, PoolFeed, State};
+use crate::group::state::{ApplyOutcome, PoolFeed, State};
 use crate::seam::io::Now;
 
 /// What a leader proposes for a request, and how many answers it gives at once.
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (state, _) = cluster();
-    let (mut admission, mut out) = (Admission::default(), Vec::new());
+    let (mut admission, mut out) = (Proposer::default(), Vec::new());
     let now = Now { mono_us: 1, wall_ms: 1 };
-    let mut desk = LeaderDesk { admission: &mut admission, state: &state, now, out: &mut out };
-    desk.admit(Request {
-        origin: Address { node: NodeId(1), core: CoreId(0) },
+    let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
+    admitter.admit(RoutedRequest {
+        origin: CoreAddress { node: NodeId(1), core: CoreId(0) },
         request: RequestId(1),
         hops: 0,
         is_repeat: false,
@@ -48,9 +48,9 @@ fn intent(key: u128) -> Intent {
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     }
 }
 
@@ -79,7 +79,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
 #[test]
 fn leader_of_an_older_cluster_refuses_requests_until_the_base_is_enabled() {
     let mut feed = PoolFeed::of(true, Default::default()).with(1);
-    let mut admission = Admission::default();
+    let mut admission = Proposer::default();
     assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 0, false), admission.has_due()), (1, false));
     feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
     assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 0, false), admission.has_due()), (0, true));
@@ -95,7 +95,7 @@ fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
 
 /// Returns how many answers the leader gives at once.
 fn ask_lease(
-    admission: &mut Admission,
+    proposer: &mut Proposer,
     feed: &PoolFeed,
     request: u64,
     lease: u64,
@@ -104,11 +104,18 @@ fn ask_lease(
 ) -> usize {
     let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms };
     let name = feed.state.inboxes().name_of(feed.inbox).unwrap().to_owned();
-    let worker = Some(Box::new(WorkerFacts::new("gpu", 0)));
+    let worker = Some(Box::new(WorkerInfo::new("gpu", 0)));
     let body = LeaderRequest::ChangeInbox(InboxChange { name, inbox: feed.inbox, body }, worker);
     let mut out = Vec::new();
-    let mut desk = LeaderDesk { admission, state: &feed.state, now: Now::default(), out: &mut out };
-    desk.admit(Request { origin: Address::default(), request: RequestId(request), hops: 0, is_repeat, body, by: None });
+    let mut admitter = Admitter { proposer, state: &feed.state, now: Now::default(), out: &mut out };
+    admitter.admit(RoutedRequest {
+        origin: CoreAddress::default(),
+        request: RequestId(request),
+        hops: 0,
+        is_repeat,
+        body,
+        by: None,
+    });
     out.len()
 }
 
@@ -116,7 +123,7 @@ fn ask_lease(
 fn repeated_lease_is_not_told_that_the_pool_is_empty_while_its_record_is_under_way() {
     let mut feed = PoolFeed::of(true, Default::default()).with(1);
     feed.state.pretend_base();
-    let mut admission = Admission::default();
+    let mut admission = Proposer::default();
     assert_eq!([7, 7, 8].map(|lease| ask_lease(&mut admission, &feed, lease, lease, 0, false)), [0, 0, 1]);
 }
 
@@ -126,17 +133,17 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
     for mono_us in [0, 1_000_000] {
         let mut feed = PoolFeed::of(true, Default::default());
         feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
-        let mut admission = Admission::default();
+        let mut admission = Proposer::default();
         assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, false), 0);
         assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, true), 0, "it still waits");
         let feed = feed.with(1);
         let mut out = Vec::new();
-        admission.look_after_inboxes(&mut out, &feed.state, Now { mono_us, wall_ms: 0 });
+        admission.tick_inboxes(&mut out, &feed.state, Now { mono_us, wall_ms: 0 });
         assert_eq!(out.len(), 1);
         assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 1000, true), admission.due.len()), (1, 0), "the repeat");
         assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000, false), admission.due.len()), (0, 1), "a new request");
         assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000, true), admission.due.len()), (0, 1), "its repeat");
-        let mut successor = Admission::default();
+        let mut successor = Proposer::default();
         assert_eq!((ask_lease(&mut successor, &feed, 1, 7, 1000, true), successor.due.len()), (1, 0), "a new leader");
     }
 }
@@ -144,14 +151,14 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
 /// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.
 #[test]
 fn node_whose_log_lacks_entries_does_not_count_as_up() {
-    let back = |heals: bool| LeaderRequest::Return {
+    let back = |is_catching_up: bool| LeaderRequest::MarkUp {
         node: NodeId(2),
         incarnation: Incarnation(1),
         cores: 3,
         client_address: "node2:1".into(),
         peer_address: "node2:2".into(),
         applied: LogIndex(3),
-        heals,
+        is_catching_up,
     };
     assert!(matches!(admit(back(false)).0[..], [RecordBody::RingChange { up: true, .. }]));
     assert_eq!(admit(back(true)).0, []);
@@ -162,13 +169,13 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     let (client_address, peer_address) = (String::new(), String::new());
     let (node, incarnation, rejoin) = (NodeId(20), Incarnation(1), Some(5));
     let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
-    let mut admission = Admission::default();
+    let mut admission = Proposer::default();
     admission.propose(None, join);
-    admission.turn(&mut Vec::new(), (LogRoom::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
-    admission.enable(Version::OWN, false);
+    admission.turn(&mut Vec::new(), (LogSpace::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
+    admission.enable(Version::CURRENT, false);
     assert!(!admission.is_enabling());
-    admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &Outcome::RingChanged);
-    (0..2).for_each(|_| admission.enable(Version::OWN, false));
+    admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &ApplyOutcome::RingChanged);
+    (0..2).for_each(|_| admission.enable(Version::CURRENT, false));
     assert!(admission.is_enabling() && admission.due.len() == 1);
 }
 
@@ -181,14 +188,14 @@ fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_
 }
 
 /// A leader gets these changes one turn after the other, and then applies its records. Returns how many it refused.
-fn change(state: &mut State, room: LogRoom, changes: &[ClusterChange]) -> usize {
-    let (mut admission, mut out, mut log) = (Admission::default(), Vec::new(), Vec::new());
+fn change(state: &mut State, room: LogSpace, changes: &[ClusterChange]) -> usize {
+    let (mut admission, mut out, mut log) = (Proposer::default(), Vec::new(), Vec::new());
     for change in changes {
         let now = Now { mono_us: 1, wall_ms: state.applied().0 };
-        let mut desk = LeaderDesk { admission: &mut admission, state, now, out: &mut out };
+        let mut admitter = Admitter { proposer: &mut admission, state, now, out: &mut out };
         let body = LeaderRequest::ChangeCluster(change.clone());
-        desk.admit(Request {
-            origin: Address::default(),
+        admitter.admit(RoutedRequest {
+            origin: CoreAddress::default(),
             request: RequestId(1),
             hops: 0,
             is_repeat: false,
@@ -236,7 +243,7 @@ fn no_request_undoes_a_revocation() {
                     let (mut state, _) = cluster();
                     apply(&mut state, RecordBody::Grant(rights(1)));
                     let refused: usize =
-                        both.chunks(at_once).map(|some| change(&mut state, LogRoom::Enough, some)).sum();
+                        both.chunks(at_once).map(|some| change(&mut state, LogSpace::Enough, some)).sum();
                     assert!(is_revoked(&state, number), "{both:?}");
                     assert_eq!(refused, usize::from(!revocations.contains(second)), "{both:?}");
                 }
@@ -251,16 +258,16 @@ fn key_can_be_revoked_on_a_full_disk() {
     apply(&mut state, RecordBody::Grant(rights(1)));
     let changes =
         [ClusterChange::Revoke(key(1)), ClusterChange::Grant(Grant::revoked(key(2))), ClusterChange::Grant(rights(3))];
-    assert_eq!(change(&mut state, LogRoom::ReserveForLong, &changes), 1);
+    assert_eq!(change(&mut state, LogSpace::ReserveForLong, &changes), 1);
     assert!(is_revoked(&state, 1) && is_revoked(&state, 2) && state.keys().grants().len() == 2);
 }
 
 #[test]
-fn only_revoked_tokens_make_room_for_other_keys() {
+fn only_revoked_tokens_are_evicted_for_other_keys() {
     let (mut state, _) = cluster();
     apply(&mut state, RecordBody::Grant(Grant::revoked(key(0))));
     (1..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
-    let mut refused = |one: ClusterChange| change(&mut state, LogRoom::Enough, &[one]);
+    let mut refused = |one: ClusterChange| change(&mut state, LogSpace::Enough, &[one]);
     assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 1);
     assert_eq!(refused(ClusterChange::Revoke(key(9))) + refused(ClusterChange::Revoke(key(5))), 0);
     assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 0);
@@ -270,21 +277,21 @@ fn only_revoked_tokens_make_room_for_other_keys() {
 
 /// Found by the simulator, seed 64000339.
 #[test]
-fn token_that_is_derived_anew_does_not_make_room() {
+fn token_that_is_derived_anew_is_not_evicted() {
     let (mut state, _) = cluster();
     (0..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
     for number in [1, 2] {
-        change(&mut state, LogRoom::Enough, &[ClusterChange::Revoke(key(number))]);
+        change(&mut state, LogSpace::Enough, &[ClusterChange::Revoke(key(number))]);
     }
-    let (mut admission, mut out) = (Admission::default(), Vec::new());
+    let (mut admission, mut out) = (Proposer::default(), Vec::new());
     let link = |number| SignIn { step: SignInStep::Link, key: key(number), by: key(0), is_by_certificate: false };
     // The first forgets key 1, and the second derives it.
     let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
     for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
         let now = Now { mono_us: 1, wall_ms: 1 };
-        let mut desk = LeaderDesk { admission: &mut admission, state: &state, now, out: &mut out };
-        desk.admit(Request {
-            origin: Address::default(),
+        let mut admitter = Admitter { proposer: &mut admission, state: &state, now, out: &mut out };
+        admitter.admit(RoutedRequest {
+            origin: CoreAddress::default(),
             request: RequestId(1),
             hops: 0,
             is_repeat: false,

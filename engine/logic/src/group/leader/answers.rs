@@ -1,55 +1,55 @@
 //! The leader's answers. Those that accept images wait until a whole batch of entries is applied, and share a message.
 
 use proto::error::Refusal;
-use proto::ids::{Address, Holder, LogIndex, RequestId};
-use proto::peer::{Lane, LeaderAnswer, PeerMessage};
-use proto::runs::{Accepted, BATCH_IMAGES_MAX};
+use proto::ids::{CoreAddress, Holder, LogIndex, RequestId};
+use proto::peer::{Lane, LeaderReply, PeerMessage};
+use proto::runs::{AcceptedBatch, BATCH_IMAGES_MAX};
 
-use crate::group::consensus::Request;
+use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
 use crate::seam::io::Effect;
 use crate::seam::small_map::SmallMap;
 
 /// Who waits for an answer.
-pub(super) type Asker = (Address, RequestId);
+pub(super) type ReplyTo = (CoreAddress, RequestId);
 
-pub(super) fn answer(out: &mut Vec<Effect>, (to, request): Asker, body: LeaderAnswer) {
-    send(out, to, PeerMessage::Answer { request, body });
+pub(super) fn answer(out: &mut Vec<Effect>, (to, request): ReplyTo, body: LeaderReply) {
+    send(out, to, PeerMessage::Reply { request, body });
 }
 
-pub(super) fn refuse(out: &mut Vec<Effect>, asker: Asker, refusal: Refusal, text: &str) {
-    answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
+pub(super) fn refuse(out: &mut Vec<Effect>, asker: ReplyTo, refusal: Refusal, text: &str) {
+    answer(out, asker, LeaderReply::Refused { refusal, text: text.to_owned() });
 }
 
 /// Refuses a request, or each image of a batch.
-pub(crate) fn refuse_all(out: &mut Vec<Effect>, request: &Request, refusal: Refusal, text: &str) {
+pub(crate) fn refuse_all(out: &mut Vec<Effect>, request: &RoutedRequest, refusal: Refusal, text: &str) {
     for number in request.body.requests(request.request) {
         refuse(out, (request.origin, number), refusal, text);
     }
 }
 
-fn send(out: &mut Vec<Effect>, to: Address, message: PeerMessage) {
+fn send(out: &mut Vec<Effect>, to: CoreAddress, message: PeerMessage) {
     out.push(Effect::Send { to, lane: Lane::Control, message, body: None });
 }
 
 /// The accepted images that their ingests were not told yet.
 #[derive(Debug, Default)]
-pub(crate) struct Acceptances(SmallMap<Address, Vec<Accepted>>);
+pub(crate) struct Acceptances(SmallMap<CoreAddress, Vec<AcceptedBatch>>);
 
 impl Acceptances {
     /// Notes that the record at `index` has accepted an image.
-    pub(super) fn add(&mut self, state: &State, (to, request): Asker, index: LogIndex, holders: &[Holder]) {
+    pub(super) fn add(&mut self, state: &State, (to, request): ReplyTo, index: LogIndex, holders: &[Holder]) {
         let (timeline, messages) = (state.timelines().id_at(index), self.0.entry(to).or_default());
         if messages.last().is_none_or(|last| last.timeline != timeline || last.images.len() == BATCH_IMAGES_MAX) {
-            messages.push(Accepted { timeline, ..Accepted::default() });
+            messages.push(AcceptedBatch { timeline, ..AcceptedBatch::default() });
         }
         messages.last_mut().expect("there is one now").push(request, index, holders);
     }
 
     /// Answers about an image whose record was just applied: with the others if possible, and otherwise at once.
-    pub(super) fn answer(&mut self, out: &mut Vec<Effect>, state: &State, asker: Asker, body: LeaderAnswer) {
+    pub(super) fn answer(&mut self, out: &mut Vec<Effect>, state: &State, asker: ReplyTo, body: LeaderReply) {
         match body {
-            LeaderAnswer::Ready { index, holders, full, .. } if full.is_empty() => {
+            LeaderReply::Ready { index, holders, full, .. } if full.is_empty() => {
                 self.add(state, asker, index, &holders);
             }
             other => answer(out, asker, other),
@@ -57,9 +57,9 @@ impl Acceptances {
     }
 
     /// Sends what was gathered.
-    pub fn tell(&mut self, out: &mut Vec<Effect>) {
+    pub fn flush(&mut self, out: &mut Vec<Effect>) {
         for (to, messages) in std::mem::take(&mut self.0) {
-            messages.into_iter().for_each(|accepted| send(out, to, PeerMessage::Accepted(accepted)));
+            messages.into_iter().for_each(|accepted| send(out, to, PeerMessage::AcceptedBatch(accepted)));
         }
     }
 }

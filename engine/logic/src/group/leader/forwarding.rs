@@ -1,23 +1,27 @@
 //! The part of the leader's desk for forwards. The state judges each record again; the leader finds out why a session has stopped.
 
 use proto::error::Refusal;
-use proto::history::{Forward, Forwarded, Forwarding};
+use proto::history::{ForwardRecord, ForwardRequest, Forwarded};
 use proto::ids::InboxSeq;
-use proto::peer::LeaderAnswer;
+use proto::peer::LeaderReply;
 use proto::record::RecordBody;
 
-use super::admission::LeaderDesk;
-use super::answers::{Asker, answer};
+use super::admission::Admitter;
+use super::answers::{ReplyTo, answer};
 use crate::seam::mutant::Mutant;
 
-impl LeaderDesk<'_> {
+impl Admitter<'_> {
     /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have come.
-    pub(super) fn forward_images(&mut self, asker: Asker, forwarding: Forwarding) -> Result<(), (Refusal, String)> {
-        let Forwarding { sender, key, name, inbox, mut places, receivers, is_guest } = forwarding;
+    pub(super) fn forward_images(
+        &mut self,
+        asker: ReplyTo,
+        forwarding: ForwardRequest,
+    ) -> Result<(), (Refusal, String)> {
+        let ForwardRequest { sender, key, name, inbox, mut places, receivers, is_send_only } = forwarding;
         let state = self.state;
         let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
             state.check_session(&sender, true)?;
-            self.admission.propose_progress(asker, sender, key);
+            self.proposer.propose_progress(asker, sender, key);
             return Ok(());
         };
         if state.sessions().sender_of_key(key).is_some_and(|other| *other != *sender) {
@@ -38,12 +42,13 @@ impl LeaderDesk<'_> {
             forwarded.missing =
                 places.iter().copied().filter(|&place| state.source_at((inbox, place)).is_none()).collect();
             if !forwarded.missing.is_empty() {
-                answer(self.out, asker, LeaderAnswer::Forwarded(forwarded));
+                answer(self.out, asker, LeaderReply::Forwarded(forwarded));
                 return Ok(());
             }
-            let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_guest };
-            state.judge_forward(&forward)?;
-            if let Some(name) = self.admission.full_there.find(&forward.receivers, self.now.mono_us) {
+            let mut forward =
+                ForwardRecord { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_send_only };
+            state.check_forward(&forward)?;
+            if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono_us) {
                 return Err((
                     Refusal::NoSpace,
                     format!("too much waits for {name:?} in its cluster: it must receive some"),
@@ -51,11 +56,11 @@ impl LeaderDesk<'_> {
             }
             for place in places {
                 forward.source.1 = place;
-                self.admission.propose(None, RecordBody::Forward(forward.clone()));
+                self.proposer.propose(None, RecordBody::Forward(forward.clone()));
                 forward.previous = place;
             }
         }
-        self.admission.propose_progress(asker, sender, key);
+        self.proposer.propose_progress(asker, sender, key);
         Ok(())
     }
 }

@@ -2,32 +2,32 @@ use proto::checksum::session_key;
 use proto::history::HistoryAction;
 
 use super::*;
-use crate::group::state::Site;
+use crate::group::state::TestCluster;
 
 #[test]
 fn repeated_forward_is_not_missing_although_its_source_has_gone() {
-    let mut site = Site::new();
+    let mut site = TestCluster::new();
     (0..2).for_each(|_| _ = site.send(&["a"]));
     assert!(site.forward("ops", "a", 1, "b"));
     site.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(2) });
     let is_missing = |place| {
-        let forwarding = Forwarding {
+        let forwarding = ForwardRequest {
             sender: "ops".into(),
             key: session_key("ops", ""),
             name: "a".into(),
             inbox: site.id("a"),
             places: vec![InboxSeq(place)],
             receivers: vec!["b".into()],
-            is_guest: false,
+            is_send_only: false,
         };
-        let mut desk = LeaderDesk {
-            admission: &mut Default::default(),
+        let mut admitter = Admitter {
+            proposer: &mut Default::default(),
             state: &site.state,
             now: Default::default(),
             out: &mut Vec::new(),
         };
-        assert_eq!(desk.forward_images(Default::default(), forwarding), Ok(()));
-        !desk.out.is_empty()
+        assert_eq!(admitter.forward_images(Default::default(), forwarding), Ok(()));
+        !admitter.out.is_empty()
     };
     assert!(!is_missing(1) && is_missing(2));
     assert!(Mutant::SourceBeforeSession.while_planted(|| is_missing(1)));

@@ -5,44 +5,44 @@
 
 use std::collections::BTreeMap;
 
-use crate::seam::limits::{FULL_THERE_MAX, FULL_THERE_US};
+use crate::seam::limits::{REMOTE_FULL_MAX, REMOTE_FULL_RETRY_US};
 
 /// Remote receivers whose cluster has reported a full inbox.
 #[derive(Debug, Default)]
-pub(super) struct FullThere {
-    clients: BTreeMap<String, Mark>,
+pub(super) struct RemoteFullInboxes {
+    clients: BTreeMap<String, FullReport>,
 }
 
 #[derive(Debug)]
-struct Mark {
+struct FullReport {
     until_us: u64,
     is_tried: bool, // an image was let through
 }
 
-impl FullThere {
+impl RemoteFullInboxes {
     /// Another cluster has no room for more images for these.
-    pub fn on_told(&mut self, receivers: Vec<String>, now_us: u64) {
+    pub fn on_reported(&mut self, receivers: Vec<String>, now_us: u64) {
         for name in receivers {
-            if self.clients.len() >= FULL_THERE_MAX {
-                self.clients.retain(|_, mark| now_us < mark.until_us);
+            if self.clients.len() >= REMOTE_FULL_MAX {
+                self.clients.retain(|_, report| now_us < report.until_us);
             }
-            if self.clients.len() < FULL_THERE_MAX {
-                self.clients.insert(name, Mark { until_us: now_us + FULL_THERE_US, is_tried: false });
+            if self.clients.len() < REMOTE_FULL_MAX {
+                self.clients.insert(name, FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: false });
             }
         }
     }
 
     /// Who of `receivers` gets no new image. If nobody is returned, the image must be let through.
     pub fn find<'a>(&mut self, receivers: &'a [String], now_us: u64) -> Option<&'a str> {
-        let is_full = |name: &&String| self.clients.get(*name).is_some_and(|mark| now_us < mark.until_us);
+        let is_full = |name: &&String| self.clients.get(*name).is_some_and(|report| now_us < report.until_us);
         if let Some(name) = receivers.iter().find(is_full) {
             return Some(name);
         }
         for name in receivers {
-            if self.clients.get(name).is_some_and(|mark| mark.is_tried) {
+            if self.clients.get(name).is_some_and(|report| report.is_tried) {
                 self.clients.remove(name);
-            } else if let Some(mark) = self.clients.get_mut(name) {
-                *mark = Mark { until_us: now_us + FULL_THERE_US, is_tried: true };
+            } else if let Some(report) = self.clients.get_mut(name) {
+                *report = FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: true };
             }
         }
         None
@@ -54,21 +54,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_image_finds_out_whether_there_is_room_again() {
-        let (mut full, gallery) = (FullThere::default(), ["gallery@east".to_owned()]);
+    fn one_image_finds_out_whether_there_is_space_again() {
+        let (mut full, gallery) = (RemoteFullInboxes::default(), ["gallery@east".to_owned()]);
         let both = ["gallery@west".to_owned(), gallery[0].clone()];
         assert_eq!(full.find(&gallery, 0), None);
-        full.on_told(gallery.to_vec(), 0);
-        assert_eq!(full.find(&both, FULL_THERE_US - 1), Some("gallery@east"));
+        full.on_reported(gallery.to_vec(), 0);
+        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US - 1), Some("gallery@east"));
         assert_eq!(full.find(&both[..1], 1), None);
         // One is let through, and the other cluster complains again.
-        assert_eq!(full.find(&both, FULL_THERE_US), None);
-        assert_eq!(full.find(&gallery, FULL_THERE_US), Some("gallery@east"));
-        full.on_told(gallery.to_vec(), FULL_THERE_US + 1);
+        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US), None);
+        assert_eq!(full.find(&gallery, REMOTE_FULL_RETRY_US), Some("gallery@east"));
+        full.on_reported(gallery.to_vec(), REMOTE_FULL_RETRY_US + 1);
         // This time it does not.
-        assert_eq!(full.find(&gallery, 2 * FULL_THERE_US + 1), None);
-        assert_eq!(full.find(&gallery, 3 * FULL_THERE_US), Some("gallery@east"));
-        assert_eq!(full.find(&gallery, 3 * FULL_THERE_US + 1), None);
-        assert_eq!(full.find(&gallery, 3 * FULL_THERE_US + 1), None);
+        assert_eq!(full.find(&gallery, 2 * REMOTE_FULL_RETRY_US + 1), None);
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US), Some("gallery@east"));
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
     }
 }

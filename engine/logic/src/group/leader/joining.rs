@@ -2,16 +2,16 @@
 
 use proto::codec::decode_record;
 use proto::copies::LastCopies;
-use proto::ids::{Address, Incarnation, NodeId};
+use proto::ids::{CoreAddress, Incarnation, NodeId};
 use proto::limits::NODES_MAX;
-use proto::peer::{Bootstrap, PeerMessage};
+use proto::peer::{BootstrapMessage, PeerMessage};
 use proto::record::RecordBody;
 
 use crate::group::consensus::{RaftManager, group_address};
-use crate::group::leader::admission::Admission;
+use crate::group::leader::admission::Proposer;
 use crate::group::leader::other_copies::text_of_doubted;
 use crate::group::membership::gate::text_of_outdated;
-use crate::group::membership::heard::Heard;
+use crate::group::membership::heard::LastHeard;
 use crate::group::membership::identity::Membership;
 use crate::group::state::State;
 use crate::seam::context::Context;
@@ -19,23 +19,23 @@ use crate::seam::io::{Effect, Now};
 use crate::seam::mutant::Mutant;
 
 /// What the leader knows when it judges.
-pub(crate) struct Cluster<'a> {
+pub(crate) struct JoinContext<'a> {
     pub state: &'a State,
     pub manager: &'a RaftManager,
     pub membership: &'a Membership,
-    pub heard: &'a Heard,
+    pub last_heard: &'a LastHeard,
 }
 
 /// Answers a `Bootstrap::Rejoin`. This node must serve.
-pub(super) fn answer(
+pub(super) fn answer_join_request(
     cx: &mut Context<'_>,
-    cluster: &Cluster<'_>,
-    admission: &mut Admission,
-    from: Address,
-    question: Bootstrap,
+    context: &JoinContext<'_>,
+    proposer: &mut Proposer,
+    from: CoreAddress,
+    request: BootstrapMessage,
     has_just_run: bool,
 ) {
-    let Bootstrap::Rejoin {
+    let BootstrapMessage::Rejoin {
         node,
         nonce,
         replaces,
@@ -43,13 +43,13 @@ pub(super) fn answer(
         client_address,
         peer_address,
         joins,
-        span,
+        versions,
         keeps_last_copies,
-    } = question
+    } = request
     else {
         return;
     };
-    let state = cluster.state;
+    let state = context.state;
     let is_introduced = node != from.node;
     if node == cx.me.node || is_introduced && state.ring().member(from.node).is_none() {
         return;
@@ -62,26 +62,26 @@ pub(super) fn answer(
     }
     let enabled = state.enabled();
     let no = |text, is_refused| {
-        PeerMessage::Bootstrap(Bootstrap::Deferred { incarnation: known, text, enabled, is_refused })
+        PeerMessage::Bootstrap(BootstrapMessage::Deferred { incarnation: known, text, enabled, is_refused })
     };
     let deferred = |text| no(text, false);
     if is_introduced {
         // Only its own request admits a node.
         return cx.send(group_address(node), deferred(String::new()));
     }
-    if span.floor < enabled && !Mutant::AdmitOlder.is_planted() {
+    if versions.min_version < enabled && !Mutant::AdmitOlder.is_planted() {
         // A node that is new enough raises its floor, and asks again.
-        let text = if span.runs < enabled { text_of_outdated(span.runs, enabled) } else { String::new() };
+        let text = if versions.running < enabled { text_of_outdated(versions.running, enabled) } else { String::new() };
         return cx.send(from, deferred(text));
     }
     let is_early = Mutant::RejoinBeforeCommit.is_planted();
     if state.members().rejoined_with(node) == Some(nonce) || is_early {
-        let admitted = Bootstrap::Admitted {
-            cluster: cluster.membership.cluster,
-            members: cluster.membership.founders(),
+        let admitted = BootstrapMessage::Admitted {
+            cluster: context.membership.cluster,
+            members: context.membership.founders(),
             incarnation: if is_early { next } else { known },
             nonce,
-            term: cluster.manager.state().term,
+            term: context.manager.status().term,
         };
         return cx.send(from, PeerMessage::Bootstrap(admitted));
     }
@@ -90,19 +90,19 @@ pub(super) fn answer(
     }
     let is_unjudged = Mutant::RejoinUnjudged.is_planted() && state.cluster().copies() > 1;
     if keeps_last_copies && !joins && !is_unjudged {
-        match last_copies(cluster, admission, node, cx.now) {
+        match last_copies(context, proposer, node, cx.now) {
             None => return cx.send(from, deferred(TEXT_OF_CHECKING.to_owned())),
             Some(last) if last.images > 0 => return cx.send(from, no(text_of_refusal(&last), true)),
             Some(_) => {}
         }
     }
-    if replaces == known && !admission.is_enabling() && admission.may_change_ring(node, cx.now) {
+    if replaces == known && !proposer.is_enabling() && proposer.may_change_ring(node, cx.now) {
         tracing::info!(%node, life = %next, "admitting a node with a new data directory");
-        admission.begin_life(node, next);
+        proposer.note_incarnation(node, next);
         let rejoin = Some(nonce);
         let change =
             RecordBody::RingChange { node, incarnation: next, cores, up: false, client_address, peer_address, rejoin };
-        admission.propose(None, change);
+        proposer.propose(None, change);
     }
     cx.send(from, deferred(String::new()));
 }
@@ -127,11 +127,12 @@ fn obstacle(state: &State, node: NodeId, joins: bool, has_just_run: bool) -> Opt
 }
 
 /// The last copies that a node has at the end of the log, where its record would go. `None` if that is not known yet.
-fn last_copies(cluster: &Cluster<'_>, admission: &mut Admission, node: NodeId, now: Now) -> Option<LastCopies> {
-    let last = admission.other_copies.last_copies(cluster.state, node, now)?;
-    let mut proposed = cluster.manager.ahead().into_iter().filter_map(|(_, data)| decode_record(&data).ok());
+fn last_copies(context: &JoinContext<'_>, proposer: &mut Proposer, node: NodeId, now: Now) -> Option<LastCopies> {
+    let last = proposer.copy_checks.last_copies(context.state, node, now)?;
+    let mut proposed =
+        context.manager.unapplied_entries().into_iter().filter_map(|(_, data)| decode_record(&data).ok());
     let may_change = proposed.any(|record| may_leave_last_copy(&record.body, node))
-        || admission.due().any(|record| may_leave_last_copy(record, node));
+        || proposer.due().any(|record| may_leave_last_copy(record, node));
     (!may_change).then_some(last)
 }
 

@@ -9,7 +9,7 @@ const SPAN_MS_MIN: u64 = 1000;
 
 /// What is counted for a pool or a worker.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sums {
+pub(super) struct JobCounts {
     pub arrived: u64,
     pub finished: u64,
     pub failures: u64,
@@ -17,8 +17,8 @@ pub(super) struct Sums {
     pub job_ms: u64,
 }
 
-impl Sums {
-    pub fn add(&mut self, more: Sums) {
+impl JobCounts {
+    pub fn add(&mut self, more: JobCounts) {
         self.arrived += more.arrived;
         self.finished += more.finished;
         self.failures += more.failures;
@@ -29,30 +29,30 @@ impl Sums {
 
 /// A sum over a sliding window of about a minute. Time must not run backwards.
 #[derive(Debug)]
-pub(super) struct LastMinute {
+pub(super) struct SlidingWindow {
     since_ms: u64,
-    steps: [(u64, Sums); STEPS], // each with its number, at that number modulo `STEPS`
+    steps: [(u64, JobCounts); STEPS], // each with its number, at that number modulo `STEPS`
 }
 
-impl LastMinute {
-    pub fn new(now_ms: u64) -> LastMinute {
-        LastMinute { since_ms: now_ms, steps: Default::default() }
+impl SlidingWindow {
+    pub fn new(now_ms: u64) -> SlidingWindow {
+        SlidingWindow { since_ms: now_ms, steps: Default::default() }
     }
 
     /// The sums to which this moment adds.
-    pub fn at(&mut self, now_ms: u64) -> &mut Sums {
+    pub fn at(&mut self, now_ms: u64) -> &mut JobCounts {
         let number = now_ms / STEP_MS;
         let step = &mut self.steps[(number % STEPS as u64) as usize];
         if step.0 != number {
-            *step = (number, Sums::default());
+            *step = (number, JobCounts::default());
         }
         &mut step.1
     }
 
     /// The sums, and the milliseconds that they cover.
-    pub fn total(&self, now_ms: u64) -> (Sums, u64) {
+    pub fn total(&self, now_ms: u64) -> (JobCounts, u64) {
         let first = (now_ms / STEP_MS + 1).saturating_sub(STEPS as u64);
-        let mut total = Sums::default();
+        let mut total = JobCounts::default();
         self.steps.iter().filter(|(number, _)| *number >= first).for_each(|(_, sums)| total.add(*sums));
         (total, (now_ms - self.since_ms.max(first * STEP_MS)).max(SPAN_MS_MIN))
     }

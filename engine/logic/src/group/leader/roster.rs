@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use proto::checksum::crc64;
 use proto::ids::{InboxId, NodeId};
 use proto::pools::PLACES_MAX;
-use proto::workers::{Retries, WorkerFacts};
+use proto::workers::{RetryPolicy, WorkerInfo};
 
 use crate::seam::limits::IDLE_WORKERS_MAX;
 
@@ -15,14 +15,14 @@ const RANK_MAX: u32 = 3;
 
 /// The recently active workers, with their nodes and their success.
 #[derive(Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct WorkerRoster {
     present: BTreeMap<(InboxId, u32, u64), u64>, // by pool, rank and hash of the name: until when
     nodes: BTreeMap<(InboxId, NodeId), (u64, u64)>, // the hash of the name that last asked there, and until when
 }
 
-impl Roster {
+impl WorkerRoster {
     /// A worker counts as present until then.
-    pub fn hear(&mut self, inbox: InboxId, worker: &WorkerFacts, node: NodeId, until_us: u64) {
+    pub fn note_worker(&mut self, inbox: InboxId, worker: &WorkerInfo, node: NodeId, until_us: u64) {
         let (rank, name) = key_of(worker);
         (0..=RANK_MAX).for_each(|former| _ = self.present.remove(&(inbox, former, name)));
         if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
@@ -35,7 +35,7 @@ impl Roster {
 
     /// Whether another worker asks at another node. If not, leaving an image to others gains nothing, and changes the
     /// order.
-    pub fn has_other_elsewhere(&self, inbox: InboxId, worker: &WorkerFacts, node: NodeId) -> bool {
+    pub fn has_other_elsewhere(&self, inbox: InboxId, worker: &WorkerInfo, node: NodeId) -> bool {
         let (_, name) = key_of(worker);
         let mut all = self.nodes.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).take(PLACES_MAX);
         all.any(|((_, at), (other, _))| *at != node && *other != name)
@@ -53,18 +53,18 @@ impl Roster {
     }
 
     /// Which retries no other worker should get first.
-    pub fn retries_for(&self, inbox: InboxId, worker: &WorkerFacts) -> Retries {
+    pub fn retries_for(&self, inbox: InboxId, worker: &WorkerInfo) -> RetryPolicy {
         let (rank, name) = key_of(worker);
         let mut as_good = self.present.range((inbox, 0, 0)..=(inbox, rank, u64::MAX)).map(|(key, _)| key);
         match as_good.find(|(_, _, other)| *other != name && !worker.name.is_empty()) {
-            None => Retries::All,
-            Some(&(_, best, _)) if best == rank => Retries::OfOthers,
-            Some(_) => Retries::None,
+            None => RetryPolicy::All,
+            Some(&(_, best, _)) if best == rank => RetryPolicy::OfOthers,
+            Some(_) => RetryPolicy::None,
         }
     }
 }
 
-fn key_of(worker: &WorkerFacts) -> (u32, u64) {
+fn key_of(worker: &WorkerInfo) -> (u32, u64) {
     (worker.failures.min(RANK_MAX), crc64(worker.name.as_bytes()))
 }
 
@@ -74,13 +74,13 @@ mod tests {
 
     #[test]
     fn only_another_worker_at_another_node_changes_the_order() {
-        let (mut roster, pool) = (Roster::default(), InboxId(1));
-        let [one, other] = ["one", "other"].map(|name| WorkerFacts::new(name, 0));
-        roster.hear(pool, &one, NodeId(2), 20);
-        roster.hear(pool, &other, NodeId(1), 20);
-        roster.hear(InboxId(2), &other, NodeId(3), 20);
+        let (mut roster, pool) = (WorkerRoster::default(), InboxId(1));
+        let [one, other] = ["one", "other"].map(|name| WorkerInfo::new(name, 0));
+        roster.note_worker(pool, &one, NodeId(2), 20);
+        roster.note_worker(pool, &other, NodeId(1), 20);
+        roster.note_worker(InboxId(2), &other, NodeId(3), 20);
         assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
-        roster.hear(pool, &other, NodeId(3), 10);
+        roster.note_worker(pool, &other, NodeId(3), 10);
         assert!(roster.has_other_elsewhere(pool, &one, NodeId(1)));
         roster.on_tick(10);
         assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
@@ -88,14 +88,14 @@ mod tests {
 
     #[test]
     fn retries_go_to_the_worker_that_fails_least_while_it_is_present() {
-        let mut roster = Roster::default();
-        let workers = [("sound", 1), ("broken", 9), ("hung", 3)].map(|(name, count)| WorkerFacts::new(name, count));
+        let mut roster = WorkerRoster::default();
+        let workers = [("sound", 1), ("broken", 9), ("hung", 3)].map(|(name, count)| WorkerInfo::new(name, count));
         for (worker, until_us) in workers.iter().zip([10, 30, 20]) {
-            roster.hear(InboxId(1), worker, NodeId(1), until_us);
+            roster.note_worker(InboxId(1), worker, NodeId(1), until_us);
         }
-        roster.hear(InboxId(2), &WorkerFacts::new("elsewhere", 0), NodeId(1), 99);
-        assert_eq!(roster.retries_for(InboxId(1), &workers[0]), Retries::All);
-        for (now_us, expected) in [(0, Retries::None), (10, Retries::OfOthers), (20, Retries::All)] {
+        roster.note_worker(InboxId(2), &WorkerInfo::new("elsewhere", 0), NodeId(1), 99);
+        assert_eq!(roster.retries_for(InboxId(1), &workers[0]), RetryPolicy::All);
+        for (now_us, expected) in [(0, RetryPolicy::None), (10, RetryPolicy::OfOthers), (20, RetryPolicy::All)] {
             roster.on_tick(now_us);
             assert_eq!(roster.retries_for(InboxId(1), &workers[1]), expected);
         }

@@ -12,21 +12,21 @@ use proto::inboxes::InboxDrop;
 use proto::links::link_of;
 use proto::peer::LeaderRequest;
 use proto::pools::{InboxAction, InboxChange};
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 use proto::tracks::is_track;
 use proto::versions::Version;
 
-use crate::group::consensus::Request;
+use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
-use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED};
+use crate::seam::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED};
 
 pub(super) const TEXT_OF_RESTORED: &str =
     "that place does not have the image that was read there: the cluster was restored from an older copy";
 
-type Verdict = Result<(), (Refusal, String)>;
+type RuleResult = Result<(), (Refusal, String)>;
 
 /// `proposals` are the records that are not applied yet.
-pub(super) fn check(state: &State, proposals: usize, request: &Request) -> Verdict {
+pub(super) fn check(state: &State, proposals: usize, request: &RoutedRequest) -> RuleResult {
     let body = &request.body;
     log_keeps_up(proposals, body)?;
     base_is_enabled(state)?;
@@ -38,27 +38,27 @@ pub(super) fn check(state: &State, proposals: usize, request: &Request) -> Verdi
     core_speaks_for_itself(request)
 }
 
-fn log_keeps_up(proposals: usize, request: &LeaderRequest) -> Verdict {
+fn log_keeps_up(proposals: usize, request: &LeaderRequest) -> RuleResult {
     let needed = match request {
         // These free images or change the ring, so they may use the reserve.
         LeaderRequest::Ack { .. }
-        | LeaderRequest::Return { .. }
+        | LeaderRequest::MarkUp { .. }
         | LeaderRequest::Lost(_)
         | LeaderRequest::Copied(..)
         | LeaderRequest::Drop(..)
         | LeaderRequest::ChangeHistory(_) => 0,
-        LeaderRequest::Forward(forwarding) => PENDING_RESERVED + forwarding.places.len(),
-        LeaderRequest::Batch { runs } => PENDING_RESERVED + runs.iter().map(|run| 1 + run.further.len()).sum::<usize>(),
-        _ => PENDING_RESERVED,
+        LeaderRequest::Forward(forwarding) => PROPOSALS_RESERVED + forwarding.places.len(),
+        LeaderRequest::Batch { runs } => PROPOSALS_RESERVED + runs.iter().map(|run| 1 + run.rest.len()).sum::<usize>(),
+        _ => PROPOSALS_RESERVED,
     };
-    require(proposals + needed < PENDING_MAX, Refusal::Busy, "the leader has too many uncommitted records; try again")
+    require(proposals + needed < PROPOSALS_MAX, Refusal::Busy, "the leader has too many uncommitted records; try again")
 }
 
-fn base_is_enabled(state: &State) -> Verdict {
+fn base_is_enabled(state: &State) -> RuleResult {
     require(state.enabled() >= Version::BASE, Refusal::NotReady, "the cluster is being formed or upgraded")
 }
 
-fn new_inbox_fits_into_memory(state: &State, request: &LeaderRequest) -> Verdict {
+fn new_inbox_fits_into_memory(state: &State, request: &LeaderRequest) -> RuleResult {
     let (LeaderRequest::Register { name, .. }
     | LeaderRequest::ChangeInbox(InboxChange { name, body: InboxAction::Configure { .. }, .. }, _)) = request
     else {
@@ -67,7 +67,7 @@ fn new_inbox_fits_into_memory(state: &State, request: &LeaderRequest) -> Verdict
     if state.inboxes().inbox_of(name).is_some() { Ok(()) } else { state.check_memory(None) }
 }
 
-fn remote_name_has_its_link(state: &State, request: &LeaderRequest) -> Verdict {
+fn remote_name_has_its_link(state: &State, request: &LeaderRequest) -> RuleResult {
     if let LeaderRequest::Register { name, .. } = request
         && let Some(link) = link_of(name)
         && state.links().get(link).is_none()
@@ -78,7 +78,7 @@ fn remote_name_has_its_link(state: &State, request: &LeaderRequest) -> Verdict {
     Ok(())
 }
 
-fn session_is_own_or_fits(state: &State, request: &LeaderRequest) -> Verdict {
+fn session_is_own_or_fits(state: &State, request: &LeaderRequest) -> RuleResult {
     let &LeaderRequest::OpenSession { ref sender, key, is_temporary } = request else { return Ok(()) };
     match state.sessions().sender_of_key(key) {
         Some(own) => require(*own == **sender, Refusal::NotPermitted, "another sender uses this key for its images"),
@@ -86,10 +86,10 @@ fn session_is_own_or_fits(state: &State, request: &LeaderRequest) -> Verdict {
     }
 }
 
-fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> Verdict {
+fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> RuleResult {
     if let &LeaderRequest::Drop(InboxDrop { ref name, inbox, upto, .. }, digest @ 1..) = request
         && state.inboxes().id_of(name) == Some(inbox)
-        && state.contradicts(inbox, Witness { place: upto, digest })
+        && state.contradicts(inbox, ImageProof { place: upto, digest })
     {
         // This leader may be deposed, and only lack the image.
         let refusal = if state.inboxes().is_waiting(inbox, upto) { Refusal::NotWaiting } else { Refusal::Busy };
@@ -98,23 +98,23 @@ fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> Verdict {
     Ok(())
 }
 
-fn retention_has_a_meaning(state: &State, request: &LeaderRequest) -> Verdict {
+fn retention_has_a_meaning(state: &State, request: &LeaderRequest) -> RuleResult {
     let LeaderRequest::ChangeHistory(HistoryChange { name, inbox, body }) = request else { return Ok(()) };
     let HistoryAction::Retain { retention: Some(retention) } = body else { return Ok(()) };
     let is_named = state.inboxes().id_of(name) == Some(*inbox);
     let before = if is_named { state.inboxes().retention_of(*inbox) } else { None };
-    retention.check_meaning(before).map_err(|text| (Refusal::BadRequest, text.to_owned()))
+    retention.check_consistent(before).map_err(|text| (Refusal::BadRequest, text.to_owned()))
 }
 
-fn core_speaks_for_itself(request: &Request) -> Verdict {
+fn core_speaks_for_itself(request: &RoutedRequest) -> RuleResult {
     match &request.body {
-        LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies) => {
+        LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::ReplaceHolder(copies) => {
             require(copies.holder.address == request.origin, Refusal::BadRequest, "speaks for another core")
         }
         _ => Ok(()),
     }
 }
 
-fn require(holds: bool, refusal: Refusal, text: &str) -> Verdict {
+fn require(holds: bool, refusal: Refusal, text: &str) -> RuleResult {
     if holds { Ok(()) } else { Err((refusal, text.to_owned())) }
 }

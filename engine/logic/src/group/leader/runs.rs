@@ -9,22 +9,22 @@ use proto::ids::{Holder, ImageId, InboxId, Sequence};
 use proto::limits::SESSION_WINDOW;
 use proto::peer::Intent;
 use proto::record::Ready;
-use proto::runs::{Further, Run};
+use proto::runs::{IntentRun, IntentRunImage};
 
 use crate::group::state::State;
 
 /// An image of a run, from its proposal until that is applied.
 #[derive(Debug)]
-pub(super) struct Proposed {
+pub(super) struct RunImage {
     pub image: ImageId,
-    pub own: Further,
+    pub own: IntentRunImage,
     pub shared: Arc<Intent>,
     pub admitted_us: u64,
 }
 
 /// An intent that is as hard to accept as any of the run. `None` unless the state knows nothing of these images, they
 /// are in the window of their session, and all their holders count.
-pub(super) fn hardest_of(state: &State, run: &Run) -> Option<Intent> {
+pub(super) fn worst_case_intent(state: &State, run: &IntentRun) -> Option<Intent> {
     let Intent { image: first, low_water, key, .. } = run.intent;
     let session = state.sessions().get(first.session)?;
     let low_water = low_water.max(session.low_water);
@@ -35,17 +35,17 @@ pub(super) fn hardest_of(state: &State, run: &Run) -> Option<Intent> {
     let counts = |holders: &Vec<Holder>| {
         holders.len() == state.cluster().copies_needed() && holders.iter().all(|one| state.members().is_living(one))
     };
-    let has_copies = counts(&run.holders) && run.further.iter().all(|image| counts(&image.holders));
-    if !is_open || !has_copies || !run.intent.is_plain() || state.sessions().is_of_link(first.session) {
+    let has_copies = counts(&run.holders) && run.rest.iter().all(|image| counts(&image.holders));
+    if !is_open || !has_copies || !run.intent.is_plain() || state.sessions().is_link_session(first.session) {
         return None;
     }
     let mut hardest = run.intent.clone();
-    let lengths = run.further.iter().map(|image| image.fingerprint.length);
+    let lengths = run.rest.iter().map(|image| image.fingerprint.length);
     hardest.fingerprint.length = lengths.fold(hardest.fingerprint.length, u64::max);
     Some(hardest)
 }
 
-impl Proposed {
+impl RunImage {
     /// The record that accepts it.
     pub fn record(&self, low_water: Sequence, inboxes: &[InboxId]) -> Ready {
         Ready {

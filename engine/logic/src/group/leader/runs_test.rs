@@ -6,48 +6,49 @@ use std::ops::RangeInclusive;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
-    Address, CoreId, Fingerprint, Holder, ImageId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
+    CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId, Term,
 };
-use proto::members::Settings;
-use proto::peer::{Intent, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::members::ClusterSettings;
+use proto::peer::{Intent, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::{Record, RecordBody};
-use proto::runs::Run;
+use proto::runs::IntentRun;
 use proto::versions::Version;
 
-use crate::group::consensus::{Desk, LogRoom, Request};
-use crate::group::leader::admission::{Admission, LeaderDesk};
+use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
+use crate::group::leader::admission::{Admitter, Proposer};
 use crate::group::leader::undecided::tests::cluster;
 use crate::group::state::State;
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::TICK_US;
-use crate::seam::load::Load;
+use crate::seam::load::ShardUsage;
 
 const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
 
-struct Leader {
+struct TestLeader {
     state: State,
     session: SessionId,
-    admission: Admission,
+    admission: Proposer,
     log: Vec<RecordBody>, // proposed, and not applied yet
     out: Vec<Effect>,
 }
 
 fn holder(node: u64, incarnation: u32) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(incarnation) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(incarnation) }
 }
 
-impl Leader {
-    fn new() -> Leader {
+impl TestLeader {
+    fn new() -> TestLeader {
         let (state, session) = cluster();
-        let mut leader = Leader { state, session, admission: Admission::default(), log: Vec::new(), out: Vec::new() };
+        let mut leader =
+            TestLeader { state, session, admission: Proposer::default(), log: Vec::new(), out: Vec::new() };
         leader.propose(RecordBody::Enable { version: Version::BASE, is_new: false });
         leader.commit();
         leader
     }
 
     /// Each image is as long as its sequence, which is also its request.
-    fn run(&self, sequences: RangeInclusive<u64>) -> Run {
+    fn run(&self, sequences: RangeInclusive<u64>) -> IntentRun {
         let intent = |sequence: u64| Intent {
             key: 1,
             image: ImageId { session: self.session, sequence: Sequence(sequence) },
@@ -59,20 +60,20 @@ impl Leader {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         };
         let (first, holders) = (*sequences.start(), vec![holder(1, 1), holder(2, 1)]);
         let mut run =
-            Run { intent: intent(first), request: RequestId(first), holders: holders.clone(), further: Vec::new() };
+            IntentRun { intent: intent(first), request: RequestId(first), holders: holders.clone(), rest: Vec::new() };
         sequences.skip(1).for_each(|sequence| run.push(RequestId(sequence), &intent(sequence), holders.clone()));
         run
     }
 
     fn admit(&mut self, ingest: u64, body: LeaderRequest) {
-        let mut desk = LeaderDesk { admission: &mut self.admission, state: &self.state, now: NOW, out: &mut self.out };
-        desk.admit(Request {
+        let mut admitter = Admitter { proposer: &mut self.admission, state: &self.state, now: NOW, out: &mut self.out };
+        admitter.admit(RoutedRequest {
             origin: holder(ingest, 1).address,
             request: RequestId(1000),
             hops: 0,
@@ -83,7 +84,7 @@ impl Leader {
         self.turn();
     }
 
-    fn send(&mut self, ingest: u64, run: Run) {
+    fn send(&mut self, ingest: u64, run: IntentRun) {
         self.admit(ingest, LeaderRequest::Batch { runs: vec![run] });
     }
 
@@ -94,7 +95,7 @@ impl Leader {
 
     fn turn(&mut self) {
         let first = LogIndex(self.state.applied().0 + 1 + self.log.len() as u64);
-        self.admission.turn(&mut self.out, (LogRoom::Enough, 0), |records| {
+        self.admission.turn(&mut self.out, (LogSpace::Enough, 0), |records| {
             self.log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
         });
@@ -104,38 +105,40 @@ impl Leader {
     fn commit(&mut self) {
         while !self.log.is_empty() {
             for body in std::mem::take(&mut self.log) {
-                let (index, record) = (LogIndex(self.state.applied().0 + 1), Record::at(1000, 1000, body));
+                let (index, record) = (LogIndex(self.state.applied().0 + 1), Record::new(1000, 1000, body));
                 let outcome = self.state.apply(index, &record);
                 self.admission.on_image(&mut self.out, &self.state, &record.body, &outcome);
                 self.admission.on_applied(&mut self.out, &self.state, index, Term(1), &outcome);
             }
-            self.admission.acceptances.tell(&mut self.out);
+            self.admission.acceptances.flush(&mut self.out);
             self.turn();
         }
     }
 
     /// What an ingest was told, by sequence.
-    fn told(&self, ingest: u64) -> BTreeMap<u64, Result<LogIndex, Refusal>> {
-        let mut told = BTreeMap::new();
+    fn reply(&self, ingest: u64) -> BTreeMap<u64, Result<LogIndex, Refusal>> {
+        let mut reply = BTreeMap::new();
         for effect in &self.out {
             let Effect::Send { to, message, .. } = effect else { panic!("{effect:?}") };
             match message {
                 _ if to.node != NodeId(ingest) => {}
-                PeerMessage::Accepted(all) => told.extend(all.iter().map(|(request, index, _)| (request.0, Ok(index)))),
-                PeerMessage::Answer { request, body: LeaderAnswer::Ready { index, .. } } => {
-                    told.insert(request.0, Ok(*index));
+                PeerMessage::AcceptedBatch(all) => {
+                    reply.extend(all.iter().map(|(request, index, _)| (request.0, Ok(index))))
                 }
-                PeerMessage::Answer { request, body: LeaderAnswer::Refused { refusal, .. } } => {
-                    told.insert(request.0, Err(*refusal));
+                PeerMessage::Reply { request, body: LeaderReply::Ready { index, .. } } => {
+                    reply.insert(request.0, Ok(*index));
+                }
+                PeerMessage::Reply { request, body: LeaderReply::Refused { refusal, .. } } => {
+                    reply.insert(request.0, Err(*refusal));
                 }
                 other => panic!("{other:?}"),
             }
         }
-        told
+        reply
     }
 
     fn refusals(&self, ingest: u64) -> Vec<Option<Refusal>> {
-        self.told(ingest).into_values().map(Result::err).collect()
+        self.reply(ingest).into_values().map(Result::err).collect()
     }
 
     /// The sequences that wait for their receiver, in the order of their records.
@@ -144,15 +147,15 @@ impl Leader {
     }
 
     fn undecided(&self) -> u64 {
-        self.admission.load(Load::default()).undecided
+        self.admission.load(ShardUsage::default()).undecided
     }
 }
 
 #[test]
 fn runs_whose_turn_it_is_never_wait_and_share_one_answer() {
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     leader.send(1, leader.run(1..=3));
-    leader.admission.look_after(&leader.state, NOW);
+    leader.admission.sweep_undecided(&leader.state, NOW);
     leader.send(1, leader.run(4..=5));
     assert_eq!((leader.log.len(), leader.undecided()), (5, 0));
     leader.commit();
@@ -161,7 +164,7 @@ fn runs_whose_turn_it_is_never_wait_and_share_one_answer() {
 
 #[test]
 fn run_that_comes_early_waits_for_the_one_before_it() {
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     leader.send(1, leader.run(3..=4));
     assert_eq!((leader.log.len(), leader.undecided()), (0, 2));
     leader.send(1, leader.run(1..=2));
@@ -172,7 +175,7 @@ fn run_that_comes_early_waits_for_the_one_before_it() {
 #[test]
 fn report_of_a_holder_that_has_rejoined_since_does_not_count() {
     for is_known in [false, true] {
-        let mut leader = Leader::new();
+        let mut leader = TestLeader::new();
         let (client_address, peer_address) = ("node2:1".to_owned(), "node2:2".to_owned());
         let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
         let up = true;
@@ -203,10 +206,10 @@ fn report_of_a_holder_that_has_rejoined_since_does_not_count() {
 #[test]
 fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
     for (is_applied, is_new_leader) in [(false, false), (true, false), (false, true), (true, true)] {
-        let mut leader = Leader::new();
+        let mut leader = TestLeader::new();
         leader.send(1, leader.run(1..=4));
         if is_new_leader {
-            leader.admission = Admission::default();
+            leader.admission = Proposer::default();
         }
         if is_applied {
             leader.commit();
@@ -214,9 +217,9 @@ fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
         leader.send(2, leader.run(3..=6));
         leader.commit();
         leader.send(1, leader.run(1..=6));
-        let (first, second) = (leader.told(1), leader.told(2));
+        let (first, second) = (leader.reply(1), leader.reply(2));
         assert_eq!((leader.waiting(), leader.refusals(2)), (vec![1, 2, 3, 4, 5, 6], vec![None; 4]));
-        assert!(second.iter().all(|(sequence, told)| first[sequence] == *told), "{first:?} {second:?}");
+        assert!(second.iter().all(|(sequence, reply)| first[sequence] == *reply), "{first:?} {second:?}");
         assert_eq!((leader.log.len(), leader.undecided()), (0, 0));
     }
 }
@@ -224,15 +227,15 @@ fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
 #[test]
 fn refused_image_in_the_middle_of_a_run_holds_up_no_other() {
     let expected = |refusal| (vec![1, 3], vec![None, Some(refusal), None]);
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     let mut run = leader.run(1..=3);
-    run.further[0].fingerprint.length = 1001;
+    run.rest[0].fingerprint.length = 1001;
     leader.send(1, run);
     leader.commit();
     assert_eq!((leader.waiting(), leader.refusals(1)), expected(Refusal::ImageTooLarge));
 
     for is_applied in [false, true] {
-        let mut leader = Leader::new();
+        let mut leader = TestLeader::new();
         let Intent { image, low_water, fingerprint, .. } = leader.run(2..=2).intent;
         let refusal = Refusal::Withdrawn;
         leader.propose(RecordBody::Refused { image, low_water, fingerprint, refusal, text: String::new() });
@@ -246,13 +249,13 @@ fn refused_image_in_the_middle_of_a_run_holds_up_no_other() {
 }
 
 #[test]
-fn inbox_without_room_for_one_image_of_a_run_takes_the_others() {
-    let mut leader = Leader::new();
-    leader.propose(RecordBody::Set(Settings { inbox_bytes_max: Some(100), ..Settings::default() }));
+fn full_inbox_refuses_one_image_of_a_run_and_takes_the_others() {
+    let mut leader = TestLeader::new();
+    leader.propose(RecordBody::Set(ClusterSettings { inbox_bytes_max: Some(100), ..ClusterSettings::default() }));
     leader.send(1, leader.run(1..=1));
     leader.commit();
     let mut run = leader.run(2..=4);
-    run.further[0].fingerprint.length = 500;
+    run.rest[0].fingerprint.length = 500;
     leader.send(1, run);
     leader.commit();
     assert_eq!((leader.waiting(), leader.refusals(1)), (vec![1, 2, 4], vec![None, None, Some(Refusal::NoSpace), None]));
@@ -261,7 +264,7 @@ fn inbox_without_room_for_one_image_of_a_run_takes_the_others() {
 #[test]
 fn run_is_judged_again_if_its_receiver_changes_before_it_is_applied() {
     for comes_back in [false, true] {
-        let mut leader = Leader::new();
+        let mut leader = TestLeader::new();
         let inbox = leader.state.inboxes().inbox_of("a").expect("it is registered").0;
         leader.propose(RecordBody::Dropped { inbox, upto: InboxSeq(0), unregister: true });
         if comes_back {
@@ -279,7 +282,7 @@ fn run_is_judged_again_if_its_receiver_changes_before_it_is_applied() {
 
 #[test]
 fn run_without_enough_holders_waits_for_more() {
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     let mut run = leader.run(1..=2);
     run.forget_holders_on(NodeId(2));
     leader.send(1, run);
@@ -288,7 +291,7 @@ fn run_without_enough_holders_waits_for_more() {
 
 #[test]
 fn run_in_the_session_of_somebody_else_is_refused() {
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     let mut run = leader.run(1..=2);
     run.intent.key = 2;
     leader.send(1, run);
@@ -297,7 +300,7 @@ fn run_in_the_session_of_somebody_else_is_refused() {
 
 #[test]
 fn acknowledgement_between_batches_waits_for_the_next_one_or_the_next_tick() {
-    let mut leader = Leader::new();
+    let mut leader = TestLeader::new();
     let inbox = leader.state.inboxes().inbox_of("a").expect("it is registered").0;
     let ack = |upto| LeaderRequest::Ack { upto: vec![(inbox, InboxSeq(upto))] };
     leader.send(1, leader.run(1..=2));
@@ -308,7 +311,7 @@ fn acknowledgement_between_batches_waits_for_the_next_one_or_the_next_tick() {
     assert!(matches!(leader.log[..], [RecordBody::Ready(_), RecordBody::Acked { .. }]));
     leader.commit();
     leader.admit(2, ack(2));
-    leader.admission.look_after(&leader.state, Now { mono_us: TICK_US, ..NOW });
+    leader.admission.sweep_undecided(&leader.state, Now { mono_us: TICK_US, ..NOW });
     leader.turn();
     assert!(matches!(leader.log[..], [RecordBody::Acked { .. }]));
 }

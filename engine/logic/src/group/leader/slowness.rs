@@ -14,23 +14,23 @@ use proto::ring::{Member, Ring};
 
 use crate::seam::io::Now;
 use crate::seam::limits::{
-    LAG_KNOWN_US, MEMBERS_LOOK_US, RECOVERED_AFTER_US, RECOVERED_AFTER_US_MAX, SLOW_AFTER_US, SLOW_FACTOR, SLOW_LAG_US,
-    SLOW_PROBE_US,
+    LAG_TTL_US, MEMBERSHIP_CHECK_INTERVAL_US, RECOVERED_AFTER_US, RECOVERED_AFTER_US_MAX, SLOW_AFTER_US, SLOW_FACTOR,
+    SLOW_LAG_US, SLOW_PROBE_US,
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
 /// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
 #[derive(Debug, Default)]
-pub(super) struct Slowness {
+pub(super) struct SlowNodeDetector {
     lags: SmallMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag
-    doubted: SmallMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
+    pending_verdicts: SmallMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
     recovered: SmallMap<NodeId, (u64, u64)>, // its last probation, and when that ended
-    look_us: u64,
-    probe_us: u64, // when the next probe is due
+    check_due_us: u64,
+    probe_due_us: u64, // when the next probe is due
 }
 
-impl Slowness {
+impl SlowNodeDetector {
     /// A node reports.
     pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
         self.lags.insert(node, (lag_us, now.mono_us));
@@ -39,18 +39,18 @@ impl Slowness {
     /// Time passes. Returns the records to propose.
     pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
         let (now_us, mut records) = (now.mono_us, Vec::new());
-        if now_us < self.look_us {
+        if now_us < self.check_due_us {
             return records;
         }
-        self.look_us = now_us + MEMBERS_LOOK_US;
-        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + LAG_KNOWN_US);
+        self.check_due_us = now_us + MEMBERSHIP_CHECK_INTERVAL_US;
+        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + LAG_TTL_US);
         self.recovered.retain(|node, (_, ended_us)| {
             ring.member(*node).is_some_and(|member| member.slow || now_us < *ended_us + RECOVERED_AFTER_US_MAX)
         });
         let up = || ring.members().iter().filter(|member| member.up);
         let mut lags_us: Vec<u64> = up().map(|member| self.lag_us(member.node)).collect();
         lags_us.sort_unstable();
-        let before = std::mem::take(&mut self.doubted);
+        let before = std::mem::take(&mut self.pending_verdicts);
         let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
         // Long pauses make a node count as down now and then. That is no recovery.
         for member in ring.members().iter().filter(|member| member.up || !member.slow) {
@@ -61,7 +61,7 @@ impl Slowness {
             let since_us = before.get(&node).filter(|(due, _)| *due == slow).map_or(now_us, |(_, since_us)| *since_us);
             let wait_us = if slow { SLOW_AFTER_US } else { self.probation_us(node) };
             if now_us < since_us + wait_us {
-                self.doubted.insert(node, (slow, since_us));
+                self.pending_verdicts.insert(node, (slow, since_us));
                 continue;
             }
             if slow {
@@ -74,9 +74,9 @@ impl Slowness {
             records.push(RecordBody::Slow { node, incarnation: member.incarnation, slow });
         }
         // A disk shows its speed only when it writes.
-        let has_suspect = self.doubted.values().any(|(slow, _)| *slow);
-        if has_suspect || now_us >= self.probe_us && up().any(|member| member.slow) {
-            self.probe_us = now_us + SLOW_PROBE_US;
+        let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
+        if has_suspect || now_us >= self.probe_due_us && up().any(|member| member.slow) {
+            self.probe_due_us = now_us + SLOW_PROBE_US;
             records.push(RecordBody::Probe { payload: Vec::new() });
         }
         records
@@ -113,7 +113,7 @@ mod tests {
     /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
     fn check(phases: &[(u64, &[u64])], expected: &str) {
         let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
-        let (mut ring, mut slowness) = (Ring::new(RingEpoch(1), members), Slowness::default());
+        let (mut ring, mut slowness) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
         let (mut now, mut verdicts) = (Now::default(), Vec::new());
         let ticks = phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / TICK_US).map(move |_| lags));
         for lags_ms in ticks {
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn nobody_is_slow_while_all_count_as_down() {
         let ring = Ring::new(RingEpoch(1), vec![Member { up: false, ..Member::new(NodeId(1)) }]);
-        let mut slowness = Slowness::default();
+        let mut slowness = SlowNodeDetector::default();
         slowness.on_lag(NodeId(1), 1_000_000, Now::default());
         assert_eq!(slowness.on_tick(&ring, Now::default()), []);
     }

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proto::activity::WorkerActivity;
 
-use super::last_minute::{LastMinute, MINUTE_MS, Sums};
+use super::last_minute::{JobCounts, MINUTE_MS, SlidingWindow};
 
 /// How a worker loses an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum JobEnd {
     Done,
     Failed,
     /// Its batch has failed as a whole. That took the time of many jobs, so it is not timed.
@@ -28,29 +28,29 @@ pub(super) enum Ending {
 
 /// The images that one request has got.
 #[derive(Debug, Default)]
-struct Request {
+struct LeaseRequest {
     images: u64,
     has_expired: bool,
 }
 
 /// Estimates the duration of one worker's jobs from its leases. Time must not run backwards.
 #[derive(Debug)]
-pub(super) struct Stopwatch {
-    requests: BTreeMap<u64, Request>, // by their first lease
-    slots: VecDeque<u64>,             // since when each runs its job; ascending
-    minute: LastMinute,
+pub(super) struct JobTimer {
+    requests: BTreeMap<u64, LeaseRequest>, // by their first lease
+    slots: VecDeque<u64>,                  // since when each runs its job; ascending
+    minute: SlidingWindow,
     last_job_us: u64, // the mean when the last job ended, for jobs that take longer than a minute
     failures: u64,
     pub heard_ms: u64,
     pub rests_until_ms: u64,
 }
 
-impl Stopwatch {
-    pub fn new(now_ms: u64) -> Stopwatch {
-        Stopwatch {
+impl JobTimer {
+    pub fn new(now_ms: u64) -> JobTimer {
+        JobTimer {
             requests: BTreeMap::new(),
             slots: VecDeque::new(),
-            minute: LastMinute::new(now_ms),
+            minute: SlidingWindow::new(now_ms),
             last_job_us: 0,
             failures: 0,
             heard_ms: now_ms,
@@ -68,23 +68,26 @@ impl Stopwatch {
     }
 
     /// Ends an image that `begin` has added. Returns what that adds to the sums.
-    pub fn end(&mut self, request: u64, ending: Ending, now_ms: u64) -> Sums {
-        let of = self.requests.get_mut(&request).expect("`begin` has added it");
+    pub fn end(&mut self, request: u64, ending: JobEnd, now_ms: u64) -> JobCounts {
+        let entry = self.requests.get_mut(&request).expect("`begin` has added it");
         let is_failure = match ending {
-            Ending::Failed | Ending::FailedBatch => true,
-            Ending::Expired => !std::mem::replace(&mut of.has_expired, true),
-            Ending::Done | Ending::Untouched => false,
+            JobEnd::Failed | JobEnd::FailedBatch => true,
+            JobEnd::Expired => !std::mem::replace(&mut entry.has_expired, true),
+            JobEnd::Done | JobEnd::Untouched => false,
         };
-        of.images -= 1;
-        if of.images == 0 {
+        entry.images -= 1;
+        if entry.images == 0 {
             self.requests.remove(&request);
         }
-        let mut added =
-            Sums { finished: (ending == Ending::Done).into(), failures: is_failure.into(), ..Sums::default() };
-        if is_failure || ending == Ending::Done {
+        let mut added = JobCounts {
+            finished: (ending == JobEnd::Done).into(),
+            failures: is_failure.into(),
+            ..JobCounts::default()
+        };
+        if is_failure || ending == JobEnd::Done {
             let since_ms = self.slots.pop_front().expect("a worker with images has a slot");
             self.slots.push_back(now_ms);
-            if matches!(ending, Ending::Done | Ending::Failed) {
+            if matches!(ending, JobEnd::Done | JobEnd::Failed) {
                 (added.jobs, added.job_ms) = (1, now_ms - since_ms);
                 self.heard_ms = now_ms;
             }
@@ -131,6 +134,6 @@ impl Stopwatch {
 }
 
 /// Never 0, which stands for no job.
-fn mean_us(sums: Sums) -> Option<u64> {
+fn mean_us(sums: JobCounts) -> Option<u64> {
     (sums.job_ms * 1000).checked_div(sums.jobs).map(|us| us.max(1))
 }

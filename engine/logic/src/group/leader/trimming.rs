@@ -10,7 +10,7 @@ use crate::group::state::State;
 use crate::seam::limits::{REQUEST_RETRY_US, UNDECIDED_MAX};
 
 /// For so long an image waits for room that history gives up.
-const PATIENCE_US: u64 = 20_000_000;
+const SPACE_TIMEOUT_US: u64 = 20_000_000;
 /// By then the holders have freed what a record has trimmed.
 const FREEING_US: u64 = 2_000_000;
 /// What each node frees at least for an image.
@@ -18,18 +18,18 @@ const STEP_BYTES: u64 = 1 << 20;
 
 /// Schedules the records that trim history.
 #[derive(Debug, Default)]
-pub(super) struct Trimming {
+pub(super) struct HistoryTrimmer {
     wanted_bytes: u64,
-    lost_us: u64,                    // when the record that is under way counts as lost
-    freed_us: u64,                   // until when room may still come
+    retry_due_us: u64,               // when the record that is under way counts as lost
+    freeing_until_us: u64,           // until when room may still come
     waiting: BTreeMap<ImageId, u64>, // images without room, and since when
 }
 
-impl Trimming {
+impl HistoryTrimmer {
     /// No node has room for an image. Returns whether its sender should wait, since history gives way.
-    pub fn makes_room(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
+    pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
         let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
-        if !can_fit || !state.history().has_default() && now_us >= self.freed_us {
+        if !can_fit || !state.history().has_default() && now_us >= self.freeing_until_us {
             return false;
         }
         if self.waiting.len() < UNDECIDED_MAX {
@@ -37,34 +37,34 @@ impl Trimming {
         }
         let members = state.ring().members().len() as u64;
         self.wanted_bytes = self.wanted_bytes.max(members * length.max(STEP_BYTES));
-        self.waiting.get(&image).is_none_or(|since_us| now_us < since_us + PATIENCE_US)
+        self.waiting.get(&image).is_none_or(|since_us| now_us < since_us + SPACE_TIMEOUT_US)
     }
 
     /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
     pub fn on_repair(&mut self, state: &State, length: u64) {
-        if state.cluster().is_short_of_room() {
+        if state.cluster().is_short_of_space() {
             self.wanted_bytes = self.wanted_bytes.saturating_add(length);
         }
     }
 
     /// The record that is due, if any.
-    pub fn look(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
-        self.waiting.retain(|_, since_us| now_us < *since_us + 2 * PATIENCE_US);
+    pub fn due_record(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
+        self.waiting.retain(|_, since_us| now_us < *since_us + 2 * SPACE_TIMEOUT_US);
         if state.history().has_default() {
-            self.freed_us = now_us + FREEING_US;
+            self.freeing_until_us = now_us + FREEING_US;
         } else {
             self.wanted_bytes = 0;
         }
-        if now_us < self.lost_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
+        if now_us < self.retry_due_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
             return None;
         }
-        self.lost_us = now_us + REQUEST_RETRY_US;
-        Some(RecordBody::ChangeHistory(HistoryChange::of_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
+        self.retry_due_us = now_us + REQUEST_RETRY_US;
+        Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
     }
 
     /// A record that was to free `bytes` is applied. If it is unfinished, it has freed at least `freed`.
     pub fn on_trimmed(&mut self, bytes: u64, freed: Option<u64>) {
-        self.lost_us = 0;
+        self.retry_due_us = 0;
         self.wanted_bytes = self.wanted_bytes.saturating_sub(freed.unwrap_or(bytes));
     }
 }

@@ -13,34 +13,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, Sequence, SessionId};
-use proto::peer::{Intent, LeaderAnswer};
+use proto::peer::{Intent, LeaderReply};
 use proto::reasons::Reason;
 use proto::record::{Ready, RecordBody};
 
-use crate::group::leader::answers::Asker;
-use crate::group::state::{Addressed, Standing, State, content_of, earlier_content_of, with_input};
-use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
+use crate::group::leader::answers::ReplyTo;
+use crate::group::state::{
+    AcceptanceStatus, Recipients, State, content_checksum, earlier_content_checksum, with_input,
+};
+use crate::seam::limits::{INTENT_TTL_US, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
 
 /// Images whose acceptance waits for enough copies, or for their turn in a session.
 #[derive(Debug, Default)]
-pub(super) struct Undecided {
-    images: BTreeMap<ImageId, Open>,
-    queues: BTreeMap<SessionId, Queue>,        // of the sessions in `images`
+pub(super) struct UndecidedImages {
+    images: BTreeMap<ImageId, OpenImage>,
+    queues: BTreeMap<SessionId, SessionQueue>, // of the sessions in `images`
     followers: BTreeSet<(ImageId, SessionId)>, // an image, and a session in which one is to come after it
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct SessionQueue {
     low_water: Sequence, // the highest that an intent had
     next: Sequence,      // everything below is decided or proposed
-    stuck_us: u64,       // since when nobody asks for `next`, though later images wait
+    stuck_since_us: u64, // since when nobody asks for `next`, though later images wait
 }
 
 /// An image that is not decided.
 #[derive(Debug, Default)]
-struct Open {
-    wanted: Vec<Wanted>,
+struct OpenImage {
+    intents: Vec<PendingIntent>,
     holders: Vec<(Fingerprint, Holder)>,
     heard_us: u64,     // when something was last heard of it
     is_proposed: bool, // a record that decides it is in the log
@@ -48,26 +50,26 @@ struct Open {
 
 /// What ingests ask for. Others may ask for something else under the same id; the first that is whole wins.
 #[derive(Debug)]
-struct Wanted {
+struct PendingIntent {
     intent: Intent,
-    choice: Option<Addressed<'static>>,
-    askers: Vec<Asker>,
+    choice: Option<Recipients<'static>>,
+    askers: Vec<ReplyTo>,
     heard_us: u64,
 }
 
-impl Undecided {
+impl UndecidedImages {
     /// How many there are.
     pub fn count(&self) -> usize {
         self.images.len()
     }
 
     /// An ingest asks for an image that is open. Returns false if there is no room for it.
-    pub fn want(
+    pub fn add_intent(
         &mut self,
         state: &State,
-        asker: Asker,
+        asker: ReplyTo,
         intent: Intent,
-        choice: Option<Addressed<'static>>,
+        choice: Option<Recipients<'static>>,
         now_us: u64,
     ) -> bool {
         let image = intent.image;
@@ -86,10 +88,10 @@ impl Undecided {
         queue.low_water = queue.low_water.max(intent.low_water);
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
-        let is_same = |wanted: &&mut Wanted| identity_of(&wanted.intent) == identity_of(&intent);
-        let count = open.wanted.len();
+        let is_same = |wanted: &&mut PendingIntent| identity_of(&wanted.intent) == identity_of(&intent);
+        let count = open.intents.len();
         self.followers.extend(intent.after.map(|after| (after, image.session)));
-        match open.wanted.iter_mut().find(is_same) {
+        match open.intents.iter_mut().find(is_same) {
             Some(wanted) => {
                 (wanted.heard_us, wanted.intent.after) = (now_us, intent.after);
                 if !wanted.askers.contains(&asker) {
@@ -98,8 +100,8 @@ impl Undecided {
                     wanted.askers.push(asker);
                 }
             }
-            None if count >= INTENTS_AN_IMAGE => return false,
-            None => open.wanted.push(Wanted { intent, choice, askers: vec![asker], heard_us: now_us }),
+            None if count >= INTENTS_PER_IMAGE_MAX => return false,
+            None => open.intents.push(PendingIntent { intent, choice, askers: vec![asker], heard_us: now_us }),
         }
         true
     }
@@ -125,23 +127,23 @@ impl Undecided {
         queue.low_water = queue.low_water.max(first.low_water);
         let is_turn = queue.next.max(next).max(queue.low_water) == first.image.sequence;
         (is_turn && self.images.range(first.image..=last).next().is_none()).then(|| {
-            (queue.next, queue.stuck_us) = (Sequence(last.sequence.0.saturating_add(1)), 0);
+            (queue.next, queue.stuck_since_us) = (Sequence(last.sequence.0.saturating_add(1)), 0);
             queue.low_water
         })
     }
 
     /// Whether an ingest asks for the image, as far as is known.
-    pub fn is_wanted(&self, image: ImageId) -> bool {
-        self.images.get(&image).is_some_and(|open| !open.wanted.is_empty())
+    pub fn has_intent(&self, image: ImageId) -> bool {
+        self.images.get(&image).is_some_and(|open| !open.intents.is_empty())
     }
 
     /// A record that refuses the image is about to be proposed. Whoever asks is answered when it is applied. Returns false if
     /// there is such a record already.
-    pub fn begin_refusal(&mut self, image: ImageId, asker: Option<(Asker, Intent)>, now_us: u64) -> bool {
+    pub fn begin_refusal(&mut self, image: ImageId, asker: Option<(ReplyTo, Intent)>, now_us: u64) -> bool {
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         if let Some((asker, intent)) = asker {
-            open.wanted.push(Wanted { intent, choice: None, askers: vec![asker], heard_us: now_us });
+            open.intents.push(PendingIntent { intent, choice: None, askers: vec![asker], heard_us: now_us });
         }
         self.queues.entry(image.session).or_default();
         !std::mem::replace(&mut open.is_proposed, true)
@@ -186,26 +188,26 @@ impl Undecided {
                 }
             }
             queue.next.0 += 1;
-            queue.stuck_us = 0;
+            queue.stuck_since_us = 0;
         }
     }
 
     /// An image was decided: returns its askers and what to tell them.
-    pub fn on_decided(&mut self, state: &State, image: ImageId, refusal: Option<&str>) -> Vec<(Asker, LeaderAnswer)> {
+    pub fn on_decided(&mut self, state: &State, image: ImageId, refusal: Option<&str>) -> Vec<(ReplyTo, LeaderReply)> {
         let Some(open) = self.images.remove(&image) else { return Vec::new() };
-        let answer = |wanted: Wanted| {
-            let answer = answer_to(state, &wanted.intent, refusal).unwrap_or_else(|| LeaderAnswer::Refused {
+        let answer = |wanted: PendingIntent| {
+            let answer = answer_to(state, &wanted.intent, refusal).unwrap_or_else(|| LeaderReply::Refused {
                 refusal: Refusal::Busy,
                 text: "the image is not decided; try again".to_owned(),
             });
             wanted.askers.into_iter().map(move |asker| (asker, answer.clone()))
         };
-        open.wanted.into_iter().flat_map(answer).collect()
+        open.intents.into_iter().flat_map(answer).collect()
     }
 
     /// Whoever asked for an image is to be told to try again.
-    pub fn take_askers(&mut self, image: ImageId) -> Vec<Asker> {
-        let wanted = self.images.get_mut(&image).map(|open| std::mem::take(&mut open.wanted));
+    pub fn take_askers(&mut self, image: ImageId) -> Vec<ReplyTo> {
+        let wanted = self.images.get_mut(&image).map(|open| std::mem::take(&mut open.intents));
         wanted.into_iter().flatten().flat_map(|wanted| wanted.askers).collect()
     }
 
@@ -221,17 +223,17 @@ impl Undecided {
 
     /// Forgets what nobody repeats. Returns images that nobody asks for any more and that later ones wait for, with the low-water
     /// marks of their sessions: they are to be refused.
-    pub fn look_after(&mut self, state: &State, now_us: u64) -> Vec<(ImageId, Sequence)> {
+    pub fn sweep(&mut self, state: &State, now_us: u64) -> Vec<(ImageId, Sequence)> {
         for open in self.images.values_mut() {
-            open.wanted.retain(|wanted| now_us < wanted.heard_us + INTENT_GONE_US);
+            open.intents.retain(|wanted| now_us < wanted.heard_us + INTENT_TTL_US);
         }
         self.images
-            .retain(|_, open| !open.wanted.is_empty() || open.is_proposed || now_us < open.heard_us + INTENT_GONE_US);
+            .retain(|_, open| !open.intents.is_empty() || open.is_proposed || now_us < open.heard_us + INTENT_TTL_US);
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
         let has_proposals =
-            |session, queue: &Queue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
+            |session, queue: &SessionQueue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
         self.queues.retain(|session, queue| sessions.contains(session) || has_proposals(*session, queue));
-        let wanted = self.images.values().flat_map(|open| &open.wanted);
+        let wanted = self.images.values().flat_map(|open| &open.intents);
         self.followers =
             wanted.filter_map(|wanted| Some((wanted.intent.after?, wanted.intent.image.session))).collect();
         let mut stuck = Vec::new();
@@ -240,13 +242,13 @@ impl Undecided {
             let is_open = sessions.contains(&session)
                 && state.sessions().next_of(session).is_some()
                 && !state.is_decided(next)
-                && !state.sessions().is_of_link(session);
-            if !is_open || self.images.get(&next).is_some_and(|open| !open.wanted.is_empty() || open.is_proposed) {
-                queue.stuck_us = 0;
-            } else if queue.stuck_us == 0 {
-                queue.stuck_us = now_us;
-            } else if now_us >= queue.stuck_us + WITHDRAW_AFTER_US {
-                queue.stuck_us = 0;
+                && !state.sessions().is_link_session(session);
+            if !is_open || self.images.get(&next).is_some_and(|open| !open.intents.is_empty() || open.is_proposed) {
+                queue.stuck_since_us = 0;
+            } else if queue.stuck_since_us == 0 {
+                queue.stuck_since_us = now_us;
+            } else if now_us >= queue.stuck_since_us + WITHDRAW_AFTER_US {
+                queue.stuck_since_us = 0;
                 stuck.push((next, queue.low_water.max(Sequence(1))));
             }
         }
@@ -254,24 +256,24 @@ impl Undecided {
     }
 }
 
-impl Open {
+impl OpenImage {
     /// The record that accepts what is whole first, or refuses it.
     fn record(&self, state: &State, low_water: Sequence, may_follow: impl Fn(ImageId) -> bool) -> Option<RecordBody> {
         // Who only wants the image refused names no receivers.
-        let mut wanted = self.wanted.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
+        let mut wanted = self.intents.iter().filter(|wanted| !wanted.intent.receivers.is_empty());
         wanted.find_map(|wanted| {
-            let Intent { image, fingerprint, ref description, ref origin, after, passes, .. } = wanted.intent;
+            let Intent { image, fingerprint, ref description, ref origin, after, reuses_input, .. } = wanted.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
             let mut holders = state.members().living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
-            let copies = if passes { 0 } else { state.cluster().copies_needed() };
+            let copies = if reuses_input { 0 } else { state.cluster().copies_needed() };
             if holders.len() < copies || !after.is_none_or(&may_follow) {
                 return None;
             }
             holders.truncate(copies); // The others free theirs.
             let input = wanted.intent.finishes();
-            match state.address_again(&wanted.intent, wanted.choice.as_ref()) {
-                Ok(Addressed { inboxes: receivers, routed, .. }) => {
+            match state.resolve_recipients_again(&wanted.intent, wanted.choice.as_ref()) {
+                Ok(Recipients { inboxes: receivers, routed, .. }) => {
                     let description = description.clone();
                     let origin = origin.clone();
                     let ready = Ready {
@@ -289,7 +291,7 @@ impl Open {
                     };
                     Some(RecordBody::Ready(ready))
                 }
-                Err(_) if state.sessions().is_of_link(image.session) => None, // Its ingest is told when it asks again.
+                Err(_) if state.sessions().is_link_session(image.session) => None, // Its ingest is told when it asks again.
                 Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
             }
         })
@@ -297,33 +299,33 @@ impl Open {
 }
 
 /// What to tell whoever wants this image, if it is decided. `reason` explains a refusal of this moment.
-pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderAnswer> {
+pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderReply> {
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
     // Who only wants it refused does not name them.
     let names = || receivers.iter().map(String::as_str);
     let content = (!receivers.is_empty())
-        .then(|| with_input(content_of(description, names(), origin.as_ref()), intent.finishes()));
-    let mut standing = state.standing(image, low_water, fingerprint, content);
-    if standing == Standing::Refused(Refusal::DifferentBytes) && origin.is_none() {
+        .then(|| with_input(content_checksum(description, names(), origin.as_ref()), intent.finishes()));
+    let mut status = state.acceptance_status(image, low_water, fingerprint, content);
+    if status == AcceptanceStatus::Refused(Refusal::DifferentBytes) && origin.is_none() {
         let mut earlier = earlier_contents(intent)
             .into_iter()
-            .map(|content| state.standing(image, low_water, fingerprint, Some(content)));
-        standing = earlier.find(|other| *other != standing).unwrap_or(standing);
+            .map(|content| state.acceptance_status(image, low_water, fingerprint, Some(content)));
+        status = earlier.find(|other| *other != status).unwrap_or(status);
     }
-    match standing {
-        Standing::Open => None,
-        Standing::Ready { index, holders } => {
-            let full = state.full_for(image.session, receivers);
-            Some(LeaderAnswer::Ready { index, holders, full, timeline: state.timelines().id_at(index) })
+    match status {
+        AcceptanceStatus::Open => None,
+        AcceptanceStatus::Ready { index, holders } => {
+            let full = state.full_receivers(image.session, receivers);
+            Some(LeaderReply::Ready { index, holders, full, timeline: state.timelines().id_at(index) })
         }
-        Standing::Refused(Refusal::AlreadyFinished)
-            if Mutant::FinishedIsAccepted.is_planted() && state.sessions().is_of_link(image.session) =>
+        AcceptanceStatus::Refused(Refusal::AlreadyFinished)
+            if Mutant::FinishedIsAccepted.is_planted() && state.sessions().is_link_session(image.session) =>
         {
-            Some(LeaderAnswer::Ready { index: state.applied(), holders: Vec::new(), full: Vec::new(), timeline: 0 })
+            Some(LeaderReply::Ready { index: state.applied(), holders: Vec::new(), full: Vec::new(), timeline: 0 })
         }
-        Standing::Refused(refusal) => {
+        AcceptanceStatus::Refused(refusal) => {
             let text = reason.map_or_else(|| text_of(refusal, image), ToOwned::to_owned);
-            Some(LeaderAnswer::Refused { refusal, text })
+            Some(LeaderReply::Refused { refusal, text })
         }
     }
 }
@@ -335,11 +337,11 @@ fn earlier_contents(intent: &Intent) -> Vec<u64> {
     let names = || intent.receivers.iter().map(String::as_str);
     let mut contents = Vec::new();
     if intent.input.is_none() {
-        contents.extend(earlier_content_of(description, names()));
+        contents.extend(earlier_content_checksum(description, names()));
     }
     for details in description.details().other_spellings() {
         let respelled = Description::new(description.name(), details).expect("its path is the same");
-        contents.push(with_input(content_of(&respelled, names(), None), intent.finishes()));
+        contents.push(with_input(content_checksum(&respelled, names(), None), intent.finishes()));
     }
     contents
 }
@@ -357,11 +359,11 @@ fn identity_of(intent: &Intent) -> impl PartialEq {
         origin,
         seals,
         input,
-        passes,
+        reuses_input,
         output,
-        witness: _,
+        proof: _,
     } = intent;
-    (fingerprint, description, receivers, origin, seals, input, passes, output)
+    (fingerprint, description, receivers, origin, seals, input, reuses_input, output)
 }
 
 fn text_of(refusal: Refusal, image: ImageId) -> String {
@@ -402,7 +404,7 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
 
 /// `Mutant::ReadyOutOfTurn`: proposes all images of a session from `next` on that have their bytes.
 fn propose_out_of_turn(
-    images: &mut BTreeMap<ImageId, Open>,
+    images: &mut BTreeMap<ImageId, OpenImage>,
     state: &State,
     next: ImageId,
     low_water: Sequence,

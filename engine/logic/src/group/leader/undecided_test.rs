@@ -1,7 +1,7 @@
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId,
 };
 use proto::limits::{HOLDERS_MAX, SESSION_WINDOW};
@@ -9,14 +9,14 @@ use proto::peer::Intent;
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 
-use super::Undecided;
-use crate::group::state::{Outcome, State};
+use super::UndecidedImages;
+use crate::group::state::{ApplyOutcome, State};
 use crate::seam::limits::WITHDRAW_AFTER_US;
 
 const BYTES: Fingerprint = Fingerprint { length: 10, checksum: 1 };
 const NODES: u64 = HOLDERS_MAX as u64 + 2;
 
-fn apply(state: &mut State, body: RecordBody) -> Outcome {
+fn apply(state: &mut State, body: RecordBody) -> ApplyOutcome {
     let index = LogIndex(state.applied().0 + 1);
     state.apply(index, &Record { time_ms: 1000, behind_s: 0, body, by: None })
 }
@@ -35,7 +35,7 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
         RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false },
     );
     apply(&mut state, RecordBody::Register { name: "a".into(), seal: String::new() });
-    let Outcome::SessionOpened(session, ..) =
+    let ApplyOutcome::SessionOpened(session, ..) =
         apply(&mut state, RecordBody::OpenSession { sender: "cam".into(), key: 1 })
     else {
         panic!("no session");
@@ -44,8 +44,8 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
     (state, session)
 }
 
-fn asker() -> (Address, RequestId) {
-    (Address { node: NodeId(1), core: CoreId(0) }, RequestId(1))
+fn asker() -> (CoreAddress, RequestId) {
+    (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(1))
 }
 
 fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str]) -> Intent {
@@ -60,15 +60,15 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         seals: 0,
         after: None,
         input: None,
-        passes: false,
+        reuses_input: false,
         output: 0,
-        witness: 0,
+        proof: 0,
     }
 }
 
-fn stored_everywhere(undecided: &mut Undecided, image: ImageId) {
+fn stored_everywhere(undecided: &mut UndecidedImages, image: ImageId) {
     for node in 1..=NODES {
-        let address = Address { node: NodeId(node), core: CoreId(0) };
+        let address = CoreAddress { node: NodeId(node), core: CoreId(0) };
         undecided.on_stored(image, BYTES, Holder { address, incarnation: Incarnation(1) }, 0);
     }
 }
@@ -76,10 +76,10 @@ fn stored_everywhere(undecided: &mut Undecided, image: ImageId) {
 /// A record has room for `HOLDERS_MAX`. Several ingests may have fed more nodes while the image waited for its turn.
 #[test]
 fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
-    let ((state, session), mut undecided, mut records) = (cluster(), Undecided::default(), Vec::new());
+    let ((state, session), mut undecided, mut records) = (cluster(), UndecidedImages::default(), Vec::new());
     let intent = intent(session, 1, 1, &["a"]);
     stored_everywhere(&mut undecided, intent.image);
-    assert!(undecided.want(&state, asker(), intent, None, 0));
+    assert!(undecided.add_intent(&state, asker(), intent, None, 0));
     undecided.advance(&state, session, &mut records);
     let [RecordBody::Ready(ready)] = &records[..] else { panic!("{records:?}") };
     assert_eq!(ready.holders.len(), 2);
@@ -87,7 +87,7 @@ fn record_names_as_many_holders_as_the_cluster_keeps_copies() {
 
 #[test]
 fn image_that_was_only_to_be_refused_is_never_accepted() {
-    let ((state, session), mut undecided, mut records) = (cluster(), Undecided::default(), Vec::new());
+    let ((state, session), mut undecided, mut records) = (cluster(), UndecidedImages::default(), Vec::new());
     let intent = intent(session, 1, 1, &[]);
     let image = intent.image;
     stored_everywhere(&mut undecided, image);
@@ -101,12 +101,12 @@ fn image_that_was_only_to_be_refused_is_never_accepted() {
 /// from a snapshot any more.
 #[test]
 fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_session() {
-    let ((mut state, session), mut undecided) = (cluster(), Undecided::default());
+    let ((mut state, session), mut undecided) = (cluster(), UndecidedImages::default());
     let (first, second) = (2 * SESSION_WINDOW, 2 * SESSION_WINDOW + 1);
     let mut stuck = Vec::new();
     for now_us in [1, WITHDRAW_AFTER_US + 1] {
-        assert!(undecided.want(&state, asker(), intent(session, second, first, &["a"]), None, now_us));
-        stuck = undecided.look_after(&state, now_us);
+        assert!(undecided.add_intent(&state, asker(), intent(session, second, first, &["a"]), None, now_us));
+        stuck = undecided.sweep(&state, now_us);
     }
     let image = ImageId { session, sequence: Sequence(first) };
     assert_eq!(stuck, [(image, Sequence(first))]);
@@ -117,15 +117,16 @@ fn image_that_is_refused_for_the_later_ones_stays_within_the_window_of_its_sessi
         refusal: Refusal::Withdrawn,
         text: String::new(),
     };
-    assert_eq!(apply(&mut state, refused(Sequence(1))), Outcome::Ignored, "too far ahead");
-    assert_eq!(apply(&mut state, refused(stuck[0].1)), Outcome::Refused);
+    assert_eq!(apply(&mut state, refused(Sequence(1))), ApplyOutcome::Ignored, "too far ahead");
+    assert_eq!(apply(&mut state, refused(stuck[0].1)), ApplyOutcome::Refused);
 }
 
 /// Three images, each in a session of its own and after the one before it. All are stored, and none is asked for yet.
-fn chain(state: &mut State, undecided: &mut Undecided) -> [Intent; 3] {
+fn chain(state: &mut State, undecided: &mut UndecidedImages) -> [Intent; 3] {
     let mut after = None;
     [2, 3, 4].map(|key| {
-        let Outcome::SessionOpened(session, ..) = apply(state, RecordBody::OpenSession { sender: "cam".into(), key })
+        let ApplyOutcome::SessionOpened(session, ..) =
+            apply(state, RecordBody::OpenSession { sender: "cam".into(), key })
         else {
             panic!("no session");
         };
@@ -136,31 +137,31 @@ fn chain(state: &mut State, undecided: &mut Undecided) -> [Intent; 3] {
     })
 }
 
-fn records_after(state: &State, undecided: &mut Undecided, intent: &Intent) -> Vec<RecordBody> {
+fn records_after(state: &State, undecided: &mut UndecidedImages, intent: &Intent) -> Vec<RecordBody> {
     let mut records = Vec::new();
-    assert!(undecided.want(state, asker(), intent.clone(), None, 0));
+    assert!(undecided.add_intent(state, asker(), intent.clone(), None, 0));
     undecided.advance(state, intent.image.session, &mut records);
     records
 }
 
 #[test]
 fn images_of_different_sessions_are_proposed_together_and_count_only_in_their_order() {
-    let ((mut state, _), mut undecided) = (cluster(), Undecided::default());
+    let ((mut state, _), mut undecided) = (cluster(), UndecidedImages::default());
     let [first, second, third] = chain(&mut state, &mut undecided);
     assert_eq!(records_after(&state, &mut undecided, &third), []);
     assert_eq!(records_after(&state, &mut undecided, &second), []);
     let records = records_after(&state, &mut undecided, &first);
     assert_eq!(records.len(), 3);
-    assert_eq!(apply(&mut state, records[1].clone()), Outcome::Ignored);
+    assert_eq!(apply(&mut state, records[1].clone()), ApplyOutcome::Ignored);
     for record in records {
-        assert!(matches!(apply(&mut state, record), Outcome::Ready(_)));
+        assert!(matches!(apply(&mut state, record), ApplyOutcome::Ready(_)));
     }
 }
 
 /// Otherwise the third would pass the first.
 #[test]
 fn image_after_a_refused_one_waits_until_its_sender_names_another() {
-    let ((mut state, _), mut undecided) = (cluster(), Undecided::default());
+    let ((mut state, _), mut undecided) = (cluster(), UndecidedImages::default());
     let [first, second, third] = chain(&mut state, &mut undecided);
     let (image, low_water, refusal) = (second.image, Sequence(1), Refusal::NoSpace);
     apply(&mut state, RecordBody::Refused { image, low_water, fingerprint: BYTES, refusal, text: String::new() });

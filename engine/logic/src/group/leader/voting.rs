@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use proto::ids::NodeId;
-use proto::members::Leaving;
+use proto::members::LeaveMode;
 use proto::ring::Member;
 
 use crate::group::state::State;
@@ -15,17 +15,17 @@ use crate::seam::limits::VOTER_AWAY_MS;
 
 /// The next step towards the right voters.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum VoterChange {
     /// They are right, or nothing can be done now.
-    Nothing,
+    Keep,
     /// From now on these nodes vote.
-    Vote(BTreeSet<NodeId>),
+    SetVoters(BTreeSet<NodeId>),
     /// Another voter must lead first: the leader is to lose its vote.
     Retire,
 }
 
 /// What the leader knows.
-pub(super) struct Leader<'a> {
+pub(super) struct VoterPlanner<'a> {
     pub node: NodeId,
     pub state: &'a State,
     pub voters: &'a BTreeSet<NodeId>,
@@ -36,7 +36,7 @@ pub(super) struct Leader<'a> {
 
 /// How good a node is as a voter, the best last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Grade {
+enum VoterGrade {
     /// It votes, and is down for long or gone.
     Dead,
     /// It votes, and is to be left.
@@ -45,27 +45,28 @@ enum Grade {
     Good,
 }
 
-impl Leader<'_> {
+impl VoterPlanner<'_> {
     /// What to do next.
-    pub fn next(&self) -> Step {
+    pub fn next(&self) -> VoterChange {
         match self.step() {
-            Step::Vote(next) if !self.has_majority(&next) => Step::Nothing,
+            VoterChange::SetVoters(next) if !self.has_majority(&next) => VoterChange::Keep,
             step => step,
         }
     }
 
-    fn step(&self) -> Step {
+    fn step(&self) -> VoterChange {
         let chosen = self.choose();
-        let without = |node: NodeId| Step::Vote(self.voters.iter().copied().filter(|other| *other != node).collect());
+        let without =
+            |node: NodeId| VoterChange::SetVoters(self.voters.iter().copied().filter(|other| *other != node).collect());
         // An even number of voters survives no more losses than one voter fewer, so it is never begun in vain.
         if chosen.len() < self.state.cluster().voters_wanted() && self.voters.len() % 2 == 1 {
-            return Step::Nothing;
+            return VoterChange::Keep;
         }
         let over: Vec<NodeId> = self.voters.iter().copied().filter(|node| !chosen.contains(node)).collect();
         // One that is away for a moment may be needed soon: perhaps the next one is lost with all its data.
         let is_dead = |node: NodeId| {
             let member = self.state.ring().member(node);
-            member.is_none_or(|member| self.grade(member) == Some(Grade::Dead))
+            member.is_none_or(|member| self.grade(member) == Some(VoterGrade::Dead))
         };
         if let Some(dead) = over.iter().find(|node| is_dead(**node)) {
             return without(*dead);
@@ -73,14 +74,14 @@ impl Leader<'_> {
         if let Some(new) = chosen.iter().find(|node| !self.voters.contains(node)) {
             // The newcomer may fail, too. A voter that is away comes back soon, or goes first.
             if !self.voters.iter().all(|node| self.is_up(*node)) {
-                return Step::Nothing;
+                return VoterChange::Keep;
             }
-            return Step::Vote(self.voters.iter().chain([new]).copied().collect());
+            return VoterChange::SetVoters(self.voters.iter().chain([new]).copied().collect());
         }
         match over.iter().find(|node| **node != self.node) {
             Some(node) => without(*node),
-            None if over.is_empty() => Step::Nothing,
-            None => Step::Retire,
+            None if over.is_empty() => VoterChange::Keep,
+            None => VoterChange::Retire,
         }
     }
 
@@ -98,12 +99,12 @@ impl Leader<'_> {
     fn choose(&self) -> Vec<NodeId> {
         let ring = self.state.ring();
         let members = ring.members().iter().map(|member| &**member);
-        let mut left: Vec<(&Member, Grade)> =
+        let mut left: Vec<(&Member, VoterGrade)> =
             members.filter_map(|member| Some((member, self.grade(member)?))).collect();
         let mut chosen: Vec<NodeId> = Vec::new();
         while chosen.len() < self.state.cluster().voters_wanted() {
-            let rank = |&(member, grade): &(&Member, Grade)| {
-                let beside = chosen.iter().filter(|node| !ring.is_apart(member, &[**node])).count();
+            let rank = |&(member, grade): &(&Member, VoterGrade)| {
+                let beside = chosen.iter().filter(|node| !ring.is_in_other_zone(member, &[**node])).count();
                 let (votes, leads) = (self.voters.contains(&member.node), member.node == self.node);
                 (grade, Reverse(beside), votes, leads, !member.slow, Reverse(member.node))
             };
@@ -114,17 +115,17 @@ impl Leader<'_> {
     }
 
     /// `None` for a node that does not vote and cannot at once. One that votes may be away for a moment.
-    fn grade(&self, member: &Member) -> Option<Grade> {
-        let stays = member.weight > 0 && member.leaving == Leaving::No;
+    fn grade(&self, member: &Member) -> Option<VoterGrade> {
+        let stays = member.weight > 0 && member.leaving == LeaveMode::No;
         if !self.voters.contains(&member.node) {
-            return (stays && member.up && (self.is_in_step)(member.node)).then_some(Grade::Good);
+            return (stays && member.up && (self.is_in_step)(member.node)).then_some(VoterGrade::Good);
         }
         let away_ms = self.state.members().down_ms(member.node, self.log_time_ms);
         Some(
             match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.members().is_gone(member.node) {
-                false => Grade::Dead,
-                true if stays => Grade::Good,
-                true => Grade::Leaving,
+                false => VoterGrade::Dead,
+                true if stays => VoterGrade::Good,
+                true => VoterGrade::Leaving,
             },
         )
     }

@@ -1,5 +1,5 @@
 use proto::ids::{ClusterId, Incarnation, LogIndex, RingEpoch};
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use proto::record::{Record, RecordBody};
 
 use super::*;
@@ -24,7 +24,7 @@ fn check(leader: u64, nodes: &str, expected: &str) {
         &mut state,
         RecordBody::Genesis { cluster: ClusterId(7), members, copies: 0, image_bytes_max: 1000, is_new: false },
     );
-    apply(&mut state, RecordBody::Set(Settings { voters: Some(3), ..Settings::default() }));
+    apply(&mut state, RecordBody::Set(ClusterSettings { voters: Some(3), ..ClusterSettings::default() }));
     for &(node, text) in &described {
         let incarnation = Incarnation(1);
         if text.contains(['d', 'g', 'm']) {
@@ -44,7 +44,7 @@ fn check(leader: u64, nodes: &str, expected: &str) {
             apply(&mut state, RecordBody::Gone { node, incarnation });
         }
         if text.contains('l') {
-            apply(&mut state, RecordBody::Leave { node, leaving: Leaving::Safely });
+            apply(&mut state, RecordBody::Leave { node, leaving: LeaveMode::Safely });
         }
     }
     assert!(state.ring().epoch() > RingEpoch(0));
@@ -52,11 +52,11 @@ fn check(leader: u64, nodes: &str, expected: &str) {
     let lags: Vec<NodeId> = described.iter().filter(|(_, text)| text.contains('s')).map(|&(node, _)| node).collect();
     let is_in_step = |node| !lags.contains(&node);
     let (node, log_time_ms) = (NodeId(leader), VOTER_AWAY_MS + 1);
-    let step = Leader { node, state: &state, voters: &voters, log_time_ms, is_in_step: &is_in_step }.next();
+    let step = VoterPlanner { node, state: &state, voters: &voters, log_time_ms, is_in_step: &is_in_step }.next();
     let found = match step {
-        Step::Nothing => "nothing".to_owned(),
-        Step::Retire => "retire".to_owned(),
-        Step::Vote(nodes) => nodes.iter().map(|node| node.0.to_string()).collect::<Vec<_>>().join(" "),
+        VoterChange::Keep => "nothing".to_owned(),
+        VoterChange::Retire => "retire".to_owned(),
+        VoterChange::SetVoters(nodes) => nodes.iter().map(|node| node.0.to_string()).collect::<Vec<_>>().join(" "),
     };
     assert_eq!(found, expected, "{nodes}");
 }

@@ -7,42 +7,42 @@ use std::collections::BTreeMap;
 
 use proto::ids::InboxId;
 use proto::pools::{InboxChange, PLACES_MAX};
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
-use super::answers::Asker;
-use super::roster::Roster;
+use super::answers::ReplyTo;
+use super::roster::WorkerRoster;
 use crate::group::state::State;
-use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
+use crate::seam::limits::{IDLE_WORKER_TTL_US, IDLE_WORKERS_MAX};
 
 /// A proposal that was not applied within this time has failed.
 const PROPOSED_MS_MAX: u64 = 30_000;
 
 /// Queues of idle workers that wait for an image.
 #[derive(Debug, Default)]
-pub(super) struct Workers {
-    idle: BTreeMap<(InboxId, u64), Idle>,    // by their number of arrival
-    arrivals: BTreeMap<(InboxId, u64), u64>, // the same numbers by lease
+pub(super) struct IdleWorkers {
+    idle: BTreeMap<(InboxId, u64), IdleWorker>, // by their number of arrival
+    arrivals: BTreeMap<(InboxId, u64), u64>,    // the same numbers by lease
     arrived: u64,
     promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
     proposed: BTreeMap<(InboxId, u64), u64>, // the same by lease, with the log's time of each
     called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
-    pub roster: Roster,
+    pub roster: WorkerRoster,
 }
 
 /// A request for a lease.
 #[derive(Debug)]
-pub(super) struct Idle {
-    pub asker: Asker,
+pub(super) struct IdleWorker {
+    pub asker: ReplyTo,
     pub change: InboxChange,
-    pub worker: Option<Box<WorkerFacts>>,
+    pub worker: Option<Box<WorkerInfo>>,
     pub lease: u64,
     pub until_us: u64, // it is answered then
     pub heard_us: u64,
 }
 
-impl Workers {
+impl IdleWorkers {
     /// A worker asks, perhaps again. Returns false if too many wait.
-    pub fn add(&mut self, idle: Idle) -> bool {
+    pub fn add(&mut self, idle: IdleWorker) -> bool {
         let inbox = idle.change.inbox;
         if let Some(known) = self.arrivals.get(&(inbox, idle.lease)).and_then(|&at| self.idle.get_mut(&(inbox, at))) {
             *known = idle;
@@ -58,7 +58,7 @@ impl Workers {
     }
 
     /// A node repeats its request each second. Returns false unless this very request waits here.
-    pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: Asker, now_us: u64) -> bool {
+    pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: ReplyTo, now_us: u64) -> bool {
         let known = self.arrivals.get(&(inbox, lease)).and_then(|&at| self.idle.get_mut(&(inbox, at)));
         let Some(idle) = known.filter(|idle| idle.asker == asker) else { return false };
         idle.heard_us = now_us;
@@ -71,23 +71,23 @@ impl Workers {
     }
 
     /// Whether the pool has an image for this worker that no proposed lease will take.
-    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64, worker: Option<&WorkerFacts>) -> bool {
+    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64, worker: Option<&WorkerInfo>) -> bool {
         let promised = self.promised.get(&inbox).copied().unwrap_or(0);
         state.available(inbox, log_ms, promised + 1, worker) > promised
     }
 
     /// How many images a batch may have, so that as many are left for each other worker.
-    pub fn share_of(&self, state: &State, inbox: InboxId, log_ms: u64, worker: &WorkerFacts) -> u32 {
+    pub fn share_of(&self, state: &State, inbox: InboxId, log_ms: u64, worker: &WorkerInfo) -> u32 {
         let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
         let workers = self.roster.count(inbox).max(idle + 1);
         state.available(inbox, log_ms, workers * worker.batch as usize, Some(worker)).div_ceil(workers).max(1) as u32
     }
 
     /// The first worker of a pool for which there is an image.
-    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<Idle> {
+    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<IdleWorker> {
         let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
         let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
-        let has_image = |worker: Option<&WorkerFacts>| state.available(inbox, log_ms, taken + 1, worker) > taken;
+        let has_image = |worker: Option<&WorkerInfo>| state.available(inbox, log_ms, taken + 1, worker) > taken;
         if queue.peek().is_none() || !has_image(None) {
             return None;
         }
@@ -103,9 +103,9 @@ impl Workers {
     }
 
     /// Those whose time is up. Those that no node asks for any more are forgotten.
-    pub fn take_due(&mut self, now_us: u64) -> Vec<Idle> {
-        let is_over = |_: &_, idle: &mut Idle| now_us >= idle.until_us.min(idle.heard_us + IDLE_LAPSE_US);
-        let mut over: Vec<Idle> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
+    pub fn take_due(&mut self, now_us: u64) -> Vec<IdleWorker> {
+        let is_over = |_: &_, idle: &mut IdleWorker| now_us >= idle.until_us.min(idle.heard_us + IDLE_WORKER_TTL_US);
+        let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
         over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
         over.retain(|idle| now_us >= idle.until_us);
         over
@@ -153,17 +153,17 @@ impl Workers {
 
 #[cfg(test)]
 mod tests {
-    use proto::ids::{Address, CoreId, InboxSeq, NodeId, RequestId};
+    use proto::ids::{CoreAddress, CoreId, InboxSeq, NodeId, RequestId};
     use proto::pools::InboxAction;
     use proto::rules::Rules;
 
     use super::*;
     use crate::group::state::PoolFeed;
 
-    fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> Idle {
-        let asker = (Address { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
+    fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> IdleWorker {
+        let asker = (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
         let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
-        Idle {
+        IdleWorker {
             asker,
             change: InboxChange { name: "a".into(), inbox, body },
             worker: None,
@@ -176,11 +176,11 @@ mod tests {
     #[test]
     fn batch_leaves_as_many_images_to_each_other_worker() {
         let feed = PoolFeed::of(true, Rules::default()).with(12);
-        let mut workers = Workers::default();
+        let mut workers = IdleWorkers::default();
         let shares = ["a", "b", "c"].map(|name| {
-            let mut worker = WorkerFacts::new(name, 0);
+            let mut worker = WorkerInfo::new(name, 0);
             worker.batch = 8;
-            workers.roster.hear(feed.inbox, &worker, NodeId(1), 1);
+            workers.roster.note_worker(feed.inbox, &worker, NodeId(1), 1);
             workers.share_of(&feed.state, feed.inbox, 0, &worker)
         });
         assert_eq!(shares, [8, 6, 4]);
@@ -188,11 +188,11 @@ mod tests {
 
     #[test]
     fn workers_are_served_in_order_once_for_each_image_unless_they_have_lapsed() {
-        let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), Workers::default());
+        let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), IdleWorkers::default());
         for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
             workers.add(idle(feed.inbox, lease, heard_us));
         }
-        assert!(workers.take_due(IDLE_LAPSE_US).is_empty());
+        assert!(workers.take_due(IDLE_WORKER_TTL_US).is_empty());
         assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
         workers.promise(feed.inbox, 8, 0);
         assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());

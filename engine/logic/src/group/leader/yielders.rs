@@ -6,52 +6,52 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{Holder, LogIndex};
-use proto::record::{Copies, RecordBody};
+use proto::record::{HolderCopies, RecordBody};
 
-use crate::group::state::{State, Wanting};
-use crate::seam::limits::LACKING_MAX;
+use crate::group::state::{CopyNeed, State};
+use crate::seam::limits::REPAIR_QUEUE_MAX;
 use crate::seam::small_map::SmallMap;
 
 /// Holders that lack the space for a repair, and have asked to be replaced.
 #[derive(Debug, Default)]
-pub(super) struct Yielders {
-    by_record: BTreeMap<LogIndex, Holder>, // at most `LACKING_MAX`
+pub(super) struct ReplacementRequests {
+    by_record: BTreeMap<LogIndex, Holder>, // at most `REPAIR_QUEUE_MAX`
     asked: BTreeSet<LogIndex>,             // of these: since the last look
 }
 
-impl Yielders {
+impl ReplacementRequests {
     /// A holder yields these copies. The oldest records make room: most likely their images were received meanwhile.
-    pub fn note(&mut self, copies: &Copies) {
+    pub fn note(&mut self, copies: &HolderCopies) {
         for &index in &copies.records {
             self.by_record.insert(index, copies.holder);
             self.asked.insert(index);
         }
-        while self.by_record.len() > LACKING_MAX {
+        while self.by_record.len() > REPAIR_QUEUE_MAX {
             let (oldest, _) = self.by_record.pop_first().expect("there are too many");
             self.asked.remove(&oldest);
         }
     }
 
     /// The images that were asked for since the last call, and get no new copy yet.
-    pub fn take_wanting(&mut self, state: &State) -> Vec<Wanting> {
+    pub fn take_wanting(&mut self, state: &State) -> Vec<CopyNeed> {
         let asked = std::mem::take(&mut self.asked);
-        asked.into_iter().filter_map(|index| state.wanting_instead_of(index, self.by_record[&index])).collect()
+        asked.into_iter().filter_map(|index| state.replacement_need(index, self.by_record[&index])).collect()
     }
 
     /// The records which say that a core has these new copies, and whom they replace.
-    pub fn conclude(&mut self, copied: Copies) -> Vec<RecordBody> {
-        let mut by_yielder: SmallMap<Option<Holder>, Vec<LogIndex>> = SmallMap::new();
+    pub fn records_for_copied(&mut self, copied: HolderCopies) -> Vec<RecordBody> {
+        let mut by_replaced: SmallMap<Option<Holder>, Vec<LogIndex>> = SmallMap::new();
         for index in copied.records {
             self.asked.remove(&index);
-            by_yielder.entry(self.by_record.remove(&index)).or_default().push(index);
+            by_replaced.entry(self.by_record.remove(&index)).or_default().push(index);
         }
-        let record = |(yielding, records)| {
-            let copies = Copies { holder: copied.holder, records };
-            match yielding {
-                Some(yielding) => RecordBody::Replaced(copies, yielding),
+        let record = |(replaced, records)| {
+            let copies = HolderCopies { holder: copied.holder, records };
+            match replaced {
+                Some(replaced) => RecordBody::Replaced(copies, replaced),
                 None => RecordBody::Copied(copies),
             }
         };
-        by_yielder.into_iter().map(record).collect()
+        by_replaced.into_iter().map(record).collect()
     }
 }

@@ -3,12 +3,12 @@
 use proto::ids::LogIndex;
 use proto::limits::SECTOR_BYTES;
 
-use crate::group::log::disk_model::{Disk, append_flushed, start};
-use crate::group::log::layout::{Reader, SEGMENT_HEADER_BYTES};
+use crate::group::log::disk_model::{DiskModel, append_flushed, start};
+use crate::group::log::layout::{SEGMENT_HEADER_BYTES, SegmentReader};
 use crate::group::log::recover::tests::{examined, ten_rounds};
 use crate::group::log::rounds::ROUNDS_BYTES;
-use crate::group::log::verdict::{Judgement, Proof, RecoverError, Trace};
-use crate::group::log::vote::Healing;
+use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogVerdict, RecoverError};
+use crate::group::log::vote::LogLoss;
 use crate::seam::io::SegmentId;
 
 /// The ring is damaged, and the last of ten rounds is lost as well. The node must not mistake the ring for one that was
@@ -20,7 +20,7 @@ fn ring_that_lost_identifiers_does_not_say_that_nothing_was_written() {
         for is_flipped in [false, true] {
             let (mut disk, _) = ten_rounds();
             let segment = disk.segments.get_mut(&1).unwrap();
-            let last = Reader::new(segment).unwrap().entries().flatten().last().unwrap().offset as usize;
+            let last = SegmentReader::new(segment).unwrap().entries().flatten().last().unwrap().offset as usize;
             match is_flipped {
                 true => segment[last + 70] ^= 1,
                 false => segment[last..].fill(0),
@@ -33,51 +33,55 @@ fn ring_that_lost_identifiers_does_not_say_that_nothing_was_written() {
             }
             let found = examined(&disk);
             let Err(RecoverError::Uncertain(finding)) = found else { panic!("{damage} {is_flipped}: {found:?}") };
-            assert_eq!((finding.last, finding.identifier), (LogIndex(9), Trace::Unreadable { round: 10 }), "{damage}");
+            assert_eq!(
+                (finding.last, finding.identifier),
+                (LogIndex(9), IdentifierStatus::Unreadable { round: 10 }),
+                "{damage}"
+            );
             // Like a start that heals: a missing ring is created, with zeros, before the first flush.
-            let (mut log, _) = disk.recover_with(u64::MAX, &[], Healing::Uncertain).unwrap();
+            let (mut log, _) = disk.recover_with(u64::MAX, &[], LogLoss::Uncertain).unwrap();
             disk.rounds.resize(ROUNDS_BYTES as usize, 0);
             disk.settle(&mut log);
             let (mut log, _) = disk.recover().unwrap();
-            assert_eq!((log.judgement(), log.needs_mending()), (Judgement::Clean, false), "{damage} {is_flipped}");
+            assert_eq!((log.judgement(), log.needs_fixup()), (LogVerdict::Clean, false), "{damage} {is_flipped}");
             append_flushed(&mut disk, &mut log, 2, 100);
-            assert_eq!(disk.recover().unwrap().0.judgement(), Judgement::Clean, "{damage} {is_flipped}");
+            assert_eq!(disk.recover().unwrap().0.judgement(), LogVerdict::Clean, "{damage} {is_flipped}");
         }
     }
 }
 
 #[test]
-fn missing_segments_and_bad_headers_of_used_ones_are_rot() {
+fn missing_segments_and_bad_headers_of_used_ones_are_corruption() {
     let (mut disk, mut log) = start(4096);
     while disk.segments.len() < 5 {
         append_flushed(&mut disk, &mut log, 1, 100);
     }
-    let check = |change: &dyn Fn(&mut Disk), expected: &str| {
+    let check = |change: &dyn Fn(&mut DiskModel), expected: &str| {
         let mut changed = disk.clone();
         change(&mut changed);
-        let Err(RecoverError::Rot(finding)) = examined(&changed) else { panic!("{:?}", examined(&changed)) };
+        let Err(RecoverError::Corrupt(finding)) = examined(&changed) else { panic!("{:?}", examined(&changed)) };
         assert!(finding.to_string().contains(expected), "{finding}");
     };
     for id in 1..=4u64 {
-        check(&|disk: &mut Disk| drop(disk.segments.remove(&id)), "missing");
-        check(&|disk: &mut Disk| disk.segments.get_mut(&id).unwrap()[40] ^= 1, "checksum of the header");
+        check(&|disk: &mut DiskModel| drop(disk.segments.remove(&id)), "missing");
+        check(&|disk: &mut DiskModel| disk.segments.get_mut(&id).unwrap()[40] ^= 1, "checksum of the header");
     }
     // Two segments are swapped.
     let first = disk.segments[&1].clone();
     check(
-        &|disk: &mut Disk| {
+        &|disk: &mut DiskModel| {
             let second = disk.segments.insert(2, first.clone()).unwrap();
             disk.segments.insert(1, second);
         },
         "the header belongs to segment 2",
     );
     // All segments are missing.
-    check(&|disk: &mut Disk| disk.segments.clear(), "was written later");
+    check(&|disk: &mut DiskModel| disk.segments.clear(), "was written later");
     // The only segment in use is missing.
     let (mut disk, _) = ten_rounds();
     disk.segments.remove(&1);
-    let Err(RecoverError::Rot(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
-    assert_eq!(finding.proof, Some(Proof::Identifier { round: 10 }), "{finding}");
+    let Err(RecoverError::Corrupt(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
+    assert_eq!(finding.proof, Some(DurabilityProof::Identifier { round: 10 }), "{finding}");
 }
 
 #[test]
@@ -89,15 +93,15 @@ fn segment_that_was_cut_off_keeps_the_entries_that_are_left() {
     append_flushed(&mut disk, &mut log, 1, 100);
     let mut before = 0;
     for (&id, bytes) in &disk.segments {
-        let entries: Vec<_> = Reader::new(bytes).unwrap().entries().flatten().collect();
+        let entries: Vec<_> = SegmentReader::new(bytes).unwrap().entries().flatten().collect();
         for length in (SEGMENT_HEADER_BYTES..4096).step_by(56) {
             let mut cut = disk.clone();
             cut.segments.get_mut(&id).unwrap().truncate(length as usize);
             let left: Vec<_> = entries.iter().filter(|entry| entry.next <= length).collect();
             let is_whole = left.len() == entries.len();
             match examined(&cut) {
-                Ok(judgement) => assert!(is_whole && judgement == Judgement::Clean, "{id} of {length}: {judgement:?}"),
-                Err(RecoverError::Rot(finding) | RecoverError::Uncertain(finding)) => {
+                Ok(judgement) => assert!(is_whole && judgement == LogVerdict::Clean, "{id} of {length}: {judgement:?}"),
+                Err(RecoverError::Corrupt(finding) | RecoverError::Uncertain(finding)) => {
                     let last = left.last().map_or(before, |entry| entry.header.index.0.max(before));
                     assert!(!is_whole && finding.last.0 == last, "{id} of {length}, {last}: {finding}");
                 }

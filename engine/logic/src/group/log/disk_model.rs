@@ -9,26 +9,26 @@ use raft::eraftpb::Entry;
 use raft::{GetEntriesContext, Storage};
 
 use crate::group::log::layout::{LogConfig, StoreId};
-use crate::group::log::log::Log;
+use crate::group::log::log::LogStore;
 use crate::group::log::recover::RecoverInput;
 use crate::group::log::rounds::ROUNDS_BYTES;
 use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::RecoverError;
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::SnapshotId;
 use crate::seam::io::{LogFile, LogWrite, SegmentId};
 
 pub const STORE: StoreId = StoreId { cluster: ClusterId(0xc1), nonce: 0x4e };
 
 /// Term and payload of entries 1, 2, ...
-pub type Content = Vec<(u64, Vec<u8>)>;
+pub type LogContent = Vec<(u64, Vec<u8>)>;
 
 /// Xorshift: the same seed gives the same run.
-pub struct Random(pub u64);
+pub struct ModelRandom(pub u64);
 
-impl Random {
-    pub fn new(seed: u64) -> Random {
-        Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+impl ModelRandom {
+    pub fn new(seed: u64) -> ModelRandom {
+        ModelRandom(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
     pub fn below(&mut self, end: u64) -> u64 {
@@ -44,7 +44,7 @@ impl Random {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Disk {
+pub struct DiskModel {
     pub segments: BTreeMap<u64, Vec<u8>>,
     pub rounds: Vec<u8>,
     pub segment_bytes: u32,
@@ -52,9 +52,9 @@ pub struct Disk {
     pub sector_bytes: usize,
 }
 
-impl Disk {
-    pub fn new(segment_bytes: u32) -> Disk {
-        Disk {
+impl DiskModel {
+    pub fn new(segment_bytes: u32) -> DiskModel {
+        DiskModel {
             segments: BTreeMap::new(),
             rounds: vec![0; ROUNDS_BYTES as usize],
             segment_bytes,
@@ -76,13 +76,13 @@ impl Disk {
     }
 
     /// Segments that were cut short get their full length back before anything is written.
-    fn mend_lengths(&mut self) {
+    fn fixup_lengths(&mut self) {
         let length = self.segment_bytes as usize;
         self.segments.values_mut().filter(|bytes| bytes.len() < length).for_each(|bytes| bytes.resize(length, 0));
     }
 
     pub fn write(&mut self, writes: &[LogWrite]) {
-        self.mend_lengths();
+        self.fixup_lengths();
         for write in writes {
             let file = self.file(write.file);
             file[write.offset as usize..][..write.bytes.len()].copy_from_slice(&write.bytes);
@@ -91,7 +91,7 @@ impl Disk {
 
     /// A power cut during `writes`: `survives` chooses the sectors that are written.
     pub fn write_some(&mut self, writes: &[LogWrite], mut survives: impl FnMut(LogFile, usize) -> bool) {
-        self.mend_lengths();
+        self.fixup_lengths();
         let mut whole = self.clone();
         whole.write(writes);
         let sector_bytes = self.sector_bytes;
@@ -113,17 +113,17 @@ impl Disk {
     }
 
     /// Recovers with a vote of `term`. Returns the log and all its entries.
-    pub fn recover_at(&self, term: u64) -> Result<(Log, Content), RecoverError> {
-        self.recover_with(term, &[], Healing::Whole)
+    pub fn recover_at(&self, term: u64) -> Result<(LogStore, LogContent), RecoverError> {
+        self.recover_with(term, &[], LogLoss::Nothing)
     }
 
     /// Like `recover_at`, with snapshots. Returns the entries after the last one.
     pub fn recover_with(
         &self,
         term: u64,
-        snapshots: &[SnapshotMark],
-        heals: Healing,
-    ) -> Result<(Log, Content), RecoverError> {
+        snapshots: &[SnapshotId],
+        accepted_loss: LogLoss,
+    ) -> Result<(LogStore, LogContent), RecoverError> {
         let segments: Vec<_> = self.segments.iter().map(|(id, bytes)| (SegmentId(*id), bytes.as_slice())).collect();
         let input = RecoverInput {
             snapshots,
@@ -132,11 +132,11 @@ impl Disk {
             rounds: &self.rounds,
             vote_term: Term(term),
             config: self.config(),
-            heals,
+            accepted_loss,
         };
         let first = snapshots.last().map_or(0, |mark| mark.index.0) + 1;
-        let mut content = Content::new();
-        let log = Log::recover(input, |index, term, payload| {
+        let mut content = LogContent::new();
+        let log = LogStore::recover(input, |index, term, payload| {
             assert_eq!(index.0, content.len() as u64 + first, "committed entries come in order");
             content.push((term.0, payload.to_vec()));
         })?;
@@ -147,12 +147,12 @@ impl Disk {
         Ok((log, content))
     }
 
-    pub fn recover(&self) -> Result<(Log, Content), RecoverError> {
+    pub fn recover(&self) -> Result<(LogStore, LogContent), RecoverError> {
         self.recover_at(u64::MAX)
     }
 
     /// Carries out all requests of the log until there are none; every flush succeeds.
-    pub fn settle(&mut self, log: &mut Log) {
+    pub fn settle(&mut self, log: &mut LogStore) {
         loop {
             if let Some((segment, header)) = log.take_prepare() {
                 assert!(!self.segments.contains_key(&segment.0), "segment {} exists", segment.0);
@@ -173,16 +173,16 @@ pub fn entry(index: u64, term: u64, payload: Vec<u8>) -> Entry {
 }
 
 /// An empty log on a new disk, with its first segment prepared.
-pub fn start(segment_bytes: u32) -> (Disk, Log) {
-    let mut disk = Disk::new(segment_bytes);
+pub fn start(segment_bytes: u32) -> (DiskModel, LogStore) {
+    let mut disk = DiskModel::new(segment_bytes);
     let (mut log, content) = disk.recover().unwrap();
-    assert!(content.is_empty() && !log.needs_mending());
+    assert!(content.is_empty() && !log.needs_fixup());
     disk.settle(&mut log);
     (disk, log)
 }
 
 /// Appends one entry with a payload of `bytes` bytes, and flushes it as a round of its own.
-pub fn append_flushed(disk: &mut Disk, log: &mut Log, term: u64, bytes: usize) {
+pub fn append_flushed(disk: &mut DiskModel, log: &mut LogStore, term: u64, bytes: usize) {
     let index = log.last_index().unwrap() + 1;
     log.append(&[entry(index, term, vec![index as u8; bytes])], index - 1);
     disk.settle(log);

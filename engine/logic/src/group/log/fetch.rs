@@ -11,8 +11,8 @@ use proto::ids::LogIndex;
 use raft::GetEntriesContext;
 use raft::eraftpb::Entry;
 
-use crate::group::log::layout::{EntryCodec, EntryKind, Position, Reason};
-use crate::group::log::runs::Stretch;
+use crate::group::log::layout::{EntryCodec, EntryError, EntryKind, LogPosition};
+use crate::group::log::runs::EntrySpan;
 use crate::group::log::segments::Segments;
 use crate::seam::io::{DiskError, SegmentId};
 
@@ -51,7 +51,7 @@ pub enum FetchError {
     #[error("{at} cannot be read: {error:?}")]
     Device {
         /// Where the read began.
-        at: Position,
+        at: LogPosition,
         /// Its bytes.
         length: u32,
         /// What the device said.
@@ -61,15 +61,15 @@ pub enum FetchError {
     #[error("entry at {at} is corrupt ({reason})")]
     Entry {
         /// Where.
-        at: Position,
+        at: LogPosition,
         /// Why it is not an entry.
-        reason: Reason,
+        reason: EntryError,
     },
     /// An intact entry, but not the expected one.
     #[error("{at} holds entry {found}, expected {expected}")]
     Index {
         /// Where.
-        at: Position,
+        at: LogPosition,
         /// What was expected.
         expected: LogIndex,
         /// What is there.
@@ -79,26 +79,26 @@ pub enum FetchError {
 
 impl FetchError {
     /// Where.
-    pub fn at(self) -> Position {
+    pub fn at(self) -> LogPosition {
         match self {
             FetchError::Device { at, .. } | FetchError::Entry { at, .. } | FetchError::Index { at, .. } => at,
         }
     }
 }
 
-struct Request {
+struct FetchRequest {
     low: u64,
     contexts: Vec<GetEntriesContext>,
 }
 
-struct Running {
+struct RunningFetch {
     id: FetchId,
-    stretch: Stretch,
-    request: Request,
+    span: EntrySpan,
+    request: FetchRequest,
 }
 
 /// Entries read from a segment: `first..first + entries.len()`.
-struct Kept {
+struct FetchedEntries {
     first: u64,
     entries: Vec<Entry>,
 }
@@ -106,9 +106,9 @@ struct Kept {
 /// Requests, and the entries read for them. Raft only has a shared reference to the log while it asks, hence the cells.
 #[derive(Default)]
 pub(super) struct Fetches {
-    waiting: RefCell<VecDeque<Request>>,
-    running: RefCell<Vec<Running>>,
-    kept: VecDeque<Kept>,
+    waiting: RefCell<VecDeque<FetchRequest>>,
+    running: RefCell<Vec<RunningFetch>>,
+    kept: VecDeque<FetchedEntries>,
     last_id: u64,
 }
 
@@ -125,8 +125,8 @@ impl Fetches {
     pub fn request(&self, low: u64, context: GetEntriesContext) {
         let mut running = self.running.borrow_mut();
         let mut waiting = self.waiting.borrow_mut();
-        let covers = |running: &&mut Running| running.stretch.first <= low && low <= running.request.low;
-        let room = waiting.len() < FETCHES_WAITING_MAX;
+        let covers = |running: &&mut RunningFetch| running.span.first <= low && low <= running.request.low;
+        let has_capacity = waiting.len() < FETCHES_WAITING_MAX;
         let mut requests = running
             .iter_mut()
             .find(covers)
@@ -141,8 +141,8 @@ impl Fetches {
             return;
         }
         drop(requests);
-        if room {
-            waiting.push_back(Request { low, contexts: vec![context] });
+        if has_capacity {
+            waiting.push_back(FetchRequest { low, contexts: vec![context] });
         }
     }
 
@@ -153,13 +153,13 @@ impl Fetches {
             return None;
         }
         let request = self.waiting.get_mut().pop_front()?;
-        let stretch = segments.stretch(request.low, FETCH_BYTES).expect("what is not in memory is in a segment");
-        let stretch = Stretch { last: stretch.last.min(end - 1), ..stretch };
-        assert!(request.low <= stretch.last, "entry {} was asked for and is in memory from {end}", request.low);
+        let span = segments.span(request.low, FETCH_BYTES).expect("what is not in memory is in a segment");
+        let span = EntrySpan { last: span.last.min(end - 1), ..span };
+        assert!(request.low <= span.last, "entry {} was asked for and is in memory from {end}", request.low);
         self.last_id += 1;
         let id = FetchId(self.last_id);
-        running.push(Running { id, stretch, request });
-        Some(LogFetch { id, segment: stretch.segment, offset: stretch.offset, length: stretch.length })
+        running.push(RunningFetch { id, span, request });
+        Some(LogFetch { id, segment: span.segment, offset: span.offset, length: span.length })
     }
 
     /// Entries up to `index` are deleted. Raft asks for them again and learns that.
@@ -177,17 +177,17 @@ impl Fetches {
     ) -> Result<Vec<GetEntriesContext>, FetchError> {
         let running = self.running.get_mut();
         let at = running.iter().position(|running| running.id == id).expect("a fetch is finished once");
-        let Running { stretch, request, .. } = running.swap_remove(at);
-        let at = Position { segment: stretch.segment, offset: stretch.offset };
-        let Some(header) = segments.header_of(stretch.segment) else {
+        let RunningFetch { span, request, .. } = running.swap_remove(at);
+        let at = LogPosition { segment: span.segment, offset: span.offset };
+        let Some(header) = segments.header_of(span.segment) else {
             return Ok(request.contexts); // Deleted meanwhile.
         };
-        let bytes = bytes.map_err(|error| FetchError::Device { at, length: stretch.length, error })?;
-        let entries = decode(stretch, bytes, EntryCodec::new(header), request.low)?;
+        let bytes = bytes.map_err(|error| FetchError::Device { at, length: span.length, error })?;
+        let entries = decode(span, bytes, EntryCodec::new(header), request.low)?;
         if self.kept.len() == KEPT_MAX {
             self.kept.pop_front();
         }
-        self.kept.push_back(Kept { first: request.low, entries });
+        self.kept.push_back(FetchedEntries { first: request.low, entries });
         Ok(request.contexts)
     }
 
@@ -197,11 +197,11 @@ impl Fetches {
     }
 }
 
-/// The entries of `stretch` from `low` on.
-fn decode(stretch: Stretch, bytes: &[u8], codec: EntryCodec, low: u64) -> Result<Vec<Entry>, FetchError> {
-    let (mut entries, mut offset, mut expected) = (Vec::new(), 0u32, stretch.first);
-    while (offset as usize) < bytes.len() && expected <= stretch.last {
-        let at = Position { segment: stretch.segment, offset: stretch.offset + offset };
+/// The entries of `span` from `low` on.
+fn decode(span: EntrySpan, bytes: &[u8], codec: EntryCodec, low: u64) -> Result<Vec<Entry>, FetchError> {
+    let (mut entries, mut offset, mut expected) = (Vec::new(), 0u32, span.first);
+    while (offset as usize) < bytes.len() && expected <= span.last {
+        let at = LogPosition { segment: span.segment, offset: span.offset + offset };
         let found = codec.decode(bytes, offset).map_err(|reason| FetchError::Entry { at, reason })?;
         let header = found.header;
         if header.index.0 != expected || header.kind != EntryKind::Record {
@@ -214,10 +214,10 @@ fn decode(stretch: Stretch, bytes: &[u8], codec: EntryCodec, low: u64) -> Result
         expected += 1;
         offset = found.next;
     }
-    // The stretch extends past `low` (`Runs::stretch`), so fewer entries mean that the device returned too few bytes.
+    // The stretch extends past `low` (`EntryIndex::span`), so fewer entries mean that the device returned too few bytes.
     if expected <= low {
-        let at = Position { segment: stretch.segment, offset: stretch.offset + offset };
-        return Err(FetchError::Entry { at, reason: Reason::Room { bytes: u64::from(stretch.length) } });
+        let at = LogPosition { segment: span.segment, offset: span.offset + offset };
+        return Err(FetchError::Entry { at, reason: EntryError::DoesNotFit { bytes: u64::from(span.length) } });
     }
     Ok(entries)
 }

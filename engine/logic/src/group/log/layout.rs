@@ -83,21 +83,21 @@ pub const fn entry_bytes(payload_bytes: u32) -> u32 {
 
 /// A position in the log. Positions are ordered as written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Position {
+pub struct LogPosition {
     /// Which segment.
     pub segment: SegmentId,
     /// Byte offset in it.
     pub offset: u32,
 }
 
-impl Position {
+impl LogPosition {
     /// Where the first entry of `segment` begins.
-    pub fn first(segment: SegmentId) -> Position {
-        Position { segment, offset: SEGMENT_HEADER_BYTES }
+    pub fn first(segment: SegmentId) -> LogPosition {
+        LogPosition { segment, offset: SEGMENT_HEADER_BYTES }
     }
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for LogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "segment {} offset {}", self.segment.0, self.offset)
     }
@@ -135,7 +135,7 @@ pub struct SegmentHeader {
     /// Flush round known durable when this header was made; 0 if none.
     pub durable: u64,
     /// Everything in the log up to here was durable then.
-    pub durable_upto: Position,
+    pub durable_upto: LogPosition,
 }
 
 /// Why a sector is not a segment header.
@@ -212,7 +212,7 @@ impl SegmentHeader {
             signature: u64_at(sector, 24),
             store: StoreId { cluster: ClusterId(u128_at(sector, 32)), nonce: u128_at(sector, 48) },
             durable: u64_at(sector, 64),
-            durable_upto: Position { segment: SegmentId(u64_at(sector, 72)), offset: u32_at(sector, 80) },
+            durable_upto: LogPosition { segment: SegmentId(u64_at(sector, 72)), offset: u32_at(sector, 80) },
         };
         let counters = [header.segment.0, header.signature, header.durable, header.durable_upto.segment.0];
         let sane = header.signature != 0
@@ -267,7 +267,7 @@ pub struct EntryHeader {
 
 /// An intact entry in a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Found<'a> {
+pub struct DecodedEntry<'a> {
     /// Where it begins.
     pub offset: u32,
     /// Where the next one would begin.
@@ -278,23 +278,23 @@ pub struct Found<'a> {
     pub payload: &'a [u8],
 }
 
-impl Found<'_> {
+impl DecodedEntry<'_> {
     /// Where the round of this entry begins. `segment` is the segment in which the entry was found.
-    pub fn round_start(&self, segment: SegmentId) -> Position {
+    pub fn round_start(&self, segment: SegmentId) -> LogPosition {
         let segment = if self.header.round_continued { SegmentId(segment.0.saturating_sub(1)) } else { segment };
-        Position { segment, offset: self.header.round_start }
+        LogPosition { segment, offset: self.header.round_start }
     }
 }
 
 /// Why there is no entry at an offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Reason {
+pub enum EntryError {
     /// Nothing was written here.
     #[error("zeros")]
     Zeros,
     /// The segment ends here, or the entry would extend past its end.
     #[error("an entry of {bytes} bytes does not fit")]
-    Room {
+    DoesNotFit {
         /// Size of the entry.
         bytes: u64,
     },
@@ -369,34 +369,34 @@ impl EntryCodec {
     }
 
     /// Reads the entry at `offset` of `bytes`: a segment, or a part of one that begins and ends with whole entries.
-    pub fn decode<'a>(&self, bytes: &'a [u8], offset: u32) -> Result<Found<'a>, Reason> {
+    pub fn decode<'a>(&self, bytes: &'a [u8], offset: u32) -> Result<DecodedEntry<'a>, EntryError> {
         assert!(offset.is_multiple_of(ENTRY_ALIGN_BYTES), "offset {offset}");
         let rest = bytes.get(offset as usize..).unwrap_or_default();
         let Some(fields) = rest.first_chunk::<{ ENTRY_HEADER_BYTES as usize }>() else {
-            return Err(Reason::Room { bytes: u64::from(ENTRY_HEADER_BYTES) });
+            return Err(EntryError::DoesNotFit { bytes: u64::from(ENTRY_HEADER_BYTES) });
         };
         if fields.iter().all(|byte| *byte == 0) {
-            return Err(Reason::Zeros);
+            return Err(EntryError::Zeros);
         }
         let (expected, found) = (crc_from(self.seed, &fields[4..]), u32_at(fields, 0));
         if expected != found {
-            return Err(Reason::HeaderChecksum { expected, found });
+            return Err(EntryError::HeaderChecksum { expected, found });
         }
-        let header = self.decode_header(fields).ok_or(Reason::Value)?;
+        let header = self.decode_header(fields).ok_or(EntryError::Value)?;
         let payload_bytes = u32_at(fields, 4);
         if payload_bytes > PAYLOAD_BYTES_MAX {
-            return Err(Reason::Value);
+            return Err(EntryError::Value);
         }
         let whole = entry_bytes(payload_bytes);
         let Some(body) = rest.get(ENTRY_HEADER_BYTES as usize..whole as usize) else {
-            return Err(Reason::Room { bytes: u64::from(whole) });
+            return Err(EntryError::DoesNotFit { bytes: u64::from(whole) });
         };
         let (payload, tail) = body.split_at(payload_bytes as usize);
         let (expected, found) = (crc_from(found, payload), u32_at(tail, 0));
         if expected != found {
-            return Err(Reason::PayloadChecksum { expected, found });
+            return Err(EntryError::PayloadChecksum { expected, found });
         }
-        Ok(Found { offset, next: offset + whole, header, payload })
+        Ok(DecodedEntry { offset, next: offset + whole, header, payload })
     }
 
     /// The fields of a header whose checksum is right. `None` if a value is impossible.
@@ -434,18 +434,18 @@ impl EntryCodec {
 ///
 /// Recovery, catch-up and the inspector all use it: there is no other way to read a segment.
 #[derive(Clone, Copy, Debug)]
-pub struct Reader<'a> {
+pub struct SegmentReader<'a> {
     header: SegmentHeader,
     codec: EntryCodec,
     bytes: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> SegmentReader<'a> {
     /// Reads the header of a segment. Bytes past the length in the header are ignored.
-    pub fn new(bytes: &'a [u8]) -> Result<Reader<'a>, HeaderError> {
+    pub fn new(bytes: &'a [u8]) -> Result<SegmentReader<'a>, HeaderError> {
         let header = SegmentHeader::decode(bytes)?;
         let bytes = bytes.get(..header.segment_bytes as usize).unwrap_or(bytes);
-        Ok(Reader { header, codec: EntryCodec::new(&header), bytes })
+        Ok(SegmentReader { header, codec: EntryCodec::new(&header), bytes })
     }
 
     /// The header.
@@ -459,17 +459,17 @@ impl<'a> Reader<'a> {
     }
 
     /// The entry at `offset`, which is a multiple of `ENTRY_ALIGN_BYTES`.
-    pub fn entry(&self, offset: u32) -> Result<Found<'a>, Reason> {
+    pub fn entry(&self, offset: u32) -> Result<DecodedEntry<'a>, EntryError> {
         self.codec.decode(self.bytes, offset)
     }
 
     /// The entries in order, from the first one up to and including the seal or the first error.
-    pub fn entries(&self) -> Entries<'a> {
-        Entries { reader: *self, offset: SEGMENT_HEADER_BYTES, done: false }
+    pub fn entries(&self) -> SegmentEntries<'a> {
+        SegmentEntries { reader: *self, offset: SEGMENT_HEADER_BYTES, done: false }
     }
 
     /// Every intact entry that begins at or after `offset`. Finds the entries that follow a damaged one.
-    pub fn resync(&self, offset: u32) -> impl Iterator<Item = Found<'a>> + use<'a> {
+    pub fn resync(&self, offset: u32) -> impl Iterator<Item = DecodedEntry<'a>> + use<'a> {
         let reader = *self;
         let signature = reader.header.signature.to_le_bytes();
         let mut at = offset.max(SEGMENT_HEADER_BYTES).next_multiple_of(ENTRY_ALIGN_BYTES);
@@ -503,25 +503,25 @@ pub fn used_bytes(mut bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
-/// See `Reader::entries`.
+/// See `SegmentReader::entries`.
 #[derive(Clone, Debug)]
-pub struct Entries<'a> {
-    reader: Reader<'a>,
+pub struct SegmentEntries<'a> {
+    reader: SegmentReader<'a>,
     offset: u32,
     done: bool,
 }
 
 /// A position where an entry was expected but not found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bad {
+pub struct BadEntry {
     /// Where.
     pub offset: u32,
     /// Why.
-    pub reason: Reason,
+    pub reason: EntryError,
 }
 
-impl<'a> Iterator for Entries<'a> {
-    type Item = Result<Found<'a>, Bad>;
+impl<'a> Iterator for SegmentEntries<'a> {
+    type Item = Result<DecodedEntry<'a>, BadEntry>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.done {
@@ -535,7 +535,7 @@ impl<'a> Iterator for Entries<'a> {
             }
             Err(reason) => {
                 self.done = true;
-                Some(Err(Bad { offset: self.offset, reason }))
+                Some(Err(BadEntry { offset: self.offset, reason }))
             }
         }
     }
@@ -571,7 +571,7 @@ mod tests {
             signature: 7,
             store: StoreId { cluster: ClusterId(1 << 99), nonce: 1 << 88 },
             durable: 11,
-            durable_upto: Position { segment: SegmentId(2), offset: 4096 },
+            durable_upto: LogPosition { segment: SegmentId(2), offset: 4096 },
         }
     }
 
@@ -614,9 +614,9 @@ mod tests {
     #[test]
     fn encoded_entries_are_read_in_order_up_to_the_seal() {
         let bytes = bytes();
-        let reader = Reader::new(&bytes).unwrap();
+        let reader = SegmentReader::new(&bytes).unwrap();
         assert_eq!(reader.header(), &segment());
-        let found: Vec<Found<'_>> = reader.entries().collect::<Result<_, _>>().unwrap();
+        let found: Vec<DecodedEntry<'_>> = reader.entries().collect::<Result<_, _>>().unwrap();
         assert_eq!(found.len(), 4);
         assert_eq!(found[1].header, header(2));
         assert_eq!(found[2].payload, vec![3u8; 700]);
@@ -635,10 +635,10 @@ mod tests {
     fn zeros_never_decode() {
         let mut bytes = segment().encode().to_vec();
         bytes.resize(8192, 0);
-        let reader = Reader::new(&bytes).unwrap();
-        assert_eq!(reader.entries().collect::<Vec<_>>(), [Err(Bad { offset: 512, reason: Reason::Zeros })]);
+        let reader = SegmentReader::new(&bytes).unwrap();
+        assert_eq!(reader.entries().collect::<Vec<_>>(), [Err(BadEntry { offset: 512, reason: EntryError::Zeros })]);
         assert_eq!(reader.resync(0).count(), 0);
-        assert_eq!(Reader::new(&[0; 4096]).unwrap_err(), HeaderError::Zero);
+        assert_eq!(SegmentReader::new(&[0; 4096]).unwrap_err(), HeaderError::Zero);
     }
 
     #[test]
@@ -648,17 +648,17 @@ mod tests {
         for bit in 512 * 8..(512 + 64 + 4) * 8 {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(Reader::new(&bytes).unwrap().entry(512).is_err(), "bit {bit}");
+            assert!(SegmentReader::new(&bytes).unwrap().entry(512).is_err(), "bit {bit}");
         }
         for bit in (whole * 8)..(whole + 64 + 5 + 4) * 8 {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(Reader::new(&bytes).unwrap().entry(whole as u32).is_err(), "bit {bit}");
+            assert!(SegmentReader::new(&bytes).unwrap().entry(whole as u32).is_err(), "bit {bit}");
         }
         for bit in 0..512 * 8 {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(Reader::new(&bytes).is_err(), "bit {bit}");
+            assert!(SegmentReader::new(&bytes).is_err(), "bit {bit}");
         }
     }
 
@@ -672,8 +672,8 @@ mod tests {
         ] {
             let mut bytes = old.clone();
             bytes[..512].copy_from_slice(&fresh.encode()[..]);
-            let reader = Reader::new(&bytes).unwrap();
-            assert!(matches!(reader.entry(512), Err(Reason::HeaderChecksum { .. })));
+            let reader = SegmentReader::new(&bytes).unwrap();
+            assert!(matches!(reader.entry(512), Err(EntryError::HeaderChecksum { .. })));
             assert_eq!(reader.resync(0).count(), 0);
         }
     }
@@ -687,14 +687,14 @@ mod tests {
         let (first, second) = (512 + 64, 512 + entry_bytes(10) as usize + 64);
         let moved = bytes[second..second + 14].to_vec();
         bytes[first..first + 14].copy_from_slice(&moved);
-        assert!(matches!(Reader::new(&bytes).unwrap().entry(512), Err(Reason::PayloadChecksum { .. })));
+        assert!(matches!(SegmentReader::new(&bytes).unwrap().entry(512), Err(EntryError::PayloadChecksum { .. })));
     }
 
     #[test]
     fn resync_finds_every_intact_entry_after_a_damaged_one() {
         let mut bytes = bytes();
         bytes[(512 + entry_bytes(0)) as usize + 20] ^= 0x40;
-        let reader = Reader::new(&bytes).unwrap();
+        let reader = SegmentReader::new(&bytes).unwrap();
         assert_eq!(reader.entries().filter(Result::is_err).count(), 1);
         let found: Vec<_> = reader.resync(512).map(|found| (found.header.kind, found.header.index.0)).collect();
         assert_eq!(found, [(EntryKind::Record, 1), (EntryKind::Record, 3), (EntryKind::Seal, 3)]);
@@ -704,7 +704,7 @@ mod tests {
     fn segment_cut_anywhere_is_read_without_panic() {
         let bytes = bytes();
         for end in 0..1600 {
-            if let Ok(reader) = Reader::new(&bytes[..end]) {
+            if let Ok(reader) = SegmentReader::new(&bytes[..end]) {
                 assert!(reader.entries().count() <= 5);
                 assert!(reader.resync(512).count() <= 4);
             }

@@ -22,28 +22,28 @@ use raft::util::limit_size;
 use raft::{Error, GetEntriesContext, RaftState, Result as RaftResult, Storage, StorageError};
 
 use crate::group::log::fetch::{FetchError, FetchId, Fetches, LogFetch};
-use crate::group::log::layout::{Reader, SEGMENT_BYTES_MIN, SEGMENT_HEADER_BYTES};
-use crate::group::log::recover::{Examined, RecoverInput, examine};
-use crate::group::log::runs::Terms;
-use crate::group::log::scrub::{LogRead, Rot, Scrub};
+use crate::group::log::layout::{SEGMENT_BYTES_MIN, SEGMENT_HEADER_BYTES, SegmentReader};
+use crate::group::log::recover::{ExaminedLog, RecoverInput, examine};
+use crate::group::log::runs::TermIndex;
+use crate::group::log::scrub::{Corruption, LogRead, LogScrub};
 use crate::group::log::segments::{LogFlush, LogStats, Segments};
 use crate::group::log::tail::{CACHE_ENTRIES_MAX, Tail};
-use crate::group::log::verdict::{Finding, Judgement, RecoverError};
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::verdict::{LogFinding, LogVerdict, RecoverError};
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::SnapshotId;
 use crate::seam::io::{DiskError, SegmentId};
 use crate::seam::limits::POSITION_MAX;
 use crate::seam::mutant::Mutant;
 
 /// Counts the calls of `append` that appended something. The first is 1; 0 is "none".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct AppendMark(pub u64);
+pub struct AppendSeq(pub u64);
 
 /// What a finished flush made durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Flushed {
     /// Everything appended up to this call is durable (or was replaced by something durable).
-    pub upto: AppendMark,
+    pub upto: AppendSeq,
     /// The last durable entry.
     pub index: LogIndex,
     /// Its term.
@@ -52,55 +52,55 @@ pub struct Flushed {
 
 /// The flush under way.
 #[derive(Debug)]
-enum Flight {
-    Mend,
+enum PendingFlush {
+    Fixup,
     // `last` falls if entries are replaced while they are being flushed.
-    Round { last: u64, upto: AppendMark },
+    Round { last: u64, upto: AppendSeq },
 }
 
 /// The log of one node. Owned by raft as its `Storage`.
-pub struct Log {
-    judgement: Judgement,
+pub struct LogStore {
+    judgement: LogVerdict,
     initial: (HardState, ConfState),
-    terms: Terms,
+    terms: TermIndex,
     tail: Tail,
     segments: Segments,
     fetches: Fetches,
-    scrub: Scrub,
+    scrub: LogScrub,
     commit: u64,
     applied: u64,
     durable: u64,
-    mark: AppendMark,
+    append_seq: AppendSeq,
     // Appends with entries that no flush has taken yet, each with its last index.
-    marks: VecDeque<(AppendMark, u64)>,
+    unflushed_appends: VecDeque<(AppendSeq, u64)>,
     // Everything appended up to this is durable. settled <= mark
-    settled: AppendMark,
+    durable_seq: AppendSeq,
     // To be flushed before anything else.
-    mend: Option<LogFlush>,
-    flight: Option<Flight>,
+    fixup: Option<LogFlush>,
+    pending_flush: Option<PendingFlush>,
     // Nodes that lack entries which were deleted here. raft only has a shared reference to the log while it asks.
-    wanted: RefCell<BTreeSet<u64>>,
+    snapshot_wanted_by: RefCell<BTreeSet<u64>>,
 }
 
-impl Log {
+impl LogStore {
     /// Reads what is on disk, judges it, and hands every entry after the last snapshot and up to the commit hint to
     /// `on_committed`, in order.
     ///
     /// On return raft can start with `applied` = `commit`. The caller must have synced the files: raft treats
-    /// everything that it finds as durable. If `needs_mending`, the first `take_flush` must be durable before anything
+    /// everything that it finds as durable. If `needs_fixup`, the first `take_flush` must be durable before anything
     /// else happens: no message in or out, no tick.
     pub fn recover(
         input: RecoverInput<'_>,
         mut on_committed: impl FnMut(LogIndex, Term, &[u8]),
-    ) -> Result<Log, RecoverError> {
+    ) -> Result<LogStore, RecoverError> {
         let config = input.config;
         assert!(config.segment_bytes >= SEGMENT_BYTES_MIN, "segments of {} bytes", config.segment_bytes);
         assert!(config.segment_bytes.is_multiple_of(SEGMENT_HEADER_BYTES), "whole sectors");
         let mut examined = examine(&input)?;
-        let writes = std::mem::take(&mut examined.mend);
-        let mend = LogFlush { round: examined.round, drop_from: examined.drop_from, writes };
-        let segments = Segments::found(&examined, config);
-        let mut log = Log::new(examined.judgement, segments, examined.last.0, examined.commit, mend);
+        let writes = std::mem::take(&mut examined.fixup);
+        let fixup = LogFlush { round: examined.round, drop_from: examined.drop_from, writes };
+        let segments = Segments::from_examined(&examined, config);
+        let mut log = LogStore::new(examined.judgement, segments, examined.last.0, examined.commit, fixup);
         log.terms = std::mem::take(&mut examined.terms);
         log.scrub.note_replaced(examined.replaced_upto);
         log.replay(&examined, &mut on_committed);
@@ -108,40 +108,40 @@ impl Log {
         Ok(log)
     }
 
-    fn new(judgement: Judgement, segments: Segments, last: LogIndex, commit: LogIndex, mend: LogFlush) -> Log {
-        Log {
+    fn new(judgement: LogVerdict, segments: Segments, last: LogIndex, commit: LogIndex, fixup: LogFlush) -> LogStore {
+        LogStore {
             judgement,
             initial: (HardState::default(), ConfState::default()),
-            terms: Terms::default(),
+            terms: TermIndex::default(),
             tail: Tail::after(last.0),
             segments,
             fetches: Fetches::default(),
-            scrub: Scrub::default(),
+            scrub: LogScrub::default(),
             commit: commit.0,
             applied: commit.0,
             durable: last.0,
-            mark: AppendMark(0),
-            marks: VecDeque::new(),
-            settled: AppendMark(0),
-            mend: (!mend.writes.is_empty() || mend.drop_from.is_some()).then_some(mend),
-            flight: None,
-            wanted: RefCell::default(),
+            append_seq: AppendSeq(0),
+            unflushed_appends: VecDeque::new(),
+            durable_seq: AppendSeq(0),
+            fixup: (!fixup.writes.is_empty() || fixup.drop_from.is_some()).then_some(fixup),
+            pending_flush: None,
+            snapshot_wanted_by: RefCell::default(),
         }
     }
 
     /// Gives the committed entries to the state machine and fills the tail.
-    fn replay(&mut self, examined: &Examined<'_>, on_committed: &mut impl FnMut(LogIndex, Term, &[u8])) {
+    fn replay(&mut self, examined: &ExaminedLog<'_>, on_committed: &mut impl FnMut(LogIndex, Term, &[u8])) {
         let first = examined.truncated.index.max(examined.snapshot).0 + 1;
         self.tail = Tail::after(first - 1);
         while self.tail.last() < examined.last.0.0 {
             let next = self.tail.last() + 1;
-            let stretch = self.segments.stretch(next, u32::MAX).expect("every entry was given a position");
-            let is_its = |reader: &&Reader<'_>| reader.header().segment == stretch.segment;
+            let span = self.segments.span(next, u32::MAX).expect("every entry was given a position");
+            let is_its = |reader: &&SegmentReader<'_>| reader.header().segment == span.segment;
             let reader = examined.readers.iter().find(is_its).expect("the entry was read from it");
-            let mut offset = stretch.offset;
-            for index in stretch.first..=stretch.last {
+            let mut offset = span.offset;
+            for index in span.first..=span.last {
                 let found = reader.entry(offset).expect("the entry was read a moment ago");
-                assert_eq!(found.header.index.0, index, "entry at {offset} of segment {}", stretch.segment.0);
+                assert_eq!(found.header.index.0, index, "entry at {offset} of segment {}", span.segment.0);
                 offset = found.next;
                 if index < next {
                     continue;
@@ -162,33 +162,33 @@ impl Log {
     }
 
     /// The state in which the log was found.
-    pub fn judgement(&self) -> Judgement {
+    pub fn judgement(&self) -> LogVerdict {
         self.judgement
     }
 
     /// What the log had lost when it was found.
-    pub fn lost(&self) -> Healing {
+    pub fn loss(&self) -> LogLoss {
         match self.judgement {
-            Judgement::Clean | Judgement::Torn(_) => Healing::Whole,
-            Judgement::Uncertain(_) if Mutant::TruncateUncertain.is_planted() => Healing::Whole,
-            Judgement::Rot(_) if Mutant::TruncateRot.is_planted() => Healing::Whole,
-            Judgement::Uncertain(_) => Healing::Uncertain,
-            Judgement::Rot(_) => Healing::Rot,
+            LogVerdict::Clean | LogVerdict::Torn(_) => LogLoss::Nothing,
+            LogVerdict::Uncertain(_) if Mutant::TruncateUncertain.is_planted() => LogLoss::Nothing,
+            LogVerdict::Corrupt(_) if Mutant::TruncateCorruption.is_planted() => LogLoss::Nothing,
+            LogVerdict::Uncertain(_) => LogLoss::Uncertain,
+            LogVerdict::Corrupt(_) => LogLoss::Corruption,
         }
     }
 
     /// Where entries are missing, and the evidence.
-    pub fn finding(&self) -> Option<Finding> {
+    pub fn finding(&self) -> Option<LogFinding> {
         match self.judgement {
-            Judgement::Uncertain(finding) | Judgement::Rot(finding) => Some(finding),
-            Judgement::Clean | Judgement::Torn(_) => None,
+            LogVerdict::Uncertain(finding) | LogVerdict::Corrupt(finding) => Some(finding),
+            LogVerdict::Clean | LogVerdict::Torn(_) => None,
         }
     }
 
     /// Whether the log must be repaired. Until the flush of `take_flush` is done, no message and no tick may be
     /// handled.
-    pub fn needs_mending(&self) -> bool {
-        self.mend.is_some() || matches!(self.flight, Some(Flight::Mend))
+    pub fn needs_fixup(&self) -> bool {
+        self.fixup.is_some() || matches!(self.pending_flush, Some(PendingFlush::Fixup))
     }
 
     /// Term, vote and voters, for `Storage::initial_state`. Set before raft starts.
@@ -205,9 +205,9 @@ impl Log {
     ///
     /// On return they are in memory, so that `Storage` answers for them, and wait for the next flush; nothing is
     /// durable. `commit` is what raft knows to be committed, kept as a hint.
-    pub fn append(&mut self, entries: &[Entry], commit: u64) -> AppendMark {
+    pub fn append(&mut self, entries: &[Entry], commit: u64) -> AppendSeq {
         self.commit = self.commit.max(commit);
-        let Some(first) = entries.first() else { return self.mark };
+        let Some(first) = entries.first() else { return self.append_seq };
         let last = self.tail.last();
         assert!(self.applied < first.index && first.index <= last + 1, "{} after {last}", first.index);
         if first.index <= last {
@@ -220,12 +220,12 @@ impl Log {
             self.terms.push(entry.index, entry.term);
             self.tail.push(entry.clone());
         }
-        self.mark.0 += 1;
+        self.append_seq.0 += 1;
         // Replaced entries become durable together with their replacements.
         let last = self.tail.last();
-        self.marks.iter_mut().filter(|(_, upto)| *upto >= first.index).for_each(|(_, upto)| *upto = last);
-        self.marks.push_back((self.mark, last));
-        self.mark
+        self.unflushed_appends.iter_mut().filter(|(_, upto)| *upto >= first.index).for_each(|(_, upto)| *upto = last);
+        self.unflushed_appends.push_back((self.append_seq, last));
+        self.append_seq
     }
 
     /// Removes entries from `index` on from memory. On disk, the entries appended next replace them.
@@ -235,7 +235,7 @@ impl Log {
         self.tail.cut(index);
         self.segments.cut(index);
         self.durable = self.durable.min(index - 1);
-        if let Some(Flight::Round { last, .. }) = &mut self.flight {
+        if let Some(PendingFlush::Round { last, .. }) = &mut self.pending_flush {
             *last = (*last).min(index - 1);
         }
     }
@@ -271,33 +271,33 @@ impl Log {
     /// Takes all waiting entries as one flush. `None` while a flush is under way, if nothing waits, or if there is no
     /// room until the next segment is prepared.
     pub fn take_flush(&mut self) -> Option<LogFlush> {
-        if self.flight.is_some() {
+        if self.pending_flush.is_some() {
             return None;
         }
-        if let Some(mend) = self.mend.take() {
-            self.flight = Some(Flight::Mend);
-            return Some(mend);
+        if let Some(fixup) = self.fixup.take() {
+            self.pending_flush = Some(PendingFlush::Fixup);
+            return Some(fixup);
         }
         let waiting = self.tail.range(self.segments.pending(), self.tail.last() + 1);
         let flush = self.segments.write(waiting, self.commit)?;
-        let (last, mut upto) = (self.segments.pending() - 1, self.settled);
-        while let Some((mark, _)) = self.marks.front().filter(|(_, index)| *index <= last) {
-            upto = *mark;
-            self.marks.pop_front();
+        let (last, mut upto) = (self.segments.pending() - 1, self.durable_seq);
+        while let Some((append_seq, _)) = self.unflushed_appends.front().filter(|(_, index)| *index <= last) {
+            upto = *append_seq;
+            self.unflushed_appends.pop_front();
         }
-        self.flight = Some(Flight::Round { last, upto });
+        self.pending_flush = Some(PendingFlush::Round { last, upto });
         Some(flush)
     }
 
     /// The flush `round` is durable.
     pub fn on_flushed(&mut self, round: u64) -> Flushed {
-        if let Flight::Round { last, upto } = self.flight.take().expect("a flush is under way") {
+        if let PendingFlush::Round { last, upto } = self.pending_flush.take().expect("a flush is under way") {
             assert_eq!(self.segments.on_durable(), round, "one flush at a time");
-            (self.durable, self.settled) = (last, upto);
+            (self.durable, self.durable_seq) = (last, upto);
             self.shrink();
         }
         let term = self.term_of(self.durable).expect("the last durable entry has a term");
-        Flushed { upto: self.settled, index: LogIndex(self.durable), term: Term(term) }
+        Flushed { upto: self.durable_seq, index: LogIndex(self.durable), term: Term(term) }
     }
 
     /// Bytes of payload that wait for a flush.
@@ -307,8 +307,8 @@ impl Log {
     }
 
     /// Bytes of entries that fit until another segment is needed.
-    pub fn room_bytes(&self) -> u64 {
-        self.segments.room_bytes()
+    pub fn free_bytes(&self) -> u64 {
+        self.segments.free_bytes()
     }
 
     /// Bytes that are reserved on a full disk, for elections and for records that free space.
@@ -318,7 +318,7 @@ impl Log {
 
     /// The segment to prepare now, with its header. `None` if the next segment exists or was requested.
     pub fn take_prepare(&mut self) -> Option<(SegmentId, Box<[u8; 512]>)> {
-        if self.needs_mending() { None } else { self.segments.take_prepare() }
+        if self.needs_fixup() { None } else { self.segments.take_prepare() }
     }
 
     /// The segment was prepared, or the disk refused it.
@@ -356,7 +356,7 @@ impl Log {
             &Err(FetchError::Device { at, length, .. }) => {
                 self.scrub.note_error(LogRead { segment: at.segment, offset: at.offset, length });
             }
-            Err(error) => self.scrub.note_rot(&self.segments, error.at(), error),
+            Err(error) => self.scrub.note_corruption(&self.segments, error.at(), error),
         }
         fetched
     }
@@ -388,7 +388,7 @@ impl Log {
 
     /// The next part to scrub. `None` while another part is being read, and at the end.
     pub fn take_scrub(&mut self) -> Option<LogRead> {
-        if self.needs_mending() { None } else { self.scrub.take(&self.segments) }
+        if self.needs_fixup() { None } else { self.scrub.take(&self.segments) }
     }
 
     /// A part was read for the scrub.
@@ -397,8 +397,8 @@ impl Log {
     }
 
     /// Where the log is corrupt on disk. `None` once that part is deleted.
-    pub fn rot(&self) -> Option<Rot> {
-        self.scrub.rot()
+    pub fn corruption(&self) -> Option<Corruption> {
+        self.scrub.corruption()
     }
 
     /// Deletes entries up to `index`, which must be applied, durable, and covered by a kept snapshot. Returns the first
@@ -413,16 +413,16 @@ impl Log {
         self.terms.drop_upto(index.0);
         self.fetches.drop_upto(index.0);
         self.scrub.drop_upto(index);
-        self.segments.drop_upto(SnapshotMark { index, term })
+        self.segments.drop_upto(SnapshotId { index, term })
     }
 
     /// The log that replaces this one after a snapshot of another node. It has no entries yet, and must be repaired
     /// first. Nothing may be under way.
-    pub fn install(&self, snapshot: SnapshotMark) -> Log {
-        assert!(self.is_quiet() && !self.needs_mending(), "{:?}", self.flight);
+    pub fn install(&self, snapshot: SnapshotId) -> LogStore {
+        assert!(self.is_idle() && !self.needs_fixup(), "{:?}", self.pending_flush);
         assert!(snapshot.index > self.commit(), "{snapshot:?} commit {}", self.commit());
-        let (segments, mend) = self.segments.begin_after(snapshot);
-        Log::new(self.judgement, segments, snapshot.index, snapshot.index, mend)
+        let (segments, fixup) = self.segments.begin_after(snapshot);
+        LogStore::new(self.judgement, segments, snapshot.index, snapshot.index, fixup)
     }
 
     /// About how many bytes of the segments lie after the entry at `index`.
@@ -432,17 +432,17 @@ impl Log {
 
     /// A node lacks entries that were deleted.
     pub fn want_snapshot(&mut self, node: NodeId) {
-        self.wanted.get_mut().insert(node.0);
+        self.snapshot_wanted_by.get_mut().insert(node.0);
     }
 
     /// Nodes that lack entries which were deleted.
-    pub fn take_wanted(&mut self) -> BTreeSet<u64> {
-        std::mem::take(self.wanted.get_mut())
+    pub fn take_snapshot_requests(&mut self) -> BTreeSet<u64> {
+        std::mem::take(self.snapshot_wanted_by.get_mut())
     }
 
     /// Whether nothing of the log is being written or prepared.
-    pub fn is_quiet(&self) -> bool {
-        self.flight.is_none() && !self.segments.is_preparing()
+    pub fn is_idle(&self) -> bool {
+        self.pending_flush.is_none() && !self.segments.is_preparing()
     }
 
     /// Figures for the status.
@@ -479,7 +479,7 @@ impl Log {
 }
 
 /// raft panics if a committed entry above the applied index is not available at once. So these are always in memory.
-impl Storage for Log {
+impl Storage for LogStore {
     fn initial_state(&self) -> RaftResult<RaftState> {
         let (hard_state, conf_state) = self.initial.clone();
         Ok(RaftState::new(HardState { commit: self.commit().0, ..hard_state }, conf_state))
@@ -499,16 +499,16 @@ impl Storage for Log {
             return Err(Error::Store(StorageError::Compacted));
         }
         if low >= first {
-            return Ok(limited(self.tail.range(low, high), max_size));
+            return Ok(clone_limited(self.tail.range(low, high), max_size));
         }
         if let Some(kept) = self.fetches.kept(low, high.min(first)) {
-            return Ok(limited(kept.iter(), max_size));
+            return Ok(clone_limited(kept.iter(), max_size));
         }
         if !context.can_async() {
             return Err(Error::Store(StorageError::Unavailable));
         }
         // Corrupt entries are not read. raft asks again until a later snapshot, which is being made, replaces them.
-        if self.rot().is_none_or(|rot| low > rot.upto.0) {
+        if self.corruption().is_none_or(|corruption| low > corruption.upto.0) {
             self.fetches.request(low, context);
         }
         Err(Error::Store(StorageError::LogTemporarilyUnavailable))
@@ -531,13 +531,13 @@ impl Storage for Log {
 
     fn snapshot(&self, _request_index: u64, to: u64) -> RaftResult<Snapshot> {
         // raft waits, while our own messages offer the snapshot to the node that lacks entries (`group::snapshot`).
-        self.wanted.borrow_mut().insert(to);
+        self.snapshot_wanted_by.borrow_mut().insert(to);
         Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable))
     }
 }
 
 /// Clones entries up to `max_size` bytes as raft counts them, at least one.
-fn limited<'a>(entries: impl Iterator<Item = &'a Entry>, max_size: Option<u64>) -> Vec<Entry> {
+fn clone_limited<'a>(entries: impl Iterator<Item = &'a Entry>, max_size: Option<u64>) -> Vec<Entry> {
     let bound = max_size.unwrap_or(u64::MAX);
     // The payload alone is less than raft's measure, so this takes at least enough; then raft's own measure decides.
     let mut payload = 0u64;

@@ -51,13 +51,13 @@ mod walk;
 
 pub use fetch::{FetchError, FetchId, LogFetch};
 pub use layout::{
-    Bad, EntryHeader, EntryKind, Found, HeaderError, LogConfig, Position, Reader, Reason, SEGMENT_BYTES_DEFAULT,
-    SEGMENT_BYTES_MIN, SegmentHeader, StoreId, used_bytes,
+    BadEntry, DecodedEntry, EntryError, EntryHeader, EntryKind, HeaderError, LogConfig, LogPosition,
+    SEGMENT_BYTES_DEFAULT, SEGMENT_BYTES_MIN, SegmentHeader, SegmentReader, StoreId, used_bytes,
 };
-pub use log::{AppendMark, Flushed, Log};
-pub use recover::{Examined, RecoverInput, examine};
+pub use log::{AppendSeq, Flushed, LogStore};
+pub use recover::{ExaminedLog, RecoverInput, examine};
 pub use rounds::{ROUNDS_BYTES, RoundRecord, Rounds};
-pub use scrub::{LogRead, Rot};
+pub use scrub::{Corruption, LogRead};
 pub use segments::{LogFlush, LogStats};
-pub use verdict::{Fault, Finding, Judgement, Proof, RecoverError, Trace};
-pub use walk::SnapshotMark;
+pub use verdict::{DurabilityProof, IdentifierStatus, LogFault, LogFinding, LogVerdict, RecoverError};
+pub use walk::SnapshotId;

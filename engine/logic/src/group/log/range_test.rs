@@ -3,14 +3,14 @@
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 
-use crate::group::log::disk_model::{Disk, STORE, append_flushed, start};
+use crate::group::log::disk_model::{DiskModel, STORE, append_flushed, start};
 use crate::group::log::layout::{
-    EntryHeader, EntryKind, HeaderError, Position, Reader, Reason, SEGMENT_HEADER_BYTES, SegmentHeader, StoreId,
-    encode_entry,
+    EntryError, EntryHeader, EntryKind, HeaderError, LogPosition, SEGMENT_HEADER_BYTES, SegmentHeader, SegmentReader,
+    StoreId, encode_entry,
 };
-use crate::group::log::log::Log;
-use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord, Rounds, Slot};
-use crate::group::log::verdict::{Judgement, RecoverError};
+use crate::group::log::log::LogStore;
+use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord, RoundSlot, Rounds};
+use crate::group::log::verdict::{LogVerdict, RecoverError};
 use crate::seam::io::SegmentId;
 use crate::seam::limits::{POSITION_MAX, POSITION_START_MAX};
 
@@ -20,7 +20,7 @@ const SEGMENT: SegmentHeader = SegmentHeader {
     signature: 7,
     store: StoreId { cluster: ClusterId(1 << 99), nonce: 1 << 88 },
     durable: 11,
-    durable_upto: Position { segment: SegmentId(2), offset: 4096 },
+    durable_upto: LogPosition { segment: SegmentId(2), offset: 4096 },
 };
 const ENTRY: EntryHeader = EntryHeader {
     kind: EntryKind::Record,
@@ -36,8 +36,8 @@ const ENTRY: EntryHeader = EntryHeader {
 const ROUND: RoundRecord = RoundRecord {
     round: 7,
     durable: 6,
-    start: Position { segment: SegmentId(2), offset: 512 },
-    end: Position { segment: SegmentId(2), offset: 1024 },
+    start: LogPosition { segment: SegmentId(2), offset: 512 },
+    end: LogPosition { segment: SegmentId(2), offset: 1024 },
     signature: 3,
 };
 #[test]
@@ -77,11 +77,14 @@ fn counter_at_the_end_of_the_number_range_is_damage_in_an_entry() {
             set(&mut header, value);
             encode_entry(&SEGMENT, &header, b"bytes", &mut bytes);
             bytes.resize(SEGMENT.segment_bytes as usize, 0);
-            Reader::new(&bytes).unwrap().entry(SEGMENT_HEADER_BYTES).map(|found| assert_eq!(found.header, header))
+            SegmentReader::new(&bytes)
+                .unwrap()
+                .entry(SEGMENT_HEADER_BYTES)
+                .map(|found| assert_eq!(found.header, header))
         };
         assert_eq!(decode(POSITION_MAX), Ok(()), "field {field}");
         for huge in [POSITION_MAX + 1, u64::MAX] {
-            assert_eq!(decode(huge), Err(Reason::Value), "field {field}");
+            assert_eq!(decode(huge), Err(EntryError::Value), "field {field}");
         }
     }
 }
@@ -103,9 +106,9 @@ fn counter_at_the_end_of_the_number_range_is_unreadable_in_a_round_identifier() 
             (Rounds::new(&bytes, STORE).slot(record.round % ROUNDS_SLOTS), record)
         };
         let (found, record) = slot(POSITION_MAX);
-        assert_eq!(found, Slot::Record(record), "field {field}");
+        assert_eq!(found, RoundSlot::Record(record), "field {field}");
         for huge in [POSITION_MAX + 1, u64::MAX] {
-            assert_eq!(slot(huge).0, Slot::Unreadable, "field {field}");
+            assert_eq!(slot(huge).0, RoundSlot::Unreadable, "field {field}");
         }
     }
 }
@@ -113,7 +116,7 @@ fn counter_at_the_end_of_the_number_range_is_unreadable_in_a_round_identifier() 
 /// If it counted on from there, the log could write values that it treats as damage when it reads them again.
 #[test]
 fn log_that_counted_too_far_is_refused() {
-    let check = |change: &dyn Fn(&mut Disk, &mut Log, u64)| {
+    let check = |change: &dyn Fn(&mut DiskModel, &mut LogStore, u64)| {
         let at = |position| {
             let (mut disk, mut log) = start(64 << 10);
             append_flushed(&mut disk, &mut log, 1, 100);
@@ -121,11 +124,11 @@ fn log_that_counted_too_far_is_refused() {
             disk.recover().map(|(log, _)| log.judgement())
         };
         let position = POSITION_START_MAX + 1;
-        assert_eq!(at(POSITION_START_MAX), Ok(Judgement::Clean));
+        assert_eq!(at(POSITION_START_MAX), Ok(LogVerdict::Clean));
         assert_eq!(at(position), Err(RecoverError::Exhausted { position }));
     };
     // The identifier of a void round.
-    let note_void = |disk: &mut Disk, change: &dyn Fn(&mut RoundRecord)| {
+    let note_void = |disk: &mut DiskModel, change: &dyn Fn(&mut RoundRecord)| {
         let last = Rounds::new(&disk.rounds, STORE).record(1).unwrap();
         let mut void = RoundRecord { round: 2, durable: 1, start: last.end, ..last };
         change(&mut void);

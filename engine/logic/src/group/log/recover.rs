@@ -29,13 +29,13 @@ use proto::ids::{LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 
 use crate::group::log::layout::{
-    HeaderError, LogConfig, Position, Reader, Reason, SEGMENT_HEADER_BYTES, StoreId, used_bytes,
+    EntryError, HeaderError, LogConfig, LogPosition, SEGMENT_HEADER_BYTES, SegmentReader, StoreId, used_bytes,
 };
 use crate::group::log::rounds::{Identifier, RoundRecord, Rounds};
-use crate::group::log::runs::{Runs, Terms};
-use crate::group::log::verdict::{Fault, Finding, Judgement, Proof, RecoverError, Trace};
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::{Evidence, Slot, SnapshotMark, Walk};
+use crate::group::log::runs::{EntryIndex, TermIndex};
+use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogFault, LogFinding, LogVerdict, RecoverError};
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::{LogScan, SegmentSlot, SnapshotId, TailEvidence};
 use crate::seam::io::{LogFile, LogWrite, SegmentId};
 use crate::seam::limits::POSITION_START_MAX;
 use crate::seam::mutant::Mutant;
@@ -58,18 +58,18 @@ pub struct RecoverInput<'a> {
     /// The data directory that the log must belong to.
     pub config: LogConfig,
     /// The readable snapshots, ascending. The last one is the state.
-    pub snapshots: &'a [SnapshotMark],
+    pub snapshots: &'a [SnapshotId],
     /// The newest snapshot file covers the entries up to here, even if it cannot be read.
     pub covered: LogIndex,
     /// The loss at the end of the log that is accepted. The intact part is then used, and the node must heal before it
     /// takes part.
-    pub heals: Healing,
+    pub accepted_loss: LogLoss,
 }
 
 /// A log that was read and judged.
-pub struct Examined<'a> {
+pub struct ExaminedLog<'a> {
     /// State of the end of the log. `Rot` and `Uncertain` only if the node is to heal.
-    pub judgement: Judgement,
+    pub judgement: LogVerdict,
     /// The last entry.
     pub last: (LogIndex, Term),
     /// The highest commit hint; at most the last entry.
@@ -77,61 +77,61 @@ pub struct Examined<'a> {
     /// Flush round of the last entry; 0 if there is none.
     pub round: u64,
     /// Where the next entry goes.
-    pub end: Position,
+    pub end: LogPosition,
     // The position just before the first entry that is present.
-    pub(super) truncated: SnapshotMark,
+    pub(super) truncated: SnapshotId,
     // The state comes from a snapshot up to here.
     pub(super) snapshot: LogIndex,
     // Segments from here on are unusable. They are removed when the log is mended.
     pub(super) drop_from: Option<SegmentId>,
-    pub(super) readers: Vec<Reader<'a>>,
+    pub(super) readers: Vec<SegmentReader<'a>>,
     // Greater than every round and every signature found.
     pub(super) round_next: u64,
     pub(super) signature_next: u64,
-    pub(super) mend: Vec<LogWrite>,
-    pub(super) runs: Runs,
-    pub(super) terms: Terms,
+    pub(super) fixup: Vec<LogWrite>,
+    pub(super) runs: EntryIndex,
+    pub(super) terms: TermIndex,
     pub(super) entry_bytes: u64,
     pub(super) replaced_upto: u64,
 }
 
 /// Reads and judges a log. Returns an error if the log needs healing that `input` does not allow.
-pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverError> {
+pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<ExaminedLog<'a>, RecoverError> {
     let rounds = Rounds::new(input.rounds, input.config.store);
     let slots = open_segments(input)?;
     let snapshot = input.snapshots.last().copied().unwrap_or_default();
-    let mut walk = Walk::after(snapshot);
+    let mut walk = LogScan::after(snapshot);
     let mut fault = walk.run(&slots);
     let counted = if is_replaced(&walk, &slots, &rounds) {
-        walk = Walk::after(snapshot);
+        walk = LogScan::after(snapshot);
         fault = walk.run(&[]);
         &[]
     } else {
         &slots[..]
     };
-    let readers: Vec<Reader<'a>> = counted.iter().filter_map(|slot| slot.reader.ok()).collect();
-    let broken = broken(&walk, counted);
-    let evidence = Evidence::gather(&walk, &readers, &rounds);
+    let readers: Vec<SegmentReader<'a>> = counted.iter().filter_map(|slot| slot.reader.ok()).collect();
+    let broken = first_broken(&walk, counted);
+    let evidence = TailEvidence::gather(&walk, &readers, &rounds);
     let of_snapshot = (walk.snapshot.index, walk.snapshot.term);
     let of_entry = evidence.term_max;
     let (vote_term, (index, entry_term)) =
         (input.vote_term, if of_snapshot.1 > of_entry.1 { of_snapshot } else { of_entry });
     if entry_term > vote_term {
-        return Err(RecoverError::Amnesia { index, entry_term, vote_term });
+        return Err(RecoverError::VoteLost { index, entry_term, vote_term });
     }
-    let mut finding = find(&walk, fault, broken, &evidence, &rounds);
+    let mut finding = gather_finding(&walk, fault, broken, &evidence, &rounds);
     if walk.last < input.covered.0 {
-        finding.proof = finding.proof.or(Some(Proof::Snapshot { index: input.covered }));
+        finding.proof = finding.proof.or(Some(DurabilityProof::Snapshot { index: input.covered }));
     }
     let judgement = judge(finding, evidence.cut);
     match judgement {
-        Judgement::Rot(_) if Mutant::TruncateRot.is_planted() => {}
-        Judgement::Uncertain(_) if Mutant::TruncateUncertain.is_planted() => {}
-        Judgement::Rot(_) if input.heals == Healing::Rot => {}
-        Judgement::Uncertain(_) if input.heals >= Healing::Uncertain => {}
-        Judgement::Rot(finding) => return Err(RecoverError::Rot(finding)),
-        Judgement::Uncertain(finding) => return Err(RecoverError::Uncertain(finding)),
-        Judgement::Clean | Judgement::Torn(_) => {}
+        LogVerdict::Corrupt(_) if Mutant::TruncateCorruption.is_planted() => {}
+        LogVerdict::Uncertain(_) if Mutant::TruncateUncertain.is_planted() => {}
+        LogVerdict::Corrupt(_) if input.accepted_loss == LogLoss::Corruption => {}
+        LogVerdict::Uncertain(_) if input.accepted_loss >= LogLoss::Uncertain => {}
+        LogVerdict::Corrupt(finding) => return Err(RecoverError::Corrupt(finding)),
+        LogVerdict::Uncertain(finding) => return Err(RecoverError::Uncertain(finding)),
+        LogVerdict::Clean | LogVerdict::Torn(_) => {}
     }
     let position = evidence.round_max.max(evidence.signature_max).max(entry_term.0);
     if position > POSITION_START_MAX {
@@ -140,15 +140,15 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverErro
     if Mutant::ApplyUncommitted.is_planted() {
         walk.commit = walk.last;
     }
-    let drop_from = drop_from(&walk, &slots, broken, &evidence);
-    if walk.begins_anew {
-        begin_anew(&mut walk, &slots);
+    let drop_from = first_unusable(&walk, &slots, broken, &evidence);
+    if walk.starts_over {
+        start_over(&mut walk, &slots);
     }
-    let kept: Vec<Reader<'a>> =
+    let kept: Vec<SegmentReader<'a>> =
         readers.iter().copied().filter(|reader| drop_from.is_none_or(|from| reader.header().segment < from)).collect();
-    let mend = mend(&walk, evidence.round_max, &kept, &rounds, input.config.store);
-    let truncated = truncated(&mut walk, input.snapshots);
-    Ok(Examined {
+    let fixup = fixup_writes(&walk, evidence.round_max, &kept, &rounds, input.config.store);
+    let truncated = truncation_point(&mut walk, input.snapshots);
+    Ok(ExaminedLog {
         judgement,
         last: (LogIndex(walk.last), Term(walk.last_term)),
         commit: LogIndex(walk.commit),
@@ -156,7 +156,7 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverErro
         end: walk.end,
         round_next: evidence.round_max + 1,
         signature_next: evidence.signature_max + 1,
-        mend,
+        fixup,
         runs: walk.runs,
         terms: walk.terms,
         entry_bytes: walk.entry_bytes,
@@ -169,7 +169,7 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverErro
 }
 
 /// Whether the segments are left over from a log that the snapshot was replacing. Then any of them may be gone.
-fn is_replaced(walk: &Walk, slots: &[Slot<'_>], rounds: &Rounds<'_>) -> bool {
+fn is_replaced(walk: &LogScan, slots: &[SegmentSlot<'_>], rounds: &Rounds<'_>) -> bool {
     let is_voided = slots.last().is_some_and(|last| rounds.begins_after(last.segment));
     // Otherwise the ring is older than the entries, or has lost their identifiers.
     let is_current = walk.round == 0 || rounds.has_reached(walk.round);
@@ -179,38 +179,45 @@ fn is_replaced(walk: &Walk, slots: &[Slot<'_>], rounds: &Rounds<'_>) -> bool {
 }
 
 /// The decision table. `cut`: the last round that has entries is incomplete.
-fn judge(finding: Finding, cut: bool) -> Judgement {
+fn judge(finding: LogFinding, cut: bool) -> LogVerdict {
     match (finding.proof, finding.identifier, finding.remains > 0 || cut) {
         // Durable entries are missing: change nothing, heal.
-        (Some(_), _, _) => Judgement::Rot(finding),
+        (Some(_), _, _) => LogVerdict::Corrupt(finding),
         // The round may have been finished and acknowledged: treat it like rot.
-        (None, Trace::Present { .. } | Trace::Unreadable { .. }, _) => Judgement::Uncertain(finding),
+        (None, IdentifierStatus::Present { .. } | IdentifierStatus::Unreadable { .. }, _) => {
+            LogVerdict::Uncertain(finding)
+        }
         // The round never finished: truncate, zero the remains, continue.
-        (None, Trace::Absent, true) => Judgement::Torn(finding),
+        (None, IdentifierStatus::Absent, true) => LogVerdict::Torn(finding),
         // No such round exists.
-        (None, Trace::Absent, false) => Judgement::Clean,
+        (None, IdentifierStatus::Absent, false) => LogVerdict::Clean,
     }
 }
 
 /// Removes all segments. The log continues in a new one after them.
-fn begin_anew(walk: &mut Walk, slots: &[Slot<'_>]) {
+fn start_over(walk: &mut LogScan, slots: &[SegmentSlot<'_>]) {
     let last = slots.last().map_or(walk.end.segment.0 - 1, |slot| slot.segment.0);
-    walk.end = Position::first(SegmentId(last + 1));
+    walk.end = LogPosition::first(SegmentId(last + 1));
     (walk.round, walk.round_durable, walk.round_start, walk.round_whole) = (0, 0, walk.end, true);
 }
 
 /// The first segment that is unusable. After the segment in which the log continues, there may only be one that was
 /// prepared.
-fn drop_from(walk: &Walk, slots: &[Slot<'_>], broken: Option<Broken>, evidence: &Evidence) -> Option<SegmentId> {
+fn first_unusable(
+    walk: &LogScan,
+    slots: &[SegmentSlot<'_>],
+    broken: Option<BrokenSegment>,
+    evidence: &TailEvidence,
+) -> Option<SegmentId> {
     let end = walk.end.segment;
-    if walk.begins_anew {
+    if walk.starts_over {
         return slots.first().map(|slot| slot.segment);
     }
     let is_active_there = slots.iter().any(|slot| slot.segment == end && slot.reader.is_ok());
     let has_later = slots.last().is_some_and(|slot| slot.segment >= end);
     // A prepared segment that proves more entries than there are.
-    let proves_more = |slot: &Slot<'_>| {
-        let is_later = |reader: &Reader<'_>| reader.header().durable_upto > walk.end;
+    let proves_more = |slot: &SegmentSlot<'_>| {
+        let is_later = |reader: &SegmentReader<'_>| reader.header().durable_upto > walk.end;
         slot.segment > end && slot.reader.as_ref().is_ok_and(is_later)
     };
     let is_useless = broken.is_some() || evidence.segments > 1 || slots.iter().any(proves_more);
@@ -223,58 +230,58 @@ fn drop_from(walk: &Walk, slots: &[Slot<'_>], broken: Option<Broken>, evidence: 
 
 /// The position just before the first entry that can be sent to others: the oldest snapshot after which no entry is
 /// missing.
-fn truncated(walk: &mut Walk, snapshots: &[SnapshotMark]) -> SnapshotMark {
+fn truncation_point(walk: &mut LogScan, snapshots: &[SnapshotId]) -> SnapshotId {
     if walk.first == 1 {
-        return SnapshotMark::default();
+        return SnapshotId::default();
     }
-    let is_joined = |mark: &&SnapshotMark| {
-        let SnapshotMark { index, term } = **mark;
+    let is_joined = |id: &&SnapshotId| {
+        let SnapshotId { index, term } = **id;
         index.0 + 1 == walk.first || (index.0 >= walk.first && walk.terms.get(index.0) == Some(term.0))
     };
-    let mark = *snapshots.iter().find(is_joined).expect("the walk joins the last snapshot");
-    walk.runs.drop_upto(mark.index.0);
-    walk.terms.drop_upto(mark.index.0);
-    mark
+    let id = *snapshots.iter().find(is_joined).expect("the walk joins the last snapshot");
+    walk.runs.drop_upto(id.index.0);
+    walk.terms.drop_upto(id.index.0);
+    id
 }
 
 /// A segment that cannot be opened.
 #[derive(Clone, Copy)]
-struct Broken {
+struct BrokenSegment {
     segment: SegmentId,
-    fault: Fault,
+    fault: LogFault,
     // Whether other segments follow it.
     followed: bool,
 }
 
 /// The first segment at or after the end that cannot be opened.
-fn broken(walk: &Walk, slots: &[Slot<'_>]) -> Option<Broken> {
+fn first_broken(walk: &LogScan, slots: &[SegmentSlot<'_>]) -> Option<BrokenSegment> {
     let (at, slot, fault) = slots.iter().enumerate().find_map(|(at, slot)| {
         let fault = slot.reader.err()?;
         (slot.segment >= walk.end.segment).then_some((at, slot, fault))
     })?;
-    Some(Broken { segment: slot.segment, fault, followed: at + 1 < slots.len() })
+    Some(BrokenSegment { segment: slot.segment, fault, followed: at + 1 < slots.len() })
 }
 
 /// Opens the segments.
 ///
 /// The last one may have been prepared and never used. If its preparation was interrupted, it is ignored.
-fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<Slot<'a>>, RecoverError> {
-    let mut slots: Vec<Slot<'a>> = Vec::with_capacity(input.segments.len());
+fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<SegmentSlot<'a>>, RecoverError> {
+    let mut slots: Vec<SegmentSlot<'a>> = Vec::with_capacity(input.segments.len());
     let mut signature = 0;
     for (at, (segment, bytes)) in input.segments.iter().enumerate() {
         let last = at + 1 == input.segments.len();
         let expected = slots.last().map(|slot| SegmentId(slot.segment.0 + 1));
         assert!(expected.is_none_or(|expected| *segment >= expected), "segments come in ascending order");
         if let Some(expected) = expected.filter(|expected| expected != segment) {
-            slots.push(Slot { segment: expected, reader: Err(Fault::Missing) });
+            slots.push(SegmentSlot { segment: expected, reader: Err(LogFault::Missing) });
         }
         let unused = || last && used_bytes(bytes) <= SECTOR_BYTES;
-        let reader = match Reader::new(bytes) {
+        let reader = match SegmentReader::new(bytes) {
             Ok(reader) => reader,
             Err(HeaderError::Version { found }) => return Err(RecoverError::Version { segment: *segment, found }),
             Err(_) if unused() => break,
             Err(error) => {
-                slots.push(Slot { segment: *segment, reader: Err(Fault::Header(error)) });
+                slots.push(SegmentSlot { segment: *segment, reader: Err(LogFault::Header(error)) });
                 continue;
             }
         };
@@ -283,7 +290,7 @@ fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<Slot<'a>>, RecoverE
             return Err(RecoverError::Foreign { segment: *segment, found: header.store });
         }
         let fault = if header.segment != *segment || header.signature <= signature {
-            Some(Fault::Stray { segment: header.segment, signature: header.signature })
+            Some(LogFault::Stray { segment: header.segment, signature: header.signature })
         } else if bytes.len() < header.segment_bytes as usize && unused() {
             break;
         } else {
@@ -291,71 +298,71 @@ fn open_segments<'a>(input: &RecoverInput<'a>) -> Result<Vec<Slot<'a>>, RecoverE
             signature = header.signature;
             None
         };
-        slots.push(Slot { segment: *segment, reader: fault.map_or(Ok(reader), Err) });
+        slots.push(SegmentSlot { segment: *segment, reader: fault.map_or(Ok(reader), Err) });
     }
     Ok(slots)
 }
 
 /// Collects the facts for the decision table.
-fn find(
-    walk: &Walk,
-    fault: Option<Fault>,
-    broken: Option<Broken>,
-    evidence: &Evidence,
+fn gather_finding(
+    walk: &LogScan,
+    fault: Option<LogFault>,
+    broken: Option<BrokenSegment>,
+    evidence: &TailEvidence,
     rounds: &Rounds<'_>,
-) -> Finding {
-    let mut finding = Finding {
+) -> LogFinding {
+    let mut finding = LogFinding {
         at: walk.end,
-        fault: fault.unwrap_or(if walk.sealed { Fault::Missing } else { Fault::Entry(Reason::Zeros) }),
+        fault: fault.unwrap_or(if walk.sealed { LogFault::Missing } else { LogFault::Entry(EntryError::Zeros) }),
         last: LogIndex(walk.last),
         round: walk.round,
         proof: evidence.proven.1.filter(|_| evidence.proven.0 > walk.end).or_else(|| later_round(walk, rounds)),
-        identifier: trace(walk, evidence, rounds),
+        identifier: identifier_status(walk, evidence, rounds),
         remains: evidence.remains,
     };
     match (broken, finding.fault) {
         // The walk reached the segment that cannot be opened, or others follow it: it was in use.
         (Some(broken), _) if broken.followed || (walk.sealed && broken.segment == walk.end.segment) => {
-            finding.at = Position::first(broken.segment);
+            finding.at = LogPosition::first(broken.segment);
             finding.fault = broken.fault;
-            finding.proof = finding.proof.or(Some(Proof::Sequence));
+            finding.proof = finding.proof.or(Some(DurabilityProof::Sequence));
         }
         // It is the last one, was not reached, and is not empty: nobody knows what it had.
         (Some(broken), _) => {
-            finding.at = Position::first(broken.segment);
+            finding.at = LogPosition::first(broken.segment);
             finding.fault = broken.fault;
-            if finding.identifier == Trace::Absent {
-                finding.identifier = Trace::Unreadable { round: walk.round + 1 };
+            if finding.identifier == IdentifierStatus::Absent {
+                finding.identifier = IdentifierStatus::Unreadable { round: walk.round + 1 };
             }
         }
         // The second segment after this one is made only once this one is sealed.
         (None, _) if evidence.segments > 1 => {
-            finding.proof = finding.proof.or(Some(Proof::Sequence));
+            finding.proof = finding.proof.or(Some(DurabilityProof::Sequence));
         }
-        (None, Fault::Missing) => finding.proof = finding.proof.or(Some(Proof::Sequence)),
-        (None, Fault::Order { .. }) => finding.proof = finding.proof.or(Some(Proof::Intact)),
+        (None, LogFault::Missing) => finding.proof = finding.proof.or(Some(DurabilityProof::Sequence)),
+        (None, LogFault::Order { .. }) => finding.proof = finding.proof.or(Some(DurabilityProof::Intact)),
         (None, _) => {}
     }
     finding
 }
 
 /// If the identifiers of several missing rounds are there, returns the last: all earlier rounds were durable before it.
-fn later_round(walk: &Walk, rounds: &Rounds<'_>) -> Option<Proof> {
+fn later_round(walk: &LogScan, rounds: &Rounds<'_>) -> Option<DurabilityProof> {
     let lost = rounds.records().filter(|record| record.round > walk.round && !record.is_void());
     let (first, last) =
         lost.fold((u64::MAX, 0), |(first, last), record| (first.min(record.round), last.max(record.round)));
-    (first < last).then_some(Proof::Identifier { round: last })
+    (first < last).then_some(DurabilityProof::Identifier { round: last })
 }
 
 /// Whether the identifier of the round that is missing at the end is there. In doubt, the answer is not `Absent`.
-fn trace(walk: &Walk, evidence: &Evidence, rounds: &Rounds<'_>) -> Trace {
+fn identifier_status(walk: &LogScan, evidence: &TailEvidence, rounds: &Rounds<'_>) -> IdentifierStatus {
     if let Some(record) = rounds.records().find(|record| record.round > walk.round && !record.is_void()) {
-        return Trace::Present { round: record.round };
+        return IdentifierStatus::Present { round: record.round };
     }
     // A new store has no ring yet. In a log that began anew, every round is void.
     let is_new = rounds.is_missing() || rounds.is_void();
     if is_new && walk.round == 0 && evidence.remains == 0 {
-        return Trace::Absent;
+        return IdentifierStatus::Absent;
     }
     let has_holes = rounds.has_holes(walk.round);
     let cut = evidence.cut.then_some(walk.round);
@@ -363,18 +370,24 @@ fn trace(walk: &Walk, evidence: &Evidence, rounds: &Rounds<'_>) -> Trace {
     let remains = evidence.rounds.iter().copied().filter(|round| *round != walk.round);
     for round in cut.into_iter().chain([walk.round + 1]).chain(remains) {
         match rounds.identifier(round) {
-            Identifier::Absent if has_holes && rounds.is_empty(round) => return Trace::Unreadable { round },
+            Identifier::Absent if has_holes && rounds.is_empty(round) => return IdentifierStatus::Unreadable { round },
             Identifier::Absent => {}
-            Identifier::Present(_) => return Trace::Present { round },
-            Identifier::Unreadable => return Trace::Unreadable { round },
+            Identifier::Present(_) => return IdentifierStatus::Present { round },
+            Identifier::Unreadable => return IdentifierStatus::Unreadable { round },
         }
     }
-    Trace::Absent
+    IdentifierStatus::Absent
 }
 
 /// The writes that must be durable before the log is used: zeros over the remains, an identifier for the last round if
 /// it has none, and void records for skipped rounds, for lost rounds and for damaged slots.
-fn mend(walk: &Walk, round_max: u64, readers: &[Reader<'_>], rounds: &Rounds<'_>, store: StoreId) -> Vec<LogWrite> {
+fn fixup_writes(
+    walk: &LogScan,
+    round_max: u64,
+    readers: &[SegmentReader<'_>],
+    rounds: &Rounds<'_>,
+    store: StoreId,
+) -> Vec<LogWrite> {
     let mut writes = Vec::new();
     for reader in readers.iter().filter(|reader| reader.header().segment >= walk.end.segment) {
         let segment = reader.header().segment;
@@ -402,13 +415,13 @@ fn mend(walk: &Walk, round_max: u64, readers: &[Reader<'_>], rounds: &Rounds<'_>
     let passed_over = (walk.round + 1..=round_max).rev().take(VOID_ROUNDS_MAX);
     // After a loss, no identifier may refer to lost entries: their positions are written again.
     // A log that begins anew also moves the void ones, which would prove that its segments were there.
-    let lost = rounds.records().filter(|record| record.round > walk.round && (walk.begins_anew || !record.is_void()));
+    let lost = rounds.records().filter(|record| record.round > walk.round && (walk.starts_over || !record.is_void()));
     let passed_over: BTreeSet<u64> = passed_over.chain(lost.map(|record| record.round)).collect();
     let passed_over =
         passed_over.into_iter().map(void).filter(|void| last.is_none_or(|last| last.offset() != void.offset()));
     let written: Vec<RoundRecord> = passed_over.chain(last).collect();
     // The next start must not mistake these slots for holes.
-    for (slot, round) in rounds.spoiled(round_max) {
+    for (slot, round) in rounds.damaged_slots(round_max) {
         let offset = slot as u32 * SECTOR_BYTES as u32;
         if written.iter().all(|record| record.offset() != offset) {
             let bytes = round.map_or_else(
@@ -419,7 +432,7 @@ fn mend(walk: &Walk, round_max: u64, readers: &[Reader<'_>], rounds: &Rounds<'_>
         }
     }
     for record in written {
-        let differs = |found: RoundRecord| if walk.begins_anew { found != record } else { found.end != record.end };
+        let differs = |found: RoundRecord| if walk.starts_over { found != record } else { found.end != record.end };
         if rounds.record(record.round).is_none_or(differs) {
             let bytes = record.encode(store).to_vec();
             writes.push(LogWrite { file: LogFile::Rounds, offset: record.offset(), bytes });

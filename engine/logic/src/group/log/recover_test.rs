@@ -4,21 +4,22 @@ use proto::ids::{LogIndex, Term};
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 use raft::Storage;
 
-use super::{Examined, RecoverInput, examine};
-use crate::group::log::disk_model::{Content, Disk, Random, STORE, append_flushed, entry, start};
+use super::{ExaminedLog, RecoverInput, examine};
+use crate::group::log::disk_model::{DiskModel, LogContent, ModelRandom, STORE, append_flushed, entry, start};
 use crate::group::log::layout::{
-    EntryHeader, EntryKind, Position, Reader, Reason, SEGMENT_HEADER_BYTES, SegmentHeader, StoreId, encode_entry,
+    EntryError, EntryHeader, EntryKind, LogPosition, SEGMENT_HEADER_BYTES, SegmentHeader, SegmentReader, StoreId,
+    encode_entry,
 };
-use crate::group::log::log::Log;
+use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord};
 use crate::group::log::segments::LogFlush;
-use crate::group::log::verdict::{Fault, Judgement, Proof, RecoverError, Trace};
-use crate::group::log::vote::Healing;
+use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogFault, LogVerdict, RecoverError};
+use crate::group::log::vote::LogLoss;
 use crate::seam::io::{LogFile, LogWrite, SegmentId};
 use crate::seam::profile::scaled;
 
 /// Ten rounds of one entry each, all flushed, in one segment.
-pub(in crate::group::log) fn ten_rounds() -> (Disk, Log) {
+pub(in crate::group::log) fn ten_rounds() -> (DiskModel, LogStore) {
     let (mut disk, mut log) = start(64 << 10);
     for _ in 0..10 {
         append_flushed(&mut disk, &mut log, 1, 100);
@@ -27,17 +28,17 @@ pub(in crate::group::log) fn ten_rounds() -> (Disk, Log) {
 }
 
 /// The writes of an eleventh round of three entries that span sectors.
-fn eleventh(log: &mut Log) -> LogFlush {
+fn eleventh(log: &mut LogStore) -> LogFlush {
     log.append(&(11..14).map(|index| entry(index, 2, vec![index as u8; 600])).collect::<Vec<_>>(), 10);
     log.take_flush().unwrap()
 }
 
-pub(in crate::group::log) fn examined(disk: &Disk) -> Result<Judgement, RecoverError> {
+pub(in crate::group::log) fn examined(disk: &DiskModel) -> Result<LogVerdict, RecoverError> {
     examined_with(disk, 0)
 }
 
 /// With a snapshot up to `covered` that cannot be read.
-fn examined_with(disk: &Disk, covered: u64) -> Result<Judgement, RecoverError> {
+fn examined_with(disk: &DiskModel, covered: u64) -> Result<LogVerdict, RecoverError> {
     let segments: Vec<_> = disk.segments.iter().map(|(id, bytes)| (SegmentId(*id), bytes.as_slice())).collect();
     let input = RecoverInput {
         snapshots: &[],
@@ -46,9 +47,9 @@ fn examined_with(disk: &Disk, covered: u64) -> Result<Judgement, RecoverError> {
         rounds: &disk.rounds,
         vote_term: Term(u64::MAX),
         config: disk.config(),
-        heals: Healing::Whole,
+        accepted_loss: LogLoss::Nothing,
     };
-    examine(&input).map(|examined: Examined<'_>| examined.judgement)
+    examine(&input).map(|examined: ExaminedLog<'_>| examined.judgement)
 }
 
 fn segment_sector(flush: &LogFlush, nth: u32) -> usize {
@@ -57,49 +58,52 @@ fn segment_sector(flush: &LogFlush, nth: u32) -> usize {
 
 #[test]
 fn missing_files_are_an_empty_log() {
-    let (log, content) = Disk::new(4096).recover().unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 0));
-    let mut without_ring = Disk::new(4096);
+    let (log, content) = DiskModel::new(4096).recover().unwrap();
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 0));
+    let mut without_ring = DiskModel::new(4096);
     without_ring.rounds.clear();
-    assert_eq!(examined(&without_ring), Ok(Judgement::Clean));
+    assert_eq!(examined(&without_ring), Ok(LogVerdict::Clean));
 }
 
 #[test]
 fn entries_are_missing_if_only_a_damaged_snapshot_had_them() {
-    let empty = Disk::new(4096);
-    assert!(matches!(examined_with(&empty, 1), Err(RecoverError::Rot(_))));
+    let empty = DiskModel::new(4096);
+    assert!(matches!(examined_with(&empty, 1), Err(RecoverError::Corrupt(_))));
     let (disk, _) = ten_rounds();
-    assert_eq!(examined_with(&disk, 10), Ok(Judgement::Clean));
-    assert!(matches!(examined_with(&disk, 11), Err(RecoverError::Rot(_))));
+    assert_eq!(examined_with(&disk, 10), Ok(LogVerdict::Clean));
+    assert!(matches!(examined_with(&disk, 11), Err(RecoverError::Corrupt(_))));
 }
 
 #[test]
 fn complete_rounds_with_nothing_after_them_are_clean() {
     let (disk, _) = ten_rounds();
     let (log, content) = disk.recover().unwrap();
-    assert_eq!((log.judgement(), content.len(), log.needs_mending()), (Judgement::Clean, 10, false));
+    assert_eq!((log.judgement(), content.len(), log.needs_fixup()), (LogVerdict::Clean, 10, false));
     // Killed after the last flush was durable, before anyone was told.
     let (mut disk, mut log) = ten_rounds();
     let flush = eleventh(&mut log);
     disk.write(&flush.writes);
     let (log, content) = disk.recover().unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 13));
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 13));
 }
 
 #[test]
-fn bad_entry_that_a_later_one_proves_durable_is_rot() {
+fn bad_entry_that_a_later_one_proves_durable_is_corruption() {
     let (mut disk, _) = ten_rounds();
     disk.file(LogFile::Segment(SegmentId(1)))[512 + 168 * 4 + 80] ^= 1;
-    let Err(RecoverError::Rot(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
+    let Err(RecoverError::Corrupt(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
     assert_eq!((finding.last.0, finding.round), (4, 4));
-    assert!(matches!(finding.fault, Fault::Entry(Reason::PayloadChecksum { .. })), "{finding}");
-    assert!(matches!(finding.proof, Some(Proof::Entry { .. } | Proof::Identifier { .. })), "{finding}");
-    let text = RecoverError::Rot(finding).to_string();
+    assert!(matches!(finding.fault, LogFault::Entry(EntryError::PayloadChecksum { .. })), "{finding}");
+    assert!(
+        matches!(finding.proof, Some(DurabilityProof::Entry { .. } | DurabilityProof::Identifier { .. })),
+        "{finding}"
+    );
+    let text = RecoverError::Corrupt(finding).to_string();
     assert!(text.contains("segment 1 offset 1184") && text.contains("helio log verify"), "{text}");
 }
 
 #[test]
-fn bad_entry_in_a_sealed_segment_is_rot() {
+fn bad_entry_in_a_sealed_segment_is_corruption() {
     let (mut disk, mut log) = start(4096);
     while disk.segments.len() < 4 {
         append_flushed(&mut disk, &mut log, 1, 100);
@@ -107,7 +111,7 @@ fn bad_entry_in_a_sealed_segment_is_rot() {
     // Even without any identifier.
     disk.rounds.fill(0);
     disk.file(LogFile::Segment(SegmentId(1)))[3000] ^= 1;
-    assert!(matches!(examined(&disk), Err(RecoverError::Rot(_))), "{:?}", examined(&disk));
+    assert!(matches!(examined(&disk), Err(RecoverError::Corrupt(_))), "{:?}", examined(&disk));
 }
 
 #[test]
@@ -117,21 +121,21 @@ fn bad_entry_without_identifier_is_torn_and_the_log_goes_on() {
     let lost = segment_sector(&flush, 2);
     disk.write_some(&flush.writes, |file, sector| file != LogFile::Rounds && sector != lost);
     let (mut log, content) = disk.recover().unwrap();
-    let Judgement::Torn(finding) = log.judgement() else { panic!("{:?}", log.judgement()) };
-    assert!(finding.remains > 0 && finding.identifier == Trace::Absent, "{finding}");
+    let LogVerdict::Torn(finding) = log.judgement() else { panic!("{:?}", log.judgement()) };
+    assert!(finding.remains > 0 && finding.identifier == IdentifierStatus::Absent, "{finding}");
     assert_eq!(content.len(), 11, "the first entry of the torn round is whole");
-    assert!(log.needs_mending() && log.take_prepare().is_none());
-    let mend = log.take_flush().unwrap();
-    assert!(log.needs_mending() && log.take_flush().is_none());
-    disk.write(&mend.writes);
-    log.on_flushed(mend.round);
-    assert!(!log.needs_mending());
+    assert!(log.needs_fixup() && log.take_prepare().is_none());
+    let fixup = log.take_flush().unwrap();
+    assert!(log.needs_fixup() && log.take_flush().is_none());
+    disk.write(&fixup.writes);
+    log.on_flushed(fixup.round);
+    assert!(!log.needs_fixup());
     // The remains are gone, and the entries that were kept have an identifier now.
     let (again, content) = disk.recover().unwrap();
-    assert_eq!((again.judgement(), content.len(), again.needs_mending()), (Judgement::Clean, 11, false));
+    assert_eq!((again.judgement(), content.len(), again.needs_fixup()), (LogVerdict::Clean, 11, false));
     append_flushed(&mut disk, &mut log, 2, 30);
     let (again, content) = disk.recover().unwrap();
-    assert_eq!((again.judgement(), content.len()), (Judgement::Clean, 12));
+    assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, 12));
     assert!(again.stats().round > flush.round, "a round number is never reused");
 }
 
@@ -142,7 +146,7 @@ fn bad_entry_with_its_identifier_present_is_uncertain() {
     let lost = segment_sector(&flush, 2);
     disk.write_some(&flush.writes, |file, sector| file == LogFile::Rounds || sector != lost);
     let Err(RecoverError::Uncertain(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
-    assert_eq!((finding.identifier, finding.proof), (Trace::Present { round: 11 }, None));
+    assert_eq!((finding.identifier, finding.proof), (IdentifierStatus::Present { round: 11 }, None));
     // The same if none of its entries were written.
     let (mut disk, mut log) = ten_rounds();
     let flush = eleventh(&mut log);
@@ -158,7 +162,7 @@ fn bad_entry_with_its_identifier_unreadable_is_uncertain() {
     disk.write_some(&flush.writes, |file, sector| file != LogFile::Rounds && sector != lost);
     disk.rounds[11 * SECTOR_BYTES + 100] ^= 1;
     let Err(RecoverError::Uncertain(finding)) = examined(&disk) else { panic!("{:?}", examined(&disk)) };
-    assert_eq!(finding.identifier, Trace::Unreadable { round: 11 });
+    assert_eq!(finding.identifier, IdentifierStatus::Unreadable { round: 11 });
     // The same without a ring.
     disk.rounds.clear();
     assert!(matches!(examined(&disk), Err(RecoverError::Uncertain(_))));
@@ -179,11 +183,11 @@ fn number_of_a_torn_round_is_skipped_and_the_ring_has_no_gap() {
     for _ in 0..1024 - 2 {
         append_flushed(&mut disk, &mut log, 2, 0);
     }
-    assert_eq!((log.stats().round, examined(&disk)), (11 + 1024 - 1, Ok(Judgement::Clean)));
+    assert_eq!((log.stats().round, examined(&disk)), (11 + 1024 - 1, Ok(LogVerdict::Clean)));
 }
 
 #[test]
-fn rot_in_entries_kept_of_a_torn_round_is_not_taken_for_torn() {
+fn corruption_in_entries_kept_of_a_torn_round_is_not_taken_for_torn() {
     let (mut disk, mut log) = ten_rounds();
     let flush = eleventh(&mut log);
     let lost = segment_sector(&flush, 2);
@@ -199,7 +203,7 @@ fn rot_in_entries_kept_of_a_torn_round_is_not_taken_for_torn() {
 fn entry_above_the_vote_is_amnesia() {
     let (disk, _) = ten_rounds();
     let Err(error) = disk.recover_at(0) else { panic!("recovered") };
-    assert!(matches!(error, RecoverError::Amnesia { entry_term: Term(1), vote_term: Term(0), .. }), "{error}");
+    assert!(matches!(error, RecoverError::VoteLost { entry_term: Term(1), vote_term: Term(0), .. }), "{error}");
     assert!(error.to_string().contains("restore the directory"), "{error}");
     assert!(disk.recover_at(1).is_ok());
 }
@@ -212,16 +216,16 @@ fn number_a_whole_turn_ahead_is_passed_over_once() {
     let ahead = SegmentHeader { durable: 10 + ROUNDS_SLOTS, ..SegmentHeader::decode(sector).unwrap() };
     sector[..SECTOR_BYTES].copy_from_slice(&ahead.encode()[..]);
     let (mut log, _) = disk.recover().unwrap();
-    assert!(log.needs_mending());
+    assert!(log.needs_fixup());
     disk.settle(&mut log);
     let (again, content) = disk.recover().unwrap();
-    assert_eq!((again.judgement(), content.len(), again.needs_mending()), (Judgement::Clean, 10, false));
+    assert_eq!((again.judgement(), content.len(), again.needs_fixup()), (LogVerdict::Clean, 10, false));
 }
 
 #[test]
 fn files_of_another_store_are_refused() {
     let (mut disk, _) = ten_rounds();
-    let header = Reader::new(&disk.segments[&1]).unwrap().header().to_owned();
+    let header = SegmentReader::new(&disk.segments[&1]).unwrap().header().to_owned();
     let foreign = SegmentHeader { store: StoreId { nonce: 9, ..STORE }, ..header };
     disk.segments.get_mut(&1).unwrap()[..512].copy_from_slice(&foreign.encode()[..]);
     let Err(error) = examined(&disk) else { panic!("recovered") };
@@ -241,7 +245,7 @@ fn crash_between_seal_and_next_segment_keeps_what_is_whole() {
     sealed.write_some(&flush.writes, |file, _| file == LogFile::Segment(SegmentId(1)));
     let (mut log, content) = sealed.recover().unwrap();
     assert_eq!(content.len(), 2);
-    assert!(matches!(log.judgement(), Judgement::Torn(_)));
+    assert!(matches!(log.judgement(), LogVerdict::Torn(_)));
     sealed.settle(&mut log);
     append_flushed(&mut sealed, &mut log, 1, 100);
     assert_eq!(sealed.recover().unwrap().1.len(), 3);
@@ -258,7 +262,7 @@ fn crash_between_seal_and_next_segment_keeps_what_is_whole() {
 }
 
 #[test]
-fn entry_out_of_order_is_rot_even_at_the_end() {
+fn entry_out_of_order_is_corruption_even_at_the_end() {
     let (disk, mut log) = ten_rounds();
     // The eleventh round is written twice, as a faulty device might do. The copy is intact, but its round is over.
     let flush = eleventh(&mut log);
@@ -267,15 +271,15 @@ fn entry_out_of_order_is_rot_even_at_the_end() {
     let again =
         LogWrite { offset: flush.writes[0].offset + flush.writes[0].bytes.len() as u32, ..flush.writes[0].clone() };
     twice.write(&[again]);
-    let Err(RecoverError::Rot(finding)) = examined(&twice) else { panic!("{:?}", examined(&twice)) };
-    assert!(matches!(finding.fault, Fault::Order { round: 11, .. }), "{finding}");
+    let Err(RecoverError::Corrupt(finding)) = examined(&twice) else { panic!("{:?}", examined(&twice)) };
+    assert!(matches!(finding.fault, LogFault::Order { round: 11, .. }), "{finding}");
 }
 
 #[test]
 fn entry_is_accepted_only_in_order() {
     // Ten entries of term 1 in rounds 1 to 10. According to the hint, nine are committed.
     let (disk, _) = ten_rounds();
-    let reader = Reader::new(&disk.segments[&1]).unwrap();
+    let reader = SegmentReader::new(&disk.segments[&1]).unwrap();
     let segment = *reader.header();
     let end = reader.entries().map_while(Result::ok).last().unwrap().next;
     let good = EntryHeader {
@@ -296,17 +300,17 @@ fn entry_is_accepted_only_in_order() {
         disk.write(&[LogWrite { file: LogFile::Segment(SegmentId(1)), offset: end, bytes }]);
         // Skipped rounds have void records.
         for round in 11..header.round {
-            let at = Position { segment: SegmentId(1), offset: end };
+            let at = LogPosition { segment: SegmentId(1), offset: end };
             let void = RoundRecord { round, durable: 10, start: at, end: at, signature: segment.signature };
             let (offset, bytes) = (void.offset(), void.encode(segment.store).to_vec());
             disk.write(&[LogWrite { file: LogFile::Rounds, offset, bytes }]);
         }
         examined(&disk)
     };
-    assert_eq!(check(good), Ok(Judgement::Clean));
+    assert_eq!(check(good), Ok(LogVerdict::Clean));
     // Rounds and terms may be skipped; entries that are not committed may be replaced.
-    assert_eq!(check(EntryHeader { round: 12, term: Term(5), ..good }), Ok(Judgement::Clean));
-    assert_eq!(check(EntryHeader { index: LogIndex(10), term: Term(2), ..good }), Ok(Judgement::Clean));
+    assert_eq!(check(EntryHeader { round: 12, term: Term(5), ..good }), Ok(LogVerdict::Clean));
+    assert_eq!(check(EntryHeader { index: LogIndex(10), term: Term(2), ..good }), Ok(LogVerdict::Clean));
     for bad in [
         EntryHeader { index: LogIndex(12), ..good },
         EntryHeader { index: LogIndex(9), term: Term(2), ..good },
@@ -322,19 +326,19 @@ fn entry_is_accepted_only_in_order() {
         EntryHeader { kind: EntryKind::Seal, index: LogIndex(10), ..good },
     ] {
         let outcome = check(bad);
-        assert!(matches!(outcome, Err(RecoverError::Rot(_))), "{bad:?}: {outcome:?}");
+        assert!(matches!(outcome, Err(RecoverError::Corrupt(_))), "{bad:?}: {outcome:?}");
     }
 }
 
 /// A log under random load, with its expected content.
-struct Run {
-    random: Random,
-    disk: Disk,
-    log: Log,
+struct CrashRun {
+    random: ModelRandom,
+    disk: DiskModel,
+    log: LogStore,
     /// All entries, as raft sees them.
-    memory: Content,
+    memory: LogContent,
     /// The entries on disk after the last finished flush.
-    durable: Content,
+    durable: LogContent,
     term: u64,
     /// Entries up to here are never replaced.
     committed: u64,
@@ -342,32 +346,32 @@ struct Run {
 
 /// What happened in the runs. If a case never occurs, the test is wrong.
 #[derive(Default, Debug)]
-struct Seen {
+struct Observed {
     clean: u64,
     torn: u64,
     uncertain: u64,
     kept_part: u64,
     rolled: u64,
     replaced: u64,
-    mend_cut: u64,
+    fixup_cut: u64,
 }
 
-impl Run {
-    fn new(seed: u64, sector_bytes: usize) -> Run {
+impl CrashRun {
+    fn new(seed: u64, sector_bytes: usize) -> CrashRun {
         let (mut disk, log) = start(4096.max(3 * sector_bytes as u32));
         disk.sector_bytes = sector_bytes;
-        Run {
-            random: Random::new(seed),
+        CrashRun {
+            random: ModelRandom::new(seed),
             disk,
             log,
-            memory: Content::new(),
-            durable: Content::new(),
+            memory: LogContent::new(),
+            durable: LogContent::new(),
             term: 1,
             committed: 0,
         }
     }
 
-    fn append(&mut self, seen: &mut Seen) {
+    fn append(&mut self, seen: &mut Observed) {
         let last = self.memory.len() as u64;
         let mut first = last + 1;
         if self.random.one_in(4) {
@@ -403,12 +407,12 @@ impl Run {
     }
 
     /// The expected content of the disk after the first `count` records of a flush.
-    fn after(&self, flush: &LogFlush, whole: &Disk, count: usize) -> Content {
+    fn after(&self, flush: &LogFlush, whole: &DiskModel, count: usize) -> LogContent {
         let mut content = self.durable.clone();
         let mut left = count;
         for write in &flush.writes {
             let LogFile::Segment(segment) = write.file else { continue };
-            let reader = Reader::new(&whole.segments[&segment.0]).unwrap();
+            let reader = SegmentReader::new(&whole.segments[&segment.0]).unwrap();
             for found in reader.resync(write.offset) {
                 if found.header.round == flush.round && found.header.kind == EntryKind::Record && left > 0 {
                     left -= 1;
@@ -420,10 +424,10 @@ impl Run {
         content
     }
 
-    fn records(&self, flush: &LogFlush, whole: &Disk) -> usize {
+    fn records(&self, flush: &LogFlush, whole: &DiskModel) -> usize {
         let in_segment = |write: &LogWrite| match write.file {
             LogFile::Rounds => 0,
-            LogFile::Segment(segment) => Reader::new(&whole.segments[&segment.0])
+            LogFile::Segment(segment) => SegmentReader::new(&whole.segments[&segment.0])
                 .unwrap()
                 .resync(write.offset)
                 .filter(|found| found.header.round == flush.round && found.header.kind == EntryKind::Record)
@@ -433,7 +437,7 @@ impl Run {
     }
 
     /// A flush that succeeds, or is interrupted by a power cut. `false` if the log refuses to continue.
-    fn flush(&mut self, seen: &mut Seen) -> bool {
+    fn flush(&mut self, seen: &mut Observed) -> bool {
         let Some(flush) = self.log.take_flush() else { return true };
         // The next segment may be created during a flush.
         if self.random.one_in(2) {
@@ -460,7 +464,7 @@ impl Run {
         self.cut(&flush, &whole, count, seen)
     }
 
-    fn cut(&mut self, flush: &LogFlush, whole: &Disk, count: usize, seen: &mut Seen) -> bool {
+    fn cut(&mut self, flush: &LogFlush, whole: &DiskModel, count: usize, seen: &mut Observed) -> bool {
         let chance = 1 + self.random.below(6);
         let random = &mut self.random;
         self.disk.write_some(&flush.writes, |_, _| random.below(6) < chance);
@@ -479,7 +483,7 @@ impl Run {
                 let kept = kept.expect("recovery keeps all flushed entries and perhaps some of the current flush");
                 assert!(!intact || kept == count);
                 match log.judgement() {
-                    Judgement::Clean => seen.clean += 1,
+                    LogVerdict::Clean => seen.clean += 1,
                     _ => seen.torn += 1,
                 }
                 seen.kept_part += u64::from(kept > 0 && kept < count);
@@ -489,24 +493,24 @@ impl Run {
     }
 
     /// Continues with a recovered log, perhaps after further power cuts while it is mended.
-    fn restart(&mut self, log: Log, content: Content, seen: &mut Seen) -> bool {
+    fn restart(&mut self, log: LogStore, content: LogContent, seen: &mut Observed) -> bool {
         self.log = log;
-        while self.random.one_in(2) && self.log.needs_mending() {
-            let mend = self.log.take_flush().unwrap();
+        while self.random.one_in(2) && self.log.needs_fixup() {
+            let fixup = self.log.take_flush().unwrap();
             let random = &mut self.random;
-            self.disk.write_some(&mend.writes, |_, _| random.one_in(2));
+            self.disk.write_some(&fixup.writes, |_, _| random.one_in(2));
             let (log, again) = self.disk.recover_at(self.term).unwrap();
             assert_eq!(again, content, "mending must not change the remaining entries");
             self.log = log;
-            seen.mend_cut += 1;
+            seen.fixup_cut += 1;
         }
-        if self.log.needs_mending() {
-            let mend = self.log.take_flush().unwrap();
-            self.disk.write(&mend.writes);
-            self.log.on_flushed(mend.round);
+        if self.log.needs_fixup() {
+            let fixup = self.log.take_flush().unwrap();
+            self.disk.write(&fixup.writes);
+            self.log.on_flushed(fixup.round);
         }
         let (log, again) = self.disk.recover_at(self.term).unwrap();
-        assert!(again == content && log.judgement() == Judgement::Clean && !log.needs_mending());
+        assert!(again == content && log.judgement() == LogVerdict::Clean && !log.needs_fixup());
         self.log = log;
         self.durable = content.clone();
         self.memory = content;
@@ -517,8 +521,8 @@ impl Run {
 /// Sizes of a disk's sectors.
 const SECTORS: [usize; 2] = [SECTOR_BYTES, BLOCK_BYTES];
 
-fn run((seed, sector_bytes): (u64, usize), steps: u64, seen: &mut Seen) -> Option<Run> {
-    let mut run = Run::new(seed, sector_bytes);
+fn run((seed, sector_bytes): (u64, usize), steps: u64, seen: &mut Observed) -> Option<CrashRun> {
+    let mut run = CrashRun::new(seed, sector_bytes);
     for _ in 0..steps {
         match run.random.below(5) {
             0 | 1 => run.append(seen),
@@ -539,18 +543,18 @@ fn power_cut_never_loses_flushed_entries() {
 }
 
 fn check_power_cuts(sector_bytes: usize) {
-    let mut seen = Seen::default();
+    let mut seen = Observed::default();
     for seed in 0..scaled(400).max(100) {
         run((seed, sector_bytes), 400, &mut seen);
     }
-    let all = [seen.clean, seen.torn, seen.uncertain, seen.kept_part, seen.rolled, seen.replaced, seen.mend_cut];
+    let all = [seen.clean, seen.torn, seen.uncertain, seen.kept_part, seen.rolled, seen.replaced, seen.fixup_cut];
     assert!(all.iter().all(|count| *count > scaled(20)), "{seen:?}");
 }
 
 #[test]
 fn recovery_works_after_the_ring_wrapped_around() {
     let (mut disk, mut log) = start(16 << 10);
-    let mut random = Random::new(7);
+    let mut random = ModelRandom::new(7);
     for round in 0..2500u64 {
         append_flushed(&mut disk, &mut log, 1 + round / 100, random.below(60) as usize);
         if round % 501 == 0 {
@@ -576,7 +580,7 @@ fn corruption_of_flushed_entries_is_always_detected() {
 fn check_corruption(sector_bytes: usize) {
     let (mut refused, mut harmless) = (0, 0);
     for seed in 0..60 {
-        let Some(mut run) = run((seed, sector_bytes), 120, &mut Seen::default()) else { continue };
+        let Some(mut run) = run((seed, sector_bytes), 120, &mut Observed::default()) else { continue };
         run.disk.settle(&mut run.log);
         let content = run.disk.recover_at(run.term).unwrap().1;
         assert_eq!(content, run.memory);
@@ -588,7 +592,7 @@ fn check_corruption(sector_bytes: usize) {
                     assert!(found == content, "seed {seed}: {} entries of {}", found.len(), content.len());
                     harmless += 1;
                 }
-                Err(RecoverError::Rot(_) | RecoverError::Uncertain(_)) => refused += 1,
+                Err(RecoverError::Corrupt(_) | RecoverError::Uncertain(_)) => refused += 1,
                 Err(error) => panic!("seed {seed}: {error}"),
             }
         }
@@ -597,7 +601,7 @@ fn check_corruption(sector_bytes: usize) {
 }
 
 /// One fault: a flipped bit, a sector of garbage or zeros, a file that is cut short or missing.
-fn damage(random: &mut Random, disk: &mut Disk) {
+fn damage(random: &mut ModelRandom, disk: &mut DiskModel) {
     if random.one_in(20) {
         disk.rounds.clear();
         return;
@@ -623,7 +627,7 @@ fn damage(random: &mut Random, disk: &mut Disk) {
 fn recovery_never_panics_whatever_is_on_disk() {
     let mut outcomes = [0u64; 2];
     for seed in 0..120 {
-        let Some(mut run) = run((seed, SECTORS[seed as usize % 2]), 80, &mut Seen::default()) else { continue };
+        let Some(mut run) = run((seed, SECTORS[seed as usize % 2]), 80, &mut Observed::default()) else { continue };
         for _ in 0..25 {
             let mut disk = run.disk.clone();
             for _ in 0..1 + run.random.below(4) {
@@ -636,7 +640,7 @@ fn recovery_never_panics_whatever_is_on_disk() {
 }
 
 /// Truncates, flips, repeats and splices.
-fn mangle(random: &mut Random, disk: &mut Disk) {
+fn mangle(random: &mut ModelRandom, disk: &mut DiskModel) {
     let ids: Vec<u64> = disk.segments.keys().copied().collect();
     if ids.is_empty() {
         return;

@@ -3,21 +3,21 @@
 use proto::ids::{LogIndex, Term};
 use raft::Storage;
 
-use crate::group::log::disk_model::{Disk, Random, append_flushed, entry, start};
-use crate::group::log::log::Log;
+use crate::group::log::disk_model::{DiskModel, ModelRandom, append_flushed, entry, start};
+use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS};
 use crate::group::log::segments::LogFlush;
-use crate::group::log::verdict::Judgement;
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::verdict::LogVerdict;
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::SnapshotId;
 use crate::seam::io::LogFile;
 
-fn mark(index: u64, term: u64) -> SnapshotMark {
-    SnapshotMark { index: LogIndex(index), term: Term(term) }
+fn mark(index: u64, term: u64) -> SnapshotId {
+    SnapshotId { index: LogIndex(index), term: Term(term) }
 }
 
 /// Appends entries of term 1, each as a round of its own, until there are that many segments. None is known to be committed.
-fn fill(disk: &mut Disk, log: &mut Log, segments: usize, bytes: usize) {
+fn fill(disk: &mut DiskModel, log: &mut LogStore, segments: usize, bytes: usize) {
     while disk.segments.len() < segments {
         log.append(&[entry(log.last_index().unwrap() + 1, 1, vec![7; bytes])], 0);
         disk.settle(log);
@@ -25,23 +25,23 @@ fn fill(disk: &mut Disk, log: &mut Log, segments: usize, bytes: usize) {
 }
 
 /// Two sealed segments, the active one and a prepared one. The second round was torn, so its identifier is void.
-fn old_log() -> (Disk, Log) {
+fn old_log() -> (DiskModel, LogStore) {
     let (mut disk, mut log) = start(4096);
     append_flushed(&mut disk, &mut log, 1, 100);
     log.append(&[entry(2, 1, vec![7; 1000])], 0);
     disk.write_some(&log.take_flush().unwrap().writes, |file, sector| file != LogFile::Rounds && sector == 1);
     let (mut log, _) = disk.recover().unwrap();
-    assert!(matches!(log.judgement(), Judgement::Torn(_)));
+    assert!(matches!(log.judgement(), LogVerdict::Torn(_)));
     fill(&mut disk, &mut log, 4, 200);
     (disk, log)
 }
 
 /// What a crash can leave of a flush: some sectors of its writes, or all of them and any of the segments that it removes.
-fn cuts(disk: &Disk, flush: &LogFlush) -> Vec<Disk> {
-    let mut random = Random::new(1);
+fn cuts(disk: &DiskModel, flush: &LogFlush) -> Vec<DiskModel> {
+    let mut random = ModelRandom::new(1);
     let mut cuts = vec![disk.clone()];
     for (sector_bytes, one_in) in [(512, 2), (512, 20), (4096, 2)] {
-        let mut cut = Disk { sector_bytes, ..disk.clone() };
+        let mut cut = DiskModel { sector_bytes, ..disk.clone() };
         cut.write_some(&flush.writes, |_, _| !random.one_in(one_in));
         cuts.push(cut);
     }
@@ -56,46 +56,46 @@ fn cuts(disk: &Disk, flush: &LogFlush) -> Vec<Disk> {
 }
 
 /// The log has lost nothing, has no entry after the snapshot, and continues there.
-fn check_begins_anew(mut disk: Disk, snapshot: SnapshotMark) {
-    let (mut log, content) = disk.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 0));
+fn check_begins_anew(mut disk: DiskModel, snapshot: SnapshotId) {
+    let (mut log, content) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 0));
     disk.settle(&mut log);
     append_flushed(&mut disk, &mut log, 9, 100);
-    let (log, content) = disk.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 1));
+    let (log, content) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 1));
 }
 
 /// Cuts the replacement of a running node, and that of a start which finds the snapshot.
-fn check_replacement(disk: &Disk, log: &Log, snapshot: SnapshotMark) {
-    let (started, _) = disk.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
+fn check_replacement(disk: &DiskModel, log: &LogStore, snapshot: SnapshotId) {
+    let (started, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
     for mut log in [log.install(snapshot), started] {
         cuts(disk, &log.take_flush().unwrap()).into_iter().for_each(|cut| check_begins_anew(cut, snapshot));
     }
 }
 
 #[test]
-fn replacement_that_is_cut_at_any_step_needs_no_healing() {
+fn replacement_that_is_cut_at_any_step_needs_no_repair() {
     let (disk, log) = old_log();
     check_replacement(&disk, &log, mark(1000, 2));
 }
 
 /// Whichever entry begins the segments that are left, it must not pass for the one after the snapshot.
 #[test]
-fn entries_of_another_history_do_not_outlast_a_replacement_that_is_cut() {
+fn entries_of_a_divergent_log_do_not_outlast_a_replacement_that_is_cut() {
     let (disk, log) = old_log();
     for index in 1..log.last_index().unwrap() {
         let snapshot = mark(index, 2);
         let mut cut = disk.clone();
         cut.write(&log.install(snapshot).take_flush().unwrap().writes);
         cut.segments.remove(&1);
-        let (log, content) = cut.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
-        assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 0), "snapshot at {index}");
+        let (log, content) = cut.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
+        assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 0), "snapshot at {index}");
     }
     check_replacement(&disk, &log, mark(20, 2));
 }
 
 #[test]
-fn replacement_after_a_whole_turn_of_the_ring_needs_no_healing() {
+fn replacement_after_a_whole_turn_of_the_ring_needs_no_repair() {
     let (mut disk, mut log) = start(64 << 10);
     fill(&mut disk, &mut log, 3, 0);
     while log.stats().round <= ROUNDS_SLOTS + 20 {
@@ -110,7 +110,7 @@ fn start_that_continues_a_replacement_may_be_cut_again() {
     let snapshot = mark(1000, 2);
     disk.write(&log.install(snapshot).take_flush().unwrap().writes);
     disk.segments.retain(|id, _| *id <= 2);
-    let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
+    let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
     cuts(&disk, &log.take_flush().unwrap()).into_iter().for_each(|cut| check_begins_anew(cut, snapshot));
 }
 
@@ -125,16 +125,16 @@ fn replacement_also_removes_segments_that_were_not_retired_yet() {
 }
 
 #[test]
-fn segments_that_are_lost_before_or_after_a_replacement_are_healed() {
+fn segments_that_are_lost_before_or_after_a_replacement_are_repaired() {
     let (mut disk, log) = old_log();
     let snapshot = mark(1000, 2);
-    let check_losses = |disk: &Disk| {
+    let check_losses = |disk: &DiskModel| {
         // The last one is only prepared.
         for first_lost in disk.segments.keys().rev().skip(1) {
             let mut damaged = disk.clone();
             damaged.segments.split_off(first_lost);
-            let (log, _) = damaged.recover_with(u64::MAX, &[snapshot], Healing::Rot).unwrap();
-            assert_eq!(log.lost(), Healing::Rot, "without the segments from {first_lost} on");
+            let (log, _) = damaged.recover_with(u64::MAX, &[snapshot], LogLoss::Corruption).unwrap();
+            assert_eq!(log.loss(), LogLoss::Corruption, "without the segments from {first_lost} on");
         }
     };
     check_losses(&disk);
@@ -154,11 +154,12 @@ fn ring_of_an_earlier_replacement_discards_no_later_entry() {
     disk.write(&log.install(snapshot).take_flush().unwrap().writes);
     disk.segments.clear();
     let old_ring = disk.rounds.clone();
-    let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], Healing::Whole).unwrap();
+    let (mut log, _) = disk.recover_with(u64::MAX, &[snapshot], LogLoss::Nothing).unwrap();
     disk.settle(&mut log);
     append_flushed(&mut disk, &mut log, 2, 100);
     for rounds in [old_ring, vec![0; ROUNDS_BYTES as usize]] {
-        let (_, content) = Disk { rounds, ..disk.clone() }.recover_with(u64::MAX, &[snapshot], Healing::Rot).unwrap();
+        let (_, content) =
+            DiskModel { rounds, ..disk.clone() }.recover_with(u64::MAX, &[snapshot], LogLoss::Corruption).unwrap();
         assert_eq!(content.len(), 1);
     }
 }
@@ -170,7 +171,7 @@ fn void_ring_discards_no_entry_if_its_snapshot_is_gone() {
     let last = log.last_index().unwrap();
     disk.write(&log.install(mark(1000, 2)).take_flush().unwrap().writes);
     for (snapshots, covered) in [(&[][..], 0), (&[mark(5, 1)][..], 5)] {
-        let (_, content) = disk.recover_with(u64::MAX, snapshots, Healing::Rot).unwrap();
+        let (_, content) = disk.recover_with(u64::MAX, snapshots, LogLoss::Corruption).unwrap();
         assert_eq!(content.len() as u64, last - covered);
     }
 }
@@ -180,14 +181,14 @@ fn void_ring_discards_no_entry_if_its_snapshot_is_gone() {
 fn repair_of_a_corrupt_log_that_is_cut_at_any_step_keeps_the_intact_entries() {
     let (mut disk, _) = old_log();
     disk.segments.get_mut(&1).unwrap()[3000] ^= 1;
-    let (mut log, intact) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
+    let (mut log, intact) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
     for mut cut in cuts(&disk, &log.take_flush().unwrap()) {
-        let (mut log, content) = cut.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
+        let (mut log, content) = cut.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
         assert_eq!(content, intact);
         cut.settle(&mut log);
         (0..30).for_each(|_| append_flushed(&mut cut, &mut log, 2, 200));
         let (log, content) = cut.recover().unwrap();
-        assert_eq!((log.judgement(), content.len()), (Judgement::Clean, intact.len() + 30));
+        assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, intact.len() + 30));
     }
 }
 
@@ -200,5 +201,5 @@ fn conflicting_entries_are_replaced_without_removing_a_segment() {
     assert_eq!(flush.drop_from, None);
     disk.write(&flush.writes);
     let (log, content) = disk.recover().unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 3));
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 3));
 }

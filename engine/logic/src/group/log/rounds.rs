@@ -31,7 +31,7 @@
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
-use crate::group::log::layout::{Position, StoreId};
+use crate::group::log::layout::{LogPosition, StoreId};
 use crate::seam::io::SegmentId;
 use crate::seam::limits::POSITION_MAX;
 
@@ -52,16 +52,16 @@ pub struct RoundRecord {
     /// Last round known durable when it was written.
     pub durable: u64,
     /// Where its entries begin. Everything up to there is proven durable.
-    pub start: Position,
+    pub start: LogPosition,
     /// Where they end.
-    pub end: Position,
+    pub end: LogPosition,
     /// Signature of the segment in which they end.
     pub signature: u64,
 }
 
 /// The content of a sector of the ring.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Slot {
+pub enum RoundSlot {
     /// Never written.
     Zero,
     /// An intact record of this store.
@@ -118,8 +118,8 @@ impl RoundRecord {
         let record = RoundRecord {
             round: u64_at(16),
             durable: u64_at(24),
-            start: Position { segment: SegmentId(u64_at(32)), offset: u32_at(40) },
-            end: Position { segment: SegmentId(u64_at(48)), offset: u32_at(56) },
+            start: LogPosition { segment: SegmentId(u64_at(32)), offset: u32_at(40) },
+            end: LogPosition { segment: SegmentId(u64_at(48)), offset: u32_at(56) },
             signature: u64_at(64),
         };
         let store = StoreId { cluster: ClusterId(u128_at(72)), nonce: u128_at(88) };
@@ -164,32 +164,33 @@ impl<'a> Rounds<'a> {
     /// Whether a slot that was certainly written is zero. `round` is the last one of the log, so earlier rounds left
     /// their identifiers. If there is such a hole, another zero slot does not prove that nothing was written.
     pub fn has_holes(&self, round: u64) -> bool {
-        (round.saturating_sub(ROUNDS_SLOTS - 1).max(1)..round).any(|earlier| self.slot(slot_of(earlier)) == Slot::Zero)
+        (round.saturating_sub(ROUNDS_SLOTS - 1).max(1)..round)
+            .any(|earlier| self.slot(slot_of(earlier)) == RoundSlot::Zero)
     }
 
     /// Slots that are unreadable or wrongly zero, each with the newest round up to `round_max` that belongs there, if
     /// any.
-    pub fn spoiled(&self, round_max: u64) -> impl Iterator<Item = (u64, Option<u64>)> + use<'a> {
+    pub fn damaged_slots(&self, round_max: u64) -> impl Iterator<Item = (u64, Option<u64>)> + use<'a> {
         let rounds = *self;
         (0..ROUNDS_SLOTS).filter_map(move |slot| {
             let back = (slot_of(round_max) + ROUNDS_SLOTS - slot) % ROUNDS_SLOTS;
             let newest = round_max.checked_sub(back).filter(|newest| *newest > 0);
-            let is_spoiled = match rounds.slot(slot) {
-                Slot::Record(_) => false,
-                Slot::Zero => newest.is_some(),
+            let is_damaged = match rounds.slot(slot) {
+                RoundSlot::Record(_) => false,
+                RoundSlot::Zero => newest.is_some(),
                 // A missing ring is created again, with zeros.
-                Slot::Unreadable => newest.is_some() || !rounds.is_missing(),
+                RoundSlot::Unreadable => newest.is_some() || !rounds.is_missing(),
             };
-            is_spoiled.then_some((slot, newest))
+            is_damaged.then_some((slot, newest))
         })
     }
 
     /// Whether every slot is readable and none refers to entries.
     pub fn is_void(&self) -> bool {
         (0..ROUNDS_SLOTS).all(|slot| match self.slot(slot) {
-            Slot::Zero => true,
-            Slot::Record(record) => record.is_void(),
-            Slot::Unreadable => false,
+            RoundSlot::Zero => true,
+            RoundSlot::Record(record) => record.is_void(),
+            RoundSlot::Unreadable => false,
         })
     }
 
@@ -202,36 +203,36 @@ impl<'a> Rounds<'a> {
 
     /// Whether the ring has the record of `round`, or a later one in its slot.
     pub fn has_reached(&self, round: u64) -> bool {
-        matches!(self.slot(slot_of(round)), Slot::Record(record) if record.round >= round)
+        matches!(self.slot(slot_of(round)), RoundSlot::Record(record) if record.round >= round)
     }
 
     /// The record of `round`, if the ring has it.
     pub fn record(&self, round: u64) -> Option<RoundRecord> {
         match self.slot(slot_of(round)) {
-            Slot::Record(record) if record.round == round => Some(record),
+            RoundSlot::Record(record) if record.round == round => Some(record),
             _ => None,
         }
     }
 
     /// Whether the slot of `round` is zero.
     pub fn is_empty(&self, round: u64) -> bool {
-        self.slot(slot_of(round)) == Slot::Zero
+        self.slot(slot_of(round)) == RoundSlot::Zero
     }
 
     /// The content of the sector `slot`.
-    pub fn slot(&self, slot: u64) -> Slot {
+    pub fn slot(&self, slot: u64) -> RoundSlot {
         let sector = usize::try_from(slot)
             .ok()
             .and_then(|slot| self.bytes.get(slot * SECTOR_BYTES..))
             .and_then(|rest| rest.first_chunk::<SECTOR_BYTES>());
-        let Some(sector) = sector else { return Slot::Unreadable };
+        let Some(sector) = sector else { return RoundSlot::Unreadable };
         // One comparison, not a loop: a start reads the ring many times, and most of a young one is zeros.
         if *sector == [0; SECTOR_BYTES] {
-            return Slot::Zero;
+            return RoundSlot::Zero;
         }
         match RoundRecord::decode(sector) {
-            Some((record, store)) if store == self.store && slot_of(record.round) == slot => Slot::Record(record),
-            _ => Slot::Unreadable,
+            Some((record, store)) if store == self.store && slot_of(record.round) == slot => RoundSlot::Record(record),
+            _ => RoundSlot::Unreadable,
         }
     }
 
@@ -239,8 +240,8 @@ impl<'a> Rounds<'a> {
     pub fn records(&self) -> impl Iterator<Item = RoundRecord> + use<'a> {
         let rounds = *self;
         (0..ROUNDS_SLOTS).filter_map(move |slot| match rounds.slot(slot) {
-            Slot::Record(record) => Some(record),
-            Slot::Zero | Slot::Unreadable => None,
+            RoundSlot::Record(record) => Some(record),
+            RoundSlot::Zero | RoundSlot::Unreadable => None,
         })
     }
 
@@ -248,12 +249,12 @@ impl<'a> Rounds<'a> {
     pub fn identifier(&self, round: u64) -> Identifier {
         assert!(round > 0, "rounds are counted from 1");
         match self.slot(slot_of(round)) {
-            Slot::Record(record) if record.round == round && record.is_void() => Identifier::Absent,
-            Slot::Record(record) if record.round >= round => Identifier::Present(record),
-            Slot::Record(_) => Identifier::Absent,
+            RoundSlot::Record(record) if record.round == round && record.is_void() => Identifier::Absent,
+            RoundSlot::Record(record) if record.round >= round => Identifier::Present(record),
+            RoundSlot::Record(_) => Identifier::Absent,
             // Once the ring is full, a zero slot has lost its record.
-            Slot::Zero if round <= ROUNDS_SLOTS => Identifier::Absent,
-            Slot::Zero | Slot::Unreadable => Identifier::Unreadable,
+            RoundSlot::Zero if round <= ROUNDS_SLOTS => Identifier::Absent,
+            RoundSlot::Zero | RoundSlot::Unreadable => Identifier::Unreadable,
         }
     }
 }
@@ -270,7 +271,7 @@ mod tests {
     const STORE: StoreId = StoreId { cluster: ClusterId(5), nonce: 6 };
 
     fn record(round: u64) -> RoundRecord {
-        let at = |offset| Position { segment: SegmentId(2), offset };
+        let at = |offset| LogPosition { segment: SegmentId(2), offset };
         RoundRecord { round, durable: round - 1, start: at(512), end: at(1024), signature: 3 }
     }
 
@@ -309,7 +310,7 @@ mod tests {
         bytes[void.offset() as usize..][..SECTOR_BYTES].copy_from_slice(&void.encode(STORE));
         let rounds = Rounds::new(&bytes, STORE);
         assert_eq!(rounds.identifier(10), Identifier::Absent);
-        assert_eq!(rounds.slot(10), Slot::Record(void));
+        assert_eq!(rounds.slot(10), RoundSlot::Record(void));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! Invariants: runs are ordered by index without gap or overlap, and ordered by position. Term ranges are ordered by
 //! index, with strictly rising terms.
 
-use crate::group::log::layout::Position;
+use crate::group::log::layout::LogPosition;
 use crate::seam::io::SegmentId;
 
 /// Most entries from one anchor to the next.
@@ -23,7 +23,7 @@ struct Anchor {
 }
 
 #[derive(Clone, Debug)]
-struct Run {
+struct EntryRun {
     segment: SegmentId,
     // first <= last; the first anchor may belong to an earlier entry that is no longer in the log
     first: u64,
@@ -36,7 +36,7 @@ struct Run {
 
 /// A part of a segment, with an entry and some after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Stretch {
+pub(super) struct EntrySpan {
     pub segment: SegmentId,
     /// Offset of the entry `first`.
     pub offset: u32,
@@ -48,21 +48,21 @@ pub(super) struct Stretch {
 
 /// Positions of all log entries that are in a segment.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Runs {
-    runs: Vec<Run>,
-    openers: Vec<(SegmentId, u64)>, // the first entry that was written to each segment, even if it was replaced
+pub(super) struct EntryIndex {
+    runs: Vec<EntryRun>,
+    first_entries: Vec<(SegmentId, u64)>, // the first entry that was written to each segment, even if it was replaced
 }
 
-impl Runs {
+impl EntryIndex {
     /// Notes an entry that begins at `at` and ends at `next`. It replaces every entry at or above its index.
-    pub fn push(&mut self, index: u64, at: Position, next: u32) {
+    pub fn push(&mut self, index: u64, at: LogPosition, next: u32) {
         self.cut(index);
-        if self.openers.last().is_none_or(|(segment, _)| *segment != at.segment) {
-            self.openers.push((at.segment, index));
+        if self.first_entries.last().is_none_or(|(segment, _)| *segment != at.segment) {
+            self.first_entries.push((at.segment, index));
         }
         if let Some(run) = self.runs.last_mut() {
             assert_eq!(run.last + 1, index, "positions must have no gap");
-            assert!(Position { segment: run.segment, offset: run.end } <= at, "{at} is before the end {}", run.end);
+            assert!(LogPosition { segment: run.segment, offset: run.end } <= at, "{at} is before the end {}", run.end);
             if !run.cut && run.segment == at.segment && run.end == at.offset {
                 let anchor = run.anchors.last().expect("a run begins with an anchor");
                 if index - anchor.index >= ANCHOR_ENTRIES || next - anchor.offset > ANCHOR_BYTES {
@@ -74,7 +74,7 @@ impl Runs {
             }
         }
         let anchors = vec![Anchor { index, offset: at.offset }];
-        self.runs.push(Run { segment: at.segment, first: index, last: index, end: next, cut: false, anchors });
+        self.runs.push(EntryRun { segment: at.segment, first: index, last: index, end: next, cut: false, anchors });
     }
 
     /// Removes entries from `index` on.
@@ -105,11 +105,12 @@ impl Runs {
     /// of the next entry, unless it begins with a later one that was replaced: a start would take that for a gap.
     pub fn take_first_needed(&mut self, index: u64, active: SegmentId) -> SegmentId {
         let of_next = self.runs.first().map_or(active, |run| run.segment);
-        let upto = self.openers.partition_point(|(segment, _)| *segment <= of_next);
-        let is_gap = self.openers[..upto].last().is_some_and(|opener| opener.0 == of_next && opener.1 > index + 1);
-        let reached = self.openers[..upto].iter().rfind(|(_, first)| *first <= index + 1);
+        let upto = self.first_entries.partition_point(|(segment, _)| *segment <= of_next);
+        let is_gap =
+            self.first_entries[..upto].last().is_some_and(|opener| opener.0 == of_next && opener.1 > index + 1);
+        let reached = self.first_entries[..upto].iter().rfind(|(_, first)| *first <= index + 1);
         let needed = reached.filter(|_| is_gap).map_or(of_next, |(segment, _)| *segment);
-        self.openers.retain(|(segment, _)| *segment >= needed);
+        self.first_entries.retain(|(segment, _)| *segment >= needed);
         needed
     }
 
@@ -119,11 +120,11 @@ impl Runs {
     }
 
     /// The first entry after `at` whose offset is known.
-    pub fn anchor_after(&self, at: Position) -> Option<(Position, u64)> {
-        let of = |run: &Run| {
+    pub fn anchor_after(&self, at: LogPosition) -> Option<(LogPosition, u64)> {
+        let of = |run: &EntryRun| {
             let anchors = run.anchors.iter().map(|anchor| (anchor.index, anchor.offset));
             let segment = run.segment;
-            let found = anchors.map(move |(index, offset)| (Position { segment, offset }, index));
+            let found = anchors.map(move |(index, offset)| (LogPosition { segment, offset }, index));
             found.filter(|(place, _)| *place > at).min()
         };
         // Runs are ordered by position.
@@ -132,7 +133,7 @@ impl Runs {
     }
 
     /// The stretch that has entry `index`, about `bytes_max` long at most.
-    pub fn stretch(&self, index: u64, bytes_max: u32) -> Option<Stretch> {
+    pub fn span(&self, index: u64, bytes_max: u32) -> Option<EntrySpan> {
         let run = &self.runs[..self.runs.partition_point(|run| run.first <= index)].last()?;
         if index > run.last {
             return None;
@@ -140,7 +141,7 @@ impl Runs {
         let next = run.anchors.partition_point(|anchor| anchor.index <= index);
         let begin = run.anchors[next - 1];
         let end = run.anchors[next..].iter().map(|anchor| anchor.offset).find(|end| end - begin.offset >= bytes_max);
-        Some(Stretch {
+        Some(EntrySpan {
             segment: run.segment,
             offset: begin.offset,
             length: end.unwrap_or(run.end) - begin.offset,
@@ -152,12 +153,12 @@ impl Runs {
 
 /// The terms of all entries.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Terms {
+pub(super) struct TermIndex {
     // (first index, term)
     ranges: Vec<(u64, u64)>,
 }
 
-impl Terms {
+impl TermIndex {
     /// Notes an entry. It replaces every entry at or above its index.
     pub fn push(&mut self, index: u64, term: u64) {
         while self.ranges.last().is_some_and(|(first, _)| *first >= index) {
@@ -192,51 +193,51 @@ impl Terms {
 mod tests {
     use super::*;
 
-    fn at(segment: u64, offset: u32) -> Position {
-        Position { segment: SegmentId(segment), offset }
+    fn at(segment: u64, offset: u32) -> LogPosition {
+        LogPosition { segment: SegmentId(segment), offset }
     }
 
     #[test]
     fn stretch_begins_at_an_anchor_at_or_before_the_entry() {
-        let mut runs = Runs::default();
+        let mut runs = EntryIndex::default();
         for index in 1..=1000u64 {
             let offset = 512 + (index as u32 - 1) * 100;
             runs.push(index, at(1, offset), offset + 100);
         }
         for index in [1, 2, 64, 65, 66, 500, 1000] {
-            let found = runs.stretch(index, 1).unwrap();
+            let found = runs.span(index, 1).unwrap();
             assert!(found.first <= index && index - found.first < ANCHOR_ENTRIES, "{index} {found:?}");
             assert_eq!(found.offset, 512 + (found.first as u32 - 1) * 100);
             assert!(u64::from(found.length / 100) > index - found.first, "{index} {found:?}");
             assert_eq!(found.last, 1000);
         }
-        assert_eq!(runs.stretch(1001, 1), None);
-        assert_eq!(runs.stretch(1, u32::MAX).unwrap().length, 100_000);
+        assert_eq!(runs.span(1001, 1), None);
+        assert_eq!(runs.span(1, u32::MAX).unwrap().length, 100_000);
     }
 
     #[test]
     fn replaced_entries_are_found_where_they_were_last_written() {
-        let mut runs = Runs::default();
+        let mut runs = EntryIndex::default();
         for index in 1..=10u64 {
             runs.push(index, at(1, 512 + index as u32 * 8), 520 + index as u32 * 8);
         }
         runs.push(6, at(1, 2000), 2008);
         runs.push(7, at(2, 512), 520);
-        let found = runs.stretch(5, u32::MAX).unwrap();
+        let found = runs.span(5, u32::MAX).unwrap();
         assert_eq!((found.segment, found.first, found.last), (SegmentId(1), 1, 5));
-        let found = runs.stretch(6, u32::MAX).unwrap();
+        let found = runs.span(6, u32::MAX).unwrap();
         assert_eq!((found.offset, found.first, found.last), (2000, 6, 6));
-        assert_eq!(runs.stretch(7, u32::MAX).unwrap().segment, SegmentId(2));
-        assert_eq!(runs.stretch(8, u32::MAX), None);
+        assert_eq!(runs.span(7, u32::MAX).unwrap().segment, SegmentId(2));
+        assert_eq!(runs.span(8, u32::MAX), None);
         runs.push(3, at(2, 520), 528);
-        assert_eq!(runs.stretch(2, u32::MAX).unwrap().last, 2);
-        assert_eq!(runs.stretch(3, u32::MAX).unwrap().segment, SegmentId(2));
-        assert_eq!(runs.stretch(4, u32::MAX), None);
+        assert_eq!(runs.span(2, u32::MAX).unwrap().last, 2);
+        assert_eq!(runs.span(3, u32::MAX).unwrap().segment, SegmentId(2));
+        assert_eq!(runs.span(4, u32::MAX), None);
     }
 
     #[test]
     fn terms_follow_replacement() {
-        let mut terms = Terms::default();
+        let mut terms = TermIndex::default();
         for (index, term) in [(1, 1), (2, 1), (3, 4), (4, 4), (3, 2), (4, 5)] {
             terms.push(index, term);
         }

@@ -7,19 +7,19 @@
 //!
 //! Rot does not harm the running process: entries that are not applied are in memory, and the state has all others. It
 //! endangers the next start, which can skip a damaged position only if a snapshot covers it *and* the first intact
-//! entry after it. So the index of an entry after the position is remembered (`Rot::upto`) until the log is deleted up
+//! entry after it. So the index of an entry after the position is remembered (`Corruption::upto`) until the log is deleted up
 //! to there.
 
 use proto::ids::LogIndex;
 
 use crate::group::log::layout::{
-    EntryCodec, EntryKind, HeaderError, Position, Reason, SEGMENT_HEADER_BYTES, SegmentHeader,
+    EntryCodec, EntryError, EntryKind, HeaderError, LogPosition, SEGMENT_HEADER_BYTES, SegmentHeader,
 };
 use crate::group::log::segments::Segments;
 use crate::seam::io::{DiskError, SegmentId};
 use crate::seam::limits::SCRUB_LOG_BYTES;
 use crate::seam::mutant::Mutant;
-use crate::seam::reread::Reread;
+use crate::seam::reread::ReadRetry;
 
 /// How often a part that the system refuses is tried again, before the pass goes on with the next segment.
 const REFUSALS_MAX: u32 = 16;
@@ -37,9 +37,9 @@ pub struct LogRead {
 
 /// Where the log is corrupt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rot {
+pub struct Corruption {
     /// The first corrupt position that was found.
-    pub at: Position,
+    pub at: LogPosition,
     /// A snapshot up to this entry covers everything that was lost, so the next start skips every corrupt position.
     pub upto: LogIndex,
 }
@@ -61,7 +61,7 @@ pub enum ScrubError {
     },
     /// The bytes there are not those that were written.
     #[error("not an entry: {0}")]
-    Entry(Reason),
+    Entry(EntryError),
     /// An intact entry that is out of order.
     #[error("entry {index} of round {round} is out of order")]
     Order {
@@ -74,28 +74,28 @@ pub enum ScrubError {
 
 /// Progress of a pass, and the corruption found.
 #[derive(Debug, Default)]
-pub(super) struct Scrub {
+pub(super) struct LogScrub {
     // Where to read next; `None` between passes. Offset 0 is the header.
-    at: Option<Position>,
+    at: Option<LogPosition>,
     // Later entries belong to the next pass; otherwise the pass over a busy log would never end.
-    end: Position,
+    end: LogPosition,
     // Round of the last entry that was read.
     round: u64,
     // Size of the entry at `at`, if it is known.
     entry_bytes: u32,
-    under_way: Option<LogRead>,
+    in_flight: Option<LogRead>,
     // Of the part at `at`.
     refusals: u32,
     // Bytes that may still be read; the last read may exceed them.
     pub budget: u32,
-    rot: Option<Rot>,
+    corruption: Option<Corruption>,
     // The part that the device failed to read. The pass waits for it.
-    failed: Option<(LogRead, Reread)>,
+    failed: Option<(LogRead, ReadRetry)>,
     // Replaced entries up to this index are still in the segments.
     replaced_upto: u64,
 }
 
-impl Scrub {
+impl LogScrub {
     /// Entries up to `last` are being replaced.
     pub fn note_replaced(&mut self, last: u64) {
         self.replaced_upto = self.replaced_upto.max(last);
@@ -103,7 +103,7 @@ impl Scrub {
 
     /// The log is deleted up to `index`.
     pub fn drop_upto(&mut self, index: LogIndex) {
-        self.rot = self.rot.filter(|rot| rot.upto > index);
+        self.corruption = self.corruption.filter(|corruption| corruption.upto > index);
     }
 
     /// Begins a pass.
@@ -115,17 +115,17 @@ impl Scrub {
 
     /// Whether a pass is under way.
     pub fn is_running(&self) -> bool {
-        self.at.is_some() || self.under_way.is_some()
+        self.at.is_some() || self.in_flight.is_some()
     }
 
     /// Where the log is corrupt. `None` once that part is deleted.
-    pub fn rot(&self) -> Option<Rot> {
-        self.rot
+    pub fn corruption(&self) -> Option<Corruption> {
+        self.corruption
     }
 
     /// The device failed to read a part.
     pub fn note_error(&mut self, read: LogRead) {
-        self.failed.get_or_insert((read, Reread::default()));
+        self.failed.get_or_insert((read, ReadRetry::default()));
     }
 
     pub fn is_unreadable(&self) -> bool {
@@ -138,11 +138,11 @@ impl Scrub {
 
     /// The next part to read. `None` while another part is being read, without budget, and at the end of a pass.
     pub fn take(&mut self, segments: &Segments) -> Option<LogRead> {
-        if let Some((read, reread)) = self.failed.as_mut().filter(|_| self.under_way.is_none()) {
-            self.under_way = reread.take_due().then_some(*read);
-            return self.under_way;
+        if let Some((read, reread)) = self.failed.as_mut().filter(|_| self.in_flight.is_none()) {
+            self.in_flight = reread.take_due().then_some(*read);
+            return self.in_flight;
         }
-        if self.under_way.is_some() || self.budget == 0 {
+        if self.in_flight.is_some() || self.budget == 0 {
             return None;
         }
         let read = self.at.and_then(|at| self.next_read(segments, at));
@@ -150,11 +150,11 @@ impl Scrub {
             Some(read) => self.budget = self.budget.saturating_sub(read.length),
             None => self.at = None,
         }
-        self.under_way = read;
+        self.in_flight = read;
         read
     }
 
-    fn next_read(&self, segments: &Segments, at: Position) -> Option<LogRead> {
+    fn next_read(&self, segments: &Segments, at: LogPosition) -> Option<LogRead> {
         let first = segments.first_position()?;
         let at = if at.offset == 0 { at.max(begin_of(first)) } else { at.max(first) };
         let (segment, offset) = (at.segment, at.offset);
@@ -173,12 +173,12 @@ impl Scrub {
 
     /// Checks the bytes that were read and moves on. Remembers corruption.
     pub fn on_read(&mut self, segments: &Segments, bytes: Result<&[u8], DiskError>) {
-        let read = self.under_way.take().expect("one part is being read");
-        let at = Position { segment: read.segment, offset: read.offset };
+        let read = self.in_flight.take().expect("one part is being read");
+        let at = LogPosition { segment: read.segment, offset: read.offset };
         if let Some((_, reread)) = self.failed.take_if(|(failed, _)| *failed == read) {
             return self.on_reread(segments, read, reread, bytes.map(drop));
         }
-        let Some(header) = segments.header_of(read.segment).filter(|_| is_there(segments, at)) else {
+        let Some(header) = segments.header_of(read.segment).filter(|_| still_exists(segments, at)) else {
             return; // Deleted meanwhile: the pass continues with the rest.
         };
         // After an error the bytes may be good: the same part is read again.
@@ -199,33 +199,33 @@ impl Scrub {
         match self.judge_read(segments, read, header, bytes) {
             Ok(next) => self.at = Some(next),
             Err((at, error)) => {
-                self.note_rot(segments, at, &error);
+                self.note_corruption(segments, at, &error);
                 self.skip(segments, at);
             }
         }
     }
 
     /// Whoever wanted the bytes asks for them again, and checks them.
-    fn on_reread(&mut self, segments: &Segments, read: LogRead, mut reread: Reread, result: Result<(), DiskError>) {
+    fn on_reread(&mut self, segments: &Segments, read: LogRead, mut reread: ReadRetry, result: Result<(), DiskError>) {
         // Any of its sectors may be the bad one.
         let offset = if read.offset == 0 { 0 } else { read.offset + read.length - 1 };
-        let last = Position { segment: read.segment, offset };
-        let Some(error) = result.err().filter(|_| is_there(segments, last)) else { return };
+        let last = LogPosition { segment: read.segment, offset };
+        let Some(error) = result.err().filter(|_| still_exists(segments, last)) else { return };
         reread.on_failure();
-        if !reread.is_lasting() {
+        if !reread.is_permanent() {
             self.failed = Some((read, reread));
             return;
         }
-        self.note_rot(segments, last, &ScrubError::Device(error));
+        self.note_corruption(segments, last, &ScrubError::Device(error));
         if self.at.is_some_and(|at| at <= last) {
             self.skip(segments, last);
         }
     }
 
     /// Skips the part of the segment that cannot be read past the corruption. Another round may begin after it.
-    fn skip(&mut self, segments: &Segments, at: Position) {
+    fn skip(&mut self, segments: &Segments, at: LogPosition) {
         let next = segments.anchor_after(at).map(|(next, _)| next);
-        let begin = Position { segment: SegmentId(at.segment.0 + 1), offset: 0 };
+        let begin = LogPosition { segment: SegmentId(at.segment.0 + 1), offset: 0 };
         self.at = next.map(|next| next.min(begin));
         self.round = 0;
         self.entry_bytes = 0;
@@ -238,9 +238,9 @@ impl Scrub {
         read: LogRead,
         header: &SegmentHeader,
         bytes: &[u8],
-    ) -> Result<Position, (Position, ScrubError)> {
+    ) -> Result<LogPosition, (LogPosition, ScrubError)> {
         let segment = read.segment;
-        let at = |offset: u32| Position { segment, offset: read.offset + offset };
+        let at = |offset: u32| LogPosition { segment, offset: read.offset + offset };
         if bytes.len() < read.length as usize {
             return Err((at(0), ScrubError::Device(DiskError::Unreadable)));
         }
@@ -263,12 +263,12 @@ impl Scrub {
                     }
                     self.round = round;
                     if found.header.kind == EntryKind::Seal {
-                        return Ok(Position { segment: SegmentId(segment.0 + 1), offset: 0 });
+                        return Ok(LogPosition { segment: SegmentId(segment.0 + 1), offset: 0 });
                     }
                     offset = found.next;
                 }
                 // Only the first part of the entry was read.
-                Err(Reason::Room { bytes }) if u64::from(at(offset).offset) + bytes <= u64::from(end) => {
+                Err(EntryError::DoesNotFit { bytes }) if u64::from(at(offset).offset) + bytes <= u64::from(end) => {
                     self.entry_bytes = u32::try_from(bytes).expect("an entry fits into a segment");
                     return Ok(at(offset));
                 }
@@ -279,8 +279,8 @@ impl Scrub {
     }
 
     /// Remembers that the log is corrupt at `at`.
-    pub fn note_rot(&mut self, segments: &Segments, at: Position, error: &dyn std::fmt::Display) {
-        if !is_there(segments, at) || Mutant::ScrubForgetsRot.is_planted() {
+    pub fn note_corruption(&mut self, segments: &Segments, at: LogPosition, error: &dyn std::fmt::Display) {
+        if !still_exists(segments, at) || Mutant::ScrubForgetsCorruption.is_planted() {
             return;
         }
         // Without its header the whole segment is lost. Entries not yet flushed will be written after it.
@@ -289,7 +289,7 @@ impl Scrub {
         // The next start skips a position only if the snapshot covers more than was intact before it, replaced entries
         // included.
         let upto = LogIndex(next.max(self.replaced_upto + 1));
-        let known = self.rot;
+        let known = self.corruption;
         if known.is_some_and(|known| known.upto >= upto) {
             return;
         }
@@ -298,7 +298,7 @@ impl Scrub {
             "log corruption detected on disk. Nothing is lost while this process runs: it takes a snapshot that \
              replaces the damaged part, and lets another node lead until then. Check the disk"
         );
-        self.rot = Some(Rot { at: known.map_or(at, |known| known.at), upto });
+        self.corruption = Some(Corruption { at: known.map_or(at, |known| known.at), upto });
     }
 
     /// Offset in the segment at which the pass stops.
@@ -312,22 +312,22 @@ impl Scrub {
 }
 
 /// Whether that part of the log still exists.
-fn is_there(segments: &Segments, at: Position) -> bool {
+fn still_exists(segments: &Segments, at: LogPosition) -> bool {
     segments.first_position().is_some_and(|first| at >= first || at == begin_of(first))
 }
 
 /// Position of the first entry in the segment that counts.
-fn first_entry_in(segments: &Segments, segment: SegmentId) -> Position {
-    let begin = Position::first(segment);
+fn first_entry_in(segments: &Segments, segment: SegmentId) -> LogPosition {
+    let begin = LogPosition::first(segment);
     segments.first_position().filter(|first| first.segment == segment).map_or(begin, |first| first.max(begin))
 }
 
 /// Position of the header of the same segment.
-fn begin_of(at: Position) -> Position {
-    Position { segment: at.segment, offset: 0 }
+fn begin_of(at: LogPosition) -> LogPosition {
+    LogPosition { segment: at.segment, offset: 0 }
 }
 
 /// A position past everything in the segment.
-fn end_of(segment: SegmentId) -> Position {
-    Position { segment, offset: u32::MAX }
+fn end_of(segment: SegmentId) -> LogPosition {
+    LogPosition { segment, offset: u32::MAX }
 }

@@ -3,18 +3,18 @@
 use proto::ids::{LogIndex, Term};
 use raft::{GetEntriesContext, Storage};
 
-use crate::group::log::disk_model::{Disk, Random, append_flushed, entry, start};
+use crate::group::log::disk_model::{DiskModel, ModelRandom, append_flushed, entry, start};
 use crate::group::log::layout::SEGMENT_HEADER_BYTES;
-use crate::group::log::log::Log;
+use crate::group::log::log::LogStore;
 use crate::group::log::scrub::LogRead;
-use crate::group::log::verdict::Judgement;
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::verdict::LogVerdict;
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::SnapshotId;
 use crate::seam::io::{DiskError, LogFile};
 use crate::seam::profile::scaled;
 
 /// Small segments with entries of many lengths, some of them replaced by entries of later terms.
-fn random_log(random: &mut Random) -> (Disk, Log) {
+fn random_log(random: &mut ModelRandom) -> (DiskModel, LogStore) {
     let (mut disk, mut log) = start(4096);
     let mut term = 1;
     for _ in 0..60 + random.below(60) {
@@ -33,12 +33,12 @@ fn random_log(random: &mut Random) -> (Disk, Log) {
     (disk, log)
 }
 
-fn bytes_of(disk: &mut Disk, read: LogRead) -> Vec<u8> {
+fn bytes_of(disk: &mut DiskModel, read: LogRead) -> Vec<u8> {
     disk.file(LogFile::Segment(read.segment))[read.offset as usize..][..read.length as usize].to_vec()
 }
 
 /// Runs a whole pass. Returns the number of bytes read.
-fn pass(disk: &mut Disk, log: &mut Log) -> u64 {
+fn pass(disk: &mut DiskModel, log: &mut LogStore) -> u64 {
     log.begin_scrub();
     let mut sum = 0;
     while let Some(read) = log.take_scrub() {
@@ -50,24 +50,24 @@ fn pass(disk: &mut Disk, log: &mut Log) -> u64 {
     sum
 }
 
-fn mark(log: &Log, index: u64) -> SnapshotMark {
-    SnapshotMark { index: LogIndex(index), term: Term(log.term(index).unwrap()) }
+fn mark(log: &LogStore, index: u64) -> SnapshotId {
+    SnapshotId { index: LogIndex(index), term: Term(log.term(index).unwrap()) }
 }
 
 #[test]
 fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
-    let mut random = Random::new(11);
+    let mut random = ModelRandom::new(11);
     for turn in 0..200 {
         let (mut disk, mut log) = random_log(&mut random);
         let read = pass(&mut disk, &mut log);
-        assert!(log.rot().is_none(), "turn {turn}: {:?}", log.rot());
+        assert!(log.corruption().is_none(), "turn {turn}: {:?}", log.corruption());
         assert!(read >= 4096 * (disk.segments.len() as u64 - 3), "turn {turn}: {read}");
         // The same after a restart, after a snapshot, and while the log grows.
         let (mut log, _) = disk.recover().unwrap();
         pass(&mut disk, &mut log);
         let last = log.last_index().unwrap();
         let newest = mark(&log, 1 + random.below(last));
-        let (mut log, _) = disk.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
+        let (mut log, _) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
         log.begin_scrub();
         while let Some(read) = log.take_scrub() {
             log.append(&[entry(log.last_index().unwrap() + 1, 100, vec![8; 100])], 0);
@@ -77,14 +77,14 @@ fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
             }
             log.on_scrubbed(Ok(&bytes_of(&mut disk, read)));
         }
-        assert!(log.rot().is_none(), "turn {turn}: {:?}", log.rot());
+        assert!(log.corruption().is_none(), "turn {turn}: {:?}", log.corruption());
     }
 }
 
 /// The promise of `Rot::upto`, wherever a bit flips: after a snapshot up to there, the next start misses nothing.
 #[test]
 fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
-    let mut random = Random::new(12);
+    let mut random = ModelRandom::new(12);
     let (mut found, mut headers) = (0, 0);
     for turn in 0..scaled(3000) {
         let (mut disk, mut log) = random_log(&mut random);
@@ -102,34 +102,34 @@ fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
             }
         }
         pass(&mut disk, &mut log);
-        let Some(rot) = log.rot() else {
-            let (again, _) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
-            assert_eq!(again.lost(), Healing::Whole, "turn {turn}: {:?}", again.judgement());
+        let Some(corruption) = log.corruption() else {
+            let (again, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
+            assert_eq!(again.loss(), LogLoss::Nothing, "turn {turn}: {:?}", again.judgement());
             continue;
         };
         found += 1;
-        let (again, _) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
-        assert_eq!(again.lost(), Healing::Rot, "turn {turn}: {:?}", again.judgement());
-        while log.last_index().unwrap() < rot.upto.0 {
+        let (again, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
+        assert_eq!(again.loss(), LogLoss::Corruption, "turn {turn}: {:?}", again.judgement());
+        while log.last_index().unwrap() < corruption.upto.0 {
             append_flushed(&mut disk, &mut log, 1000, 50);
         }
-        let newest = mark(&log, rot.upto.0);
-        let (again, _) = disk.recover_with(u64::MAX, &[newest], Healing::Rot).unwrap();
-        assert_eq!(again.judgement(), Judgement::Clean, "turn {turn}: {rot:?}");
+        let newest = mark(&log, corruption.upto.0);
+        let (again, _) = disk.recover_with(u64::MAX, &[newest], LogLoss::Corruption).unwrap();
+        assert_eq!(again.judgement(), LogVerdict::Clean, "turn {turn}: {corruption:?}");
         // The running log also forgets the corruption.
-        log.set_commit(rot.upto.0);
-        log.set_applied(rot.upto.0);
-        log.compact(rot.upto);
-        assert!(log.rot().is_none(), "turn {turn}");
+        log.set_commit(corruption.upto.0);
+        log.set_applied(corruption.upto.0);
+        log.compact(corruption.upto);
+        assert!(log.corruption().is_none(), "turn {turn}");
         pass(&mut disk, &mut log);
-        assert!(log.rot().is_none(), "turn {turn}: {:?}", log.rot());
+        assert!(log.corruption().is_none(), "turn {turn}: {:?}", log.corruption());
     }
     assert!(found > scaled(2000) && headers > scaled(200), "{found} {headers}");
 }
 
 #[test]
 fn part_deleted_while_it_is_read_is_not_corruption() {
-    let mut random = Random::new(13);
+    let mut random = ModelRandom::new(13);
     let (mut disk, mut log) = random_log(&mut random);
     let last = log.last_index().unwrap();
     log.set_commit(last);
@@ -139,29 +139,29 @@ fn part_deleted_while_it_is_read_is_not_corruption() {
     let end = log.compact(LogIndex(last / 2)).unwrap();
     disk.segments.retain(|id, _| *id >= end.0);
     log.on_scrubbed(Err(DiskError::Unreadable));
-    assert!(log.rot().is_none() && log.is_scrubbing());
+    assert!(log.corruption().is_none() && log.is_scrubbing());
     // The pass continues with the remaining segments.
     let next = log.take_scrub().unwrap();
     assert!(read.segment < end && next.segment >= end, "{read:?} {next:?}");
     for _ in 0..3 {
         log.on_scrubbed(Err(DiskError::Refused));
-        assert!(log.rot().is_none(), "a refused read does not prove corruption");
+        assert!(log.corruption().is_none(), "a refused read does not prove corruption");
         assert_eq!(log.take_scrub(), Some(next), "the same part is read again");
     }
     log.on_scrubbed(Err(DiskError::Unreadable));
-    for _ in 0..crate::seam::limits::REREADS_MAX {
-        assert!(log.is_unreadable() && log.rot().is_none(), "only a lasting error has the part replaced");
+    for _ in 0..crate::seam::limits::READ_RETRIES_MAX {
+        assert!(log.is_unreadable() && log.corruption().is_none(), "only a lasting error has the part replaced");
         assert_eq!(log.take_scrub(), None, "not at once");
         (0..20).for_each(|_| log.tick_scrub());
         assert_eq!(log.take_scrub(), Some(next));
         log.on_scrubbed(Err(DiskError::Unreadable));
     }
-    assert!(!log.is_unreadable() && log.rot().is_some());
+    assert!(!log.is_unreadable() && log.corruption().is_some());
 }
 
 #[test]
 fn segment_that_is_always_refused_stops_no_pass() {
-    let (mut disk, mut log) = random_log(&mut Random::new(13));
+    let (mut disk, mut log) = random_log(&mut ModelRandom::new(13));
     let mut read_segments = Vec::new();
     log.begin_scrub();
     for _ in 0..1000 {
@@ -173,7 +173,7 @@ fn segment_that_is_always_refused_stops_no_pass() {
             log.on_scrubbed(Ok(&bytes_of(&mut disk, read)));
         }
     }
-    assert!(!log.is_scrubbing() && log.rot().is_none());
+    assert!(!log.is_scrubbing() && log.corruption().is_none());
     assert!([1, 3, 4].iter().all(|segment| read_segments.contains(segment)), "{read_segments:?}");
 }
 
@@ -191,12 +191,12 @@ fn damage_in_replaced_entries_is_corruption_but_replacing_them_is_not() {
     log.append(&[entry(5, 2, vec![2; 100])], 0);
     disk.settle(&mut log);
     log.on_scrubbed(Ok(&bytes));
-    assert!(log.rot().is_none());
+    assert!(log.corruption().is_none());
     // Entry 15 is no longer in the log, but its bytes are still in the segment.
     disk.segments.get_mut(&1).unwrap()[512 + 15 * 172] ^= 1;
     pass(&mut disk, &mut log);
-    let rot = log.rot().unwrap();
-    assert!(rot.upto > LogIndex(20), "{rot:?}");
+    let corruption = log.corruption().unwrap();
+    assert!(corruption.upto > LogIndex(20), "{corruption:?}");
 }
 
 #[test]
@@ -210,27 +210,27 @@ fn corrupt_entries_are_not_requested_repeatedly() {
     let last = log.last_index().unwrap();
     log.set_commit(last);
     log.set_applied(last);
-    let ask = |log: &Log, low| assert!(log.entries(low, low + 1, None, GetEntriesContext::empty(true)).is_err());
+    let ask = |log: &LogStore, low| assert!(log.entries(low, low + 1, None, GetEntriesContext::empty(true)).is_err());
     ask(&log, 500);
     let fetch = log.take_fetch().unwrap();
     assert!(log.on_fetched(fetch.id, Err(DiskError::Refused)).is_err());
-    assert!(log.rot().is_none(), "a refused read does not prove corruption");
+    assert!(log.corruption().is_none(), "a refused read does not prove corruption");
     ask(&log, 500);
     let fetch = log.take_fetch().unwrap();
     assert!(log.on_fetched(fetch.id, Err(DiskError::Unreadable)).is_err());
-    assert!(log.is_unreadable() && log.rot().is_none(), "nor does a failed one");
+    assert!(log.is_unreadable() && log.corruption().is_none(), "nor does a failed one");
     ask(&log, 500);
     let fetch = log.take_fetch().unwrap();
     assert!(log.on_fetched(fetch.id, Ok(&[0xa5; 512])).is_err());
-    let rot = log.rot().unwrap();
-    assert!(rot.upto < LogIndex(700), "{rot:?}");
+    let corruption = log.corruption().unwrap();
+    assert!(corruption.upto < LogIndex(700), "{corruption:?}");
     ask(&log, 500);
     assert!(log.take_fetch().is_none());
-    ask(&log, rot.upto.0 + 1);
+    ask(&log, corruption.upto.0 + 1);
     assert!(log.take_fetch().is_some());
     // A snapshot replaces the entries: followers that lack them are offered the snapshot.
-    log.compact(rot.upto);
-    assert!(log.rot().is_none());
+    log.compact(corruption.upto);
+    assert!(log.corruption().is_none());
     let error = log.entries(500, 501, None, GetEntriesContext::empty(true)).unwrap_err();
     assert_eq!(error, raft::Error::Store(raft::StorageError::Compacted));
 }

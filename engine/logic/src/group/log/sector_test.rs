@@ -3,11 +3,11 @@
 
 use proto::limits::BLOCK_BYTES;
 
-use crate::group::log::disk_model::{Content, Disk, Random, append_flushed, entry, start};
-use crate::group::log::log::Log;
+use crate::group::log::disk_model::{DiskModel, LogContent, ModelRandom, append_flushed, entry, start};
+use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS};
-use crate::group::log::verdict::{Judgement, RecoverError};
-use crate::group::log::vote::Healing;
+use crate::group::log::verdict::{LogVerdict, RecoverError};
+use crate::group::log::vote::LogLoss;
 use crate::seam::io::{LogFile, SegmentId};
 
 const SEGMENT_BYTES: u32 = 3 * BLOCK_BYTES as u32;
@@ -15,7 +15,7 @@ const SEGMENT_BYTES: u32 = 3 * BLOCK_BYTES as u32;
 const ROUNDS: u64 = 36;
 
 /// Calls `check` after each round of a new log, and of one whose ring is about to wrap around.
-fn after_each_round(mut check: impl FnMut(&Disk)) {
+fn after_each_round(mut check: impl FnMut(&DiskModel)) {
     for before in [0, ROUNDS_SLOTS - ROUNDS / 2] {
         let (mut disk, mut log) = start(SEGMENT_BYTES);
         (0..before).for_each(|_| append_flushed(&mut disk, &mut log, 1, 0));
@@ -27,42 +27,42 @@ fn after_each_round(mut check: impl FnMut(&Disk)) {
 }
 
 /// The log is whole, or the node knows that it must heal. Either way it goes on. Returns whether it heals.
-fn check_loss(mut disk: Disk, whole: &Content, what: &str) -> bool {
-    let heals = match disk.recover() {
+fn check_loss(mut disk: DiskModel, whole: &LogContent, what: &str) -> bool {
+    let accepted_loss = match disk.recover() {
         Ok((_, content)) => {
             assert!(content == *whole, "{what}: {} of {} entries, unnoticed", content.len(), whole.len());
             false
         }
-        Err(RecoverError::Rot(_) | RecoverError::Uncertain(_)) => true,
+        Err(RecoverError::Corrupt(_) | RecoverError::Uncertain(_)) => true,
         Err(error) => panic!("{what}: {error}"),
     };
     // As `LogFiles::open` does with a last segment that has nothing in it.
     if let Some(last) = disk.segments.last_entry().filter(|last| last.get().iter().all(|byte| *byte == 0)) {
         last.remove();
     }
-    let (mut log, kept) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
+    let (mut log, kept) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
     assert!(whole.starts_with(&kept), "{what}: other entries");
     disk.settle(&mut log);
     append_flushed(&mut disk, &mut log, 2, 100);
     let (again, content) = disk.recover().unwrap_or_else(|error| panic!("{what}: after healing: {error}"));
-    assert_eq!((again.judgement(), content.len()), (Judgement::Clean, kept.len() + 1), "{what}");
-    heals
+    assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, kept.len() + 1), "{what}");
+    accepted_loss
 }
 
-fn sector_of(disk: &mut Disk, file: LogFile, sector: usize) -> &mut [u8] {
+fn sector_of(disk: &mut DiskModel, file: LogFile, sector: usize) -> &mut [u8] {
     &mut disk.file(file)[sector * BLOCK_BYTES..][..BLOCK_BYTES]
 }
 
-fn fill_with_garbage(sector: &mut [u8], random: &mut Random) {
+fn fill_with_garbage(sector: &mut [u8], random: &mut ModelRandom) {
     sector.fill_with(|| random.below(256) as u8);
 }
 
 #[test]
 fn lost_sector_near_the_end_never_takes_entries_unnoticed() {
-    let mut random = Random::new(1);
+    let mut random = ModelRandom::new(1);
     let mut outcomes = [0; 2];
     after_each_round(|disk| {
-        let (log, whole): (Log, Content) = disk.recover().unwrap();
+        let (log, whole): (LogStore, LogContent) = disk.recover().unwrap();
         let segments = disk.segments.keys().rev().take(3).map(|id| LogFile::Segment(SegmentId(*id)));
         let of_segments = segments.flat_map(|file| (0..SEGMENT_BYTES as usize / BLOCK_BYTES).map(move |at| (file, at)));
         let sectors = u64::from(ROUNDS_BYTES) / BLOCK_BYTES as u64;
@@ -88,8 +88,8 @@ fn lost_sector_near_the_end_never_takes_entries_unnoticed() {
 /// A disk should leave a sector old or new. One that garbles it instead destroys earlier rounds, too.
 #[test]
 fn power_cut_that_garbles_the_sectors_being_written_is_noticed() {
-    let mut random = Random::new(2);
-    let mut healed = 0;
+    let mut random = ModelRandom::new(2);
+    let mut repaired = 0;
     after_each_round(|disk| {
         let (mut log, whole) = disk.recover().unwrap();
         let next = whole.len() as u64 + 1;
@@ -103,8 +103,8 @@ fn power_cut_that_garbles_the_sectors_being_written_is_noticed() {
                     &mut random,
                 );
             }
-            healed += u64::from(check_loss(damaged, &whole, &format!("round {next}, writes {garbled:b}")));
+            repaired += u64::from(check_loss(damaged, &whole, &format!("round {next}, writes {garbled:b}")));
         }
     });
-    assert!(healed > 100, "{healed}");
+    assert!(repaired > 100, "{repaired}");
 }

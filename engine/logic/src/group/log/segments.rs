@@ -11,13 +11,13 @@ use proto::ids::{LogIndex, Term};
 use raft::eraftpb::Entry;
 
 use crate::group::log::layout::{
-    EntryCodec, EntryHeader, EntryKind, LogConfig, PAYLOAD_BYTES_MAX, Position, SEAL_BYTES, SEGMENT_FIRST,
+    EntryCodec, EntryHeader, EntryKind, LogConfig, LogPosition, PAYLOAD_BYTES_MAX, SEAL_BYTES, SEGMENT_FIRST,
     SEGMENT_HEADER_BYTES, SegmentHeader, entry_bytes,
 };
-use crate::group::log::recover::Examined;
+use crate::group::log::recover::ExaminedLog;
 use crate::group::log::rounds::{ROUNDS_SLOTS, RoundRecord};
-use crate::group::log::runs::{Runs, Stretch};
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::runs::{EntryIndex, EntrySpan};
+use crate::group::log::walk::SnapshotId;
 use crate::seam::io::{DiskError, LogFile, LogWrite, SegmentId};
 
 /// Bytes of entries in one flush. More entries wait for the next one, so that no flush takes long.
@@ -56,15 +56,15 @@ pub struct LogStats {
 
 /// The segment after the active one.
 #[derive(Debug)]
-enum Next {
+enum NextSegment {
     Wanted,
-    Asked(SegmentHeader),
+    Requested(SegmentHeader),
     Ready(SegmentHeader),
     Refused,
 }
 
 /// The entries of the next round.
-struct Plan<'a> {
+struct RoundPlan<'a> {
     entries: Vec<&'a Entry>,
     // The segment is sealed before this entry, which goes into the next segment.
     roll: Option<usize>,
@@ -75,14 +75,14 @@ pub(super) struct Segments {
     config: LogConfig,
     // All segments up to the active one. The active one is missing while it must be created.
     headers: Vec<SegmentHeader>,
-    next: Next,
+    next: NextSegment,
     // The position just before the first entry that is present; index 0 while no entry was deleted.
-    truncated: SnapshotMark,
+    truncated: SnapshotId,
     // Every entry after `truncated` that was written and not replaced.
-    runs: Runs,
+    runs: EntryIndex,
     // Where the next entry goes, and the end of what is durable. They differ only while a round is being flushed.
-    end: Position,
-    durable_end: Position,
+    end: LogPosition,
+    durable_end: LogPosition,
     // The entry that was written last, even if it was replaced.
     written: (LogIndex, Term),
     // The last durable round, and the number of the next one.
@@ -95,7 +95,7 @@ pub(super) struct Segments {
 
 impl Segments {
     /// The segments as found at start.
-    pub fn found(examined: &Examined<'_>, config: LogConfig) -> Segments {
+    pub fn from_examined(examined: &ExaminedLog<'_>, config: LogConfig) -> Segments {
         let mut headers: Vec<SegmentHeader> = examined.readers.iter().map(|reader| *reader.header()).collect();
         // At most one segment comes after the active one: it was prepared ahead.
         let spare = headers.pop_if(|last| last.segment > examined.end.segment);
@@ -103,7 +103,7 @@ impl Segments {
         Segments {
             config,
             headers,
-            next: spare.map_or(Next::Wanted, Next::Ready),
+            next: spare.map_or(NextSegment::Wanted, NextSegment::Ready),
             truncated: examined.truncated,
             runs: examined.runs.clone(),
             end: examined.end,
@@ -118,23 +118,23 @@ impl Segments {
 
     /// Replaces all segments with a snapshot: returns the new state, and the flush that makes it durable. No flush or
     /// preparation may be running.
-    pub fn begin_after(&self, snapshot: SnapshotMark) -> (Segments, LogFlush) {
+    pub fn begin_after(&self, snapshot: SnapshotId) -> (Segments, LogFlush) {
         let spare = match &self.next {
-            Next::Ready(header) => Some(header.segment),
+            NextSegment::Ready(header) => Some(header.segment),
             _ => None,
         };
         let last = spare.or(self.headers.last().map(|header| header.segment)).unwrap_or(self.end.segment);
-        let end = Position::first(SegmentId(last.0 + 1));
+        let end = LogPosition::first(SegmentId(last.0 + 1));
         // No identifier may refer to the removed entries.
         let first = self.round_next.saturating_sub(ROUNDS_SLOTS).max(1);
         let void = |round| RoundRecord { round, durable: 0, start: end, end, signature: 0 };
-        let writes = (first..self.round_next).map(|round| self.identify(&void(round))).collect();
+        let writes = (first..self.round_next).map(|round| self.identifier_write(&void(round))).collect();
         let segments = Segments {
             config: self.config,
             headers: Vec::new(),
-            next: Next::Wanted,
+            next: NextSegment::Wanted,
             truncated: snapshot,
-            runs: Runs::default(),
+            runs: EntryIndex::default(),
             end,
             durable_end: end,
             written: (snapshot.index, snapshot.term),
@@ -148,7 +148,7 @@ impl Segments {
     }
 
     /// The position just before the first entry that is present.
-    pub fn truncated(&self) -> SnapshotMark {
+    pub fn truncated(&self) -> SnapshotId {
         self.truncated
     }
 
@@ -158,14 +158,14 @@ impl Segments {
     }
 
     /// The end of what is durable.
-    pub fn durable_end(&self) -> Position {
+    pub fn durable_end(&self) -> LogPosition {
         self.durable_end
     }
 
     /// The figures that the segments know.
     pub fn stats(&self) -> LogStats {
         LogStats {
-            segments: self.headers.len() as u64 + u64::from(matches!(self.next, Next::Ready(_))),
+            segments: self.headers.len() as u64 + u64::from(matches!(self.next, NextSegment::Ready(_))),
             entry_bytes: self.entry_bytes,
             first: LogIndex(self.truncated.index.0 + 1),
             round: self.durable_round,
@@ -176,17 +176,17 @@ impl Segments {
     /// Largest payload that fits into one entry.
     pub fn payload_bytes_max(&self) -> u32 {
         let of_next = match &self.next {
-            Next::Asked(header) | Next::Ready(header) => header.segment_bytes,
-            Next::Wanted | Next::Refused => u32::MAX,
+            NextSegment::Requested(header) | NextSegment::Ready(header) => header.segment_bytes,
+            NextSegment::Wanted | NextSegment::Refused => u32::MAX,
         };
-        let room = self.config.segment_bytes.min(of_next) - SEGMENT_HEADER_BYTES - SEAL_BYTES - entry_bytes(0);
-        room.min(PAYLOAD_BYTES_MAX)
+        let free_bytes = self.config.segment_bytes.min(of_next) - SEGMENT_HEADER_BYTES - SEAL_BYTES - entry_bytes(0);
+        free_bytes.min(PAYLOAD_BYTES_MAX)
     }
 
     /// Writes waiting entries as a new round, as many as fit. `None` if none waits, or if there is no room until the
     /// next segment is prepared. `commit`: the last entry known to be committed.
     pub fn write<'a>(&mut self, waiting: impl Iterator<Item = &'a Entry>, commit: u64) -> Option<LogFlush> {
-        let Plan { entries, roll } = self.plan(waiting)?;
+        let RoundPlan { entries, roll } = self.plan(waiting)?;
         let (start, round) = (self.end, self.round_next);
         self.round_next += 1;
         let (head, rest) = entries.split_at(roll.unwrap_or(entries.len()));
@@ -197,15 +197,15 @@ impl Segments {
             let seal = EntryHeader { kind: EntryKind::Seal, commit: hint, ..self.header(start) };
             EntryCodec::new(self.active()).encode(&seal, &[], &mut writes[0].bytes);
             self.entry_bytes += u64::from(SEAL_BYTES);
-            let Next::Ready(next) = std::mem::replace(&mut self.next, Next::Wanted) else {
+            let NextSegment::Ready(next) = std::mem::replace(&mut self.next, NextSegment::Wanted) else {
                 unreachable!("a roll is planned only into a prepared segment");
             };
             self.headers.push(next);
-            self.end = Position::first(next.segment);
+            self.end = LogPosition::first(next.segment);
             writes.push(self.put(rest, start, commit, true));
         }
         let signature = self.active().signature;
-        writes.push(self.identify(&RoundRecord {
+        writes.push(self.identifier_write(&RoundRecord {
             round,
             durable: self.durable_round,
             start,
@@ -216,22 +216,24 @@ impl Segments {
     }
 
     /// Chooses the entries of the next round.
-    fn plan<'a>(&self, waiting: impl Iterator<Item = &'a Entry>) -> Option<Plan<'a>> {
-        let mut room = self.active_room()?;
-        let (mut plan, mut sum) = (Plan { entries: Vec::new(), roll: None }, 0);
+    fn plan<'a>(&self, waiting: impl Iterator<Item = &'a Entry>) -> Option<RoundPlan<'a>> {
+        let mut free_bytes = self.active_free_bytes()?;
+        let (mut plan, mut sum) = (RoundPlan { entries: Vec::new(), roll: None }, 0);
         for entry in waiting {
             let bytes = entry_bytes(entry.data.len() as u32);
             if !plan.entries.is_empty() && sum + bytes > FLUSH_BYTES_MAX {
                 break;
             }
-            if bytes > room {
-                match self.next_room() {
-                    Some(of_next) if plan.roll.is_none() => (plan.roll, room) = (Some(plan.entries.len()), of_next),
+            if bytes > free_bytes {
+                match self.next_free_bytes() {
+                    Some(of_next) if plan.roll.is_none() => {
+                        (plan.roll, free_bytes) = (Some(plan.entries.len()), of_next)
+                    }
                     _ => break,
                 }
-                assert!(bytes <= room, "an entry of {bytes} bytes fits into a segment");
+                assert!(bytes <= free_bytes, "an entry of {bytes} bytes fits into a segment");
             }
-            room -= bytes;
+            free_bytes -= bytes;
             sum += bytes;
             plan.entries.push(entry);
         }
@@ -239,7 +241,7 @@ impl Segments {
     }
 
     /// Encodes entries of the round that began at `start`, and puts them at the end of the active segment.
-    fn put(&mut self, entries: &[&Entry], start: Position, commit: u64, is_last: bool) -> LogWrite {
+    fn put(&mut self, entries: &[&Entry], start: LogPosition, commit: u64, is_last: bool) -> LogWrite {
         let (active, begin) = (*self.active(), self.end);
         let codec = EntryCodec::new(&active);
         let length: u32 = entries.iter().map(|entry| entry_bytes(entry.data.len() as u32)).sum();
@@ -265,7 +267,7 @@ impl Segments {
     }
 
     /// The fields that all entries of the round from `start` share. Term and index are those of the last written entry.
-    fn header(&self, start: Position) -> EntryHeader {
+    fn header(&self, start: LogPosition) -> EntryHeader {
         EntryHeader {
             kind: EntryKind::Record,
             term: self.written.1,
@@ -279,7 +281,7 @@ impl Segments {
         }
     }
 
-    fn identify(&self, record: &RoundRecord) -> LogWrite {
+    fn identifier_write(&self, record: &RoundRecord) -> LogWrite {
         let bytes = record.encode(self.config.store).to_vec();
         LogWrite { file: LogFile::Rounds, offset: record.offset(), bytes }
     }
@@ -292,28 +294,28 @@ impl Segments {
     }
 
     fn active(&self) -> &SegmentHeader {
-        self.active_there().expect("a flush is planned only with an active segment")
+        self.active_if_created().expect("a flush is planned only with an active segment")
     }
 
     /// The segment in which the log continues, unless it must be created first.
-    fn active_there(&self) -> Option<&SegmentHeader> {
+    fn active_if_created(&self) -> Option<&SegmentHeader> {
         self.headers.last().filter(|last| last.segment == self.end.segment)
     }
 
-    fn active_room(&self) -> Option<u32> {
-        Some((self.active_there()?.segment_bytes - SEAL_BYTES).saturating_sub(self.end.offset))
+    fn active_free_bytes(&self) -> Option<u32> {
+        Some((self.active_if_created()?.segment_bytes - SEAL_BYTES).saturating_sub(self.end.offset))
     }
 
-    fn next_room(&self) -> Option<u32> {
+    fn next_free_bytes(&self) -> Option<u32> {
         match &self.next {
-            Next::Ready(next) => Some(next.segment_bytes - SEAL_BYTES - SEGMENT_HEADER_BYTES),
+            NextSegment::Ready(next) => Some(next.segment_bytes - SEAL_BYTES - SEGMENT_HEADER_BYTES),
             _ => None,
         }
     }
 
     /// Bytes of entries that fit until another segment is needed.
-    pub fn room_bytes(&self) -> u64 {
-        u64::from(self.active_room().unwrap_or(0)) + u64::from(self.next_room().unwrap_or(0))
+    pub fn free_bytes(&self) -> u64 {
+        u64::from(self.active_free_bytes().unwrap_or(0)) + u64::from(self.next_free_bytes().unwrap_or(0))
     }
 
     /// See `Log::reserve_bytes`.
@@ -325,10 +327,10 @@ impl Segments {
     pub fn take_prepare(&mut self) -> Option<(SegmentId, Box<[u8; 512]>)> {
         // Recovery relies on this: a segment exists only if the one before it has durable entries.
         let is_rolling = self.durable_end.segment != self.end.segment;
-        if is_rolling || !matches!(self.next, Next::Wanted) {
+        if is_rolling || !matches!(self.next, NextSegment::Wanted) {
             return None;
         }
-        let is_active_there = self.active_there().is_some();
+        let is_active_there = self.active_if_created().is_some();
         let header = SegmentHeader {
             segment_bytes: self.config.segment_bytes,
             segment: SegmentId(self.end.segment.0 + u64::from(is_active_there)),
@@ -338,37 +340,37 @@ impl Segments {
             durable_upto: self.durable_end,
         };
         self.signature_next += 1;
-        self.next = Next::Asked(header);
+        self.next = NextSegment::Requested(header);
         Some((header.segment, header.encode()))
     }
 
     /// The segment was prepared, or the disk refused it.
     pub fn on_prepared(&mut self, segment: SegmentId, result: Result<(), DiskError>) {
-        let Next::Asked(header) = std::mem::replace(&mut self.next, Next::Wanted) else {
+        let NextSegment::Requested(header) = std::mem::replace(&mut self.next, NextSegment::Wanted) else {
             unreachable!("segment {} was not asked for", segment.0);
         };
         assert_eq!(header.segment, segment, "one segment is prepared at a time");
         match result {
-            Err(_) => self.next = Next::Refused,
+            Err(_) => self.next = NextSegment::Refused,
             Ok(()) if segment == self.end.segment => self.headers.push(header),
-            Ok(()) => self.next = Next::Ready(header),
+            Ok(()) => self.next = NextSegment::Ready(header),
         }
     }
 
     /// Whether a segment is being prepared.
     pub fn is_preparing(&self) -> bool {
-        matches!(self.next, Next::Asked(_))
+        matches!(self.next, NextSegment::Requested(_))
     }
 
     /// Whether the disk refused the next segment. Entries are written until the active segment is full; then they wait.
     pub fn is_full(&self) -> bool {
-        matches!(self.next, Next::Refused)
+        matches!(self.next, NextSegment::Refused)
     }
 
     /// There may be room again: `take_prepare` retries after a refusal.
     pub fn retry_prepare(&mut self) {
         if self.is_full() {
-            self.next = Next::Wanted;
+            self.next = NextSegment::Wanted;
         }
     }
 
@@ -378,7 +380,7 @@ impl Segments {
     }
 
     /// Removes entries up to `upto`. Returns the first segment that is still needed, if earlier ones can be deleted.
-    pub fn drop_upto(&mut self, upto: SnapshotMark) -> Option<SegmentId> {
+    pub fn drop_upto(&mut self, upto: SnapshotId) -> Option<SegmentId> {
         self.truncated = upto;
         self.runs.drop_upto(upto.index.0);
         let first = self.runs.take_first_needed(upto.index.0, self.end.segment);
@@ -391,19 +393,19 @@ impl Segments {
     /// Estimates how many bytes of the segments come after the entry `index`.
     pub fn bytes_after(&self, index: LogIndex) -> u64 {
         let next = index.max(self.truncated.index).0 + 1;
-        let Some(stretch) = self.stretch(next, 1) else { return 0 };
-        let segments = self.end.segment.0 - stretch.segment.0;
+        let Some(span) = self.span(next, 1) else { return 0 };
+        let segments = self.end.segment.0 - span.segment.0;
         (segments * u64::from(self.config.segment_bytes) + u64::from(self.end.offset))
-            .saturating_sub(u64::from(stretch.offset))
+            .saturating_sub(u64::from(span.offset))
     }
 
     /// The stretch that has entry `index`, about `bytes_max` long at most.
-    pub fn stretch(&self, index: u64, bytes_max: u32) -> Option<Stretch> {
-        self.runs.stretch(index, bytes_max)
+    pub fn span(&self, index: u64, bytes_max: u32) -> Option<EntrySpan> {
+        self.runs.span(index, bytes_max)
     }
 
     /// The first entry after `at` whose offset is known.
-    pub fn anchor_after(&self, at: Position) -> Option<(Position, u64)> {
+    pub fn anchor_after(&self, at: LogPosition) -> Option<(LogPosition, u64)> {
         self.runs.anchor_after(at)
     }
 
@@ -413,12 +415,12 @@ impl Segments {
     }
 
     /// Where to begin reading to find all entries that are present.
-    pub fn first_position(&self) -> Option<Position> {
+    pub fn first_position(&self) -> Option<LogPosition> {
         if self.truncated.index.0 == 0 {
             // Earlier entries were all replaced.
-            return self.headers.first().map(|first| Position::first(first.segment));
+            return self.headers.first().map(|first| LogPosition::first(first.segment));
         }
-        let first = self.stretch(self.truncated.index.0 + 1, 1)?;
-        Some(Position { segment: first.segment, offset: first.offset })
+        let first = self.span(self.truncated.index.0 + 1, 1)?;
+        Some(LogPosition { segment: first.segment, offset: first.offset })
     }
 }

@@ -3,19 +3,19 @@
 use proto::ids::{LogIndex, Term};
 use raft::{GetEntriesContext, Storage, StorageError};
 
-use crate::group::log::disk_model::{Content, Disk, Random, append_flushed, entry, start};
-use crate::group::log::log::Log;
-use crate::group::log::verdict::Judgement;
-use crate::group::log::vote::Healing;
-use crate::group::log::walk::SnapshotMark;
+use crate::group::log::disk_model::{DiskModel, LogContent, ModelRandom, append_flushed, entry, start};
+use crate::group::log::log::LogStore;
+use crate::group::log::verdict::LogVerdict;
+use crate::group::log::vote::LogLoss;
+use crate::group::log::walk::SnapshotId;
 use crate::seam::profile::scaled;
 
-fn mark(index: u64, term: u64) -> SnapshotMark {
-    SnapshotMark { index: LogIndex(index), term: Term(term) }
+fn mark(index: u64, term: u64) -> SnapshotId {
+    SnapshotId { index: LogIndex(index), term: Term(term) }
 }
 
 /// Six segments; term 1 up to entry 20, then term 2.
-fn several_segments() -> (Disk, Log, Content) {
+fn several_segments() -> (DiskModel, LogStore, LogContent) {
     let (mut disk, mut log) = start(4096);
     while disk.segments.len() < 7 {
         let index = log.last_index().unwrap() + 1;
@@ -25,7 +25,7 @@ fn several_segments() -> (Disk, Log, Content) {
     (disk, log, content)
 }
 
-fn entries(log: &Log, low: u64) -> Result<usize, raft::Error> {
+fn entries(log: &LogStore, low: u64) -> Result<usize, raft::Error> {
     log.entries(low, log.last_index().unwrap() + 1, None, GetEntriesContext::empty(true)).map(|entries| entries.len())
 }
 
@@ -42,8 +42,8 @@ fn truncated_log_starts_after_its_snapshots() {
         for newer in [older, (older + 5).min(last), last] {
             let marks = [mark(older, term(older)), mark(newer, term(newer))];
             let marks = if older == newer { &marks[1..] } else { &marks[..] };
-            let (log, content) = disk.recover_with(u64::MAX, marks, Healing::Whole).unwrap();
-            assert_eq!(log.judgement(), Judgement::Clean);
+            let (log, content) = disk.recover_with(u64::MAX, marks, LogLoss::Nothing).unwrap();
+            assert_eq!(log.judgement(), LogVerdict::Clean);
             assert_eq!(content[..], whole[newer as usize..], "{older} {newer}");
             // The log begins as early as its segments allow: after the older snapshot, or at the first entry.
             let first = if end.is_some() { older + 1 } else { 1 };
@@ -75,8 +75,8 @@ fn truncated_log_does_not_begin_with_replaced_entries_that_no_snapshot_reaches()
         let end = log.compact(LogIndex(index));
         assert_eq!(restarted.compact(LogIndex(index)), end);
         disk.segments.retain(|id, _| end.is_none_or(|end| *id >= end.0));
-        let (again, content) = disk.recover_with(u64::MAX, &[mark(index, 2)], Healing::Rot).unwrap();
-        assert_eq!((again.judgement(), content.len() as u64), (Judgement::Clean, 41 - index), "after {index}");
+        let (again, content) = disk.recover_with(u64::MAX, &[mark(index, 2)], LogLoss::Corruption).unwrap();
+        assert_eq!((again.judgement(), content.len() as u64), (LogVerdict::Clean, 41 - index), "after {index}");
     }
     assert!(disk.segments.len() <= 3, "{:?}", disk.segments.keys());
 }
@@ -84,7 +84,7 @@ fn truncated_log_does_not_begin_with_replaced_entries_that_no_snapshot_reaches()
 #[test]
 fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost() {
     let (disk, _, whole) = several_segments();
-    let (mut random, last) = (Random::new(5), whole.len() as u64);
+    let (mut random, last) = (ModelRandom::new(5), whole.len() as u64);
     let mut clean = 0;
     for turn in 0..scaled(3000) {
         let at = 1 + random.below(last);
@@ -106,19 +106,19 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
                 }
             }
         }
-        let (log, content) = damaged.recover_with(u64::MAX, &[newest], Healing::Rot).unwrap();
+        let (log, content) = damaged.recover_with(u64::MAX, &[newest], LogLoss::Corruption).unwrap();
         let rest = &whole[at as usize..];
         assert_eq!(content[..], rest[..content.len()], "turn {turn}");
-        assert!(content.len() == rest.len() || log.lost() != Healing::Whole, "turn {turn}: {:?}", log.judgement());
-        clean += usize::from(log.lost() == Healing::Whole);
+        assert!(content.len() == rest.len() || log.loss() != LogLoss::Nothing, "turn {turn}: {:?}", log.judgement());
+        clean += usize::from(log.loss() == LogLoss::Nothing);
         // The log continues, and the next start is clean.
         let mut log = log;
         damaged.settle(&mut log);
         for _ in 0..9 {
             append_flushed(&mut damaged, &mut log, 3, 300);
         }
-        let (log, again) = damaged.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
-        assert_eq!((log.judgement(), again.len()), (Judgement::Clean, content.len() + 9), "turn {turn}");
+        let (log, again) = damaged.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
+        assert_eq!((log.judgement(), again.len()), (LogVerdict::Clean, content.len() + 9), "turn {turn}");
         assert_eq!(again[..content.len()], content[..], "turn {turn}");
     }
     assert!(clean as u64 > scaled(500), "{clean}");
@@ -128,14 +128,14 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
 #[test]
 fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
     let (disk, _, whole) = several_segments();
-    let (mut random, last) = (Random::new(7), whole.len() as u64);
+    let (mut random, last) = (ModelRandom::new(7), whole.len() as u64);
     for turn in 0..scaled(6000) {
         let at = 1 + random.below(last);
         let newest = mark(at, whole[at as usize - 1].0);
         let mut damaged = disk.clone();
         let bytes = damaged.segments.get_mut(&(1 + random.below(6))).unwrap();
         let length = 8 * (1 + random.below(200)) as usize;
-        let place = |random: &mut Random| 512 + 8 * random.below((3584 - length as u64) / 8) as usize;
+        let place = |random: &mut ModelRandom| 512 + 8 * random.below((3584 - length as u64) / 8) as usize;
         let (source, target) = (place(&mut random), place(&mut random));
         if random.below(2) == 0 {
             bytes.copy_within(source..source + length, target);
@@ -144,14 +144,14 @@ fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
             bytes[target..target + length].copy_from_slice(&one);
             bytes[source..source + length].copy_from_slice(&other);
         }
-        let (mut log, content) = damaged.recover_with(u64::MAX, &[newest], Healing::Rot).unwrap();
+        let (mut log, content) = damaged.recover_with(u64::MAX, &[newest], LogLoss::Corruption).unwrap();
         let rest = &whole[at as usize..];
         assert_eq!(content[..], rest[..content.len()], "turn {turn}");
-        assert!(content.len() == rest.len() || log.lost() != Healing::Whole, "turn {turn}: {:?}", log.judgement());
+        assert!(content.len() == rest.len() || log.loss() != LogLoss::Nothing, "turn {turn}: {:?}", log.judgement());
         damaged.settle(&mut log);
         append_flushed(&mut damaged, &mut log, 3, 300);
-        let (log, again) = damaged.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
-        assert_eq!((log.judgement(), again.len()), (Judgement::Clean, content.len() + 1), "turn {turn}");
+        let (log, again) = damaged.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
+        assert_eq!((log.judgement(), again.len()), (LogVerdict::Clean, content.len() + 1), "turn {turn}");
     }
 }
 
@@ -171,17 +171,17 @@ fn log_continues_after_a_snapshot_of_another_node() {
         let mut log = log.install(newest);
         if !restarts {
             disk.settle(&mut log);
-            let (again, content) = disk.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
-            assert_eq!((content.len(), again.judgement()), (0, Judgement::Clean), "with nothing after it yet");
+            let (again, content) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
+            assert_eq!((content.len(), again.judgement()), (0, LogVerdict::Clean), "with nothing after it yet");
         }
-        let begins = |log: &Log| {
+        let begins = |log: &LogStore| {
             assert_eq!((log.first_index().unwrap(), log.last_index().unwrap()), (last + 5, last + 4));
             assert_eq!((log.term(last + 4).unwrap(), log.commit().0), (4, last + 4));
         };
         begins(&log);
         if restarts {
-            let (again, content) = disk.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
-            assert_eq!((content.len(), again.lost()), (0, Healing::Whole), "{:?}", again.judgement());
+            let (again, content) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
+            assert_eq!((content.len(), again.loss()), (0, LogLoss::Nothing), "{:?}", again.judgement());
             begins(&again);
             log = again;
             disk.settle(&mut log);
@@ -190,20 +190,20 @@ fn log_continues_after_a_snapshot_of_another_node() {
         for _ in 0..40 {
             append_flushed(&mut disk, &mut log, 4, 100);
         }
-        let (again, content) = disk.recover_with(u64::MAX, &[newest], Healing::Whole).unwrap();
-        assert_eq!((content.len(), again.judgement()), (40, Judgement::Clean), "stale {stale} restarts {restarts}");
+        let (again, content) = disk.recover_with(u64::MAX, &[newest], LogLoss::Nothing).unwrap();
+        assert_eq!((content.len(), again.judgement()), (40, LogVerdict::Clean), "stale {stale} restarts {restarts}");
         // A later snapshot of this node, and a log that continues after both.
         let later = mark(last + 20, 4);
-        let (mut again, content) = disk.recover_with(u64::MAX, &[newest, later], Healing::Whole).unwrap();
-        assert_eq!((content.len(), again.judgement()), (24, Judgement::Clean));
+        let (mut again, content) = disk.recover_with(u64::MAX, &[newest, later], LogLoss::Nothing).unwrap();
+        assert_eq!((content.len(), again.judgement()), (24, LogVerdict::Clean));
         again.set_applied(last + 44);
         let end = again.compact(newest.index).or_else(|| again.compact(later.index));
         disk.segments.retain(|id, _| end.is_none_or(|end| *id >= end.0));
-        let (again, content) = disk.recover_with(u64::MAX, &[later], Healing::Whole).unwrap();
-        assert_eq!((content.len(), again.judgement()), (24, Judgement::Clean));
+        let (again, content) = disk.recover_with(u64::MAX, &[later], LogLoss::Nothing).unwrap();
+        assert_eq!((content.len(), again.judgement()), (24, LogVerdict::Clean));
         // Without the snapshot after which it begins, the log has lost all earlier entries.
-        let (lost, content) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
-        assert!(lost.lost() == Healing::Rot && content.len() as u64 <= last, "{:?}", lost.judgement());
+        let (lost, content) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
+        assert!(lost.loss() == LogLoss::Corruption && content.len() as u64 <= last, "{:?}", lost.judgement());
     }
 }
 
@@ -212,37 +212,37 @@ fn log_continues_after_a_snapshot_of_another_node() {
 fn log_that_begins_anew_after_a_snapshot_and_has_no_segment_yet_is_clean() {
     let (disk, _, content) = several_segments();
     let last = content.len() as u64;
-    let (log, _) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
+    let (log, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
     let mut installed = log.install(mark(last + 5, 4));
     let mut disk = disk;
     disk.settle(&mut installed);
     disk.segments.clear();
-    let (mut again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], Healing::Whole).unwrap();
-    assert_eq!((again.judgement(), content.len()), (Judgement::Clean, 0));
+    let (mut again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], LogLoss::Nothing).unwrap();
+    assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, 0));
     disk.settle(&mut again);
     for _ in 0..40 {
         append_flushed(&mut disk, &mut again, 4, 100);
     }
-    let (again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], Healing::Whole).unwrap();
-    assert_eq!((again.judgement(), content.len()), (Judgement::Clean, 40));
+    let (again, content) = disk.recover_with(u64::MAX, &[mark(last + 5, 4)], LogLoss::Nothing).unwrap();
+    assert_eq!((again.judgement(), content.len()), (LogVerdict::Clean, 40));
 }
 
 #[test]
-fn log_without_files_heals_from_the_beginning() {
+fn log_without_files_is_repaired_from_the_beginning() {
     let (disk, _, _) = several_segments();
     let mut bare = disk.clone();
     bare.segments.clear();
-    let (mut log, content) = bare.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
-    assert_eq!((content.len(), log.lost()), (0, Healing::Rot));
+    let (mut log, content) = bare.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
+    assert_eq!((content.len(), log.loss()), (0, LogLoss::Corruption));
     bare.settle(&mut log);
     append_flushed(&mut bare, &mut log, 7, 100);
     assert_eq!(bare.recover().unwrap().1.len(), 1);
     // And it accepts a snapshot of another node at once.
-    let (log, _) = disk.recover_with(u64::MAX, &[], Healing::Rot).unwrap();
+    let (log, _) = disk.recover_with(u64::MAX, &[], LogLoss::Corruption).unwrap();
     let mut installed = log.install(mark(1000, 9));
     let mut disk = disk;
     disk.settle(&mut installed);
     append_flushed(&mut disk, &mut installed, 9, 100);
-    let (log, content) = disk.recover_with(u64::MAX, &[mark(1000, 9)], Healing::Whole).unwrap();
-    assert_eq!((log.judgement(), content.len()), (Judgement::Clean, 1));
+    let (log, content) = disk.recover_with(u64::MAX, &[mark(1000, 9)], LogLoss::Nothing).unwrap();
+    assert_eq!((log.judgement(), content.len()), (LogVerdict::Clean, 1));
 }

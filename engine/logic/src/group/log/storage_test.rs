@@ -4,9 +4,9 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use raft::storage::MemStorage;
 use raft::{Error, GetEntriesContext, Storage, StorageError};
 
-use crate::group::log::disk_model::{Disk, append_flushed, entry, start};
+use crate::group::log::disk_model::{DiskModel, append_flushed, entry, start};
 use crate::group::log::fetch::{FETCHES_RUNNING_MAX, FETCHES_WAITING_MAX, FetchError};
-use crate::group::log::log::{AppendMark, Log};
+use crate::group::log::log::{AppendSeq, LogStore};
 use crate::group::log::segments::FLUSH_BYTES_MAX;
 use crate::group::log::tail::CACHE_BYTES_MAX;
 use crate::seam::io::{DiskError, LogFile, SegmentId};
@@ -223,7 +223,7 @@ fn replaced_entries_are_settled_together_with_their_replacements() {
 
 #[test]
 fn segment_is_requested_ahead_and_a_full_disk_is_reported() {
-    let mut disk = Disk::new(4096);
+    let mut disk = DiskModel::new(4096);
     let mut log = disk.recover().unwrap().0;
     log.append(&batch(1, &[1]), 0);
     assert!(log.take_flush().is_none(), "there is no segment yet");
@@ -237,12 +237,12 @@ fn segment_is_requested_ahead_and_a_full_disk_is_reported() {
     log.on_prepared(second, Err(DiskError::NoSpace));
     assert!(log.is_full() && log.take_prepare().is_none());
     // Entries that fit are still flushed; the others wait.
-    let room = log.room_bytes();
+    let free_bytes = log.free_bytes();
     log.append(&[entry(2, 1, vec![0; 1500]), entry(3, 1, vec![0; 1500]), entry(4, 1, vec![0; 1500])], 0);
     let flush = log.take_flush().unwrap();
     disk.write(&flush.writes);
     assert_eq!(log.on_flushed(flush.round).index, LogIndex(3));
-    assert!(log.take_flush().is_none() && log.waiting_bytes() == 1500 && log.room_bytes() < room);
+    assert!(log.take_flush().is_none() && log.waiting_bytes() == 1500 && log.free_bytes() < free_bytes);
     log.retry_prepare();
     let (again, _) = log.take_prepare().unwrap();
     assert_eq!(again, second);
@@ -269,7 +269,7 @@ fn large_batch_is_flushed_in_parts_over_several_segments() {
             disk.write(&flush.writes);
             let flushed = log.on_flushed(flush.round);
             assert_eq!(flushed.upto == mark, flushed.index.0 == 60);
-            assert!(flushed.upto == mark || flushed.upto == AppendMark(0));
+            assert!(flushed.upto == mark || flushed.upto == AppendSeq(0));
             flushes += 1;
         }
     }
@@ -278,7 +278,7 @@ fn large_batch_is_flushed_in_parts_over_several_segments() {
 }
 
 /// A log whose first entries left memory, all applied.
-fn large() -> (Disk, Log) {
+fn large() -> (DiskModel, LogStore) {
     let (mut disk, mut log) = start(4 << 20);
     let count = CACHE_BYTES_MAX as u64 / 1000 * 2;
     let mut index = 1;
@@ -294,7 +294,7 @@ fn large() -> (Disk, Log) {
     (disk, log)
 }
 
-fn read(disk: &mut Disk, log: &mut Log) -> Result<usize, FetchError> {
+fn read(disk: &mut DiskModel, log: &mut LogStore) -> Result<usize, FetchError> {
     let fetch = log.take_fetch().unwrap();
     assert!(fetch.length < 2 << 20, "{fetch:?}");
     let bytes = disk.file(LogFile::Segment(fetch.segment))[fetch.offset as usize..][..fetch.length as usize].to_vec();
@@ -341,7 +341,7 @@ fn entries_outside_the_cache_are_fetched_unchanged() {
 #[test]
 fn requests_for_old_entries_are_bounded_and_share_a_read() {
     let (mut disk, mut log) = large();
-    let ask = |log: &Log, low| assert!(log.entries(low, low + 1, None, GetEntriesContext::empty(true)).is_err());
+    let ask = |log: &LogStore, low| assert!(log.entries(low, low + 1, None, GetEntriesContext::empty(true)).is_err());
     for _ in 0..3 {
         ask(&log, 1);
     }
@@ -378,10 +378,10 @@ fn corruption_in_fetched_entries_is_reported_and_never_passed_on() {
     bytes[fetch.length as usize / 2] ^= 1;
     let error = log.on_fetched(fetch.id, Ok(&bytes)).unwrap_err();
     assert!(matches!(error, FetchError::Entry { .. }), "{error}");
-    let upto = log.rot().unwrap().upto.0;
+    let upto = log.corruption().unwrap().upto.0;
     // The device returns fewer bytes than requested.
     assert!(log.entries(upto + 1, upto + 2, None, GetEntriesContext::empty(true)).is_err());
     let fetch = log.take_fetch().unwrap();
     assert!(log.on_fetched(fetch.id, Ok(&[])).is_err());
-    assert!(log.rot().unwrap().upto.0 > upto);
+    assert!(log.corruption().unwrap().upto.0 > upto);
 }

@@ -4,46 +4,46 @@ use std::fmt;
 
 use proto::ids::{LogIndex, Term};
 
-use crate::group::log::layout::{HeaderError, Position, Reason, StoreId};
+use crate::group::log::layout::{EntryError, HeaderError, LogPosition, StoreId};
 use crate::seam::io::SegmentId;
 
 /// State of the end of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Judgement {
+pub enum LogVerdict {
     /// Every round is complete, and nothing comes after the last one.
     Clean,
     /// The last round was never finished, hence never acknowledged. Its damaged part is dropped.
-    Torn(Finding),
+    Torn(LogFinding),
     /// Entries may be missing that were acknowledged. This cannot be decided here.
-    Uncertain(Finding),
+    Uncertain(LogFinding),
     /// Durable entries are missing or damaged.
-    Rot(Finding),
+    Corrupt(LogFinding),
 }
 
 /// Where the log ends too early, and the evidence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Finding {
+pub struct LogFinding {
     /// Where the intact part of the log ends.
-    pub at: Position,
+    pub at: LogPosition,
     /// What is wrong there.
-    pub fault: Fault,
+    pub fault: LogFault,
     /// The last intact entry.
     pub last: LogIndex,
     /// Its flush round; 0 if there is none.
     pub round: u64,
     /// The proof that more was durable.
-    pub proof: Option<Proof>,
+    pub proof: Option<DurabilityProof>,
     /// Whether the identifier of the missing round is there.
-    pub identifier: Trace,
+    pub identifier: IdentifierStatus,
     /// Bytes after the end.
     pub remains: u64,
 }
 
 /// What is wrong at a position in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum LogFault {
     /// There is no entry.
-    Entry(Reason),
+    Entry(EntryError),
     /// An intact entry that is out of order.
     Order {
         /// Its index.
@@ -66,37 +66,41 @@ pub enum Fault {
     },
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for LogFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {} (intact up to index {}, flush round {}", self.at, self.fault, self.last, self.round)?;
         match self.proof {
             None => {}
-            Some(Proof::Entry { at, round }) => write!(f, "; the entry of round {round} at {at} was written later")?,
-            Some(Proof::Identifier { round }) => write!(f, "; round {round} was written later")?,
-            Some(Proof::Segment { segment }) => write!(f, "; segment {} was made later", segment.0)?,
-            Some(Proof::Sequence) => write!(f, "; the segment was in use")?,
-            Some(Proof::Intact) => write!(f, "; the entry there is intact, so it was not torn")?,
-            Some(Proof::Snapshot { index }) => write!(f, "; the snapshot up to index {index} cannot be read")?,
+            Some(DurabilityProof::Entry { at, round }) => {
+                write!(f, "; the entry of round {round} at {at} was written later")?
+            }
+            Some(DurabilityProof::Identifier { round }) => write!(f, "; round {round} was written later")?,
+            Some(DurabilityProof::Segment { segment }) => write!(f, "; segment {} was made later", segment.0)?,
+            Some(DurabilityProof::Sequence) => write!(f, "; the segment was in use")?,
+            Some(DurabilityProof::Intact) => write!(f, "; the entry there is intact, so it was not torn")?,
+            Some(DurabilityProof::Snapshot { index }) => {
+                write!(f, "; the snapshot up to index {index} cannot be read")?
+            }
         }
         match self.identifier {
-            Trace::Absent => {}
-            Trace::Present { round } => write!(f, "; the identifier of round {round} is there")?,
-            Trace::Unreadable { round } => write!(f, "; the identifier of round {round} cannot be read")?,
+            IdentifierStatus::Absent => {}
+            IdentifierStatus::Present { round } => write!(f, "; the identifier of round {round} is there")?,
+            IdentifierStatus::Unreadable { round } => write!(f, "; the identifier of round {round} cannot be read")?,
         }
         write!(f, "; {} bytes after it)", self.remains)
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for LogFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Fault::Entry(reason) => write!(f, "no entry: {reason}"),
-            Fault::Order { index, term, round } => {
+            LogFault::Entry(reason) => write!(f, "no entry: {reason}"),
+            LogFault::Order { index, term, round } => {
                 write!(f, "entry {index} of term {} and round {round} is out of order", term.0)
             }
-            Fault::Missing => f.write_str("the file of the segment is missing"),
-            Fault::Header(error) => write!(f, "{error}"),
-            Fault::Stray { segment, signature } => {
+            LogFault::Missing => f.write_str("the file of the segment is missing"),
+            LogFault::Header(error) => write!(f, "{error}"),
+            LogFault::Stray { segment, signature } => {
                 write!(f, "the header belongs to segment {} with signature {signature}", segment.0)
             }
         }
@@ -105,11 +109,11 @@ impl fmt::Display for Fault {
 
 /// The proof that the log was durable past a position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Proof {
+pub enum DurabilityProof {
     /// A later entry.
     Entry {
         /// Where it is.
-        at: Position,
+        at: LogPosition,
         /// Its round.
         round: u64,
     },
@@ -136,7 +140,7 @@ pub enum Proof {
 
 /// Whether the identifier of the missing round is there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Trace {
+pub enum IdentifierStatus {
     /// Its slot is readable, and it is not there.
     Absent,
     /// It is there.
@@ -156,10 +160,10 @@ pub enum Trace {
 pub enum RecoverError {
     /// Durable entries are damaged or missing.
     #[error("the log lost entries that were durable: {0}; {REMEDY}")]
-    Rot(Finding),
+    Corrupt(LogFinding),
     /// Entries are missing that may have been acknowledged.
     #[error("the log may have lost entries that were acknowledged: {0}; {REMEDY}")]
-    Uncertain(Finding),
+    Uncertain(LogFinding),
     /// The log has a higher term than the vote file.
     #[error(
         "entry {index} has term {entry_term}, but the vote file only knows term {vote_term}: term and vote are lost; \
@@ -167,7 +171,7 @@ pub enum RecoverError {
          again",
         index = .index.0, entry_term = .entry_term.0, vote_term = .vote_term.0
     )]
-    Amnesia {
+    VoteLost {
         /// Which entry.
         index: LogIndex,
         /// Its term.

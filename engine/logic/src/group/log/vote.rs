@@ -9,7 +9,7 @@
 //! 32   8   node voted for in that term; 0 if none
 //! 40   8   node whose vote it is
 //! 48   16  cluster
-//! 64   1   what the log lost, while it is being healed (`Healing`)
+//! 64   1   what the log lost, while it is being healed (`LogLoss`)
 //! 65   1   1 if other nodes vote, too
 //! 66   442 zero
 //! 508  4   CRC-32 of bytes 0..508
@@ -41,7 +41,7 @@ pub struct Vote {
     /// The node that votes.
     pub node: NodeId,
     /// What the log lost and this node may have acknowledged. Durable before anything in the log is changed.
-    pub healing: Healing,
+    pub log_loss: LogLoss,
     /// Whether other nodes vote, too. Durable before anything in the log relies on it: a log that lost its end may not
     /// know them any more.
     pub others_vote: bool,
@@ -50,14 +50,14 @@ pub struct Vote {
 /// What a log lost. It stays set until the log has everything again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[repr(u8)]
-pub enum Healing {
+pub enum LogLoss {
     /// Nothing.
     #[default]
-    Whole = 0,
+    Nothing = 0,
     /// Its last round, which was perhaps acknowledged.
     Uncertain = 1,
     /// Entries that were durable.
-    Rot = 2,
+    Corruption = 2,
 }
 
 /// Neither copy can be read: the node may have voted and does not know for whom.
@@ -67,12 +67,12 @@ pub enum Healing {
      restore the directory as it was. If that is impossible, start the node with --rejoin to add it to the cluster \
      again"
 )]
-pub struct Amnesia;
+pub struct VoteLost;
 
 /// The content of a copy.
-enum Copy {
+enum VoteCopy {
     Zero,
-    Whole(Vote),
+    Intact(Vote),
     Bad,
 }
 
@@ -95,7 +95,7 @@ impl Vote {
         sector[32..40].copy_from_slice(&self.voted.0.to_le_bytes());
         sector[40..48].copy_from_slice(&self.node.0.to_le_bytes());
         sector[48..64].copy_from_slice(&self.cluster.0.to_le_bytes());
-        sector[64] = self.healing as u8;
+        sector[64] = self.log_loss as u8;
         sector[65] = self.others_vote.into();
         let crc = crc32fast::hash(&sector[..CRC_AT]);
         sector[CRC_AT..].copy_from_slice(&crc.to_le_bytes());
@@ -106,42 +106,42 @@ impl Vote {
     ///
     /// If one copy is zero and the other damaged, the vote is lost too. The first copy is written before the second, so
     /// a damaged first copy beside a zero second one may have had a vote.
-    pub fn choose(copies: [&[u8; SECTOR_BYTES]; 2]) -> Result<Option<Vote>, Amnesia> {
+    pub fn choose(copies: [&[u8; SECTOR_BYTES]; 2]) -> Result<Option<Vote>, VoteLost> {
         match copies.map(Vote::read) {
-            [Copy::Zero, Copy::Zero] => Ok(None),
-            [Copy::Whole(a), Copy::Whole(b)] => Ok(Some(if b.counter > a.counter { b } else { a })),
-            [Copy::Whole(vote), _] | [_, Copy::Whole(vote)] => Ok(Some(vote)),
-            [Copy::Bad, _] | [_, Copy::Bad] => Err(Amnesia),
+            [VoteCopy::Zero, VoteCopy::Zero] => Ok(None),
+            [VoteCopy::Intact(a), VoteCopy::Intact(b)] => Ok(Some(if b.counter > a.counter { b } else { a })),
+            [VoteCopy::Intact(vote), _] | [_, VoteCopy::Intact(vote)] => Ok(Some(vote)),
+            [VoteCopy::Bad, _] | [_, VoteCopy::Bad] => Err(VoteLost),
         }
     }
 
-    fn read(sector: &[u8; SECTOR_BYTES]) -> Copy {
+    fn read(sector: &[u8; SECTOR_BYTES]) -> VoteCopy {
         if sector.iter().all(|byte| *byte == 0) {
-            return Copy::Zero;
+            return VoteCopy::Zero;
         }
         let u64_at = |at: usize| u64::from_le_bytes(sector[at..at + 8].try_into().expect("eight bytes were asked for"));
         let crc = u32::from_le_bytes(sector[CRC_AT..].try_into().expect("the CRC is the last four bytes"));
-        let whole = &sector[0..8] == MAGIC
+        let is_intact = &sector[0..8] == MAGIC
             && u16::from_le_bytes([sector[8], sector[9]]) == VERSION
             && crc32fast::hash(&sector[..CRC_AT]) == crc;
-        if !whole {
-            return Copy::Bad;
+        if !is_intact {
+            return VoteCopy::Bad;
         }
         let (counter, term) = (u64_at(16), u64_at(24));
-        let healing = match sector[64] {
-            0 => Healing::Whole,
-            1 => Healing::Uncertain,
-            2 => Healing::Rot,
-            _ => return Copy::Bad,
+        let log_loss = match sector[64] {
+            0 => LogLoss::Nothing,
+            1 => LogLoss::Uncertain,
+            2 => LogLoss::Corruption,
+            _ => return VoteCopy::Bad,
         };
         if counter > POSITION_MAX || term > POSITION_MAX {
-            return Copy::Bad;
+            return VoteCopy::Bad;
         }
-        Copy::Whole(Vote {
+        VoteCopy::Intact(Vote {
             counter,
             term: Term(term),
             voted: NodeId(u64_at(32)),
-            healing,
+            log_loss,
             others_vote: sector[65] != 0,
             node: NodeId(u64_at(40)),
             cluster: ClusterId(u128::from_le_bytes(sector[48..64].try_into().expect("sixteen bytes were asked for"))),
@@ -163,7 +163,7 @@ mod tests {
             voted: NodeId(2),
             cluster: ClusterId(77),
             node: NodeId(1),
-            healing: Healing::Rot,
+            log_loss: LogLoss::Corruption,
             others_vote: true,
         }
     }
@@ -187,9 +187,9 @@ mod tests {
     #[test]
     fn never_written_is_none_and_both_bad_is_amnesia() {
         assert_eq!(Vote::choose([&ZERO, &ZERO]), Ok(None));
-        assert_eq!(Vote::choose([&bad(), &bad()]), Err(Amnesia));
-        assert_eq!(Vote::choose([&bad(), &ZERO]), Err(Amnesia));
-        assert_eq!(Vote::choose([&ZERO, &bad()]), Err(Amnesia));
+        assert_eq!(Vote::choose([&bad(), &bad()]), Err(VoteLost));
+        assert_eq!(Vote::choose([&bad(), &ZERO]), Err(VoteLost));
+        assert_eq!(Vote::choose([&ZERO, &bad()]), Err(VoteLost));
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         for huge in [POSITION_MAX + 1, u64::MAX] {
             for bad in [Vote { counter: huge, ..most }, Vote { term: Term(huge), ..most }] {
                 assert_eq!(Vote::choose([&good.encode(), &bad.encode()]), Ok(Some(good)), "{bad:?}");
-                assert_eq!(Vote::choose([&bad.encode(), &bad.encode()]), Err(Amnesia), "{bad:?}");
+                assert_eq!(Vote::choose([&bad.encode(), &bad.encode()]), Err(VoteLost), "{bad:?}");
             }
         }
     }

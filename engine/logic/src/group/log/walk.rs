@@ -7,11 +7,11 @@
 use proto::ids::{LogIndex, Term};
 
 use crate::group::log::layout::{
-    EntryHeader, EntryKind, Found, Position, Reader, SEAL_BYTES, SEGMENT_FIRST, SEGMENT_HEADER_BYTES,
+    DecodedEntry, EntryHeader, EntryKind, LogPosition, SEAL_BYTES, SEGMENT_FIRST, SEGMENT_HEADER_BYTES, SegmentReader,
 };
 use crate::group::log::rounds::Rounds;
-use crate::group::log::runs::{Runs, Terms};
-use crate::group::log::verdict::{Fault, Proof};
+use crate::group::log::runs::{EntryIndex, TermIndex};
+use crate::group::log::verdict::{DurabilityProof, LogFault};
 use crate::seam::io::SegmentId;
 use crate::seam::mutant::Mutant;
 
@@ -20,7 +20,7 @@ const REMAINS_ROUNDS_MAX: usize = 16;
 
 /// The position of a snapshot in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct SnapshotMark {
+pub struct SnapshotId {
     /// The last entry that the snapshot covers.
     pub index: LogIndex,
     /// Its term.
@@ -28,30 +28,30 @@ pub struct SnapshotMark {
 }
 
 /// A segment as found, or why the whole segment is unusable.
-pub(super) struct Slot<'a> {
+pub(super) struct SegmentSlot<'a> {
     pub segment: SegmentId,
-    pub reader: Result<Reader<'a>, Fault>,
+    pub reader: Result<SegmentReader<'a>, LogFault>,
 }
 
 /// Where to continue reading.
 #[derive(Clone, Copy)]
-struct Cursor {
+struct ScanCursor {
     slot: usize,
     offset: u32,
     // The next entry is accepted without regard to those before it.
-    leaps: bool,
+    skips_damage: bool,
 }
 
 /// The result of reading a log from its beginning.
-pub(super) struct Walk {
+pub(super) struct LogScan {
     // Entries up to this one are not needed; index 0 without a snapshot.
-    pub snapshot: SnapshotMark,
+    pub snapshot: SnapshotId,
     // No entry is missing from this one on.
     pub first: u64,
     // No entry in the segments counts.
-    pub begins_anew: bool,
+    pub starts_over: bool,
     // Where the next entry is expected.
-    pub end: Position,
+    pub end: LogPosition,
     pub sealed: bool,
     pub last: u64,
     // The highest index of a replaced entry.
@@ -62,20 +62,20 @@ pub(super) struct Walk {
     // These describe the round of the last entry.
     pub round: u64,
     pub round_durable: u64,
-    pub round_start: Position,
+    pub round_start: LogPosition,
     pub round_whole: bool,
     pub entry_bytes: u64,
-    pub runs: Runs,
-    pub terms: Terms,
+    pub runs: EntryIndex,
+    pub terms: TermIndex,
 }
 
-impl Default for Walk {
-    fn default() -> Walk {
-        Walk {
-            snapshot: SnapshotMark::default(),
+impl Default for LogScan {
+    fn default() -> LogScan {
+        LogScan {
+            snapshot: SnapshotId::default(),
             first: 1,
-            begins_anew: false,
-            end: Position::first(SEGMENT_FIRST),
+            starts_over: false,
+            end: LogPosition::first(SEGMENT_FIRST),
             sealed: false,
             last: 0,
             replaced_upto: 0,
@@ -84,42 +84,42 @@ impl Default for Walk {
             term_max: (LogIndex(0), Term(0)),
             round: 0,
             round_durable: 0,
-            round_start: Position::first(SEGMENT_FIRST),
+            round_start: LogPosition::first(SEGMENT_FIRST),
             round_whole: true,
             entry_bytes: 0,
-            runs: Runs::default(),
-            terms: Terms::default(),
+            runs: EntryIndex::default(),
+            terms: TermIndex::default(),
         }
     }
 }
 
 /// Whether there is still room for the seal after an entry, as there is after every entry that was written.
-fn leaves_room(reader: &Reader<'_>, found: &Found<'_>) -> bool {
+fn leaves_space_for_seal(reader: &SegmentReader<'_>, found: &DecodedEntry<'_>) -> bool {
     found.header.kind == EntryKind::Seal || found.next + SEAL_BYTES <= reader.header().segment_bytes
 }
 
 /// Whether an entry is at or after the start of its round. If not, it is not where it was written.
-fn is_in_its_round(segment: SegmentId, found: &Found<'_>) -> bool {
-    found.round_start(segment) <= Position { segment, offset: found.offset }
+fn is_in_its_round(segment: SegmentId, found: &DecodedEntry<'_>) -> bool {
+    found.round_start(segment) <= LogPosition { segment, offset: found.offset }
 }
 
-impl Walk {
+impl LogScan {
     /// Begins to read a log after that snapshot.
-    pub fn after(snapshot: SnapshotMark) -> Walk {
-        Walk { snapshot, ..Walk::default() }
+    pub fn after(snapshot: SnapshotId) -> LogScan {
+        LogScan { snapshot, ..LogScan::default() }
     }
 
     /// Reads until an entry that is needed is damaged or missing. `None` if all segments were read.
-    pub fn run(&mut self, slots: &[Slot<'_>]) -> Option<Fault> {
+    pub fn run(&mut self, slots: &[SegmentSlot<'_>]) -> Option<LogFault> {
         // If the first segments were deleted, the log continues after a snapshot.
         let is_cut = slots.first().is_some_and(|slot| slot.segment != SEGMENT_FIRST);
-        let mut cursor = Cursor { slot: 0, offset: SEGMENT_HEADER_BYTES, leaps: is_cut };
+        let mut cursor = ScanCursor { slot: 0, offset: SEGMENT_HEADER_BYTES, skips_damage: is_cut };
         let mut fault = self.run_from(slots, &mut cursor);
-        if is_cut && self.round == 0 && matches!(fault, Some(Fault::Order { .. })) {
-            fault = Some(Fault::Missing); // No snapshot covers the earlier entries.
+        if is_cut && self.round == 0 && matches!(fault, Some(LogFault::Order { .. })) {
+            fault = Some(LogFault::Missing); // No snapshot covers the earlier entries.
         }
         while fault.is_some()
-            && let Some(next) = self.leap(slots, cursor)
+            && let Some(next) = self.skip_damage(slots, cursor)
         {
             cursor = next;
             fault = self.run_from(slots, &mut cursor);
@@ -128,12 +128,12 @@ impl Walk {
         fault
     }
 
-    fn run_from(&mut self, slots: &[Slot<'_>], cursor: &mut Cursor) -> Option<Fault> {
+    fn run_from(&mut self, slots: &[SegmentSlot<'_>], cursor: &mut ScanCursor) -> Option<LogFault> {
         for (at, slot) in slots.iter().enumerate().skip(cursor.slot) {
             if at != cursor.slot {
-                *cursor = Cursor { slot: at, offset: SEGMENT_HEADER_BYTES, leaps: false };
+                *cursor = ScanCursor { slot: at, offset: SEGMENT_HEADER_BYTES, skips_damage: false };
             }
-            self.end = Position { segment: slot.segment, offset: cursor.offset };
+            self.end = LogPosition { segment: slot.segment, offset: cursor.offset };
             let reader = match &slot.reader {
                 Ok(reader) => reader,
                 Err(fault) => return Some(*fault),
@@ -142,21 +142,23 @@ impl Walk {
             while !self.sealed {
                 match reader.entry(cursor.offset) {
                     Ok(found)
-                        if leaves_room(reader, &found) && cursor.leaps && self.is_reached(slot.segment, &found) =>
+                        if leaves_space_for_seal(reader, &found)
+                            && cursor.skips_damage
+                            && self.is_reached(slot.segment, &found) =>
                     {
                         self.begin_at(found.header.index.0);
                         self.take(slot.segment, &found);
-                        *cursor = Cursor { slot: at, offset: found.next, leaps: false };
+                        *cursor = ScanCursor { slot: at, offset: found.next, skips_damage: false };
                     }
-                    Ok(found) if leaves_room(reader, &found) && self.follows(slot.segment, &found) => {
+                    Ok(found) if leaves_space_for_seal(reader, &found) && self.follows(slot.segment, &found) => {
                         self.take(slot.segment, &found);
-                        *cursor = Cursor { slot: at, offset: found.next, leaps: false };
+                        *cursor = ScanCursor { slot: at, offset: found.next, skips_damage: false };
                     }
                     Ok(found) => {
                         let EntryHeader { index, term, round, .. } = found.header;
-                        return Some(Fault::Order { index, term, round });
+                        return Some(LogFault::Order { index, term, round });
                     }
-                    Err(reason) => return Some(Fault::Entry(reason)),
+                    Err(reason) => return Some(LogFault::Entry(reason)),
                 }
             }
         }
@@ -164,8 +166,8 @@ impl Walk {
     }
 
     /// Where to continue after damage, if the snapshot covers everything in between.
-    fn leap(&self, slots: &[Slot<'_>], from: Cursor) -> Option<Cursor> {
-        if self.last >= self.snapshot.index.0 && !Mutant::LeapOverRot.is_planted() {
+    fn skip_damage(&self, slots: &[SegmentSlot<'_>], from: ScanCursor) -> Option<ScanCursor> {
+        if self.last >= self.snapshot.index.0 && !Mutant::LeapOverCorruption.is_planted() {
             return None;
         }
         for (at, slot) in slots.iter().enumerate().skip(from.slot) {
@@ -175,17 +177,18 @@ impl Walk {
                 .resync(offset)
                 .filter(|found| found.header.kind == EntryKind::Record && is_in_its_round(slot.segment, found));
             if let Some(found) = records.next() {
-                let cursor = Cursor { slot: at, offset: found.offset, leaps: true };
-                return (leaves_room(reader, &found) && self.is_reached(slot.segment, &found)).then_some(cursor);
+                let cursor = ScanCursor { slot: at, offset: found.offset, skips_damage: true };
+                return (leaves_space_for_seal(reader, &found) && self.is_reached(slot.segment, &found))
+                    .then_some(cursor);
             }
         }
         None
     }
 
     /// Whether the snapshot covers everything before this entry.
-    fn is_reached(&self, segment: SegmentId, found: &Found<'_>) -> bool {
+    fn is_reached(&self, segment: SegmentId, found: &DecodedEntry<'_>) -> bool {
         let EntryHeader { kind, index, .. } = found.header;
-        let is_near = index.0 <= self.snapshot.index.0 + 1 || Mutant::LeapOverRot.is_planted();
+        let is_near = index.0 <= self.snapshot.index.0 + 1 || Mutant::LeapOverCorruption.is_planted();
         kind == EntryKind::Record && index.0 > 0 && is_near && is_in_its_round(segment, found)
     }
 
@@ -194,13 +197,13 @@ impl Walk {
         self.first = index;
         self.last = index - 1;
         self.last_term = 0;
-        self.runs = Runs::default();
-        self.terms = Terms::default();
+        self.runs = EntryIndex::default();
+        self.terms = TermIndex::default();
     }
 
     /// The entries count only if they continue from the snapshot.
     fn conclude(&mut self) {
-        let SnapshotMark { index, term } = self.snapshot;
+        let SnapshotId { index, term } = self.snapshot;
         if index.0 == 0 {
             return;
         }
@@ -208,19 +211,19 @@ impl Walk {
         if self.last < index.0 || is_other {
             self.begin_at(index.0 + 1);
             self.last_term = term.0;
-            self.begins_anew = true;
+            self.starts_over = true;
         }
         self.commit = self.commit.max(index.0);
     }
 
     /// Whether this entry can come next.
-    fn follows(&self, segment: SegmentId, found: &Found<'_>) -> bool {
+    fn follows(&self, segment: SegmentId, found: &DecodedEntry<'_>) -> bool {
         let header = &found.header;
         let start = found.round_start(segment);
         let in_round = if header.round == self.round {
             !self.round_whole && header.durable == self.round_durable && start == self.round_start
         } else {
-            let here = Position { segment, offset: found.offset };
+            let here = LogPosition { segment, offset: found.offset };
             header.round > self.round && header.durable == self.round && start == here
         };
         let index = header.index.0;
@@ -237,9 +240,9 @@ impl Walk {
         in_round && in_order && header.commit <= header.index
     }
 
-    fn take(&mut self, segment: SegmentId, found: &Found<'_>) {
+    fn take(&mut self, segment: SegmentId, found: &DecodedEntry<'_>) {
         let header = &found.header;
-        let here = Position { segment, offset: found.offset };
+        let here = LogPosition { segment, offset: found.offset };
         if header.kind == EntryKind::Record {
             if header.index.0 <= self.last {
                 self.replaced_upto = self.replaced_upto.max(self.last);
@@ -258,9 +261,9 @@ impl Walk {
         self.round_whole = header.round_last;
         self.sealed = header.kind == EntryKind::Seal;
         self.end = if self.sealed {
-            Position::first(SegmentId(segment.0 + 1))
+            LogPosition::first(SegmentId(segment.0 + 1))
         } else {
-            Position { segment, offset: found.next }
+            LogPosition { segment, offset: found.next }
         };
     }
 }
@@ -271,9 +274,9 @@ fn max_by_term(known: (LogIndex, Term), header: &EntryHeader) -> (LogIndex, Term
 }
 
 /// The evidence about what was after the end of the log.
-pub(super) struct Evidence {
+pub(super) struct TailEvidence {
     // The furthest position that is proven: everything up to there was durable.
-    pub proven: (Position, Option<Proof>),
+    pub proven: (LogPosition, Option<DurabilityProof>),
     // Rounds of intact entries after the end. Without a proof there is at most one after the last round.
     pub rounds: Vec<u64>,
     pub round_max: u64,
@@ -286,10 +289,10 @@ pub(super) struct Evidence {
     pub cut: bool,
 }
 
-impl Evidence {
-    pub fn gather(walk: &Walk, readers: &[Reader<'_>], rounds: &Rounds<'_>) -> Evidence {
-        let mut evidence = Evidence {
-            proven: (Position::default(), None),
+impl TailEvidence {
+    pub fn gather(walk: &LogScan, readers: &[SegmentReader<'_>], rounds: &Rounds<'_>) -> TailEvidence {
+        let mut evidence = TailEvidence {
+            proven: (LogPosition::default(), None),
             rounds: Vec::new(),
             round_max: walk.round,
             signature_max: 0,
@@ -302,9 +305,9 @@ impl Evidence {
             let header = reader.header();
             evidence.signature_max = evidence.signature_max.max(header.signature);
             evidence.round_max = evidence.round_max.max(header.durable);
-            evidence.prove(header.durable_upto, Proof::Segment { segment: header.segment });
+            evidence.prove(header.durable_upto, DurabilityProof::Segment { segment: header.segment });
             if header.segment >= walk.end.segment {
-                evidence.look(walk, reader);
+                evidence.examine_tail(walk, reader);
             }
         }
         for record in rounds.records() {
@@ -312,7 +315,7 @@ impl Evidence {
             evidence.round_max = evidence.round_max.max(record.round);
             // The void records of a log that began anew refer to a position before which there is nothing.
             if !record.is_void() || record.durable > 0 {
-                evidence.prove(record.start, Proof::Identifier { round: record.round });
+                evidence.prove(record.start, DurabilityProof::Identifier { round: record.round });
             }
             // A torn round. Its remaining entries got an identifier when the log was mended.
             if record.round == walk.round && record.end == walk.end {
@@ -323,13 +326,13 @@ impl Evidence {
     }
 
     /// Examines what an open segment has after the end.
-    fn look(&mut self, walk: &Walk, reader: &Reader<'_>) {
+    fn examine_tail(&mut self, walk: &LogScan, reader: &SegmentReader<'_>) {
         let segment = reader.header().segment;
         let from = if segment == walk.end.segment { walk.end.offset } else { SEGMENT_HEADER_BYTES };
         self.remains += u64::from(reader.used_end(from) - from);
         for found in reader.resync(from) {
-            let (round, at) = (found.header.round, Position { segment, offset: found.offset });
-            self.prove(found.round_start(segment), Proof::Entry { at, round });
+            let (round, at) = (found.header.round, LogPosition { segment, offset: found.offset });
+            self.prove(found.round_start(segment), DurabilityProof::Entry { at, round });
             self.round_max = self.round_max.max(round);
             self.term_max = max_by_term(self.term_max, &found.header);
             if !self.rounds.contains(&round) && self.rounds.len() < REMAINS_ROUNDS_MAX {
@@ -338,7 +341,7 @@ impl Evidence {
         }
     }
 
-    fn prove(&mut self, upto: Position, proof: Proof) {
+    fn prove(&mut self, upto: LogPosition, proof: DurabilityProof) {
         if upto > self.proven.0 {
             self.proven = (upto, Some(proof));
         }

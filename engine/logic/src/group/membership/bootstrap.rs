@@ -17,11 +17,11 @@ use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
 /// Seed of the hash that mints the cluster's identity.
-const MINT_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"
+const CLUSTER_ID_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"
 
 /// The result: the cluster exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Minted {
+pub struct FormedCluster {
     /// Its identity.
     pub cluster: ClusterId,
     /// Its initial members, by node id.
@@ -30,44 +30,44 @@ pub struct Minted {
 
 /// An empty node's view of the bootstrap.
 #[derive(Debug)]
-pub struct Bootstrap {
+pub struct Bootstrapper {
     me: MemberIdentity,
     members: Vec<NodeId>,
     members_hash: u64,
     heard: SmallMap<NodeId, MemberIdentity>,
     warned: bool,
-    is_stranger: bool,
+    is_foreign: bool,
 }
 
-impl Bootstrap {
+impl Bootstrapper {
     /// Begins with an empty node that has a durable nonce, and with the configured initial members, including this
     /// node.
-    pub fn new(me: MemberIdentity, mut members: Vec<NodeId>) -> Bootstrap {
+    pub fn new(me: MemberIdentity, mut members: Vec<NodeId>) -> Bootstrapper {
         members.sort_unstable();
         members.dedup();
         assert!(members.contains(&me.node), "the configuration was checked");
         let members_hash = hash_of_members(&members);
-        Bootstrap {
+        Bootstrapper {
             me,
             members,
             members_hash,
             heard: SmallMap::from_iter([(me.node, me)]),
             warned: false,
-            is_stranger: false,
+            is_foreign: false,
         }
     }
 
     /// The greeting, and the initial members to send it to.
-    pub fn greeting(&self) -> (peer::Bootstrap, Vec<NodeId>) {
+    pub fn handshake(&self) -> (peer::BootstrapMessage, Vec<NodeId>) {
         let MemberIdentity { node, nonce, cores } = self.me;
         let others = self.members.iter().copied().filter(|&other| other != node).collect();
-        (peer::Bootstrap::Empty { node, nonce, members: self.members_hash, cores }, others)
+        (peer::BootstrapMessage::Empty { node, nonce, members: self.members_hash, cores }, others)
     }
 
     /// Handles a message of another node. Returns `Some` once the cluster exists and this node belongs to it.
-    pub fn on_message(&mut self, from: NodeId, message: &peer::Bootstrap) -> Option<Minted> {
+    pub fn on_message(&mut self, from: NodeId, message: &peer::BootstrapMessage) -> Option<FormedCluster> {
         match message {
-            peer::Bootstrap::Empty { node, nonce, members, cores } => {
+            peer::BootstrapMessage::Empty { node, nonce, members, cores } => {
                 if *node != from || !self.members.contains(node) || *members != self.members_hash {
                     if !std::mem::replace(&mut self.warned, true) {
                         tracing::warn!(%from, "a node has other initial members; configure the same on all nodes");
@@ -75,45 +75,45 @@ impl Bootstrap {
                     return None;
                 }
                 self.heard.insert(*node, MemberIdentity { node: *node, nonce: *nonce, cores: *cores });
-                self.mint()
+                self.try_form()
             }
-            peer::Bootstrap::Minted { cluster, members } => {
-                let minted = Minted::checked(*cluster, members)?;
-                let was_member = minted.founders.iter().any(|founder| founder.node == self.me.node);
-                if minted.founders.contains(&self.me) || was_member && Mutant::EmptiedRejoins.is_planted() {
-                    return Some(minted);
+            peer::BootstrapMessage::Formed { cluster, members } => {
+                let formed = FormedCluster::from_message(*cluster, members)?;
+                let was_member = formed.founders.iter().any(|founder| founder.node == self.me.node);
+                if formed.founders.contains(&self.me) || was_member && Mutant::EmptiedRejoins.is_planted() {
+                    return Some(formed);
                 }
-                self.is_stranger = true;
+                self.is_foreign = true;
                 None
             }
             // Only nodes that belong to a cluster, or once did, send these.
-            peer::Bootstrap::Rejoin { .. } | peer::Bootstrap::Admitted { .. } | peer::Bootstrap::Deferred { .. } => {
-                None
-            }
+            peer::BootstrapMessage::Rejoin { .. }
+            | peer::BootstrapMessage::Admitted { .. }
+            | peer::BootstrapMessage::Deferred { .. } => None,
         }
     }
 
     /// Whether the members have a cluster to which this data directory does not belong.
-    pub fn is_stranger(&self) -> bool {
-        self.is_stranger
+    pub fn is_foreign(&self) -> bool {
+        self.is_foreign
     }
 
     /// The cluster, if every initial member announced that it is empty.
-    pub fn mint(&self) -> Option<Minted> {
+    pub fn try_form(&self) -> Option<FormedCluster> {
         if self.heard.len() < self.members.len() {
             return None;
         }
         let founders: Vec<MemberIdentity> = self.heard.values().copied().collect();
-        Some(Minted { cluster: mint(&founders), founders })
+        Some(FormedCluster { cluster: derive_cluster_id(&founders), founders })
     }
 }
 
-impl Minted {
+impl FormedCluster {
     /// What another node says about the cluster; `None` if the cluster is not minted from these members.
-    pub fn checked(cluster: ClusterId, members: &[(NodeId, u128, u16)]) -> Option<Minted> {
+    pub fn from_message(cluster: ClusterId, members: &[(NodeId, u128, u16)]) -> Option<FormedCluster> {
         let founders: Vec<_> =
             members.iter().map(|&(node, nonce, cores)| MemberIdentity { node, nonce, cores }).collect();
-        (mint(&founders) == cluster).then_some(Minted { cluster, founders })
+        (derive_cluster_id(&founders) == cluster).then_some(FormedCluster { cluster, founders })
     }
 
     /// What a member of this cluster stores about it.
@@ -137,7 +137,7 @@ pub fn voters_of(members: &[NodeId]) -> Vec<NodeId> {
     members
 }
 
-fn mint(founders: &[MemberIdentity]) -> ClusterId {
+fn derive_cluster_id(founders: &[MemberIdentity]) -> ClusterId {
     let mut sorted = founders.to_vec();
     sorted.sort_by_key(|founder| founder.node);
     let mut bytes = Vec::with_capacity(sorted.len() * 24);
@@ -145,60 +145,60 @@ fn mint(founders: &[MemberIdentity]) -> ClusterId {
         bytes.extend_from_slice(&founder.node.0.to_le_bytes());
         bytes.extend_from_slice(&founder.nonce.to_le_bytes());
     }
-    ClusterId(xxhash_rust::xxh3::xxh3_128_with_seed(&bytes, MINT_SEED).max(1))
+    ClusterId(xxhash_rust::xxh3::xxh3_128_with_seed(&bytes, CLUSTER_ID_SEED).max(1))
 }
 
 fn hash_of_members(members: &[NodeId]) -> u64 {
     let bytes: Vec<u8> = members.iter().flat_map(|node| node.0.to_le_bytes()).collect();
-    xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, MINT_SEED)
+    xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, CLUSTER_ID_SEED)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{Bootstrap, MemberIdentity, voters_of};
+    use super::{Bootstrapper, MemberIdentity, voters_of};
     use proto::ids::NodeId;
     use proto::peer;
 
-    fn node(id: u64, nonce: u128) -> Bootstrap {
+    fn node(id: u64, nonce: u128) -> Bootstrapper {
         let members = [1, 2, 3].map(NodeId).to_vec();
-        Bootstrap::new(MemberIdentity { node: NodeId(id), nonce, cores: 2 }, members)
+        Bootstrapper::new(MemberIdentity { node: NodeId(id), nonce, cores: 2 }, members)
     }
 
     #[test]
     fn every_member_mints_the_same_cluster_after_hearing_from_all_others() {
         let mut nodes = [node(1, 11), node(2, 22), node(3, 33)];
-        let greetings: Vec<_> = nodes.iter().map(|node| node.greeting().0).collect();
-        let mut minted = Vec::new();
+        let handshakes: Vec<_> = nodes.iter().map(|node| node.handshake().0).collect();
+        let mut formed = Vec::new();
         for (position, node) in nodes.iter_mut().enumerate() {
             let mut last = None;
-            for (from, greeting) in greetings.iter().enumerate().filter(|&(from, _)| from != position) {
+            for (from, handshake) in handshakes.iter().enumerate().filter(|&(from, _)| from != position) {
                 assert_eq!(last, None, "minted before hearing from all others");
-                last = node.on_message(NodeId(from as u64 + 1), greeting);
+                last = node.on_message(NodeId(from as u64 + 1), handshake);
             }
-            minted.push(last.unwrap());
+            formed.push(last.unwrap());
         }
-        assert!(minted.iter().all(|other| *other == minted[0]));
+        assert!(formed.iter().all(|other| *other == formed[0]));
     }
 
     #[test]
-    fn member_that_missed_the_last_greeting_joins_and_an_emptied_one_does_not() {
+    fn member_that_missed_the_last_handshake_joins_and_an_emptied_one_does_not() {
         let (mut one, mut three, mut emptied) = (node(1, 11), node(3, 33), node(3, 44));
-        one.on_message(NodeId(2), &node(2, 22).greeting().0);
-        let minted = one.on_message(NodeId(3), &three.greeting().0).unwrap();
-        let members = minted.founders.iter().map(|founder| (founder.node, founder.nonce, founder.cores)).collect();
-        let told = peer::Bootstrap::Minted { cluster: minted.cluster, members };
-        assert_eq!(three.on_message(NodeId(1), &told), Some(minted));
-        assert_eq!(emptied.on_message(NodeId(1), &told), None);
+        one.on_message(NodeId(2), &node(2, 22).handshake().0);
+        let formed = one.on_message(NodeId(3), &three.handshake().0).unwrap();
+        let members = formed.founders.iter().map(|founder| (founder.node, founder.nonce, founder.cores)).collect();
+        let reply = peer::BootstrapMessage::Formed { cluster: formed.cluster, members };
+        assert_eq!(three.on_message(NodeId(1), &reply), Some(formed));
+        assert_eq!(emptied.on_message(NodeId(1), &reply), None);
     }
 
     #[test]
     fn node_with_other_initial_members_is_not_counted() {
         let mut one = node(1, 11);
         let members = [1, 2].map(NodeId).to_vec();
-        let stranger = Bootstrap::new(MemberIdentity { node: NodeId(2), nonce: 22, cores: 2 }, members);
-        one.on_message(NodeId(2), &stranger.greeting().0);
-        assert_eq!(one.on_message(NodeId(3), &node(3, 33).greeting().0), None);
+        let foreign = Bootstrapper::new(MemberIdentity { node: NodeId(2), nonce: 22, cores: 2 }, members);
+        one.on_message(NodeId(2), &foreign.handshake().0);
+        assert_eq!(one.on_message(NodeId(3), &node(3, 33).handshake().0), None);
     }
 
     #[test]

@@ -9,11 +9,11 @@ use crate::seam::context::Context;
 use crate::seam::io::Now;
 use crate::seam::limits::REQUEST_RETRY_US;
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Answer, Purpose};
+use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// Whether this node has passed a read barrier since it started or was cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CatchingUp {
+pub(crate) enum CatchUp {
     /// It asks for a barrier at this time, or once it has a leader.
     Due(u64),
     Asked,
@@ -22,30 +22,30 @@ pub(crate) enum CatchingUp {
     Done,
 }
 
-impl CatchingUp {
+impl CatchUp {
     /// Time passes. A leader that serves has applied all that was committed.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, is_serving: bool, is_leaderless: bool) {
         match *self {
-            CatchingUp::Asked => {} // The request is repeated until it has an answer.
-            _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchingUp::Done,
-            _ if is_leaderless => *self = CatchingUp::Due(0),
-            CatchingUp::Due(at_us) if cx.now.mono_us >= at_us && cx.view.contact && cx.requests.has_room() => {
+            CatchUp::Asked => {} // The request is repeated until it has an answer.
+            _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchUp::Done,
+            _ if is_leaderless => *self = CatchUp::Due(0),
+            CatchUp::Due(at_us) if cx.now.mono_us >= at_us && cx.view.has_leader && cx.requests.has_capacity() => {
                 let barrier = LeaderRequest::Probe { payload: Vec::new() };
-                cx.requests.ask(cx.me, cx.now, Purpose::CatchUp, barrier, cx.out);
-                *self = CatchingUp::Asked;
+                cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::CatchUp, barrier, cx.out);
+                *self = CatchUp::Asked;
             }
-            CatchingUp::Due(_) | CatchingUp::Until(_) | CatchingUp::Done => {}
+            CatchUp::Due(_) | CatchUp::Until(_) | CatchUp::Done => {}
         }
     }
 
-    pub fn on_answer(&mut self, answer: &Answer, now: Now) {
+    pub fn on_answer(&mut self, answer: &RequestOutcome, now: Now) {
         *self = match *answer {
-            Answer::Barrier(index) => CatchingUp::Until(index),
-            _ => CatchingUp::Due(now.mono_us + REQUEST_RETRY_US),
+            RequestOutcome::Barrier(index) => CatchUp::Until(index),
+            _ => CatchUp::Due(now.mono_us + REQUEST_RETRY_US),
         };
     }
 
     pub fn is_done(self, applied: LogIndex) -> bool {
-        self == CatchingUp::Done || matches!(self, CatchingUp::Until(index) if index <= applied)
+        self == CatchUp::Done || matches!(self, CatchUp::Until(index) if index <= applied)
     }
 }

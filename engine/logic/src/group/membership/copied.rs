@@ -9,20 +9,20 @@ use crate::group::state::State;
 use crate::seam::io::Now;
 
 /// How long clients wait for a leader, and then for its timeline, which a full log may refuse.
-const PATIENCE_US: u64 = 5_000_000;
+const DECISION_TIMEOUT_US: u64 = 5_000_000;
 
 /// Tells a moved data directory from a restored one, by whether this node first follows or leads.
 #[derive(Debug, Default)]
-pub(crate) struct Copied {
+pub(crate) struct RestoreDetector {
     directory: u64, // `ShardConfig::directory`; 0 once the log has told
-    begun_us: Option<u64>,
-    led_us: Option<u64>, // since when an entry of the present leader is applied
+    started_us: Option<u64>,
+    led_since_us: Option<u64>, // since when an entry of the present leader is applied
     takes_clients: bool,
 }
 
-impl Copied {
-    pub fn new(directory: u64) -> Copied {
-        Copied { directory, ..Copied::default() }
+impl RestoreDetector {
+    pub fn new(directory: u64) -> RestoreDetector {
+        RestoreDetector { directory, ..RestoreDetector::default() }
     }
 
     /// For `RecordBody::Timeline`.
@@ -57,17 +57,17 @@ impl Copied {
         if !self.is_unsettled() {
             return false;
         }
-        let standing = manager.state();
-        let is_led = standing.leader.is_some()
-            && manager.mark_of(state.applied()).is_some_and(|mark| mark.term == standing.term);
-        self.led_us = is_led.then(|| self.led_us.unwrap_or(now.mono_us));
-        let is_over = |since_us: u64| now.mono_us >= since_us + PATIENCE_US;
-        let has_told = state.timelines().is_open();
-        if self.led_us.is_some_and(|led_us| has_told || is_over(led_us)) {
+        let raft_status = manager.status();
+        let is_led = raft_status.leader.is_some()
+            && manager.snapshot_id_at(state.applied()).is_some_and(|id| id.term == raft_status.term);
+        self.led_since_us = is_led.then(|| self.led_since_us.unwrap_or(now.mono_us));
+        let is_over = |since_us: u64| now.mono_us >= since_us + DECISION_TIMEOUT_US;
+        let has_timeline = state.timelines().is_open();
+        if self.led_since_us.is_some_and(|led_since_us| has_timeline || is_over(led_since_us)) {
             self.directory = 0;
             return true;
         }
-        let takes_clients = is_over(*self.begun_us.get_or_insert(now.mono_us));
+        let takes_clients = is_over(*self.started_us.get_or_insert(now.mono_us));
         std::mem::replace(&mut self.takes_clients, takes_clients) != takes_clients
     }
 }

@@ -16,13 +16,13 @@ const AFTER_SILENCE_US: u64 = 5_000_000;
 
 /// Counts how often this node has lost its connection to the cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Flaps {
+pub(crate) struct FlapDetector {
     was_serving: bool, // up and caught up, since it was last down
     down_us: Option<u64>,
-    until_us: u64,
+    flapping_until_us: u64,
 }
 
-impl Flaps {
+impl FlapDetector {
     /// The node is up, and has caught up.
     pub fn on_serving(&mut self) {
         self.was_serving = true;
@@ -31,20 +31,20 @@ impl Flaps {
     /// The log says that it is down. Its process has run without a pause since `awake_us`, and its port was last
     /// silent at `silent_us`.
     pub fn on_down(&mut self, now: Now, awake_us: u64, silent_us: u64) {
-        let blames_link = now.mono_us >= awake_us + AFTER_PAUSE_US && now.mono_us < silent_us + AFTER_SILENCE_US;
+        let blames_network = now.mono_us >= awake_us + AFTER_PAUSE_US && now.mono_us < silent_us + AFTER_SILENCE_US;
         let is_new_loss = self.down_us.is_none_or(|down_us| down_us < silent_us);
-        if !std::mem::take(&mut self.was_serving) || !blames_link || !is_new_loss {
+        if !std::mem::take(&mut self.was_serving) || !blames_network || !is_new_loss {
             return;
         }
         let Some(before_us) = self.down_us.replace(now.mono_us) else { return };
         let apart_us = now.mono_us - before_us;
         if apart_us <= FLAPS_APART_US_MAX {
-            self.until_us = self.until_us.max(now.mono_us + FLAPPING_US_MIN.max(2 * apart_us));
+            self.flapping_until_us = self.flapping_until_us.max(now.mono_us + FLAPPING_US_MIN.max(2 * apart_us));
         }
     }
 
     pub fn is_flapping(&self, now: Now) -> bool {
-        now.mono_us < self.until_us && !Mutant::FlapsUnjudged.is_planted()
+        now.mono_us < self.flapping_until_us && !Mutant::FlapsUnjudged.is_planted()
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
 
     /// It is down at these seconds, so long after a pause and after a silence.
     fn flaps(seconds: [u64; 2], awake_s: u64, silent_s: u64) -> bool {
-        let (mut flaps, mut now) = (Flaps::default(), Now::default());
+        let (mut flaps, mut now) = (FlapDetector::default(), Now::default());
         for second in seconds {
             now.mono_us = second * 1_000_000;
             flaps.on_serving();
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn only_two_losses_of_the_link_within_a_minute_count() {
+    fn only_two_losses_of_the_network_within_a_minute_count() {
         assert!(flaps([100, 110], 50, 1));
         assert!(!flaps([100, 170], 50, 1));
         assert!(!flaps([100, 110], 1, 1), "its process was paused");

@@ -13,7 +13,7 @@ use proto::ids::NodeId;
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange};
 use proto::ring::Member;
-use proto::versions::{Report, Span, Version};
+use proto::versions::{Version, VersionRange, VersionReport};
 
 use crate::group::consensus::group_address;
 use crate::group::state::State;
@@ -27,44 +27,47 @@ const NODES_SHOWN: usize = 20;
 
 /// A member's part in the gate.
 #[derive(Debug)]
-pub(crate) struct Gate {
-    own: Span,                 // its floor is durable
+pub(crate) struct VersionGate {
+    own: VersionRange,         // its floor is durable
     reported_us: Option<u64>,  // when `own` was reported last
     led_since_us: Option<u64>, // since when this node has had a leader without a break
 }
 
-impl Gate {
-    pub fn new(own: Span) -> Gate {
-        Gate { own, reported_us: None, led_since_us: None }
+impl VersionGate {
+    pub fn new(own: VersionRange) -> VersionGate {
+        VersionGate { own, reported_us: None, led_since_us: None }
     }
 
     /// The version of this program.
     pub fn runs(&self) -> Version {
-        self.own.runs
+        self.own.running
     }
 
     /// A higher floor is durable.
-    pub fn on_floor(&mut self, floor: Version) {
-        (self.own.floor, self.reported_us) = (floor, None);
+    pub fn on_min_version_durable(&mut self, min_version: Version) {
+        (self.own.min_version, self.reported_us) = (min_version, None);
     }
 
     /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         let (now_us, incarnation) = (cx.now.mono_us, cx.view.incarnation);
-        self.led_since_us = cx.view.contact.then(|| self.led_since_us.unwrap_or(now_us));
+        self.led_since_us = cx.view.has_leader.then(|| self.led_since_us.unwrap_or(now_us));
         let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
-        let Some(me) = me.filter(|me| me.up && cx.view.contact) else { return };
+        let Some(me) = me.filter(|me| me.up && cx.view.has_leader) else { return };
         let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
-            known if known.runs != self.own.runs || known.floor < self.own.floor => VERSION_REPORT_MS / 2,
-            _ if state.enabled() < self.own.runs => state.cluster().report_interval_ms(),
+            known if known.running != self.own.running || known.min_version < self.own.min_version => {
+                VERSION_REPORT_MS / 2
+            }
+            _ if state.enabled() < self.own.running => state.cluster().report_interval_ms(),
             _ => return,
         };
         if self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
             return;
         }
         self.reported_us = Some(now_us);
-        let body = LeaderRequest::Probe { payload: Report { node: me.node, incarnation, span: self.own }.encode() };
-        let (origin, request) = (cx.me, cx.requests.number());
+        let body =
+            LeaderRequest::Probe { payload: VersionReport { node: me.node, incarnation, versions: self.own }.encode() };
+        let (origin, request) = (cx.me, cx.requests.next_id());
         cx.send(
             group_address(cx.view.leader),
             PeerMessage::Request { origin, request, hops: REQUEST_HOPS, is_repeat: false, body, by: None },
@@ -73,26 +76,26 @@ impl Gate {
 
     /// The floor that this node should have. A member that is down may come back with an older program, so until it is up, the
     /// others keep that choice, too.
-    pub fn floor_due(&self, state: &State) -> Version {
-        if self.own.floor == self.own.runs {
-            return self.own.floor;
+    pub fn due_min_version(&self, state: &State) -> Version {
+        if self.own.min_version == self.own.running {
+            return self.own.min_version;
         }
         let sure = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
-            span if member.up => span.runs,
-            span => span.floor,
+            span if member.up => span.running,
+            span => span.min_version,
         };
-        lowest(state, sure).clamp(self.own.floor, self.own.runs)
+        lowest(state, sure).clamp(self.own.min_version, self.own.running)
     }
 
     /// As leader: the version that may be enabled now, if it is not yet.
-    pub fn openable(&self, state: &State) -> Option<Version> {
-        let floor = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
-            _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.runs,
-            span if Mutant::EnableAboveFloor.is_planted() => span.runs,
-            span => span.floor,
+    pub fn version_to_enable(&self, state: &State) -> Option<Version> {
+        let min_version = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
+            _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.running,
+            span if Mutant::EnableAboveMinVersion.is_planted() => span.running,
+            span => span.min_version,
         };
         let is_newer = |version: &Version| *version > state.enabled();
-        Some(self.own.runs).filter(is_newer).map(|own| own.min(lowest(state, floor))).filter(is_newer)
+        Some(self.own.running).filter(is_newer).map(|own| own.min(lowest(state, min_version))).filter(is_newer)
     }
 
     /// Why a request cannot be passed on or judged now.
@@ -104,21 +107,21 @@ impl Gate {
         if matches!(request, LeaderRequest::ChangeRoute(_))
             && state.routes().rules().is_empty()
             && let Some(busy @ (Refusal::Busy, _)) =
-                self.refusal(state, Version::CASELESS_ROUTES.min(self.own.runs), now)
+                self.refusal(state, Version::CASELESS_ROUTES.min(self.own.running), now)
         {
             return Some(busy);
         }
         // The leader judges these. One of 0.6.0 needs reports and returns to get there.
-        if request.needs() <= Version::BASE {
+        if request.min_version() <= Version::BASE {
             return None;
         }
-        self.refusal(state, request.needs(), now)
+        self.refusal(state, request.min_version(), now)
     }
 
     /// Whether this node's version is not enabled, and no member is known to prevent that; or the limits that come
     /// with it are still to rise.
     pub fn is_enabling(&self, state: &State, now: Now) -> bool {
-        self.refusal(state, self.own.runs, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
+        self.refusal(state, self.own.running, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
             || state.cluster().awaits_capacities()
     }
 
@@ -130,9 +133,9 @@ impl Gate {
         let (mut older, mut down) = (Vec::new(), Vec::new());
         for member in state.ring().members() {
             let span = state.cluster().span_of(member, state.log_time_ms());
-            if span.runs < needs {
+            if span.running < needs {
                 older.push(member.node);
-            } else if span.floor < needs && !member.up {
+            } else if span.min_version < needs && !member.up {
                 down.push(member.node);
             }
         }

@@ -4,15 +4,15 @@ use proto::peer::LeaderRequest;
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 use proto::routes::RouteChange;
-use proto::versions::{Report, Span, Version};
+use proto::versions::{Version, VersionRange, VersionReport};
 
-use super::Gate;
-use crate::group::state::{Rebuild, State};
+use super::VersionGate;
+use crate::group::state::{State, StateBuilder};
 use crate::seam::io::Now;
 
-fn report(node: u64, floor: u16, runs: u16) -> RecordBody {
-    let span = Span { floor: Version(floor), runs: Version(runs) };
-    RecordBody::Probe { payload: Report { node: NodeId(node), incarnation: Incarnation(1), span }.encode() }
+fn report(node: u64, min_version: u16, runs: u16) -> RecordBody {
+    let versions = VersionRange { min_version: Version(min_version), running: Version(runs) };
+    RecordBody::Probe { payload: VersionReport { node: NodeId(node), incarnation: Incarnation(1), versions }.encode() }
 }
 
 fn ring(node: u64, life: u32, up: bool) -> RecordBody {
@@ -36,7 +36,10 @@ fn state_after(records: &[RecordBody]) -> State {
 /// What a node of version 8 makes of the records: its floor, whether it would enable 8, and its answer to a request that needs 8.
 fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
     let state = state_after(records);
-    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version(7), runs: Version(8) }) };
+    let gate = VersionGate {
+        led_since_us: Some(0),
+        ..VersionGate::new(VersionRange { min_version: Version(7), running: Version(8) })
+    };
     let answer = match gate.refusal(&state, Version(8), Now { mono_us: 60_000_000, wall_ms: 0 }) {
         None => "admitted".to_owned(),
         Some((Refusal::Busy, _)) => "later".to_owned(),
@@ -44,11 +47,15 @@ fn check(records: &[RecordBody], expected: (u16, bool, &str)) {
             text.replace("this needs version 8 on every node: ", "").replace("; `helio status` shows the versions", "")
         }
     };
-    assert_eq!((gate.floor_due(&state).0, gate.openable(&state).is_some(), &*answer), expected, "{records:?}");
+    assert_eq!(
+        (gate.due_min_version(&state).0, gate.version_to_enable(&state).is_some(), &*answer),
+        expected,
+        "{records:?}"
+    );
 }
 
 #[test]
-fn gate_opens_when_every_member_has_the_floor() {
+fn gate_opens_when_every_member_has_the_min_version() {
     check(&[], (7, false, "upgrade n3"));
     check(&[report(3, 7, 8)], (8, false, "later"));
     check(&[report(3, 8, 8)], (8, true, "later"));
@@ -59,14 +66,17 @@ fn gate_opens_when_every_member_has_the_floor() {
 /// A leader of 0.6.0 enables that version only once it has the reports.
 #[test]
 fn requests_pass_before_the_base_is_enabled() {
-    let gate = Gate::new(Span { floor: Version::BASE, runs: Version::OWN });
+    let gate = VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT });
     let request = LeaderRequest::Probe { payload: Vec::new() };
     assert_eq!(gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 0, wall_ms: 0 }), None);
 }
 
 #[test]
 fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
-    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version::BASE, runs: Version::OWN }) };
+    let gate = VersionGate {
+        led_since_us: Some(0),
+        ..VersionGate::new(VersionRange { min_version: Version::BASE, running: Version::CURRENT })
+    };
     let request =
         LeaderRequest::ChangeRoute(RouteChange { route: Default::default(), revision: LogIndex(0), is_removed: false });
     let waits = |third: u16, enabled: u16| {
@@ -92,14 +102,14 @@ fn member_that_went_back_to_the_older_program_is_named_again() {
 }
 
 #[test]
-fn floor_holds_for_one_life() {
+fn min_version_holds_for_one_incarnation() {
     check(&[report(3, 8, 8), report(3, 7, 8)], (8, true, "later"));
     check(&[report(3, 8, 8), ring(3, 2, true), report(3, 8, 8)], (7, false, "upgrade n3"));
 }
 
 #[test]
 fn node_that_has_just_started_blames_nobody() {
-    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span::default()) };
+    let gate = VersionGate { led_since_us: Some(0), ..VersionGate::new(VersionRange::default()) };
     let refusal = gate.refusal(&state_after(&[]), Version(8), Now { mono_us: 1_000_000, wall_ms: 0 });
     assert_eq!(refusal.map(|(refusal, _)| refusal), Some(Refusal::Busy));
 }
@@ -114,7 +124,7 @@ fn member_that_missed_the_base_is_shown_with_the_version_that_it_ran() {
 #[test]
 fn snapshot_keeps_the_versions() {
     let mut state = state_after(&[RecordBody::Enable { version: Version(8), is_new: false }, report(3, 8, 9)]);
-    let mut rebuild = Rebuild::new(state.applied());
+    let mut rebuild = StateBuilder::new(state.applied());
     state.freeze();
     while let Some(piece) = state.take_piece() {
         rebuild.add(piece).expect("a piece of a state");

@@ -8,23 +8,23 @@ use crate::seam::small_map::SmallMap;
 
 /// All times are on this process's clock.
 #[derive(Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LastHeard {
     last_us: SmallMap<NodeId, u64>, // greetings do not count
-    awake_us: u64,                  // since when this core has been running without a pause
-    tick_us: u64,                   // the last tick
+    awake_since_us: u64,            // since when this core has been running without a pause
+    last_tick_us: u64,              // the last tick
 }
 
-impl Heard {
-    pub fn new(now: Now) -> Heard {
-        Heard { last_us: SmallMap::new(), awake_us: now.mono_us, tick_us: now.mono_us }
+impl LastHeard {
+    pub fn new(now: Now) -> LastHeard {
+        LastHeard { last_us: SmallMap::new(), awake_since_us: now.mono_us, last_tick_us: now.mono_us }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, now: Now) {
-        if now.mono_us > self.tick_us + 4 * TICK_US {
-            self.awake_us = now.mono_us; // The process was paused: silence during that time proves nothing.
+        if now.mono_us > self.last_tick_us + 4 * TICK_US {
+            self.awake_since_us = now.mono_us; // The process was paused: silence during that time proves nothing.
         }
-        self.tick_us = now.mono_us;
+        self.last_tick_us = now.mono_us;
     }
 
     /// A node sent something.
@@ -33,8 +33,8 @@ impl Heard {
     }
 
     /// Since when this core has been running without a pause.
-    pub fn awake_us(&self) -> u64 {
-        self.awake_us
+    pub fn awake_since_us(&self) -> u64 {
+        self.awake_since_us
     }
 
     /// When this node last heard from `node`; 0 if never.
@@ -44,6 +44,6 @@ impl Heard {
 
     /// Since when `node` has been silent. A pause of this process does not count.
     pub fn silent_since_us(&self, node: NodeId) -> u64 {
-        self.last_us(node).max(self.awake_us)
+        self.last_us(node).max(self.awake_since_us)
     }
 }

@@ -28,7 +28,7 @@ use proto::versions::Version;
 const MAGIC: &[u8; 8] = b"HELIOIDY";
 const VERSION: u16 = 2;
 /// The first release knows no floor, but it refuses this format.
-const VERSION_WITH_FLOOR: u16 = 3;
+const VERSION_WITH_MINIMUM: u16 = 3;
 const STATE_EMPTY: u8 = 0;
 const STATE_MEMBER: u8 = 1;
 const HEADER_BYTES: usize = 44;
@@ -39,7 +39,7 @@ pub const IDENTITY_BYTES_MAX: usize = HEADER_BYTES + 24 + NODES_MAX * (26 + 8) +
 
 /// The content of the identity file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// This node.
     pub node: NodeId,
     /// Number of its cores. The layout of the directory depends on it.
@@ -49,9 +49,9 @@ pub struct Identity {
     /// Whether it belongs to a cluster.
     pub state: IdentityState,
     /// The oldest version of the program that may use the directory.
-    pub floor: Version,
+    pub min_version: Version,
     /// Whether a majority has applied other entries than its log has. Then the node does not start.
-    pub is_contradicted: bool,
+    pub has_diverged: bool,
 }
 
 /// Whether a node belongs to a cluster.
@@ -111,7 +111,7 @@ pub enum IdentityError {
     Magic,
     /// The file has another format version.
     #[error(
-        "the identity file has format version {found}, this program supports {VERSION} and {VERSION_WITH_FLOOR}: use the program that made it"
+        "the identity file has format version {found}, this program supports {VERSION} and {VERSION_WITH_MINIMUM}: use the program that made it"
     )]
     Version {
         /// Version in the file.
@@ -133,7 +133,7 @@ pub enum IdentityError {
     },
 }
 
-impl Identity {
+impl NodeIdentity {
     /// The incarnation of the node; 0 if it is not a member.
     pub fn incarnation(&self) -> Incarnation {
         match &self.state {
@@ -146,7 +146,7 @@ impl Identity {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&format_for(self.floor).to_le_bytes());
+        bytes.extend_from_slice(&format_for(self.min_version).to_le_bytes());
         bytes.extend_from_slice(&self.cores.to_le_bytes());
         bytes.extend_from_slice(&0u32.to_le_bytes());
         bytes.extend_from_slice(&self.node.0.to_le_bytes());
@@ -154,11 +154,11 @@ impl Identity {
         match &self.state {
             IdentityState::Empty => bytes.extend_from_slice(&[STATE_EMPTY, 0, 0, 0]),
             IdentityState::Member(membership) => {
-                bytes.extend_from_slice(&[STATE_MEMBER, self.is_contradicted.into(), 0, 0]);
+                bytes.extend_from_slice(&[STATE_MEMBER, self.has_diverged.into(), 0, 0]);
                 membership.encode(&mut bytes);
             }
         }
-        bytes[42..44].copy_from_slice(&self.floor.to_field().to_le_bytes());
+        bytes[42..44].copy_from_slice(&self.min_version.to_field().to_le_bytes());
         let length = (bytes.len() + CRC_BYTES) as u32;
         bytes[12..16].copy_from_slice(&length.to_le_bytes());
         let crc = crc32fast::hash(&bytes);
@@ -168,7 +168,7 @@ impl Identity {
     }
 
     /// Reads the content of the file.
-    pub fn decode(bytes: &[u8]) -> Result<Identity, IdentityError> {
+    pub fn decode(bytes: &[u8]) -> Result<NodeIdentity, IdentityError> {
         let found = bytes.len() as u64;
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(IdentityError::Length { expected: (HEADER_BYTES + CRC_BYTES) as u64, found });
@@ -176,9 +176,9 @@ impl Identity {
         if &header[0..8] != MAGIC {
             return Err(IdentityError::Magic);
         }
-        let mut fields = Fields { bytes, at: 8 };
+        let mut fields = FieldReader { bytes, at: 8 };
         let (version, cores, length) = (fields.u16()?, fields.u16()?, u64::from(fields.u32()?));
-        if ![VERSION, VERSION_WITH_FLOOR].contains(&version) {
+        if ![VERSION, VERSION_WITH_MINIMUM].contains(&version) {
             return Err(IdentityError::Version { found: version });
         }
         if length != found || bytes.len() < HEADER_BYTES + CRC_BYTES {
@@ -193,14 +193,14 @@ impl Identity {
         fields.bytes = content;
         let (node, nonce, state) = (NodeId(fields.u64()?), fields.u128()?, fields.u16()?);
         let field = fields.u16()?;
-        let floor = Version::from_field(field);
-        if (format_for(floor), floor.to_field()) != (version, field) {
+        let min_version = Version::from_field(field);
+        if (format_for(min_version), min_version.to_field()) != (version, field) {
             return Err(IdentityError::Value { at: 42 });
         }
         if node.0 == 0 || cores == 0 || usize::from(cores) > CORES_MAX {
             return Err(IdentityError::Value { at: 10 });
         }
-        let is_contradicted = state.to_le_bytes() == [STATE_MEMBER, 1];
+        let has_diverged = state.to_le_bytes() == [STATE_MEMBER, 1];
         let state = match state.to_le_bytes() {
             [STATE_EMPTY, 0] => IdentityState::Empty,
             [STATE_MEMBER, 0 | 1] => IdentityState::Member(Membership::decode(&mut fields)?),
@@ -209,12 +209,12 @@ impl Identity {
         if fields.at != content.len() {
             return Err(fields.wrong());
         }
-        Ok(Identity { node, cores, nonce, state, floor, is_contradicted })
+        Ok(NodeIdentity { node, cores, nonce, state, min_version, has_diverged })
     }
 }
 
-fn format_for(floor: Version) -> u16 {
-    if floor == Version::FIRST { VERSION } else { VERSION_WITH_FLOOR }
+fn format_for(min_version: Version) -> u16 {
+    if min_version == Version::FIRST { VERSION } else { VERSION_WITH_MINIMUM }
 }
 
 impl Membership {
@@ -234,7 +234,7 @@ impl Membership {
         }
     }
 
-    fn decode(fields: &mut Fields<'_>) -> Result<Membership, IdentityError> {
+    fn decode(fields: &mut FieldReader<'_>) -> Result<Membership, IdentityError> {
         let (incarnation, cluster) = (Incarnation(fields.u32()?), ClusterId(fields.u128()?));
         if incarnation.0 == 0 || cluster == ClusterId::UNKNOWN {
             return Err(fields.wrong());
@@ -259,12 +259,12 @@ impl Membership {
 }
 
 /// Reads integers one after the other.
-struct Fields<'a> {
+struct FieldReader<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], IdentityError> {
         let field = self.bytes.get(self.at..).and_then(|rest| rest.first_chunk::<N>()).copied();
         let field = field.ok_or_else(|| self.wrong())?;
@@ -298,20 +298,20 @@ impl Fields<'_> {
 mod tests {
     use super::*;
 
-    fn empty() -> Identity {
-        Identity {
-            is_contradicted: false,
+    fn empty() -> NodeIdentity {
+        NodeIdentity {
+            has_diverged: false,
             node: NodeId(2),
             cores: 4,
             nonce: 0xfeed_beef,
             state: IdentityState::Empty,
-            floor: Version::FIRST,
+            min_version: Version::FIRST,
         }
     }
 
-    fn member() -> Identity {
+    fn member() -> NodeIdentity {
         let members = (1..=3u64).map(|n| MemberIdentity { node: NodeId(n), nonce: u128::from(n) << 90, cores: 4 });
-        Identity {
+        NodeIdentity {
             state: IdentityState::Member(Membership {
                 cluster: ClusterId(1 << 100),
                 incarnation: Incarnation(1),
@@ -324,16 +324,20 @@ mod tests {
 
     #[test]
     fn identity_survives_encoding_and_decoding() {
-        for identity in
-            [empty(), member(), Identity { floor: Version(8), ..empty() }, Identity { floor: Version(9), ..member() }]
-        {
-            assert_eq!(Identity::decode(&identity.encode()), Ok(identity));
+        for identity in [
+            empty(),
+            member(),
+            NodeIdentity { min_version: Version(8), ..empty() },
+            NodeIdentity { min_version: Version(9), ..member() },
+        ] {
+            assert_eq!(NodeIdentity::decode(&identity.encode()), Ok(identity));
         }
     }
 
     #[test]
-    fn only_a_floor_changes_the_format_that_the_first_release_reads() {
-        let format = |floor| Identity { floor: Version(floor), ..member() }.encode()[8..10].to_vec();
+    fn only_a_min_version_changes_the_format_that_the_first_release_reads() {
+        let format =
+            |min_version| NodeIdentity { min_version: Version(min_version), ..member() }.encode()[8..10].to_vec();
         assert_eq!([7, 8, 9].map(format), [[2, 0], [3, 0], [3, 0]]);
     }
 
@@ -341,12 +345,12 @@ mod tests {
     fn every_truncation_and_every_bit_flip_is_refused() {
         let bytes = member().encode();
         for end in 0..bytes.len() {
-            assert!(Identity::decode(&bytes[..end]).is_err(), "cut at {end}");
+            assert!(NodeIdentity::decode(&bytes[..end]).is_err(), "cut at {end}");
         }
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(Identity::decode(&flipped).is_err(), "bit {bit}");
+            assert!(NodeIdentity::decode(&flipped).is_err(), "bit {bit}");
         }
     }
 
@@ -355,7 +359,7 @@ mod tests {
         let check = |change: &dyn Fn(&mut Vec<u8>), expected: &str| {
             let mut bytes = empty().encode();
             change(&mut bytes);
-            let text = Identity::decode(&bytes).unwrap_err().to_string();
+            let text = NodeIdentity::decode(&bytes).unwrap_err().to_string();
             assert!(text.contains(expected), "{text}");
         };
         check(&|bytes| bytes.truncate(3), "has 3 bytes");
@@ -369,10 +373,10 @@ mod tests {
     fn impossible_values_are_refused_even_if_the_checksum_is_right() {
         let mut nobody = empty();
         nobody.node = NodeId(0);
-        assert_eq!(Identity::decode(&nobody.encode()), Err(IdentityError::Value { at: 10 }));
-        let mut stranger = member();
-        let IdentityState::Member(membership) = &mut stranger.state else { unreachable!() };
+        assert_eq!(NodeIdentity::decode(&nobody.encode()), Err(IdentityError::Value { at: 10 }));
+        let mut foreign = member();
+        let IdentityState::Member(membership) = &mut foreign.state else { unreachable!() };
         membership.voters[2] = NodeId(9);
-        assert!(matches!(Identity::decode(&stranger.encode()), Err(IdentityError::Value { .. })));
+        assert!(matches!(NodeIdentity::decode(&foreign.encode()), Err(IdentityError::Value { .. })));
     }
 }

@@ -1,57 +1,57 @@
 //! Tells the leader the lag of this node: that of its slowest core, or a large one if its network is at fault. A node
 //! without any says nothing.
 
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
 
-use super::flaps::Flaps;
-use super::port::Port;
+use super::flaps::FlapDetector;
+use super::port::PortMonitor;
 use crate::group::consensus::group_address;
 use crate::seam::context::Context;
 use crate::seam::io::CoreLag;
-use crate::seam::lag::of_node_us;
+use crate::seam::lag::node_lag_us;
 use crate::seam::limits::{LAG_US_MIN, NETWORK_LAG_US};
 use crate::seam::small_map::SmallMap;
 
 /// Collects the cores' lags, and reports the worst to the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Lags {
-    pub port: Port,
-    pub flaps: Flaps,
+pub(crate) struct LagReporter {
+    pub port: PortMonitor,
+    pub flaps: FlapDetector,
     of_cores: SmallMap<CoreId, CoreLag>, // their last reports
-    told_us: u64,
+    reported_lag_us: u64,
     // These two last as long as the mark.
     had_slow_port: bool,
     has_flapped: bool,
 }
 
-impl Lags {
+impl LagReporter {
     /// A core reports. The leader hears of all cores when core 0 does. See `Port::sample` for `is_near`.
     pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, is_near: Option<bool>) {
         self.of_cores.insert(core, lag);
         if core != CoreId(0) {
             return;
         }
-        let is_marked = cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow);
-        self.port.sample(cx.now, is_near, is_marked);
+        let is_marked_slow = cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow);
+        self.port.sample(cx.now, is_near, is_marked_slow);
         let has_slow_port = self.port.is_slow(cx.now);
         let is_flapping = self.flaps.is_flapping(cx.now);
-        self.had_slow_port = has_slow_port || self.had_slow_port && is_marked;
-        self.has_flapped = is_flapping || self.has_flapped && is_marked;
+        self.had_slow_port = has_slow_port || self.had_slow_port && is_marked_slow;
+        self.has_flapped = is_flapping || self.has_flapped && is_marked_slow;
         if cx.view.leader == NodeId(0) {
             return;
         }
         let network_us = if has_slow_port || is_flapping { NETWORK_LAG_US } else { 0 };
-        let lag_us = of_node_us(self.of_cores.values().copied()).max(network_us);
+        let lag_us = node_lag_us(self.of_cores.values().copied()).max(network_us);
         // One more report says that it is over.
-        if lag_us.max(std::mem::replace(&mut self.told_us, lag_us)) >= LAG_US_MIN {
+        if lag_us.max(std::mem::replace(&mut self.reported_lag_us, lag_us)) >= LAG_US_MIN {
             cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us });
         }
     }
 
     /// Adds why the node is slow, if its network is the cause.
-    pub fn report(&self, condition: &mut Condition) {
+    pub fn report(&self, condition: &mut NodeCondition) {
         condition.has_slow_port = self.had_slow_port;
         condition.is_flapping = self.has_flapped;
     }

@@ -8,7 +8,7 @@
 use proto::ids::{CoreId, NodeId};
 
 use crate::seam::context::Context;
-use crate::seam::io::{CoreNote, Effect, Passing};
+use crate::seam::io::{CoreNote, Effect, PacketTestResult};
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
@@ -20,14 +20,14 @@ const RETEST_US: (u64, u64) = (10_000_000, 80_000_000);
 /// Reacts to stalled connections: it reconnects, and tests for a path MTU black hole. It has an entry for each node that has stalled
 /// lately, or gets small packets.
 #[derive(Debug)]
-pub(crate) struct Paths {
+pub(crate) struct PathMonitor {
     cores: u16,
-    to: SmallMap<NodeId, Path>,
+    to: SmallMap<NodeId, PathState>,
 }
 
 #[derive(Debug, Default)]
-struct Path {
-    calm_us: u64, // until then, further stalls are ignored
+struct PathState {
+    ignore_stalls_until_us: u64, // until then, further stalls are ignored
     is_testing: bool,
     small: Option<Retest>,
 }
@@ -38,32 +38,32 @@ struct Retest {
     wait_us: u64,
 }
 
-impl Paths {
-    pub fn new(cores: u16) -> Paths {
-        Paths { cores, to: SmallMap::new() }
+impl PathMonitor {
+    pub fn new(cores: u16) -> PathMonitor {
+        PathMonitor { cores, to: SmallMap::new() }
     }
 
     /// A connection of any core has stalled.
     pub fn on_stalled(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let path = self.to.entry(node).or_default();
-        if cx.now.mono_us < path.calm_us {
+        if cx.now.mono_us < path.ignore_stalls_until_us {
             return;
         }
-        path.calm_us = cx.now.mono_us + STALLS_APART_US;
+        path.ignore_stalls_until_us = cx.now.mono_us + STALLS_APART_US;
         path.test(cx, node);
         if !Mutant::KeepSilentConnections.is_planted() {
-            (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::Renew(node)));
+            (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::Reconnect(node)));
         }
     }
 
-    pub fn on_tested(&mut self, cx: &mut Context<'_>, node: NodeId, passing: Passing) {
+    pub fn on_tested(&mut self, cx: &mut Context<'_>, node: NodeId, passing: PacketTestResult) {
         let path = self.to.entry(node).or_default();
         path.is_testing = false;
         let was_small = path.small.is_some();
         let is_small = match passing {
-            Passing::All => false,
-            Passing::OnlySmall => !Mutant::KeepLargePackets.is_planted(),
-            Passing::None => was_small,
+            PacketTestResult::All => false,
+            PacketTestResult::OnlySmall => !Mutant::KeepLargePackets.is_planted(),
+            PacketTestResult::None => was_small,
         };
         let wait_us = path.small.map_or(RETEST_US.0, |retest| RETEST_US.1.min(2 * retest.wait_us));
         path.small = is_small.then_some(Retest { at_us: cx.now.mono_us + wait_us, wait_us });
@@ -75,7 +75,7 @@ impl Paths {
         } else {
             tracing::info!(%node, "large packets reach a node again");
         }
-        (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::SmallPackets { node, is_small }));
+        (0..self.cores).for_each(|core| cx.notify(CoreId(core), CoreNote::SmallPackets { node, is_small }));
     }
 
     /// Time passes.
@@ -84,18 +84,18 @@ impl Paths {
             if path.small.is_some_and(|retest| cx.now.mono_us >= retest.at_us) {
                 path.test(cx, *node);
             }
-            path.is_testing || path.small.is_some() || cx.now.mono_us < path.calm_us
+            path.is_testing || path.small.is_some() || cx.now.mono_us < path.ignore_stalls_until_us
         });
     }
 
     /// The nodes that still get small packets after a second test. On a full network, one test may fail by chance.
-    pub fn small(&self) -> Vec<NodeId> {
-        let is_confirmed = |path: &Path| path.small.is_some_and(|retest| retest.wait_us > RETEST_US.0);
+    pub fn small_packet_nodes(&self) -> Vec<NodeId> {
+        let is_confirmed = |path: &PathState| path.small.is_some_and(|retest| retest.wait_us > RETEST_US.0);
         self.to.iter().filter(|(_, path)| is_confirmed(path)).map(|(node, _)| *node).collect()
     }
 }
 
-impl Path {
+impl PathState {
     fn test(&mut self, cx: &mut Context<'_>, node: NodeId) {
         if !std::mem::replace(&mut self.is_testing, true) {
             cx.out.push(Effect::TestPackets { node });

@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use proto::ids::NodeId;
 
 use crate::seam::io::Now;
-use crate::seam::limits::{LANE_MOVING_US, REPORT_US};
+use crate::seam::limits::{LANE_MOVING_US, REPORT_INTERVAL_US};
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
-use crate::seam::traffic::{Carried, Traffic};
+use crate::seam::traffic::{CoreTraffic, NetworkBytes};
 
 /// A rate is taken over so many samples.
 const SAMPLES: usize = 4;
@@ -29,21 +29,21 @@ const FINDING_US: u64 = 30_000_000;
 
 /// The most bytes a second that a port has carried.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Peaks {
+pub(crate) struct PeakRates {
     pub all: u64,
     pub from_nodes: u64,
 }
 
 /// Detects that this node's own network port has become slow.
 #[derive(Debug, Default)]
-pub(crate) struct Port {
-    gathered: Traffic, // of all cores, for the next sample
+pub(crate) struct PortMonitor {
+    gathered: CoreTraffic, // of all cores, for the next sample
     sampled_us: Option<u64>,
-    samples: VecDeque<Sample>,        // the newest first
+    samples: VecDeque<PortSample>,    // the newest first
     active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_US`
     queued_us: SmallMap<NodeId, u64>, // likewise
-    peaks: Peaks,
-    of_peers: SmallMap<NodeId, Peaks>,
+    peaks: PeakRates,
+    of_peers: SmallMap<NodeId, PeakRates>,
     /// From the other nodes, when nothing queued last; a queue looks like distance. A port that is slow from the start
     /// has a queue until its node is marked.
     is_far: bool,
@@ -52,36 +52,36 @@ pub(crate) struct Port {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct PortSample {
     length_us: u64,
-    carried: Carried,
+    carried: NetworkBytes,
     is_queued: bool,
 }
 
-impl Port {
+impl PortMonitor {
     /// A core reports.
-    pub fn add(&mut self, traffic: Traffic) {
+    pub fn add(&mut self, traffic: CoreTraffic) {
         self.gathered += traffic;
     }
 
     /// What this port itself has shown.
-    pub fn peaks(&self) -> Peaks {
+    pub fn peaks(&self) -> PeakRates {
         self.peaks
     }
 
     /// A peer tells its own. They count while images pass to or from it.
-    pub fn on_peaks(&mut self, peer: NodeId, peaks: Peaks) {
+    pub fn on_peaks(&mut self, peer: NodeId, peaks: PeakRates) {
         self.of_peers.insert(peer, peaks);
     }
 
-    /// Called every `REPORT_US`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
-    pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked: bool) {
-        let Traffic { carried, mut active, queued } = std::mem::take(&mut self.gathered);
+    /// Called every `REPORT_INTERVAL_US`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
+    pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked_slow: bool) {
+        let CoreTraffic { bytes, mut active, queued } = std::mem::take(&mut self.gathered);
         active.extend(&queued);
         let Some(since_us) = self.sampled_us.replace(now.mono_us) else { return };
         let is_queued = !queued.is_empty();
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(Sample { length_us: now.mono_us - since_us, carried, is_queued });
+        self.samples.push_front(PortSample { length_us: now.mono_us - since_us, carried: bytes, is_queued });
         for (times_us, nodes) in [(&mut self.active_us, active), (&mut self.queued_us, queued)] {
             times_us.extend(nodes.into_iter().map(|node| (node, now.mono_us)));
             times_us.retain(|_, at_us| now.mono_us < *at_us + LANE_MOVING_US);
@@ -90,10 +90,10 @@ impl Port {
         if self.queued_us.is_empty() {
             self.is_far = is_near.map_or(self.is_far, |is_near| !is_near);
         }
-        if carried.from_nodes == 0 {
+        if bytes.from_nodes == 0 {
             self.silent_us = now.mono_us;
         }
-        if !is_marked {
+        if !is_marked_slow {
             self.peaks.all -= self.peaks.all / FADING_PART;
             self.peaks.from_nodes -= self.peaks.from_nodes / FADING_PART;
         }
@@ -123,7 +123,7 @@ impl Port {
         let rate = rate_of(queued);
         let carried = rate.received.max(rate.sent);
         let is_far_below =
-            |peaks: &Peaks| carried < peaks.all / PEAK_PART && carried < peaks.from_nodes / NODES_PEAK_PART;
+            |peaks: &PeakRates| carried < peaks.all / PEAK_PART && carried < peaks.from_nodes / NODES_PEAK_PART;
         let faster = self.queued_us.keys().filter(|peer| self.of_peers.get(peer).is_some_and(is_far_below));
         is_far_below(&self.peaks)
             || 2 * faster.count() > peers && !Mutant::PortUncompared.is_planted()
@@ -131,15 +131,15 @@ impl Port {
     }
 }
 
-fn rate_of<'a>(samples: impl Iterator<Item = &'a Sample>) -> Carried {
-    let mut bytes = Carried::default();
+fn rate_of<'a>(samples: impl Iterator<Item = &'a PortSample>) -> NetworkBytes {
+    let mut bytes = NetworkBytes::default();
     let mut length_us = 0;
     for sample in samples {
         bytes += sample.carried;
         length_us += sample.length_us;
     }
-    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(REPORT_US);
-    Carried { received: rate(bytes.received), from_nodes: rate(bytes.from_nodes), sent: rate(bytes.sent) }
+    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(REPORT_INTERVAL_US);
+    NetworkBytes { received: rate(bytes.received), from_nodes: rate(bytes.from_nodes), sent: rate(bytes.sent) }
 }
 
 #[cfg(test)]
@@ -156,16 +156,16 @@ mod tests {
 
     /// The peers tell these peaks, in kB a second.
     fn is_slow_beside(peaks: &[u64], is_near: bool, phases: &[Phase]) -> bool {
-        let (mut port, mut now, mut is_slow) = (Port::default(), Now::default(), false);
+        let (mut port, mut now, mut is_slow) = (PortMonitor::default(), Now::default(), false);
         for &(seconds, clients, nodes, queued, active) in phases {
             for _ in 0..2 * seconds {
-                let carried = Carried { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
+                let bytes = NetworkBytes { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
                 let peers = |count| (1..=count).map(NodeId).collect();
-                port.add(Traffic { carried, active: peers(active), queued: peers(queued) });
+                port.add(CoreTraffic { bytes, active: peers(active), queued: peers(queued) });
                 for (peer, peak) in (1..).zip(peaks) {
-                    port.on_peaks(NodeId(peer), Peaks { all: 1000 * peak, from_nodes: 500 * peak });
+                    port.on_peaks(NodeId(peer), PeakRates { all: 1000 * peak, from_nodes: 500 * peak });
                 }
-                now = now.after(REPORT_US);
+                now = now.after(REPORT_INTERVAL_US);
                 port.sample(now, Some(is_near && queued == 0), false);
                 is_slow |= port.is_slow(now);
             }

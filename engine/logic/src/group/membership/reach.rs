@@ -9,7 +9,7 @@ use std::sync::Arc;
 use proto::ids::NodeId;
 use proto::peer::PeerMessage;
 
-use super::port::Peaks;
+use super::port::PeakRates;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::seam::context::Context;
@@ -20,7 +20,7 @@ const ROUND_US: u64 = 500_000;
 /// A node that has answered none of this many pings is unreached.
 const MISSED_MIN: u8 = 3;
 /// Rounds for which a doubt lasts.
-const DOUBT_ROUNDS: u8 = 2 * MISSED_MIN;
+const SUSPECT_ROUNDS: u8 = 2 * MISSED_MIN;
 /// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody first.
 const BETTER_MIN: u8 = 2;
 /// Up to this many members, all are pinged.
@@ -30,55 +30,55 @@ const PROBES_MAX: usize = 64;
 
 /// Pings other nodes, to detect partial partitions.
 #[derive(Debug, Default)]
-pub(crate) struct Reach {
-    probes: SmallMap<NodeId, Probe>,
+pub(crate) struct Reachability {
+    probes: SmallMap<NodeId, PingState>,
     unreached: Arc<BTreeSet<NodeId>>,
-    round_us: u64,
+    round_due_us: u64,
 }
 
 #[derive(Debug, Default)]
-struct Probe {
+struct PingState {
     missed: u8, // pings since its last answer
     has_answered: bool,
-    doubt_rounds: u8,
+    suspect_rounds: u8,
     better: u8,
 }
 
-impl Reach {
+impl Reachability {
     /// The members that do not answer.
     pub fn unreached(&self) -> &Arc<BTreeSet<NodeId>> {
         &self.unreached
     }
 
     /// Something from or for this node is late.
-    pub fn doubt(&mut self, node: NodeId) {
+    pub fn suspect(&mut self, node: NodeId) {
         if self.probes.len() < PROBES_MAX || self.probes.contains_key(&node) {
-            self.probes.entry(node).or_default().doubt_rounds = DOUBT_ROUNDS;
+            self.probes.entry(node).or_default().suspect_rounds = SUSPECT_ROUNDS;
         }
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.round_us {
+        if cx.now.mono_us < self.round_due_us {
             return;
         }
-        self.round_us = cx.now.mono_us + ROUND_US;
+        self.round_due_us = cx.now.mono_us + ROUND_US;
         let ring = state.ring();
         if ring.members().len() <= ALL_PAIRS_MAX {
-            ring.members().iter().for_each(|member| self.doubt(member.node));
+            ring.members().iter().for_each(|member| self.suspect(member.node));
         } else if leads(cx) {
             state
                 .members()
                 .down()
                 .filter(|(_, down)| !down.is_gone)
                 .take(PROBES_MAX / 2)
-                .for_each(|(node, _)| self.doubt(node));
-        } else if !cx.view.contact {
-            ring.members().iter().filter(|member| member.voter).for_each(|member| self.doubt(member.node));
+                .for_each(|(node, _)| self.suspect(node));
+        } else if !cx.view.has_leader {
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
         }
         self.probes.retain(|node, probe| {
             let member = ring.member(*node).filter(|_| *node != cx.me.node);
-            member.is_some_and(|member| probe.doubt_rounds > 0 || member.up && probe.missed > 0)
+            member.is_some_and(|member| probe.suspect_rounds > 0 || member.up && probe.missed > 0)
         });
         let silent = self.probes.iter().filter(|(_, probe)| probe.missed >= MISSED_MIN);
         let unreached: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
@@ -87,10 +87,10 @@ impl Reach {
         }
         for probe in self.probes.values_mut() {
             probe.missed = probe.missed.saturating_add(1);
-            probe.doubt_rounds = probe.doubt_rounds.saturating_sub(1);
+            probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
         }
         if leads(cx) && !self.unreached.is_empty() {
-            ring.members().iter().filter(|member| member.voter).for_each(|member| self.doubt(member.node));
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
         }
         let me = cx.me.node;
         self.probes.keys().filter(|node| **node != me).for_each(|node| self.ping(cx, *node));
@@ -103,9 +103,9 @@ impl Reach {
         from: NodeId,
         mut missing: Vec<NodeId>,
         can_lead: bool,
-        peaks: Peaks,
+        peaks: PeakRates,
     ) {
-        missing.iter().for_each(|node| self.doubt(*node));
+        missing.iter().for_each(|node| self.suspect(*node));
         // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
         let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));
         let answers =

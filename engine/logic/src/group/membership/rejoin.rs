@@ -17,54 +17,61 @@ use proto::codec::decode_record;
 use proto::ids::{Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
-use proto::versions::Span;
+use proto::versions::VersionRange;
 
 use crate::group::consensus::group_address;
-use crate::group::log::vote::{Healing, Vote};
-use crate::group::membership::bootstrap::Minted;
+use crate::group::log::vote::{LogLoss, Vote};
+use crate::group::membership::bootstrap::FormedCluster;
 use crate::group::membership::identity::Membership;
 use crate::seam::context::Context;
 use crate::seam::io::Effect;
 use crate::seam::limits::{POSITION_START_MAX, REJOIN_REFUSED_US};
 use crate::seam::mutant::Mutant;
-use crate::seam::start::{Beginning, ShardConfig};
+use crate::seam::start::{ShardConfig, StartMode};
 
 /// A node that asks to rejoin.
 #[derive(Debug)]
-pub(crate) struct Rejoining {
+pub(crate) struct JoinRequester {
     nonce: u128,
-    replaces: Incarnation,   // 0 until a leader has told it
-    counter: u64,            // of the vote file, if it was written before
-    told: String,            // by the leader, for the operator
-    leader: Option<NodeId>,  // that answered last; the configuration may lack it
-    refused_us: Option<u64>, // when it was first refused
+    replaces: Incarnation,         // 0 until a leader has told it
+    counter: u64,                  // of the vote file, if it was written before
+    last_reason: String,           // by the leader, for the operator
+    leader: Option<NodeId>,        // that answered last; the configuration may lack it
+    refused_since_us: Option<u64>, // when it was first refused
 }
 
-impl Rejoining {
+impl JoinRequester {
     /// `nonce` is that of the data directory, and durable. `vote` is left from an admission that was interrupted.
-    pub fn new(nonce: u128, vote: Option<Vote>) -> Rejoining {
+    pub fn new(nonce: u128, vote: Option<Vote>) -> JoinRequester {
         tracing::info!("asking the leader to admit this node with a new data directory");
         let counter = vote.map_or(0, |vote| vote.counter);
-        Rejoining { nonce, replaces: Incarnation(0), counter, told: String::new(), leader: None, refused_us: None }
+        JoinRequester {
+            nonce,
+            replaces: Incarnation(0),
+            counter,
+            last_reason: String::new(),
+            leader: None,
+            refused_since_us: None,
+        }
     }
 
     /// Asks every other member. The leader answers.
-    pub fn ask(&self, cx: &mut Context<'_>, config: &ShardConfig, span: Span) {
+    pub fn ask(&self, cx: &mut Context<'_>, config: &ShardConfig, versions: VersionRange) {
         let Some(me) = config.members.iter().find(|member| member.node == cx.me.node) else { return };
-        let question = peer::Bootstrap::Rejoin {
+        let request = peer::BootstrapMessage::Rejoin {
             node: cx.me.node,
             nonce: self.nonce,
             replaces: self.replaces,
             cores: config.cores,
             client_address: me.client_address.clone(),
             peer_address: me.peer_address.clone(),
-            joins: config.beginning == Beginning::Joins,
-            span,
-            keeps_last_copies: config.beginning != Beginning::RejoinsAnyway,
+            joins: config.start_mode == StartMode::Join,
+            versions,
+            keeps_last_copies: config.start_mode != StartMode::ForceRejoin,
         };
         let known = BTreeSet::from_iter(config.members.iter().map(|member| member.node).chain(self.leader));
         for node in known.into_iter().filter(|node| *node != me.node) {
-            cx.send(group_address(node), PeerMessage::Bootstrap(question.clone()));
+            cx.send(group_address(node), PeerMessage::Bootstrap(request.clone()));
         }
     }
 
@@ -73,48 +80,50 @@ impl Rejoining {
         &mut self,
         cx: &mut Context<'_>,
         from: NodeId,
-        message: peer::Bootstrap,
+        message: peer::BootstrapMessage,
     ) -> Option<(Membership, Vote)> {
         match message {
-            peer::Bootstrap::Deferred { incarnation, text, is_refused, .. } => {
+            peer::BootstrapMessage::Deferred { incarnation, text, is_refused, .. } => {
                 self.replaces = self.replaces.max(incarnation);
                 self.leader = Some(from);
                 let now_us = cx.now.mono_us;
-                if is_refused && now_us >= *self.refused_us.get_or_insert(now_us) + REJOIN_REFUSED_US {
+                if is_refused && now_us >= *self.refused_since_us.get_or_insert(now_us) + REJOIN_REFUSED_US {
                     cx.out.push(Effect::NotAdmitted { text });
-                } else if !text.is_empty() && self.told != text {
+                } else if !text.is_empty() && self.last_reason != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");
-                    self.told = text;
+                    self.last_reason = text;
                 }
                 None
             }
-            peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term } => {
+            peer::BootstrapMessage::Admitted { cluster, members, incarnation, nonce, term } => {
                 let is_sane = nonce == self.nonce && term.0 > 0 && term.0 <= POSITION_START_MAX;
-                let minted = Minted::checked(cluster, &members).filter(|_| is_sane)?;
+                let minted = FormedCluster::from_message(cluster, &members).filter(|_| is_sane)?;
                 // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot vote
                 // again until it has everything that this leader had.
-                let healing = if Mutant::RejoinVotes.is_planted() { Healing::Whole } else { Healing::Rot };
+                let log_loss = if Mutant::RejoinVotes.is_planted() { LogLoss::Nothing } else { LogLoss::Corruption };
                 let (counter, node) = (self.counter + 1, cx.me.node);
-                let vote = Vote { counter, term, voted: from, cluster, node, healing, others_vote: true };
+                let vote = Vote { counter, term, voted: from, cluster, node, log_loss, others_vote: true };
                 Some((minted.membership(incarnation), vote))
             }
             // These are for members, and for nodes that form a cluster.
-            peer::Bootstrap::Empty { .. } | peer::Bootstrap::Minted { .. } | peer::Bootstrap::Rejoin { .. } => None,
+            peer::BootstrapMessage::Empty { .. }
+            | peer::BootstrapMessage::Formed { .. }
+            | peer::BootstrapMessage::Rejoin { .. } => None,
         }
     }
 }
 
 /// The lives that begin with these records.
-pub(crate) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Incarnation> {
-    let mut lives = BTreeMap::new();
+pub(crate) fn incarnations_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Incarnation> {
+    let mut incarnations = BTreeMap::new();
     for (_, data) in records.iter().filter(|(_, data)| !data.is_empty()) {
         if let Ok(Record { body: RecordBody::RingChange { node, incarnation, rejoin: Some(_), .. }, .. }) =
             decode_record(data)
         {
-            lives.insert(node, incarnation);
+            incarnations.insert(node, incarnation);
         }
     }
-    lives
+    incarnations
 }
 
 /// For a node that was removed from its cluster.
@@ -138,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lives_that_begin_are_found_among_records_that_are_not_applied() {
+    fn new_incarnations_are_found_among_records_that_are_not_applied() {
         let change = |node, incarnation, rejoin| {
             let (client_address, peer_address) = (String::new(), String::new());
             let (node, incarnation) = (NodeId(node), Incarnation(incarnation));
@@ -147,6 +156,6 @@ mod tests {
         let bodies = [change(1, 7, None), change(2, 2, Some(5)), change(2, 3, Some(6))];
         let encode = |body| encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None });
         let records = [Vec::new()].into_iter().chain(bodies.map(encode)).map(|data| (LogIndex(1), data));
-        assert_eq!(lives_in(&records.collect::<Vec<_>>()), [(NodeId(2), Incarnation(3))].into());
+        assert_eq!(incarnations_in(&records.collect::<Vec<_>>()), [(NodeId(2), Incarnation(3))].into());
     }
 }

@@ -14,14 +14,14 @@ use proto::terms::SignInStep;
 
 /// Keys whose revocation is in the log on disk, but not known to be committed.
 #[derive(Debug, Default)]
-pub(crate) struct Revoking {
+pub(crate) struct PendingRevocations {
     keys: Arc<BTreeSet<KeyId>>,
     upto: LogIndex, // the last entry that revokes one
 }
 
-impl Revoking {
+impl PendingRevocations {
     /// From the entries that are not applied at the start.
-    pub fn of(entries: &[(LogIndex, Vec<u8>)]) -> Revoking {
+    pub fn from_entries(entries: &[(LogIndex, Vec<u8>)]) -> PendingRevocations {
         let (mut keys, mut upto) = (BTreeSet::new(), LogIndex(0));
         for (index, data) in entries.iter().filter(|(_, data)| !data.is_empty()) {
             if let Some(key) = decode_record(data).ok().and_then(|record| revoked_by(&record.body)) {
@@ -29,7 +29,7 @@ impl Revoking {
                 upto = *index;
             }
         }
-        Revoking { keys: Arc::new(keys), upto }
+        PendingRevocations { keys: Arc::new(keys), upto }
     }
 
     /// Another set after each change.
@@ -41,7 +41,7 @@ impl Revoking {
     pub fn on_applied(&mut self, applied: LogIndex, last: LogIndex) -> bool {
         let is_over = !self.keys.is_empty() && applied >= self.upto.min(last);
         if is_over {
-            *self = Revoking::default();
+            *self = PendingRevocations::default();
         }
         is_over
     }

@@ -4,7 +4,7 @@
 //! CopiesAsk -> its records are applied, and the cores know their claims -> each core reads a sample -> CopiesTold
 //! ```
 
-use proto::ids::{Address, CoreId, LogIndex};
+use proto::ids::{CoreAddress, CoreId, LogIndex};
 use proto::peer::PeerMessage;
 
 use crate::seam::context::Context;
@@ -12,23 +12,23 @@ use crate::seam::io::CoreNote;
 
 /// See `PeerMessage::CopiesAsk`.
 #[derive(Debug)]
-pub(crate) struct Query {
-    pub from: Address,
+pub(crate) struct CopiesQuery {
+    pub from: CoreAddress,
     pub applied: LogIndex,
     pub asked_us: u64,
 }
 
 /// One query at a time. Leaders repeat theirs.
 #[derive(Debug, Default)]
-pub(crate) struct Sampling {
-    query: Option<Query>,
+pub(crate) struct CopySampler {
+    query: Option<CopiesQuery>,
     reading: u16, // cores
     have_all_read: bool,
 }
 
-impl Sampling {
+impl CopySampler {
     /// A leader's later query does not replace its first one, or a node that lags would never answer.
-    pub fn on_query(&mut self, query: Query) {
+    pub fn on_query(&mut self, query: CopiesQuery) {
         if self.reading == 0 && self.query.as_ref().is_none_or(|first| first.from != query.from) {
             self.query = Some(query);
         }
@@ -39,7 +39,7 @@ impl Sampling {
         if self.reading == 0 && self.query.as_ref().is_some_and(|query| query.applied <= applied) {
             self.reading = cores;
             self.have_all_read = true;
-            (0..cores).for_each(|core| cx.tell(CoreId(core), CoreNote::SampleAsk));
+            (0..cores).for_each(|core| cx.notify(CoreId(core), CoreNote::SampleRequest));
         }
     }
 
@@ -47,8 +47,8 @@ impl Sampling {
     pub fn on_sampled(&mut self, cx: &mut Context<'_>, has_read: bool, reads_all: impl FnOnce() -> bool) {
         self.reading -= 1;
         self.have_all_read &= has_read;
-        if let Some(Query { from, applied, asked_us }) = self.query.take_if(|_| self.reading == 0) {
-            cx.send(from, PeerMessage::CopiesTold { applied, asked_us, reads_all: self.have_all_read && reads_all() });
+        if let Some(CopiesQuery { from, applied, asked_us }) = self.query.take_if(|_| self.reading == 0) {
+            cx.send(from, PeerMessage::CopiesReply { applied, asked_us, reads_all: self.have_all_read && reads_all() });
         }
     }
 }

@@ -12,23 +12,23 @@ use crate::seam::io::{ConnId, CoreNote};
 
 /// Who gets the answer.
 #[derive(Clone, Debug)]
-pub(super) struct Asker {
+pub(super) struct Requester {
     pub core: CoreId,
     pub conn: ConnId,
     pub grant: Option<Arc<Grant>>, // what it may see; everything if there is none
 }
 
-impl Asker {
-    pub fn tell(&self, cx: &mut Context<'_>, message: ClientReply) {
-        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message, is_news: false });
+impl Requester {
+    pub fn reply(&self, cx: &mut Context<'_>, message: ClientReply) {
+        cx.notify(self.core, CoreNote::ClientQueryReply { conn: self.conn, message, is_notification: false });
     }
 
     /// Tells of a change that it waited for.
-    pub fn tell_news(&self, cx: &mut Context<'_>, message: ClientReply) {
-        cx.tell(self.core, CoreNote::ClientTold { conn: self.conn, message, is_news: true });
+    pub fn reply_with_change(&self, cx: &mut Context<'_>, message: ClientReply) {
+        cx.notify(self.core, CoreNote::ClientQueryReply { conn: self.conn, message, is_notification: true });
     }
 
     pub fn refuse(&self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal, text: &str) {
-        self.tell(cx, ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() });
+        self.reply(cx, ClientReply::Failure { request: Some(request), refusal, text: text.to_owned() });
     }
 }

@@ -10,29 +10,29 @@ use std::collections::BTreeMap;
 use proto::client::ClientRequest;
 use proto::ids::{CoreId, LogIndex, RequestId};
 
-use super::asker::Asker;
+use super::asker::Requester;
 use crate::seam::io::ConnId;
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
 /// What one connection asks.
 #[derive(Debug)]
-pub(super) struct Waiter {
-    pub asker: Asker,
-    pub opens: Option<String>,       // the inbox of that name
-    pub end: Option<RequestId>,      // the last place in its open inbox; a newer request replaces an older one
-    pub queries: Vec<ClientRequest>, // at most `QUESTIONS_MAX`
+pub(super) struct BarrierWaiter {
+    pub requester: Requester,
+    pub inbox_to_open: Option<String>, // the inbox of that name
+    pub end: Option<RequestId>,        // the last place in its open inbox; a newer request replaces an older one
+    pub queries: Vec<ClientRequest>,   // at most `PENDING_QUERIES_MAX`
 }
 
 /// Those that one barrier serves.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
-    pub conns: BTreeMap<ConnId, Waiter>,
+pub(super) struct Waiters {
+    pub conns: BTreeMap<ConnId, BarrierWaiter>,
     pub cores: SmallMap<CoreId, u64>, // the round of each core that asks for the grants
 }
 
 #[derive(Debug, Default)]
-pub(super) enum Progress {
+pub(super) enum BarrierProgress {
     #[default]
     Idle,
     Requested,
@@ -41,19 +41,19 @@ pub(super) enum Progress {
 
 /// Holds linearizable reads until an empty record has been committed after them. Bounded by the connections of the node.
 #[derive(Debug, Default)]
-pub(super) struct Barrier {
-    pub next: Batch, // for the next barrier
-    current: Batch,  // asked before the barrier under way was requested
-    pub progress: Progress,
+pub(super) struct ReadBarrier {
+    pub next: Waiters, // for the next barrier
+    current: Waiters,  // asked before the barrier under way was requested
+    pub progress: BarrierProgress,
 }
 
-impl Barrier {
+impl ReadBarrier {
     /// What a connection asks of the next barrier.
-    pub fn waiter(&mut self, core: CoreId, conn: ConnId) -> &mut Waiter {
-        let asker = Asker { core, conn, grant: None };
-        let new = Waiter { asker, opens: None, end: None, queries: Vec::new() };
+    pub fn waiter(&mut self, core: CoreId, conn: ConnId) -> &mut BarrierWaiter {
+        let requester = Requester { core, conn, grant: None };
+        let new = BarrierWaiter { requester, inbox_to_open: None, end: None, queries: Vec::new() };
         let waiter = self.next.conns.entry(conn).or_insert(new);
-        assert_eq!(waiter.asker.core, core, "two cores have {conn:?}");
+        assert_eq!(waiter.requester.core, core, "two cores have {conn:?}");
         waiter
     }
 
@@ -65,27 +65,27 @@ impl Barrier {
 
     /// Whether to request a barrier now.
     pub fn begin(&mut self) -> bool {
-        let is_due =
-            matches!(self.progress, Progress::Idle) && !(self.next.conns.is_empty() && self.next.cores.is_empty());
+        let is_due = matches!(self.progress, BarrierProgress::Idle)
+            && !(self.next.conns.is_empty() && self.next.cores.is_empty());
         if is_due {
             self.current = std::mem::take(&mut self.next);
-            self.progress = Progress::Requested;
+            self.progress = BarrierProgress::Requested;
         }
         is_due
     }
 
     /// Takes those that can be answered, now that everything up to `applied` is applied.
-    pub fn take_ripe(&mut self, applied: LogIndex) -> Batch {
+    pub fn take_ready(&mut self, applied: LogIndex) -> Waiters {
         match self.progress {
-            Progress::At(index) if index <= applied => self.end(),
+            BarrierProgress::At(index) if index <= applied => self.end(),
             _ if Mutant::AnswerFromOldState.is_planted() => std::mem::take(&mut self.next),
-            _ => Batch::default(),
+            _ => Waiters::default(),
         }
     }
 
     /// Takes those that waited for the barrier under way.
-    pub fn end(&mut self) -> Batch {
-        self.progress = Progress::Idle;
+    pub fn end(&mut self) -> Waiters {
+        self.progress = BarrierProgress::Idle;
         std::mem::take(&mut self.current)
     }
 }
@@ -94,25 +94,25 @@ impl Barrier {
 mod tests {
     use super::*;
 
-    fn ripe(barrier: &mut Barrier, applied: u64) -> Vec<u64> {
-        barrier.take_ripe(LogIndex(applied)).conns.into_keys().map(|conn| conn.0).collect()
+    fn ripe(barrier: &mut ReadBarrier, applied: u64) -> Vec<u64> {
+        barrier.take_ready(LogIndex(applied)).conns.into_keys().map(|conn| conn.0).collect()
     }
 
     #[test]
     fn question_is_answered_once_everything_committed_before_it_is_applied() {
-        let mut barrier = Barrier::default();
+        let mut barrier = ReadBarrier::default();
         assert!(!barrier.begin(), "nobody asks");
         barrier.waiter(CoreId(1), ConnId(1));
         assert!(barrier.begin());
         barrier.waiter(CoreId(1), ConnId(2));
         assert!(!barrier.begin(), "one barrier is under way");
-        barrier.progress = Progress::At(LogIndex(7));
+        barrier.progress = BarrierProgress::At(LogIndex(7));
         assert_eq!(ripe(&mut barrier, 6), []);
         assert!(!barrier.begin());
         assert_eq!(ripe(&mut barrier, 9), [1]);
         assert!(barrier.begin(), "the second asked after that barrier was requested");
         assert_eq!(ripe(&mut barrier, 9), []);
-        barrier.progress = Progress::At(LogIndex(10));
+        barrier.progress = BarrierProgress::At(LogIndex(10));
         assert_eq!(ripe(&mut barrier, 10), [2]);
         assert!(!barrier.begin());
     }

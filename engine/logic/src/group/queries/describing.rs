@@ -3,51 +3,51 @@
 use std::collections::VecDeque;
 
 use proto::client::ClientRequest;
-use proto::ids::{Address, LogIndex, RequestId};
+use proto::ids::{CoreAddress, LogIndex, RequestId};
 use proto::pools::InboxChanged;
 
-use super::asker::Asker;
-use crate::group::state::{Fetched, Scan, State};
+use super::asker::Requester;
+use crate::group::state::{FetchedDescriptions, ImageScan, State};
 use crate::seam::io::ConnId;
-use crate::seam::limits::{DESCRIBING_AT_ONCE, DESCRIBING_MAX};
+use crate::seam::limits::{DESCRIPTION_QUERIES_MAX, DESCRIPTION_READS_MAX};
 
 /// What is answered. It is asked anew once its descriptions are there, since images and rights may have changed.
 #[derive(Debug)]
-pub(super) enum Job {
-    Query(Asker, Box<ClientRequest>),
-    Scan(Asker, RequestId, Box<Scan>),
+pub(super) enum PendingReply {
+    Query(Requester, Box<ClientRequest>),
+    Scan(Requester, RequestId, Box<ImageScan>),
     Pull(ConnId),
-    Lease((Address, RequestId), InboxChanged, Option<u64>), // with the first lease of a batch
+    Lease((CoreAddress, RequestId), InboxChanged, Option<u64>), // with the first lease of a batch
     /// Another node has lost these descriptions.
-    Peer(Address),
+    Peer(CoreAddress),
 }
 
 /// Replies that wait for images' descriptions to be read from disk.
 #[derive(Debug, Default)]
-pub(super) struct Describing {
-    queue: VecDeque<Waiting>,
+pub(super) struct DescriptionWaits {
+    queue: VecDeque<DescriptionWait>,
 }
 
 #[derive(Debug)]
-pub(super) struct Waiting {
-    pub job: Job,
-    pub fetched: Fetched,
+pub(super) struct DescriptionWait {
+    pub reply: PendingReply,
+    pub fetched: FetchedDescriptions,
     pub missing: Vec<LogIndex>,
 }
 
-impl Describing {
-    pub fn add(&mut self, job: Job, fetched: Fetched, missing: Vec<LogIndex>) {
+impl DescriptionWaits {
+    pub fn add(&mut self, reply: PendingReply, fetched: FetchedDescriptions, missing: Vec<LogIndex>) {
         // One that has had its turn holds memory.
         let at = if fetched.is_empty() { self.queue.len() } else { 0 };
-        self.queue.insert(at, Waiting { job, fetched, missing });
+        self.queue.insert(at, DescriptionWait { reply, fetched, missing });
     }
 
     /// A job that misses nothing, or cannot wait. `fetch` has a description read, and returns false if that is impossible now.
-    pub fn take(&mut self, state: &State, mut fetch: impl FnMut(LogIndex) -> bool) -> Option<Waiting> {
-        if self.queue.len() > DESCRIBING_MAX {
+    pub fn take(&mut self, state: &State, mut fetch: impl FnMut(LogIndex) -> bool) -> Option<DescriptionWait> {
+        if self.queue.len() > DESCRIPTION_QUERIES_MAX {
             return self.queue.pop_back();
         }
-        let is_over = |Waiting { fetched, missing, .. }: &mut Waiting| {
+        let is_ready = |DescriptionWait { fetched, missing, .. }: &mut DescriptionWait| {
             while let Some(&record) = missing.last() {
                 if let Some(description) = state.descriptions().get(record) {
                     fetched.insert(record, description);
@@ -58,7 +58,7 @@ impl Describing {
             }
             true
         };
-        let at = self.queue.iter_mut().take(DESCRIBING_AT_ONCE).position(is_over)?;
+        let at = self.queue.iter_mut().take(DESCRIPTION_READS_MAX).position(is_ready)?;
         self.queue.remove(at)
     }
 }

@@ -2,100 +2,120 @@
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
-use proto::ids::{Address, LogIndex, RequestId};
-use proto::peer::{LeaderAnswer, PeerMessage};
+use proto::ids::{CoreAddress, LogIndex, RequestId};
+use proto::peer::{LeaderReply, PeerMessage};
 use proto::pools::InboxChanged;
 
-use super::asker::Asker;
-use super::describing::{Job, Waiting};
-use super::watches::Watch;
-use super::{Queries, answer_watch, deadline_us, text_of_absent, text_of_unregistered};
-use crate::group::state::{Fetched, Scan, State, Texts};
+use super::asker::Requester;
+use super::describing::{DescriptionWait, PendingReply};
+use super::watches::InboxWatch;
+use super::{Queries, absent_image_text, answer_watch, deadline_us, unregistered_text};
+use crate::group::state::{FetchedDescriptions, ImageScan, PackedDescriptions, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
 
-const TEXT_OF_UNREAD: &str = "this node cannot read the names of those images now; try again";
+const UNREADABLE_DESCRIPTIONS_TEXT: &str = "this node cannot read the names of those images now; try again";
 
 impl Queries {
     /// Answers a query about images, or lets it wait for their descriptions.
-    pub(super) fn answer_described(
+    pub(super) fn answer_image_query(
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        asker: Asker,
+        requester: Requester,
         query: ClientRequest,
-        fetched: Fetched,
+        fetched: FetchedDescriptions,
     ) {
         let answered = match query {
             ClientRequest::Waiting { request, ref name, after, is_fresh, wait_ms } => {
                 state.read(&fetched, |reader| reader.waiting_after(name, after)).map(|page| match page {
-                    Some(page) if wait_ms == 0 => asker.tell(cx, ClientReply::Waiting { request, page }),
+                    Some(page) if wait_ms == 0 => requester.reply(cx, ClientReply::Waiting { request, page }),
                     Some(page) => {
                         let inbox = page.inbox.inbox;
                         let until_us = deadline_us(cx, wait_ms);
                         let name = name.clone();
                         self.watch(
                             cx,
-                            Watch { asker: asker.clone(), request, name, inbox, after, is_fresh, until_us },
+                            InboxWatch {
+                                requester: requester.clone(),
+                                request,
+                                name,
+                                inbox,
+                                after,
+                                is_fresh,
+                                until_us,
+                            },
                             page,
                         );
                     }
-                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, name)),
+                    None => requester.refuse(cx, request, Refusal::UnknownReceiver, &unregistered_text(state, name)),
                 })
             }
             ClientRequest::Peek { request, ref name, seq, offset, with_history } => state
                 .read(&fetched, |reader| reader.piece_at(name, seq, offset, with_history))
                 .map(|piece| match piece {
-                    Ok(piece) => {
-                        cx.tell(asker.core, CoreNote::Peek { conn: asker.conn, request, piece: Box::new(piece) })
-                    }
+                    Ok(piece) => cx.notify(
+                        requester.core,
+                        CoreNote::Peek { conn: requester.conn, request, chunk: Box::new(piece) },
+                    ),
                     Err(refusal @ Refusal::UnknownReceiver) => {
-                        asker.refuse(cx, request, refusal, &text_of_unregistered(state, name))
+                        requester.refuse(cx, request, refusal, &unregistered_text(state, name))
                     }
-                    Err(refusal) if with_history => asker.refuse(
+                    Err(refusal) if with_history => requester.refuse(
                         cx,
                         request,
                         refusal,
                         &format!("no image waits or is retained at place {seq} of '{name}'"),
                     ),
-                    Err(refusal) => asker.refuse(cx, request, refusal, &text_of_absent(name, seq)),
+                    Err(refusal) => requester.refuse(cx, request, refusal, &absent_image_text(name, seq)),
                 }),
             ClientRequest::Search { request, ref search } => {
                 state.read(&fetched, |reader| reader.search(search)).map(|found| match found {
-                    Some(found) => asker.tell(cx, ClientReply::Found { request, found }),
+                    Some(found) => requester.reply(cx, ClientReply::Found { request, found }),
                     None => {
-                        asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &search.name))
+                        requester.refuse(cx, request, Refusal::UnknownReceiver, &unregistered_text(state, &search.name))
                     }
                 })
             }
             ClientRequest::Query { request, query, is_lenient: _ } => {
                 if let Some(Err((refusal, text))) =
-                    query.missed().map(|missed| state.check_missed(missed, asker.grant.as_deref()))
+                    query.missed().map(|missed| state.check_missed(missed, requester.grant.as_deref()))
                 {
-                    return asker.refuse(cx, request, refusal, &text);
+                    return requester.refuse(cx, request, refusal, &text);
                 }
                 let inbox = state.inboxes().inbox_of(&query.name).map(|(inbox, _)| inbox);
                 let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
                 return match state.check_inbox(&query.name, wanted) {
-                    Err((refusal, text)) if !query.name.is_empty() => asker.refuse(cx, request, refusal, &text),
-                    _ => self.scan(cx, state, asker, request, Box::new(Scan::new(*query, inbox))),
+                    Err((refusal, text)) if !query.name.is_empty() => requester.refuse(cx, request, refusal, &text),
+                    _ => self.scan(cx, state, requester, request, Box::new(ImageScan::new(*query, inbox))),
                 };
             }
             other => unreachable!("{other:?} needs no description"),
         };
         if let Err(missing) = answered {
-            self.describing.add(Job::Query(asker, Box::new(query)), fetched, missing);
+            self.description_waits.add(PendingReply::Query(requester, Box::new(query)), fetched, missing);
         }
     }
 
-    fn scan(&mut self, cx: &mut Context<'_>, state: &State, asker: Asker, request: RequestId, mut scan: Box<Scan>) {
+    fn scan(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &State,
+        requester: Requester,
+        request: RequestId,
+        mut scan: Box<ImageScan>,
+    ) {
         // It may have been unregistered while a description was read.
         if let Some(Err((refusal, text))) = scan.inbox().map(|(name, inbox)| state.check_inbox(name, inbox)) {
-            return asker.refuse(cx, request, refusal, &text);
+            return requester.refuse(cx, request, refusal, &text);
         }
-        match scan.step(state, asker.grant.as_deref()) {
-            Ok(findings) => asker.tell(cx, ClientReply::Findings { request, findings }),
-            Err(missing) => self.describing.add(Job::Scan(asker, request, scan), Fetched::new(), vec![missing]),
+        match scan.step(state, requester.grant.as_deref()) {
+            Ok(findings) => requester.reply(cx, ClientReply::Findings { request, findings }),
+            Err(missing) => self.description_waits.add(
+                PendingReply::Scan(requester, request, scan),
+                FetchedDescriptions::new(),
+                vec![missing],
+            ),
         }
     }
 
@@ -104,28 +124,30 @@ impl Queries {
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        asker: (Address, RequestId),
+        requester: (CoreAddress, RequestId),
         changed: InboxChanged,
         batch: Option<u64>,
     ) {
-        self.answer_lease(cx, state, asker, changed, batch, Fetched::new());
+        self.answer_lease(cx, state, requester, changed, batch, FetchedDescriptions::new());
     }
 
     fn answer_lease(
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        asker: (Address, RequestId),
+        requester: (CoreAddress, RequestId),
         mut changed: InboxChanged,
         batch: Option<u64>,
-        fetched: Fetched,
+        fetched: FetchedDescriptions,
     ) {
         if let Some(first) = batch {
             return match state.read(&fetched, |reader| reader.leases(first, &changed)) {
                 Ok(leases) => {
-                    cx.send(asker.0, PeerMessage::Answer { request: asker.1, body: LeaderAnswer::Leased(leases) })
+                    cx.send(requester.0, PeerMessage::Reply { request: requester.1, body: LeaderReply::Leased(leases) })
                 }
-                Err(missing) => self.describing.add(Job::Lease(asker, changed, batch), fetched, missing),
+                Err(missing) => {
+                    self.description_waits.add(PendingReply::Lease(requester, changed, batch), fetched, missing)
+                }
             };
         }
         if let Some(leased) = &mut changed.leased {
@@ -135,59 +157,68 @@ impl Queries {
                     leased.details = image.details;
                 }
                 Ok(None) => changed = InboxChanged { leased: None, lease_ms: 0, is_over: true, ..changed },
-                Err(missing) => return self.describing.add(Job::Lease(asker, changed, batch), fetched, missing),
+                Err(missing) => {
+                    return self.description_waits.add(PendingReply::Lease(requester, changed, batch), fetched, missing);
+                }
             }
         }
-        cx.send(asker.0, PeerMessage::Answer { request: asker.1, body: LeaderAnswer::InboxChanged(changed) });
+        cx.send(requester.0, PeerMessage::Reply { request: requester.1, body: LeaderReply::InboxChanged(changed) });
     }
 
     /// Another node has lost descriptions.
-    pub fn on_descriptions_ask(&mut self, from: Address, records: Vec<LogIndex>) {
-        self.describing.add(Job::Peer(from), Fetched::new(), records);
+    pub fn on_descriptions_request(&mut self, from: CoreAddress, records: Vec<LogIndex>) {
+        self.description_waits.add(PendingReply::Peer(from), FetchedDescriptions::new(), records);
     }
 
     /// Answers those whose descriptions have come. See `Describing::take` for `fetch`.
-    pub fn describe(
+    pub fn resume_description_waits(
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
         mut fetch: impl FnMut(&mut Context<'_>, LogIndex) -> bool,
     ) {
         loop {
-            for (conn, missing) in self.subscriptions.lacking.drain(..) {
-                self.describing.add(Job::Pull(conn), Fetched::new(), missing);
+            for (conn, missing) in self.subscriptions.missing_descriptions.drain(..) {
+                self.description_waits.add(PendingReply::Pull(conn), FetchedDescriptions::new(), missing);
             }
-            let Some(waiting) = self.describing.take(state, |record| fetch(cx, record)) else { return };
+            let Some(waiting) = self.description_waits.take(state, |record| fetch(cx, record)) else { return };
             self.resume(cx, state, waiting);
         }
     }
 
-    fn resume(&mut self, cx: &mut Context<'_>, state: &State, Waiting { job, fetched, missing }: Waiting) {
-        let has_rights = |asker: &Asker| {
-            asker.grant.as_ref().is_none_or(|grant| state.keys().grants().get(&grant.key) == Some(grant))
+    fn resume(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &State,
+        DescriptionWait { reply, fetched, missing }: DescriptionWait,
+    ) {
+        let has_rights = |requester: &Requester| {
+            requester.grant.as_ref().is_none_or(|grant| state.keys().grants().get(&grant.key) == Some(grant))
         };
-        match job {
-            Job::Query(asker, query) if missing.is_empty() && has_rights(&asker) => {
-                self.answer_described(cx, state, asker, *query, fetched)
+        match reply {
+            PendingReply::Query(requester, query) if missing.is_empty() && has_rights(&requester) => {
+                self.answer_image_query(cx, state, requester, *query, fetched)
             }
-            Job::Query(asker, query) => {
+            PendingReply::Query(requester, query) => {
                 query
                     .request()
                     .into_iter()
-                    .for_each(|request| asker.refuse(cx, request, Refusal::Busy, TEXT_OF_UNREAD));
+                    .for_each(|request| requester.refuse(cx, request, Refusal::Busy, UNREADABLE_DESCRIPTIONS_TEXT));
             }
-            Job::Scan(asker, request, scan) if missing.is_empty() && has_rights(&asker) => {
-                self.scan(cx, state, asker, request, scan)
+            PendingReply::Scan(requester, request, scan) if missing.is_empty() && has_rights(&requester) => {
+                self.scan(cx, state, requester, request, scan)
             }
-            Job::Scan(asker, request, _) => asker.refuse(cx, request, Refusal::Busy, TEXT_OF_UNREAD),
-            Job::Pull(conn) if missing.is_empty() => self.subscriptions.resume(state, conn, &fetched, cx.out),
-            Job::Pull(conn) => self.subscriptions.stalled.push(conn),
-            Job::Lease(asker, changed, batch) if missing.is_empty() => {
-                self.answer_lease(cx, state, asker, changed, batch, fetched)
+            PendingReply::Scan(requester, request, _) => {
+                requester.refuse(cx, request, Refusal::Busy, UNREADABLE_DESCRIPTIONS_TEXT)
             }
-            Job::Lease(..) => {} // The request is repeated.
-            Job::Peer(to) => {
-                let mut texts = Texts::default();
+            PendingReply::Pull(conn) if missing.is_empty() => self.subscriptions.resume(state, conn, &fetched, cx.out),
+            PendingReply::Pull(conn) => self.subscriptions.stalled.push(conn),
+            PendingReply::Lease(requester, changed, batch) if missing.is_empty() => {
+                self.answer_lease(cx, state, requester, changed, batch, fetched)
+            }
+            PendingReply::Lease(..) => {} // The request is repeated.
+            PendingReply::Peer(to) => {
+                let mut texts = PackedDescriptions::default();
                 fetched.iter().for_each(|(record, description)| texts.push(*record, description));
                 cx.send(to, PeerMessage::Descriptions { data: texts.bytes().to_vec() });
             }
@@ -195,12 +226,14 @@ impl Queries {
     }
 
     /// Answers with what the name has now.
-    pub(super) fn end_watch(&mut self, cx: &mut Context<'_>, state: &State, watch: Watch, is_news: bool) {
-        if let Ok(Some(page)) = state.read(&Fetched::new(), |reader| reader.waiting_after(&watch.name, watch.after)) {
+    pub(super) fn end_watch(&mut self, cx: &mut Context<'_>, state: &State, watch: InboxWatch, is_news: bool) {
+        if let Ok(Some(page)) =
+            state.read(&FetchedDescriptions::new(), |reader| reader.waiting_after(&watch.name, watch.after))
+        {
             return answer_watch(cx, &watch, page, is_news);
         }
-        let Watch { asker, request, name, after, is_fresh, .. } = watch;
+        let InboxWatch { requester, request, name, after, is_fresh, .. } = watch;
         let query = ClientRequest::Waiting { request, name, after, is_fresh, wait_ms: 0 };
-        self.answer_described(cx, state, asker, query, Fetched::new());
+        self.answer_image_query(cx, state, requester, query, FetchedDescriptions::new());
     }
 }

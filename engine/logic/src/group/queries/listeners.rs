@@ -12,46 +12,49 @@ use crate::seam::context::Context;
 use crate::seam::limits::WATCHES_MAX;
 
 /// A node names an inbox about this often.
-const AGAIN_US: u64 = 2_000_000;
+const ANNOUNCE_INTERVAL_US: u64 = 2_000_000;
 /// The leader believes it until the last watch that began meanwhile has ended.
-const KNOWN_US: u64 = AGAIN_US + RECEIVED_WAIT_MS_MAX as u64 * 1000;
+const ANNOUNCEMENT_TTL_US: u64 = ANNOUNCE_INTERVAL_US + RECEIVED_WAIT_MS_MAX as u64 * 1000;
 
 /// The nodes at which clients wait for new images. What exceeds `WATCHES_MAX` is only told later.
 #[derive(Debug, Default)]
-pub(crate) struct Listeners {
-    told: BTreeMap<InboxId, NodeId>,         // which leader, since the last sweep
-    heard: BTreeMap<(InboxId, NodeId), u64>, // until when
+pub(crate) struct RemoteListeners {
+    announced: BTreeMap<InboxId, NodeId>,     // which leader, since the last sweep
+    remote: BTreeMap<(InboxId, NodeId), u64>, // until when
     sweep_us: u64,
 }
 
-impl Listeners {
+impl RemoteListeners {
     /// A client waits at this node.
     pub(super) fn on_watch(&mut self, cx: &mut Context<'_>, inbox: InboxId) {
         let leader = cx.view.leader;
-        let may_tell = ![NodeId(0), cx.me.node].contains(&leader);
-        if may_tell && self.told.len() < WATCHES_MAX && self.told.insert(inbox, leader) != Some(leader) {
+        let has_remote_leader = ![NodeId(0), cx.me.node].contains(&leader);
+        if has_remote_leader
+            && self.announced.len() < WATCHES_MAX
+            && self.announced.insert(inbox, leader) != Some(leader)
+        {
             cx.send(group_address(leader), PeerMessage::Listening { inbox });
         }
     }
 
     /// Another node says so.
     pub fn on_listening(&mut self, inbox: InboxId, node: NodeId, now_us: u64) {
-        if self.heard.len() < WATCHES_MAX {
-            self.heard.insert((inbox, node), now_us + KNOWN_US);
+        if self.remote.len() < WATCHES_MAX {
+            self.remote.insert((inbox, node), now_us + ANNOUNCEMENT_TTL_US);
         }
     }
 
     /// The other nodes at which somebody waits for this inbox.
-    pub fn of(&self, inbox: InboxId) -> impl Iterator<Item = NodeId> {
-        self.heard.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).map(|((_, node), _)| *node)
+    pub fn nodes_for(&self, inbox: InboxId) -> impl Iterator<Item = NodeId> {
+        self.remote.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).map(|((_, node), _)| *node)
     }
 
     /// Time passes.
     pub(super) fn on_tick(&mut self, now_us: u64) {
         if now_us >= self.sweep_us {
-            self.sweep_us = now_us + AGAIN_US;
-            self.told.clear();
-            self.heard.retain(|_, until_us| now_us < *until_us);
+            self.sweep_us = now_us + ANNOUNCE_INTERVAL_US;
+            self.announced.clear();
+            self.remote.retain(|_, until_us| now_us < *until_us);
         }
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! | file | decides |
 //! |---|---|
-//! | `asker` | who asks, and how the answer gets there |
+//! | `requester` | who asks, and how the answer gets there |
 //! | `barrier` | lets a query wait until the state has everything that was committed before it |
-//! | `images`, `describing` | answers that wait for descriptions from disk |
-//! | `receivers`, `subscriptions` | which connection of a receiver is its newest; which core delivers which inbox |
+//! | `images`, `description_waits` | answers that wait for descriptions from disk |
+//! | `receiver_connections`, `subscriptions` | which connection of a receiver is its newest; which core delivers which inbox |
 //! | `receipts`, `watches` | tells senders when an image was received; lists that wait until their inbox changes |
 //! | `listeners` | which nodes the leader tells of new images at once |
 //! | `status` | answers `helio status` |
@@ -32,32 +32,32 @@ use proto::inboxes::{InboxPage, InboxStatus, WaitingPage};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
 
-use self::asker::Asker;
-use self::barrier::{Barrier, Batch, Progress, Waiter};
-use self::describing::Describing;
-use self::listeners::Listeners;
-use self::receipts::{Question, Receipts};
-use self::receivers::Receivers;
+use self::asker::Requester;
+use self::barrier::{BarrierProgress, BarrierWaiter, ReadBarrier, Waiters};
+use self::describing::DescriptionWaits;
+use self::listeners::RemoteListeners;
+use self::receipts::{ReceiptQuery, ReceiptWaits};
+use self::receivers::ReceiverConnections;
 use self::subscriptions::Subscriptions;
-use self::watches::{Watch, Watches};
-use crate::group::state::{Fetched, Outcome, State};
+use self::watches::{InboxWatch, InboxWatches};
+use crate::group::state::{ApplyOutcome, FetchedDescriptions, State};
 use crate::seam::context::Context;
 use crate::seam::io::CoreNote;
-use crate::seam::limits::{QUESTIONS_MAX, WATCH_FREE_IMAGES_MAX};
+use crate::seam::limits::{PENDING_QUERIES_MAX, WATCH_FREE_IMAGES_MAX};
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Answer, Purpose};
+use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// The queries that wait: for a read barrier, for an image to be received, or for new images.
 #[derive(Debug, Default)]
 pub(super) struct Queries {
-    barrier: Barrier,
-    describing: Describing,
-    receipts: Receipts,
-    receivers: Receivers,
+    barrier: ReadBarrier,
+    description_waits: DescriptionWaits,
+    receipts: ReceiptWaits,
+    receiver_connections: ReceiverConnections,
     subscriptions: Subscriptions,
-    watches: Watches,
-    pub listeners: Listeners,
-    fresh: BTreeSet<InboxId>, // they have new images, which nobody was told yet
+    watches: InboxWatches,
+    pub listeners: RemoteListeners,
+    unannounced: BTreeSet<InboxId>, // they have new images, which nobody was told yet
     pub idle_workers: Option<BTreeMap<InboxId, u64>>, // of each pool, while this node leads
 }
 
@@ -74,52 +74,52 @@ impl Queries {
                     lost.is_none()
                 });
                 if !objects.is_empty() {
-                    cx.tell(core, CoreNote::Wanted { objects });
+                    cx.notify(core, CoreNote::Wanted { objects });
                 }
                 if !images.is_empty() {
-                    cx.tell(core, CoreNote::Finished { images });
+                    cx.notify(core, CoreNote::Finished { images });
                 }
             }
-            CoreNote::HoldersAsk { image, index } => {
+            CoreNote::HoldersQuery { image, index } => {
                 let holders = state
                     .images()
                     .holders_of(index)
                     .filter(|_| !state.images().is_erased(index))
                     .map(<[Holder]>::to_vec);
-                cx.tell(core, CoreNote::Holders { image, index, holders });
+                cx.notify(core, CoreNote::HoldersReply { image, index, holders });
             }
             CoreNote::InboxSubscribe { name, conn } => {
-                if let Some((core, conn)) = self.receivers.open(&name, core, conn) {
-                    cx.tell(core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::Superseded) });
+                if let Some((core, conn)) = self.receiver_connections.open(&name, core, conn) {
+                    cx.notify(core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::Superseded) });
                 }
-                self.barrier.waiter(core, conn).opens = Some(name);
+                self.barrier.waiter(core, conn).inbox_to_open = Some(name);
             }
-            CoreNote::InboxEndAsk { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
+            CoreNote::InboxEndQuery { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
             CoreNote::InboxPull { conn, after } => self.subscriptions.on_pull(state, conn, after, cx.out),
             CoreNote::InboxUnsubscribe { conn } => {
                 self.barrier.forget(conn);
-                self.receivers.close(conn);
+                self.receiver_connections.close(conn);
                 self.subscriptions.on_unsubscribe(conn);
             }
-            CoreNote::ClientAsk { conn, message, freshness, grant } => {
-                self.on_query(cx, state, Asker { core, conn, grant }, message, freshness);
+            CoreNote::ClientQuery { conn, message, freshness, grant } => {
+                self.on_query(cx, state, Requester { core, conn, grant }, message, freshness);
             }
-            CoreNote::GrantsAsk { round } => drop(self.barrier.next.cores.insert(core, round)),
+            CoreNote::GrantsQuery { round } => drop(self.barrier.next.cores.insert(core, round)),
             other => unreachable!("{other:?} is no query"),
         }
     }
 
     /// A record was applied.
-    pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &Outcome) {
+    pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &ApplyOutcome) {
         if let Some(fresh) = outcome.accepted() {
-            self.fresh.extend(fresh);
-        } else if let Outcome::Lost(_, Some(inbox)) = outcome {
-            self.subscriptions.on_fresh(state, &[*inbox], cx.out);
-            self.wake(cx, state, [*inbox]);
-        } else if let Outcome::Dropped(Some(dropped), _) = outcome {
+            self.unannounced.extend(fresh);
+        } else if let ApplyOutcome::Lost(_, Some(inbox)) = outcome {
+            self.subscriptions.on_new_images(state, &[*inbox], cx.out);
+            self.wake_watches(cx, state, [*inbox]);
+        } else if let ApplyOutcome::Dropped(Some(dropped), _) = outcome {
             self.subscriptions.on_dropped(state, &dropped.left, cx.out);
-            self.wake(cx, state, [dropped.left.inbox]);
-        } else if let Outcome::Inbox(Ok(changed), _) = outcome
+            self.wake_watches(cx, state, [dropped.left.inbox]);
+        } else if let ApplyOutcome::Inbox(Ok(changed), _) = outcome
             && changed.images > 0
         {
             if let Some(left) =
@@ -127,8 +127,8 @@ impl Queries {
             {
                 self.subscriptions.on_dropped(state, &left, cx.out);
             }
-            self.wake(cx, state, [changed.inbox]);
-        } else if let Outcome::History(_, inboxes, _) = outcome {
+            self.wake_watches(cx, state, [changed.inbox]);
+        } else if let ApplyOutcome::History(_, inboxes, _) = outcome {
             // An erased image may have kept its place. So whatever a home has pulled, it pulls again.
             for left in inboxes.iter().filter_map(|&inbox| state.inbox_status(inbox)) {
                 self.subscriptions.on_dropped(
@@ -137,33 +137,33 @@ impl Queries {
                     cx.out,
                 );
             }
-            self.wake(cx, state, inboxes.iter().copied());
-        } else if let Outcome::Acked(acked, _) = outcome {
-            self.wake(cx, state, acked.iter().map(|(inbox, _)| *inbox));
+            self.wake_watches(cx, state, inboxes.iter().copied());
+        } else if let ApplyOutcome::Acked(acked, _) = outcome {
+            self.wake_watches(cx, state, acked.iter().map(|(inbox, _)| *inbox));
         }
         self.receipts.on_freed(cx, state, outcome.freed());
     }
 
     /// Serves those who wait for the images that were just accepted. Returns their inboxes.
-    pub fn tell_fresh(&mut self, cx: &mut Context<'_>, state: &State) -> Vec<InboxId> {
-        let fresh = Vec::from_iter(std::mem::take(&mut self.fresh));
-        self.subscriptions.on_fresh(state, &fresh, cx.out);
-        self.wake(cx, state, fresh.iter().copied());
+    pub fn announce_accepted(&mut self, cx: &mut Context<'_>, state: &State) -> Vec<InboxId> {
+        let fresh = Vec::from_iter(std::mem::take(&mut self.unannounced));
+        self.subscriptions.on_new_images(state, &fresh, cx.out);
+        self.wake_watches(cx, state, fresh.iter().copied());
         fresh
     }
 
     /// A snapshot has replaced the state.
-    pub fn on_installed(&mut self, cx: &mut Context<'_>, state: &State) {
-        self.subscriptions.on_anew(state, cx.out);
+    pub fn on_snapshot_installed(&mut self, cx: &mut Context<'_>, state: &State) {
+        self.subscriptions.on_state_replaced(state, cx.out);
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
         self.listeners.on_tick(cx.now.mono_us);
-        self.subscriptions.tell_leader(cx, state);
+        self.subscriptions.report_to_leader(cx, state);
         for conn in std::mem::take(&mut self.subscriptions.stalled) {
-            self.subscriptions.resume(state, conn, &Fetched::new(), cx.out);
+            self.subscriptions.resume(state, conn, &FetchedDescriptions::new(), cx.out);
         }
         for watch in self.watches.take_due(cx.now.mono_us).collect::<Vec<_>>() {
             self.end_watch(cx, state, watch, false);
@@ -171,45 +171,47 @@ impl Queries {
     }
 
     /// The read barrier is committed, or the leader refused it.
-    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &Answer) {
-        if let Answer::Barrier(index) = *answer {
-            self.barrier.progress = Progress::At(index);
+    pub fn on_barrier(&mut self, cx: &mut Context<'_>, answer: &RequestOutcome) {
+        if let RequestOutcome::Barrier(index) = *answer {
+            self.barrier.progress = BarrierProgress::At(index);
             return;
         }
         // Cores ask for the grants again by themselves.
-        for (conn, Waiter { asker, opens, end, queries }) in self.barrier.end().conns {
+        for (conn, BarrierWaiter { requester, inbox_to_open, end, queries }) in self.barrier.end().conns {
             // A connection whose inbox cannot be opened ends, with its question about the last place.
-            for request in queries.iter().filter_map(ClientRequest::request).chain(end.filter(|_| opens.is_none())) {
-                asker.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");
+            for request in
+                queries.iter().filter_map(ClientRequest::request).chain(end.filter(|_| inbox_to_open.is_none()))
+            {
+                requester.refuse(cx, request, Refusal::NotReady, "this node hears no leader; try again");
             }
-            if opens.is_some() {
-                cx.tell(asker.core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
+            if inbox_to_open.is_some() {
+                cx.notify(requester.core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
         }
     }
 
     /// Answers those whose read barrier is applied, and requests one for the others.
-    pub fn turn(&mut self, cx: &mut Context<'_>, state: &State) {
-        let Batch { conns, cores } = self.barrier.take_ripe(state.applied());
+    pub fn advance_barrier(&mut self, cx: &mut Context<'_>, state: &State) {
+        let Waiters { conns, cores } = self.barrier.take_ready(state.applied());
         for (core, round) in cores {
-            cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(state.keys().grants()) });
+            cx.notify(core, CoreNote::GrantsReply { round, grants: Arc::clone(state.keys().grants()) });
         }
-        for (conn, Waiter { asker, opens, end, queries }) in conns {
+        for (conn, BarrierWaiter { requester, inbox_to_open, end, queries }) in conns {
             for query in queries {
-                self.on_query(cx, state, asker.clone(), query, Freshness::Applied);
+                self.on_query(cx, state, requester.clone(), query, Freshness::Applied);
             }
-            if let Some(name) = opens {
-                self.subscriptions.on_subscribe(state, asker.core, &name, conn, cx.out);
+            if let Some(name) = inbox_to_open {
+                self.subscriptions.on_subscribe(state, requester.core, &name, conn, cx.out);
             }
             if let Some(request) = end
-                && let Some(last) = self.subscriptions.end_of(state, conn)
+                && let Some(last) = self.subscriptions.last_place_of(state, conn)
             {
-                asker.tell(cx, ClientReply::InboxEnd { request, last });
+                requester.reply(cx, ClientReply::InboxEnd { request, last });
             }
         }
-        if cx.requests.has_room() && self.barrier.begin() {
+        if cx.requests.has_capacity() && self.barrier.begin() {
             let probe = LeaderRequest::Probe { payload: Vec::new() };
-            cx.requests.ask(cx.me, cx.now, Purpose::Barrier, probe, cx.out);
+            cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::Barrier, probe, cx.out);
         }
     }
 
@@ -218,24 +220,24 @@ impl Queries {
         &mut self,
         cx: &mut Context<'_>,
         state: &State,
-        asker: Asker,
+        requester: Requester,
         query: ClientRequest,
         freshness: Freshness,
     ) {
         let needs_barrier =
-            freshness == Freshness::Committed || freshness == Freshness::CommittedIfLed && cx.view.contact;
+            freshness == Freshness::Committed || freshness == Freshness::CommittedIfLeader && cx.view.has_leader;
         if needs_barrier && !Mutant::QueryWithoutBarrier.is_planted() {
-            return self.defer(cx, asker, query);
+            return self.defer(cx, requester, query);
         }
         match query {
             ClientRequest::Inboxes { request, prefix, after } => {
-                let found = match &asker.grant {
+                let found = match &requester.grant {
                     Some(grant) => state.readable_after(grant, &prefix, &after),
                     None => Some(state.inboxes_after(&prefix, &after)),
                 };
                 let Some((mut inboxes, more)) = found else {
                     let text = "too many names must be searched for those that this key may read: give a longer prefix";
-                    return asker.refuse(cx, request, Refusal::BadRequest, text);
+                    return requester.refuse(cx, request, Refusal::BadRequest, text);
                 };
                 for inbox in &mut inboxes {
                     let idle = self.idle_workers.as_ref().filter(|_| inbox.pool.is_some());
@@ -243,108 +245,112 @@ impl Queries {
                     let workers = idle.map(|idle| idle + state.leases().busy_workers(inbox.inbox));
                     inbox.receivers = workers.unwrap_or_else(|| self.subscriptions.count_of(inbox.inbox));
                 }
-                let page = InboxPage { applied: state.applied(), contact: cx.view.contact, inboxes, more };
-                asker.tell(cx, ClientReply::Inboxes { request, page });
+                let page = InboxPage { applied: state.applied(), contact: cx.view.has_leader, inboxes, more };
+                requester.reply(cx, ClientReply::Inboxes { request, page });
             }
             ClientRequest::Received { request, records, wait_ms } => {
                 let until_us = deadline_us(cx, wait_ms);
-                self.receipts.ask(cx, state, until_us, Question { asker, request, records });
+                self.receipts.on_query(cx, state, until_us, ReceiptQuery { requester, request, records });
             }
             ClientRequest::Waiting { .. }
             | ClientRequest::Peek { .. }
             | ClientRequest::Search { .. }
             | ClientRequest::Query { .. } => {
                 if freshness == Freshness::CommittedIfAbsent && is_absent(state, &query) {
-                    return self.defer(cx, asker, query);
+                    return self.defer(cx, requester, query);
                 }
-                self.answer_described(cx, state, asker, query, Fetched::new());
+                self.answer_image_query(cx, state, requester, query, FetchedDescriptions::new());
             }
             ClientRequest::Preview { request, name, change, counted } => match state.preview(&name, change, counted) {
-                Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
-                None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &name)),
+                Some(tally) => requester.reply(cx, ClientReply::Previewed { request, tally }),
+                None => requester.refuse(cx, request, Refusal::UnknownReceiver, &unregistered_text(state, &name)),
             },
             ClientRequest::PreviewHistory { request, name, change, counted } => {
                 match state.preview_history(&name, change, counted) {
-                    Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
-                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &name)),
+                    Some(tally) => requester.reply(cx, ClientReply::Previewed { request, tally }),
+                    None => requester.refuse(cx, request, Refusal::UnknownReceiver, &unregistered_text(state, &name)),
                 }
             }
             ClientRequest::Histories { request, first } => {
-                let (histories, next) = state.histories_from(first, asker.grant.as_deref());
-                asker.tell(cx, ClientReply::Histories { request, histories, next });
+                let (histories, next) = state.histories_from(first, requester.grant.as_deref());
+                requester.reply(cx, ClientReply::Histories { request, histories, next });
             }
             ClientRequest::Routes { request, first, .. } => {
-                asker
-                    .tell(cx, ClientReply::Routes { request, page: state.routes_from(&first, asker.grant.as_deref()) });
+                requester.reply(
+                    cx,
+                    ClientReply::Routes { request, page: state.routes_from(&first, requester.grant.as_deref()) },
+                );
             }
             ClientRequest::Postponed { request, first } => {
-                let page = state.inboxes().postponed_from(first, asker.grant.as_deref(), state.log_time_ms());
-                asker.tell(cx, ClientReply::Postponed { request, page });
+                let page = state.inboxes().postponed_from(first, requester.grant.as_deref(), state.log_time_ms());
+                requester.reply(cx, ClientReply::Postponed { request, page });
             }
-            ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
-                Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
-                Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(state, &name)),
-            },
+            ClientRequest::DedupRecord { request, sender, name, path } => {
+                match state.dedup_record(&sender, &name, &path) {
+                    Ok(dedup_record) => requester.reply(cx, ClientReply::DedupRecord { request, dedup_record }),
+                    Err(refusal) => requester.refuse(cx, request, refusal, &unregistered_text(state, &name)),
+                }
+            }
             ClientRequest::Timelines { request, is_whole } => {
                 let all = state.timelines().all();
                 let timelines = if is_whole { all.collect() } else { all.rev().take(1).collect() };
-                asker.tell(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
+                requester.reply(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
             }
             ClientRequest::Missing { request, after, .. } => {
                 let objects = state.images().lost_after(after);
-                asker.tell(cx, ClientReply::Missing { request, objects, unconfirmed: state.unconfirmed_losses() });
+                requester.reply(cx, ClientReply::Missing { request, objects, unconfirmed: state.unconfirmed_losses() });
             }
             ClientRequest::Audit { request, after } => {
-                asker.tell(cx, ClientReply::Audit { request, page: state.trail().page_after(after) });
+                requester.reply(cx, ClientReply::Audit { request, page: state.audit_trail().page_after(after) });
             }
             ClientRequest::Seals { request, names } => {
                 let seals = names.iter().map(|name| state.inboxes().seal_of(name).to_owned()).collect();
-                asker.tell(cx, ClientReply::Seals { request, seals });
+                requester.reply(cx, ClientReply::Seals { request, seals });
             }
             ClientRequest::Grants { request, after } => {
                 let page = state.keys().grants_after(after);
-                let terms =
+                let restrictions =
                     page.grants.iter().filter_map(|grant| state.keys().terms().get(&grant.key).copied()).collect();
-                asker.tell(cx, ClientReply::Grants { request, page, terms });
+                requester.reply(cx, ClientReply::Grants { request, page, restrictions });
             }
             ClientRequest::Links { request, .. } => {
-                asker.tell(cx, ClientReply::Links { request, links: state.links().all().to_vec() })
+                requester.reply(cx, ClientReply::Links { request, links: state.links().all().to_vec() })
             }
             other => unreachable!("{other:?} is no query"),
         }
     }
 
     /// Lets a listing wait for a change of its inbox, unless `page` has images.
-    fn watch(&mut self, cx: &mut Context<'_>, watch: Watch, page: WaitingPage) {
+    fn watch(&mut self, cx: &mut Context<'_>, watch: InboxWatch, page: WaitingPage) {
         self.listeners.on_watch(cx, watch.inbox);
         if !page.images.is_empty() {
             let is_news = page.images.len() <= WATCH_FREE_IMAGES_MAX;
             answer_watch(cx, &watch, page, is_news);
-        } else if !self.watches.has_room() {
+        } else if !self.watches.has_capacity() {
             let text = "too many clients already wait at this node for new images; try again";
-            watch.asker.refuse(cx, watch.request, Refusal::Busy, text);
+            watch.requester.refuse(cx, watch.request, Refusal::Busy, text);
         } else {
             self.watches.add(watch);
         }
     }
 
     /// These inboxes have changed.
-    fn wake(&mut self, cx: &mut Context<'_>, state: &State, inboxes: impl IntoIterator<Item = InboxId>) {
+    fn wake_watches(&mut self, cx: &mut Context<'_>, state: &State, inboxes: impl IntoIterator<Item = InboxId>) {
         for inbox in inboxes {
-            while let Some(watch) = self.watches.take_of(inbox) {
+            while let Some(watch) = self.watches.take_for_inbox(inbox) {
                 self.end_watch(cx, state, watch, true);
             }
         }
     }
 
     /// Lets a query wait for the next read barrier.
-    fn defer(&mut self, cx: &mut Context<'_>, asker: Asker, query: ClientRequest) {
-        let waiter = self.barrier.waiter(asker.core, asker.conn);
-        if waiter.queries.len() < QUESTIONS_MAX {
-            waiter.asker = asker;
+    fn defer(&mut self, cx: &mut Context<'_>, requester: Requester, query: ClientRequest) {
+        let waiter = self.barrier.waiter(requester.core, requester.conn);
+        if waiter.queries.len() < PENDING_QUERIES_MAX {
+            waiter.requester = requester;
             waiter.queries.push(query);
         } else if let Some(request) = query.request() {
-            asker.refuse(cx, request, Refusal::Busy, "too many questions of this connection wait; try again");
+            requester.refuse(cx, request, Refusal::Busy, "too many questions of this connection wait; try again");
         }
     }
 }
@@ -370,19 +376,23 @@ fn deadline_us(cx: &Context<'_>, wait_ms: u32) -> u64 {
     cx.now.mono_us + u64::from(wait_ms.min(RECEIVED_WAIT_MS_MAX)) * 1000
 }
 
-fn answer_watch(cx: &mut Context<'_>, watch: &Watch, page: WaitingPage, is_news: bool) {
+fn answer_watch(cx: &mut Context<'_>, watch: &InboxWatch, page: WaitingPage, is_news: bool) {
     let message = ClientReply::Waiting { request: watch.request, page };
     // A fresh listing has cost a record in the log, so it always counts.
-    if is_news && !watch.is_fresh { watch.asker.tell_news(cx, message) } else { watch.asker.tell(cx, message) }
+    if is_news && !watch.is_fresh {
+        watch.requester.reply_with_change(cx, message)
+    } else {
+        watch.requester.reply(cx, message)
+    }
 }
 
-fn text_of_unregistered(state: &State, name: &str) -> String {
+fn unregistered_text(state: &State, name: &str) -> String {
     if state.routes().rules().contains_key(name) {
-        return state.text_of_no_inbox(name);
+        return state.no_inbox_text(name);
     }
     format!("client '{name}' is not registered; register it first")
 }
 
-fn text_of_absent(name: &str, seq: InboxSeq) -> String {
+fn absent_image_text(name: &str, seq: InboxSeq) -> String {
     format!("no image waits at place {seq} of the inbox of '{name}': it was received or deleted, or comes later")
 }

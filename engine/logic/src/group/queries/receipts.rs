@@ -9,72 +9,73 @@ use proto::client::ClientReply;
 use proto::error::Refusal;
 use proto::ids::{LogIndex, RequestId};
 
-use super::asker::Asker;
+use super::asker::Requester;
 use crate::group::state::{Freed, State};
 use crate::seam::context::Context;
 use crate::seam::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 
 /// Deadline of a question, and its number.
-type Due = (u64, u64);
+type DeadlineKey = (u64, u64);
 
 /// Questions that wait until an image is received.
 #[derive(Debug, Default)]
-pub(super) struct Receipts {
-    waiting: BTreeMap<Due, (LogIndex, Question)>, // each with one of its records that still exists
-    by_record: BTreeSet<(LogIndex, Due)>,         // the same
-    asked: u64,                                   // number of questions so far
+pub(super) struct ReceiptWaits {
+    waiting: BTreeMap<DeadlineKey, (LogIndex, ReceiptQuery)>, // each with one of its records that still exists
+    by_record: BTreeSet<(LogIndex, DeadlineKey)>,             // the same
+    query_count: u64,                                         // number of questions so far
 }
 
 /// Who asks about which records.
 #[derive(Debug)]
-pub(super) struct Question {
-    pub asker: Asker,
+pub(super) struct ReceiptQuery {
+    pub requester: Requester,
     pub request: RequestId,
     pub records: Vec<LogIndex>,
 }
 
-impl Question {
+impl ReceiptQuery {
     /// Whether it asks about an image that is none of its business.
-    fn pries(&self, state: &State) -> bool {
-        let Some(grant) = &self.asker.grant else { return false };
+    fn is_forbidden(&self, state: &State) -> bool {
+        let Some(grant) = &self.requester.grant else { return false };
         self.records.iter().any(|&record| state.is_hidden_from(grant, record))
     }
 
     fn answer(&self, cx: &mut Context<'_>, state: &State) {
-        let (request, missing) = (self.request, state.missing(&self.records));
+        let (request, missing) = (self.request, state.missing_receipts(&self.records));
         let deleted = state.inboxes().deleted(&self.records);
-        if self.pries(state) {
+        if self.is_forbidden(state) {
             let text = "this key may neither send as the image's sender, nor receive it";
-            self.asker.refuse(cx, request, Refusal::NotPermitted, text);
-        } else if missing > 0 && !cx.view.contact {
+            self.requester.refuse(cx, request, Refusal::NotPermitted, text);
+        } else if missing > 0 && !cx.view.has_leader {
             let text = "this node has no leader and may not know yet that the image was received; ask another";
-            self.asker.refuse(cx, request, Refusal::NoLeader, text);
+            self.requester.refuse(cx, request, Refusal::NoLeader, text);
         } else if missing == 0 && deleted == 0 && self.records.iter().any(|&record| state.is_receipt_in_doubt(record)) {
             let text = "the image has left its inbox, and this node has forgotten whether it was received or deleted: \
                         ask its receiver. An inbox with a history keeps that proof";
-            self.asker.refuse(cx, request, Refusal::NotWaiting, text);
+            self.requester.refuse(cx, request, Refusal::NotWaiting, text);
         } else {
-            self.asker.tell(cx, ClientReply::Received { request, missing, deleted });
+            self.requester.reply(cx, ClientReply::Received { request, missing, deleted });
         }
     }
 }
 
-impl Receipts {
+impl ReceiptWaits {
     /// Answers now if there is nothing to wait for.
-    pub fn ask(&mut self, cx: &mut Context<'_>, state: &State, until_us: u64, question: Question) {
-        let open = question.records.iter().find(|&&record| state.missing(&[record]) > 0);
-        let Some(&open) = open.filter(|_| cx.view.contact && cx.now.mono_us < until_us && !question.pries(state))
+    pub fn on_query(&mut self, cx: &mut Context<'_>, state: &State, until_us: u64, query: ReceiptQuery) {
+        let open = query.records.iter().find(|&&record| state.missing_receipts(&[record]) > 0);
+        let Some(&open) =
+            open.filter(|_| cx.view.has_leader && cx.now.mono_us < until_us && !query.is_forbidden(state))
         else {
-            return question.answer(cx, state);
+            return query.answer(cx, state);
         };
         if self.waiting.len() >= RECEIPTS_MAX {
             let text = "too many clients already wait at this node for an image to be received; try again";
-            return question.asker.refuse(cx, question.request, Refusal::Busy, text);
+            return query.requester.refuse(cx, query.request, Refusal::Busy, text);
         }
-        self.asked += 1;
-        let due = (until_us, self.asked);
+        self.query_count += 1;
+        let due = (until_us, self.query_count);
         self.by_record.insert((open, due));
-        self.waiting.insert(due, (open, question));
+        self.waiting.insert(due, (open, query));
     }
 
     /// The last receivers of these records have acknowledged.
@@ -86,8 +87,8 @@ impl Receipts {
             let ended = self.by_record.range((*index, (0, 0))..=(*index, (u64::MAX, u64::MAX)));
             for (record, due) in ended.copied().collect::<Vec<_>>() {
                 self.by_record.remove(&(record, due));
-                let (_, question) = self.waiting.remove(&due).expect("both change together");
-                self.ask(cx, state, due.0, question);
+                let (_, query) = self.waiting.remove(&due).expect("both change together");
+                self.on_query(cx, state, due.0, query);
             }
         }
     }
@@ -99,9 +100,9 @@ impl Receipts {
             let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= cx.now.mono_us) else {
                 return;
             };
-            let (due, (open, question)) = first.remove_entry();
+            let (due, (open, query)) = first.remove_entry();
             self.by_record.remove(&(open, due));
-            question.answer(cx, state);
+            query.answer(cx, state);
         }
     }
 }

@@ -10,12 +10,12 @@ use crate::seam::io::ConnId;
 
 /// The newest connection of each receiver. Both maps have the same connections.
 #[derive(Debug, Default)]
-pub(super) struct Receivers {
+pub(super) struct ReceiverConnections {
     by_name: BTreeMap<Arc<str>, (CoreId, ConnId)>,
     by_conn: BTreeMap<ConnId, Arc<str>>,
 }
 
-impl Receivers {
+impl ReceiverConnections {
     /// A connection opens an inbox. Returns the one that must end, which may be this one: a stalled core can report a
     /// connection after its client has given it up and made a new one.
     pub fn open(&mut self, name: &str, core: CoreId, conn: ConnId) -> Option<(CoreId, ConnId)> {
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn latest_connection_keeps_the_inbox_in_whichever_order_the_cores_report() {
-        let mut receivers = Receivers::default();
+        let mut receivers = ReceiverConnections::default();
         let mut ended = |name, core, conn| receivers.open(name, CoreId(core), ConnId(conn)).map(|(_, conn)| conn.0);
         assert_eq!([ended("a", 1, 1), ended("b", 2, 2), ended("a", 2, 4)], [None, None, Some(1)]);
         assert_eq!(ended("a", 3, 3), Some(3));

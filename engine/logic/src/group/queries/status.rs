@@ -6,43 +6,43 @@ use std::sync::Arc;
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
-use proto::condition::{Condition, FailedDrive, Repair};
-use proto::counts::Counts;
+use proto::condition::{FailedDrive, NodeCondition, RepairProgress};
+use proto::counts::NodeCounters;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
 use proto::record::RecordBody;
 
 use crate::group::state::State;
 use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote, CoreReport, CoreRoom, Pace};
-use crate::seam::limits::REPORT_US;
+use crate::seam::io::{ConnId, CoreNote, CoreReport, CoreSpace, RepairPace};
+use crate::seam::limits::REPORT_INTERVAL_US;
 use crate::seam::rooms;
 use crate::seam::small_map::SmallMap;
-use crate::seam::stalls::Stalls;
+use crate::seam::stalls::StallDetector;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_US: u64 = 3_000_000;
 /// The rate of repair is that of so many reports.
-const RATE_LOOKS: usize = 60;
+const RATE_SAMPLES: usize = 60;
 
 /// The last report of each core, and who asked for new ones.
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
+pub(crate) struct CoreReports {
     cores: u16,
     last: SmallMap<CoreId, CoreReport>,
-    asked: Vec<Asked>,
-    pace: Pace,             // as last told to the cores
-    rooms: Arc<[CoreRoom]>, // the same
-    outboxes: Stalls<String>,
-    look_us: u64,
-    repaired: VecDeque<(u64, u64)>, // at recent looks during a repair: the time, and the bytes so far
+    queries: Vec<StatusQuery>,
+    pace: RepairPace,             // as last told to the cores
+    core_space: Arc<[CoreSpace]>, // the same
+    outboxes: StallDetector<String>,
+    next_sample_us: u64,
+    repair_samples: VecDeque<(u64, u64)>, // at recent looks during a repair: the time, and the bytes so far
     // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
     unchecked: Vec<LogIndex>,
 }
 
 /// A client that waits for the node's status.
 #[derive(Debug)]
-struct Asked {
+struct StatusQuery {
     core: CoreId,
     conn: ConnId,
     request: RequestId,
@@ -50,12 +50,12 @@ struct Asked {
     unchecked: u64,
 }
 
-impl Reports {
+impl CoreReports {
     /// `ahead` are the entries of `node` that are not applied at its start.
-    pub fn new(node: NodeId, cores: u16, ahead: &[(LogIndex, Vec<u8>)]) -> Reports {
+    pub fn new(node: NodeId, cores: u16, ahead: &[(LogIndex, Vec<u8>)]) -> CoreReports {
         let names_node = |body| matches!(body, RecordBody::Ready(ready) if ready.holders.iter().any(|holder| holder.address.node == node));
         let named = ahead.iter().filter(|(_, data)| decode_record(data).is_ok_and(|record| names_node(record.body)));
-        Reports { cores, unchecked: named.map(|(index, _)| *index).collect(), ..Reports::default() }
+        CoreReports { cores, unchecked: named.map(|(index, _)| *index).collect(), ..CoreReports::default() }
     }
 
     /// Forgets the entries that were applied, or that a leader has removed.
@@ -64,10 +64,15 @@ impl Reports {
     }
 
     /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard count as a repair.
-    pub fn ask(&mut self, cx: &mut Context<'_>, (core, conn, request): (CoreId, ConnId, RequestId), lack_claims: bool) {
+    pub fn on_status_query(
+        &mut self,
+        cx: &mut Context<'_>,
+        (core, conn, request): (CoreId, ConnId, RequestId),
+        lack_claims: bool,
+    ) {
         let missing: BTreeSet<CoreId> = (0..self.cores).map(CoreId).collect();
-        missing.iter().for_each(|&core| cx.tell(core, CoreNote::ReportAsk));
-        self.asked.push(Asked {
+        missing.iter().for_each(|&core| cx.notify(core, CoreNote::ReportRequest));
+        self.queries.push(StatusQuery {
             core,
             conn,
             request,
@@ -84,17 +89,17 @@ impl Reports {
         report: CoreReport,
         state: Option<&State>,
         failed_reads: &[FailedDrive],
-        status: impl Fn() -> (NodeStatus, Condition),
+        status: impl Fn() -> (NodeStatus, NodeCondition),
     ) {
         let from = report.status.core;
         self.last.insert(from, report);
-        for asked in &mut self.asked {
+        for asked in &mut self.queries {
             asked.missing.remove(&from);
         }
-        let answered: Vec<Asked> = self.asked.extract_if(.., |asked| asked.missing.is_empty()).collect();
-        for Asked { core, conn, request, unchecked, .. } in answered {
+        let answered: Vec<StatusQuery> = self.queries.extract_if(.., |asked| asked.missing.is_empty()).collect();
+        for StatusQuery { core, conn, request, unchecked, .. } in answered {
             // First, so that the room which a client is told can be used.
-            self.tell_rooms(cx);
+            self.broadcast_core_space(cx);
             let (status, mut condition) = status();
             let mut status = Box::new(self.with_cores(status));
             status.cores[0].repairs += unchecked;
@@ -104,56 +109,59 @@ impl Reports {
             condition.repair = state.map(|state| self.repair(state));
             condition.wall_ms = cx.now.wall_ms;
             condition.stalled_relays = self.outboxes.count();
-            let mut lately = Counts::default();
-            for &(refusal, times) in self.last.values().flat_map(|report| &report.refused_lately) {
-                lately.refuse(refusal, times);
+            let mut recent = NodeCounters::default();
+            for &(refusal, times) in self.last.values().flat_map(|report| &report.recent_refusals) {
+                recent.count_refusals(refusal, times);
             }
-            condition.refused_lately = lately.refused;
-            cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
+            condition.recent_refusals = recent.refused;
+            cx.notify(core, CoreNote::StatusReply { conn, request, status, condition: Box::new(condition) });
         }
     }
 
     /// Whether a core has retired a drive since its last report.
-    pub fn names_another_retired_drive(&self, report: &CoreReport) -> bool {
+    pub fn has_newly_retired_drive(&self, report: &CoreReport) -> bool {
         let retired = |report: &CoreReport| report.store.failed_drives.iter().filter(|drive| drive.is_retired).count();
         self.last.get(&report.status.core).is_some_and(|last| retired(report) > retired(last))
     }
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.look_us {
+        if cx.now.mono_us < self.next_sample_us {
             return;
         }
-        self.look_us = cx.now.mono_us + REPORT_US;
-        self.tell_rooms(cx);
+        self.next_sample_us = cx.now.mono_us + REPORT_INTERVAL_US;
+        self.broadcast_core_space(cx);
         let bytes = self.last.values().map(|report| report.store.repaired_bytes).sum();
-        let is_repairing = self.pace.cores > 0 || self.repaired.back().is_some_and(|(_, before)| bytes > *before);
-        self.repaired.drain(..self.repaired.len().saturating_sub(if is_repairing { RATE_LOOKS } else { 0 }));
-        self.repaired.push_back((cx.now.mono_us, bytes));
-        self.outboxes.next_look();
+        let is_repairing = self.pace.cores > 0 || self.repair_samples.back().is_some_and(|(_, before)| bytes > *before);
+        self.repair_samples
+            .drain(..self.repair_samples.len().saturating_sub(if is_repairing { RATE_SAMPLES } else { 0 }));
+        self.repair_samples.push_back((cx.now.mono_us, bytes));
+        self.outboxes.begin_check();
         for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
             if let Some((inbox, acked)) = state.inboxes().inbox_of(name)
                 && state.inboxes().last_of(inbox) > Some(acked)
             {
-                self.outboxes.note(name.clone(), acked.0);
+                self.outboxes.observe(name.clone(), acked.0);
             }
         }
         self.outboxes
-            .end_if(|name, progress| state.inboxes().inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
+            .clear_if(|name, progress| state.inboxes().inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
     }
 
     /// The bytes that images take on this node and its room for more, once all cores know them.
-    pub fn room(&self) -> Option<(u64, u64)> {
+    pub fn disk_usage(&self) -> Option<(u64, u64)> {
         let all = self.last.values().map(|report| &report.status);
         let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
-        (self.has_all() && self.last.values().all(|report| report.store.is_settled)).then(|| (used, self.room_bytes()))
+        (self.all_cores_reported() && self.last.values().all(|report| report.store.is_settled))
+            .then(|| (used, self.free_bytes()))
     }
 
     /// See `Condition::reads_all`. The cores must have reported since they heard their claims.
     pub fn reads_all(&self, state: &State, node: NodeId) -> bool {
         let sum = |count: fn(&CoreReport) -> u64| self.last.values().map(count).sum::<u64>();
         // After a start, a core may not know that a new copy counts already.
-        let coming = sum(|report| report.store.coming).min(state.images().coming().get(&node).copied().unwrap_or(0));
+        let coming = sum(|report| report.store.new_copies)
+            .min(state.images().incoming_per_node().get(&node).copied().unwrap_or(0));
         // The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
         let has_faults = |CoreReport { store, .. }: &CoreReport| {
             store.unreadable > 0 || store.expects_faults || store.failed_drives.iter().any(|drive| !drive.is_retired)
@@ -161,24 +169,26 @@ impl Reports {
         sum(|report| report.status.repairs) <= coming && !self.last.values().any(has_faults)
     }
 
-    fn repair(&self, state: &State) -> Repair {
-        let own = self.last.values().map(|report| report.status.repairs.saturating_sub(report.store.coming));
-        let mut repair = Repair::default();
+    fn repair(&self, state: &State) -> RepairProgress {
+        let own = self.last.values().map(|report| report.status.repairs.saturating_sub(report.store.new_copies));
+        let mut repair = RepairProgress::default();
         repair.missing_bytes = state.missing_bytes();
         repair.own_bytes = own.sum::<u64>() * (state.images().bytes() / state.images().len().max(1));
         repair.bytes_per_second_min = state.cluster().config().repair_rate_min;
-        if let Some(((from_us, before), (to_us, after))) = self.repaired.front().zip(self.repaired.back()) {
+        if let Some(((from_us, before), (to_us, after))) = self.repair_samples.front().zip(self.repair_samples.back()) {
             repair.bytes_per_second = (after - before) * 1000 / ((to_us - from_us) / 1000).max(1);
         }
         repair
     }
 
-    fn has_all(&self) -> bool {
+    fn all_cores_reported(&self) -> bool {
         self.last.len() == usize::from(self.cores)
     }
 
-    fn room_bytes(&self) -> u64 {
-        rooms::of_node(self.last.values().map(|report| (report.status.room_bytes, room_of(report).free_bytes)))
+    fn free_bytes(&self) -> u64 {
+        rooms::node_available_bytes(
+            self.last.values().map(|report| (report.status.free_bytes, core_space_of(report).free_bytes)),
+        )
     }
 
     /// Adds what the cores have reported.
@@ -186,19 +196,21 @@ impl Reports {
         let all = self.last.values();
         // All chunks of an image are on one core, and each needs its blocks in a row.
         let largest = all.clone().map(|report| report.store.largest_image_bytes).max().unwrap_or(0);
-        let room_max = if Some(largest) < status.settings.image_bytes_max { largest } else { u64::MAX };
-        let room_bytes = self.room_bytes().min(room_max);
-        let mut counts = Counts::default();
+        let free_bytes_max = if Some(largest) < status.settings.image_bytes_max { largest } else { u64::MAX };
+        let free_bytes = self.free_bytes().min(free_bytes_max);
+        let mut counts = NodeCounters::default();
         all.clone().for_each(|report| counts.merge(&report.counts));
         let stores = all.clone().map(|report| &report.store);
         let drive = |(at, first): (usize, &DriveStatus)| DriveStatus {
             path: first.path.clone(),
             image_bytes: stores.clone().map(|store| store.drives[at].image_bytes).sum(),
-            room_bytes: rooms::of_node(stores.clone().map(|store| (store.drives[at].room_bytes, store.free_bytes[at])))
-                .min(room_max),
+            free_bytes: rooms::node_available_bytes(
+                stores.clone().map(|store| (store.drives[at].free_bytes, store.free_bytes[at])),
+            )
+            .min(free_bytes_max),
         };
         NodeStatus {
-            cores: all.clone().map(|report| CoreStatus { room_bytes, ..report.status }).collect(),
+            cores: all.clone().map(|report| CoreStatus { free_bytes, ..report.status }).collect(),
             relays: all.flat_map(|report| report.relays.iter().cloned()).collect(),
             counts,
             drives: stores.clone().take(1).flat_map(|store| store.drives.iter().enumerate()).map(drive).collect(),
@@ -207,33 +219,36 @@ impl Reports {
         }
     }
 
-    fn tell_rooms(&mut self, cx: &mut Context<'_>) {
-        if self.cores > 1 && self.has_all() && !self.last.values().map(room_of).eq(self.rooms.iter().copied()) {
-            self.rooms = self.last.values().map(room_of).collect();
-            self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Rooms(Arc::clone(&self.rooms))));
+    fn broadcast_core_space(&mut self, cx: &mut Context<'_>) {
+        if self.cores > 1
+            && self.all_cores_reported()
+            && !self.last.values().map(core_space_of).eq(self.core_space.iter().copied())
+        {
+            self.core_space = self.last.values().map(core_space_of).collect();
+            self.last.keys().for_each(|&core| cx.notify(core, CoreNote::CoreSpaces(Arc::clone(&self.core_space))));
         }
     }
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
-    pub fn tell_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
+    pub fn broadcast_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
         let is_idle = cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono_us >= accepted_us + IDLE_US);
         let bytes_per_second_min = if cores > 0 { state.cluster().config().repair_rate_min } else { 0 };
-        let pace = Pace { is_idle, cores, bytes_per_second_min };
+        let pace = RepairPace { is_idle, cores, bytes_per_second_min };
         if std::mem::replace(&mut self.pace, pace) != pace {
-            self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Pace(pace)));
+            self.last.keys().for_each(|&core| cx.notify(core, CoreNote::RepairPace(pace)));
         }
     }
 }
 
-fn room_of(CoreReport { status, store, .. }: &CoreReport) -> CoreRoom {
+fn core_space_of(CoreReport { status, store, .. }: &CoreReport) -> CoreSpace {
     // Uploads may have been promised some of the room in its files.
-    let free_bytes = store.free_bytes.iter().sum::<u64>().min(status.room_bytes);
-    CoreRoom { image_bytes: status.image_bytes, free_bytes }
+    let free_bytes = store.free_bytes.iter().sum::<u64>().min(status.free_bytes);
+    CoreSpace { image_bytes: status.image_bytes, free_bytes }
 }
 
 /// Adds the faults that one core knows of.
-fn add_faults(condition: &mut Condition, report: &CoreReport) {
+fn add_faults(condition: &mut NodeCondition, report: &CoreReport) {
     let store = &report.store;
     condition.stalled_uploads += report.stalled_uploads;
     condition.stalled_by.extend(&report.stalled_by);
@@ -258,16 +273,16 @@ fn add_faults(condition: &mut Condition, report: &CoreReport) {
 }
 
 /// Names a file for each drive that fails its reads. One that is late or forbidden is a fault even after its images were repaired.
-fn add_failed_reads(condition: &mut Condition, failed_reads: &[FailedDrive]) {
+fn add_failed_reads(condition: &mut NodeCondition, failed_reads: &[FailedDrive]) {
     for read in failed_reads {
-        let lasts = read.is_late || read.is_forbidden;
+        let is_permanent = read.is_late || read.is_forbidden;
         match condition.failed_drives.iter_mut().find(|known| known.id == read.id) {
-            Some(known) if lasts || !(known.is_retired || known.is_incomplete) => {
+            Some(known) if is_permanent || !(known.is_retired || known.is_incomplete) => {
                 known.file.clone_from(&read.file);
                 known.is_late = read.is_late;
                 known.is_forbidden = read.is_forbidden;
             }
-            None if lasts => condition.failed_drives.push(read.clone()),
+            None if is_permanent => condition.failed_drives.push(read.clone()),
             Some(_) | None => {}
         }
     }

@@ -9,30 +9,30 @@ use proto::limits::ACKS_MAX;
 use proto::peer::PeerMessage;
 
 use crate::group::consensus::group_address;
-use crate::group::state::{Fetched, State};
+use crate::group::state::{FetchedDescriptions, State};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect};
-use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_US};
+use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL_US};
 
 /// The receivers connected to this node. At most one subscription per client connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     by_conn: BTreeMap<ConnId, Subscription>,
     by_inbox: BTreeMap<InboxId, Vec<ConnId>>,
-    tell_us: u64,             // when the leader is told next
-    pub lacking: Vec<Lack>,   // for `Describing`
-    pub stalled: Vec<ConnId>, // it could not help these; tried again with the next tick
+    next_report_us: u64,                        // when the leader is told next
+    pub missing_descriptions: Vec<BlockedPull>, // for `Describing`
+    pub stalled: Vec<ConnId>,                   // it could not help these; tried again with the next tick
 }
 
 /// A pull, and the records whose descriptions it waits for.
-type Lack = (ConnId, Vec<LogIndex>);
+type BlockedPull = (ConnId, Vec<LogIndex>);
 
 #[derive(Debug)]
 struct Subscription {
     core: CoreId,
     inbox: InboxId,
     waits_after: Option<InboxSeq>, // set while a pull waits for entries
-    is_lacking: bool,              // it waits for `resume`
+    awaits_descriptions: bool,     // it waits for `resume`
 }
 
 impl Subscriptions {
@@ -42,17 +42,18 @@ impl Subscriptions {
             .and_then(|found| if state.inboxes().is_pool(found.0) { Err(Refusal::BadRequest) } else { Ok(found) });
         if let Ok((inbox, _)) = result {
             if state.inboxes().rules_of(inbox).is_dropping() {
-                self.tell_us = 0;
+                self.next_report_us = 0;
             }
-            let before = self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, is_lacking: false });
+            let before =
+                self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, awaits_descriptions: false });
             assert!(before.is_none(), "{conn:?} of {core} subscribed before: {before:?}");
             self.by_inbox.entry(inbox).or_default().push(conn);
         }
-        out.push(Effect::Tell { core, note: CoreNote::InboxSubscribed { conn, result } });
+        out.push(Effect::Notify { core, note: CoreNote::InboxSubscribed { conn, result } });
     }
 
     /// The last place that was given to an image in the inbox of that connection, if it has one.
-    pub fn end_of(&self, state: &State, conn: ConnId) -> Option<InboxSeq> {
+    pub fn last_place_of(&self, state: &State, conn: ConnId) -> Option<InboxSeq> {
         state.inboxes().last_of(self.by_conn.get(&conn)?.inbox)
     }
 
@@ -62,11 +63,11 @@ impl Subscriptions {
     }
 
     /// Tells the leader regularly which inboxes that drop have a receiver, who needs time for the oldest image.
-    pub fn tell_leader(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.tell_us || cx.view.leader == NodeId(0) {
+    pub fn report_to_leader(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us < self.next_report_us || cx.view.leader == NodeId(0) {
             return;
         }
-        self.tell_us = cx.now.mono_us + REPORT_US;
+        self.next_report_us = cx.now.mono_us + REPORT_INTERVAL_US;
         let mut inboxes: Vec<InboxId> = match state.inboxes().deleting() {
             all if all.len() < self.by_inbox.len() => all.iter().copied().collect(),
             _ => self.by_inbox.keys().copied().collect(),
@@ -90,22 +91,27 @@ impl Subscriptions {
     pub fn on_pull(&mut self, state: &State, conn: ConnId, after: InboxSeq, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
         subscription.waits_after = Some(after);
-        self.lacking.extend(serve((state, &Fetched::new()), conn, subscription, out));
+        self.missing_descriptions.extend(serve((state, &FetchedDescriptions::new()), conn, subscription, out));
     }
 
     /// Descriptions for a pull were read, or it is time to try again.
-    pub fn resume(&mut self, state: &State, conn: ConnId, fetched: &Fetched, out: &mut Vec<Effect>) {
+    pub fn resume(&mut self, state: &State, conn: ConnId, fetched: &FetchedDescriptions, out: &mut Vec<Effect>) {
         let Some(subscription) = self.by_conn.get_mut(&conn) else { return };
-        subscription.is_lacking = false;
-        self.lacking.extend(serve((state, fetched), conn, subscription, out));
+        subscription.awaits_descriptions = false;
+        self.missing_descriptions.extend(serve((state, fetched), conn, subscription, out));
     }
 
     /// The state was replaced as a whole: any inbox may have new entries, or be gone.
-    pub fn on_anew(&mut self, state: &State, out: &mut Vec<Effect>) {
+    pub fn on_state_replaced(&mut self, state: &State, out: &mut Vec<Effect>) {
         for (&conn, subscription) in &mut self.by_conn {
             match state.inboxes().name_of(subscription.inbox) {
-                Some(_) => self.lacking.extend(serve((state, &Fetched::new()), conn, subscription, out)),
-                None => tell_gone(conn, subscription, out),
+                Some(_) => self.missing_descriptions.extend(serve(
+                    (state, &FetchedDescriptions::new()),
+                    conn,
+                    subscription,
+                    out,
+                )),
+                None => notify_unregistered(conn, subscription, out),
             }
         }
     }
@@ -115,51 +121,51 @@ impl Subscriptions {
         for conn in self.by_inbox.get(&left.inbox).into_iter().flatten() {
             let subscription = &self.by_conn[conn];
             if state.inboxes().name_of(left.inbox).is_none() {
-                tell_gone(*conn, subscription, out);
+                notify_unregistered(*conn, subscription, out);
                 continue;
             }
             let note = CoreNote::InboxDropped { conn: *conn, upto: left.acked };
-            out.push(Effect::Tell { core: subscription.core, note });
+            out.push(Effect::Notify { core: subscription.core, note });
         }
     }
 
     /// These inboxes have new entries.
-    pub fn on_fresh(&mut self, state: &State, inboxes: &[InboxId], out: &mut Vec<Effect>) {
+    pub fn on_new_images(&mut self, state: &State, inboxes: &[InboxId], out: &mut Vec<Effect>) {
         for conn in inboxes.iter().filter_map(|inbox| self.by_inbox.get(inbox)).flatten() {
             let subscription = self.by_conn.get_mut(conn).expect("both maps change together");
-            self.lacking.extend(serve((state, &Fetched::new()), *conn, subscription, out));
+            self.missing_descriptions.extend(serve((state, &FetchedDescriptions::new()), *conn, subscription, out));
         }
     }
 }
 
 /// The inbox was unregistered: the core ends the receiver's session, and so the subscription.
-fn tell_gone(conn: ConnId, subscription: &Subscription, out: &mut Vec<Effect>) {
+fn notify_unregistered(conn: ConnId, subscription: &Subscription, out: &mut Vec<Effect>) {
     let note = CoreNote::InboxSubscribed { conn, result: Err(Refusal::UnknownReceiver) };
-    out.push(Effect::Tell { core: subscription.core, note });
+    out.push(Effect::Notify { core: subscription.core, note });
 }
 
 /// Sends entries to a core that waits for them. If there are none, but the receiver acknowledged on another connection what this one was
 /// to deliver, it must learn that.
 fn serve(
-    (state, fetched): (&State, &Fetched),
+    (state, fetched): (&State, &FetchedDescriptions),
     conn: ConnId,
     subscription: &mut Subscription,
     out: &mut Vec<Effect>,
-) -> Option<Lack> {
-    let after = subscription.waits_after.filter(|_| !subscription.is_lacking)?;
+) -> Option<BlockedPull> {
+    let after = subscription.waits_after.filter(|_| !subscription.awaits_descriptions)?;
     let inbox = subscription.inbox;
-    let entries = match state.read(fetched, |reader| reader.entries_at_hand(inbox, after, INBOX_PULL_ENTRIES)) {
+    let entries = match state.read(fetched, |reader| reader.entries_in_memory(inbox, after, INBOX_PULL_ENTRIES)) {
         Ok(entries) => entries,
         Err(missing) => {
-            subscription.is_lacking = true;
+            subscription.awaits_descriptions = true;
             return Some((conn, missing));
         }
     };
     if !entries.is_empty() {
         subscription.waits_after = None;
-        out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxEntries { conn, entries } });
+        out.push(Effect::Notify { core: subscription.core, note: CoreNote::InboxEntries { conn, entries } });
     } else if let Some(upto) = state.inboxes().acked_of(inbox).filter(|&acked| acked > after) {
-        out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxDropped { conn, upto } });
+        out.push(Effect::Notify { core: subscription.core, note: CoreNote::InboxDropped { conn, upto } });
     }
     None
 }

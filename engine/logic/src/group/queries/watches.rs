@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{InboxId, InboxSeq, RequestId};
 
-use super::asker::Asker;
+use super::asker::Requester;
 use crate::seam::io::ConnId;
 use crate::seam::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 
 /// Long polls: listings that are answered when their inbox changes, or at a deadline.
 #[derive(Debug, Default)]
-pub(super) struct Watches {
-    by_id: BTreeMap<WatchId, Watch>,
+pub(super) struct InboxWatches {
+    by_id: BTreeMap<WatchId, InboxWatch>,
     by_inbox: BTreeSet<(InboxId, WatchId)>, // the same
     by_due: BTreeSet<(u64, WatchId)>,       // the same
 }
@@ -23,8 +23,8 @@ type WatchId = (ConnId, RequestId);
 
 /// Who waits for which images.
 #[derive(Debug)]
-pub(super) struct Watch {
-    pub asker: Asker,
+pub(super) struct InboxWatch {
+    pub requester: Requester,
     pub request: RequestId,
     pub name: String,
     pub inbox: InboxId,
@@ -33,15 +33,15 @@ pub(super) struct Watch {
     pub until_us: u64,
 }
 
-impl Watches {
+impl InboxWatches {
     /// Whether another watch may begin.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.by_id.len() < WATCHES_MAX
     }
 
     /// It replaces one of the same request.
-    pub fn add(&mut self, watch: Watch) {
-        let id = (watch.asker.conn, watch.request);
+    pub fn add(&mut self, watch: InboxWatch) {
+        let id = (watch.requester.conn, watch.request);
         self.remove(id);
         self.by_inbox.insert((watch.inbox, id));
         self.by_due.insert((watch.until_us, id));
@@ -49,14 +49,14 @@ impl Watches {
     }
 
     /// Takes one of the watches of an inbox.
-    pub fn take_of(&mut self, inbox: InboxId) -> Option<Watch> {
+    pub fn take_for_inbox(&mut self, inbox: InboxId) -> Option<InboxWatch> {
         let &(_, id) =
             self.by_inbox.range((inbox, (ConnId(0), RequestId(0)))..).next().filter(|(of, _)| *of == inbox)?;
         self.remove(id)
     }
 
     /// Takes watches whose deadline has passed, a bounded number at a time.
-    pub fn take_due(&mut self, now_us: u64) -> impl Iterator<Item = Watch> {
+    pub fn take_due(&mut self, now_us: u64) -> impl Iterator<Item = InboxWatch> {
         let next = move || {
             let &(_, id) = self.by_due.first().filter(|(until_us, _)| *until_us <= now_us)?;
             self.remove(id)
@@ -64,7 +64,7 @@ impl Watches {
         std::iter::from_fn(next).take(WATCHES_TICK_MAX)
     }
 
-    fn remove(&mut self, id: WatchId) -> Option<Watch> {
+    fn remove(&mut self, id: WatchId) -> Option<InboxWatch> {
         let watch = self.by_id.remove(&id)?;
         self.by_inbox.remove(&(watch.inbox, id));
         self.by_due.remove(&(watch.until_us, id));
@@ -78,25 +78,25 @@ mod tests {
 
     use super::*;
 
-    fn watch(conn: u64, inbox: u64, until_us: u64) -> Watch {
-        let asker = Asker { core: CoreId(0), conn: ConnId(conn), grant: None };
+    fn watch(conn: u64, inbox: u64, until_us: u64) -> InboxWatch {
+        let requester = Requester { core: CoreId(0), conn: ConnId(conn), grant: None };
         let (request, name, after) = (RequestId(until_us), String::new(), InboxSeq(0));
-        Watch { asker, request, name, inbox: InboxId(inbox), after, is_fresh: false, until_us }
+        InboxWatch { requester, request, name, inbox: InboxId(inbox), after, is_fresh: false, until_us }
     }
 
-    fn conns(watches: impl IntoIterator<Item = Watch>) -> Vec<u64> {
-        watches.into_iter().map(|watch| watch.asker.conn.0).collect()
+    fn conns(watches: impl IntoIterator<Item = InboxWatch>) -> Vec<u64> {
+        watches.into_iter().map(|watch| watch.requester.conn.0).collect()
     }
 
     #[test]
     fn watch_ends_once_by_its_inbox_or_its_deadline_also_beside_another_of_its_connection() {
-        let mut watches = Watches::default();
+        let mut watches = InboxWatches::default();
         for (conn, inbox, until_us) in [(1, 7, 30), (2, 7, 10), (3, 8, 20), (4, 9, 10)] {
             watches.add(watch(conn, inbox, until_us));
         }
         (0..2).for_each(|_| watches.add(watch(4, 8, 40)));
-        assert_eq!(conns(watches.take_of(InboxId(9))), [4]);
-        assert_eq!(conns(std::iter::from_fn(|| watches.take_of(InboxId(7)))), [1, 2]);
+        assert_eq!(conns(watches.take_for_inbox(InboxId(9))), [4]);
+        assert_eq!(conns(std::iter::from_fn(|| watches.take_for_inbox(InboxId(7)))), [1, 2]);
         assert_eq!(conns(watches.take_due(19)), []);
         assert_eq!(conns(watches.take_due(39)), [3]);
         assert_eq!(conns(watches.take_due(40)), [4]);
@@ -105,12 +105,12 @@ mod tests {
 
     #[test]
     fn watches_are_bounded_and_so_is_the_work_of_a_tick() {
-        let mut watches = Watches::default();
+        let mut watches = InboxWatches::default();
         for conn in 0..WATCHES_MAX as u64 {
             watches.add(watch(conn, 1, 1));
         }
-        assert!(!watches.has_room());
+        assert!(!watches.has_capacity());
         assert_eq!(watches.take_due(1).count(), WATCHES_TICK_MAX);
-        assert!(watches.has_room());
+        assert!(watches.has_capacity());
     }
 }

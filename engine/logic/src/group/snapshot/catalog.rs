@@ -19,7 +19,7 @@ pub struct Catalog {
 impl Catalog {
     /// The root lists a page, and needs so many of its bytes.
     pub(super) fn count(&mut self, page: &PageRef, bytes: u64) {
-        *self.used_bytes.entry(PageFile::of(page)).or_default() += piece_bytes(bytes as usize) as u64;
+        *self.used_bytes.entry(PageFile::from_page(page)).or_default() += piece_bytes(bytes as usize) as u64;
     }
 
     /// The files that the root needs.

@@ -13,66 +13,75 @@
 use std::collections::VecDeque;
 use std::fmt::Display;
 
-use proto::ids::{Address, LogIndex};
+use proto::ids::{CoreAddress, LogIndex};
 use proto::pages::PageRef;
 use proto::peer::PeerMessage;
 
 use super::catalog::is_page;
 use super::layout::SnapshotHeader;
-use super::load::Loading;
-use super::making::{Making, Wait};
-use super::writer::{Base, Writer, Written};
-use crate::group::log::SnapshotMark;
+use super::load::SnapshotLoader;
+use super::making::{JobWait, SnapshotJob};
+use super::writer::{SnapshotBase, SnapshotWriter, WrittenSnapshot};
+use crate::group::log::SnapshotId;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Now, Ticket};
-use crate::seam::limits::{PAGES_ASKED_MAX, SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX, SNAPSHOT_GAP_US_MAX};
+use crate::seam::limits::{
+    PAGES_REQUESTED_MAX, SNAPSHOT_GAP_US_MAX, SNAPSHOT_REQUEST_TIMEOUT_US, SNAPSHOT_REQUESTS_MAX,
+};
 use crate::seam::mutant::Mutant;
 
 /// A snapshot that is being fetched from another node.
 #[derive(Default)]
-pub(super) struct Incoming {
-    pub from: Address,
-    pub mark: SnapshotMark,
+pub(super) struct SnapshotDownload {
+    pub from: CoreAddress,
+    pub id: SnapshotId,
     own_upto: LogIndex, // this node has the descriptions up to here
     first_part: u32,
     offset: u64, // of the root's next part
-    loading: Option<Loading>,
-    making: Option<(State, Making)>, // once the rows have arrived
+    loading: Option<SnapshotLoader>,
+    job: Option<(State, SnapshotJob)>, // once the rows have arrived
     is_durable: bool,
     wanted: VecDeque<PageRef>,
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_us: u64,
-    asks: u32,     // while an answer was late
-    heard_us: u64, // when the last part or page came, even a duplicate
-    gap_us: u64,   // the time between two of them; a peak that fades
+    asks: u32,         // while an answer was late
+    last_data_us: u64, // when the last part or page came, even a duplicate
+    gap_us: u64,       // the time between two of them; a peak that fades
 }
 
 /// The transfer cannot continue.
 #[derive(Debug)]
-pub(super) struct Failed;
+pub(super) struct DownloadFailed;
 
-impl Incoming {
+impl SnapshotDownload {
     /// Begins to request the snapshot. The page files of `own` must stay until it is installed.
-    pub fn new(cx: &mut Context<'_>, from: Address, header: SnapshotHeader, own: &State, first_part: u32) -> Incoming {
-        let mark = header.mark;
-        tracing::info!(index = mark.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
-        let loading = Some(Loading::after(header, own));
-        let (own_upto, heard_us) = (own.applied(), cx.now.mono_us);
-        let mut incoming = Incoming { from, mark, own_upto, first_part, loading, heard_us, ..Incoming::default() };
+    pub fn new(
+        cx: &mut Context<'_>,
+        from: CoreAddress,
+        header: SnapshotHeader,
+        own: &State,
+        first_part: u32,
+    ) -> SnapshotDownload {
+        let id = header.id;
+        tracing::info!(index = id.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
+        let loading = Some(SnapshotLoader::after(header, own));
+        let (own_upto, last_data_us) = (own.applied(), cx.now.mono_us);
+        let mut incoming =
+            SnapshotDownload { from, id, own_upto, first_part, loading, last_data_us, ..SnapshotDownload::default() };
         incoming.ask(cx);
         incoming
     }
 
     /// Past the end of the root, this only makes the source keep it, and the log after it.
     fn ask(&mut self, cx: &mut Context<'_>) {
-        let SnapshotMark { index, term } = self.mark;
+        let SnapshotId { index, term } = self.id;
         self.asked_us = cx.now.mono_us;
-        cx.send(self.from, PeerMessage::SnapshotAsk { index, term, offset: self.offset });
+        cx.send(self.from, PeerMessage::SnapshotFetch { index, term, offset: self.offset });
     }
 
     fn lacks_root(&self) -> bool {
-        self.loading.as_ref().is_some_and(|loading| !loading.is_whole())
+        self.loading.as_ref().is_some_and(|loading| !loading.is_complete())
     }
 
     fn unanswered(&self) -> impl Iterator<Item = PageRef> {
@@ -80,16 +89,17 @@ impl Incoming {
     }
 
     /// Time passes.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), Failed> {
-        if cx.now.mono_us < self.asked_us + SNAPSHOT_ASK_US {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
+        if cx.now.mono_us < self.asked_us + SNAPSHOT_REQUEST_TIMEOUT_US {
             return Ok(());
         }
         self.asked_us = cx.now.mono_us;
         let is_waiting = self.lacks_root() || self.unanswered().next().is_some();
-        let is_due = cx.now.mono_us >= self.heard_us + 2 * self.gap_us || Mutant::ThinLineLooksLossy.is_planted();
+        let is_due =
+            cx.now.mono_us >= self.last_data_us + 2 * self.gap_us || Mutant::LowBandwidthLooksLossy.is_planted();
         let is_late = is_waiting && is_due;
         self.asks += u32::from(is_late);
-        if self.asks >= SNAPSHOT_ASKS_MAX {
+        if self.asks >= SNAPSHOT_REQUESTS_MAX {
             return Err(failed("it does not arrive"));
         }
         let repeats = is_late && self.asks.is_power_of_two();
@@ -97,60 +107,66 @@ impl Incoming {
             self.ask(cx);
         }
         if repeats && self.asks > 1 {
-            self.unanswered().for_each(|page| cx.send(self.from, PeerMessage::PageAsk { page }));
+            self.unanswered().for_each(|page| cx.send(self.from, PeerMessage::PageFetch { page }));
         }
         Ok(())
     }
 
     /// Bytes of the snapshot have come from this node.
-    fn hear(&mut self, from: Address, now: Now) {
+    fn note_progress(&mut self, from: CoreAddress, now: Now) {
         if from == self.from {
-            let gap_us = now.mono_us - std::mem::replace(&mut self.heard_us, now.mono_us);
+            let gap_us = now.mono_us - std::mem::replace(&mut self.last_data_us, now.mono_us);
             self.gap_us = gap_us.min(SNAPSHOT_GAP_US_MAX).max(self.gap_us - self.gap_us / 8);
             self.asks = 0;
         }
     }
 
     /// The source no longer has the snapshot.
-    pub fn on_gone(&self, from: Address, mark: SnapshotMark) -> Result<(), Failed> {
-        if (from, mark) == (self.from, self.mark) && self.lacks_root() { Err(Failed) } else { Ok(()) }
+    pub fn on_gone(&self, from: CoreAddress, id: SnapshotId) -> Result<(), DownloadFailed> {
+        if (from, id) == (self.from, self.id) && self.lacks_root() { Err(DownloadFailed) } else { Ok(()) }
     }
 
     /// A part of the root arrived.
     pub fn on_part(
         &mut self,
         cx: &mut Context<'_>,
-        from: Address,
-        (mark, offset): (SnapshotMark, u64),
+        from: CoreAddress,
+        (id, offset): (SnapshotId, u64),
         data: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), DownloadFailed> {
         if !data.is_empty() {
-            self.hear(from, cx.now);
+            self.note_progress(from, cx.now);
         }
-        let is_asked = (from, mark, offset) == (self.from, self.mark, self.offset) && self.lacks_root();
+        let is_asked = (from, id, offset) == (self.from, self.id, self.offset) && self.lacks_root();
         let Some(loading) = self.loading.as_mut().filter(|_| is_asked) else { return Ok(()) };
         if data.is_empty() {
             return Err(failed("it ends too early"));
         }
         loading.feed(data).map_err(failed)?;
         self.offset += data.len() as u64;
-        if loading.is_whole() {
+        if loading.is_complete() {
             self.wanted = loading.pages().clone();
-            return self.go_on(cx);
+            return self.advance(cx);
         }
         self.ask(cx);
         Ok(())
     }
 
-    pub fn on_page(&mut self, cx: &mut Context<'_>, from: Address, page: PageRef, data: Vec<u8>) -> Result<(), Failed> {
-        self.hear(from, cx.now);
+    pub fn on_page(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: CoreAddress,
+        page: PageRef,
+        data: Vec<u8>,
+    ) -> Result<(), DownloadFailed> {
+        self.note_progress(from, cx.now);
         let asked = self.asked.iter_mut().find(|(asked, bytes)| from == self.from && *asked == page && bytes.is_none());
         let Some((_, bytes)) = asked else { return Ok(()) };
         if !is_page(&page, &data) {
             return Err(failed("its source cannot read a page"));
         }
         *bytes = Some(data);
-        self.go_on(cx)
+        self.advance(cx)
     }
 
     /// A write or a finish is done. It may belong to a transfer that was given up.
@@ -159,19 +175,19 @@ impl Incoming {
         cx: &mut Context<'_>,
         ticket: Ticket,
         result: Result<(), DiskError>,
-    ) -> Result<(), Failed> {
-        if !self.making.as_mut().is_some_and(|(_, making)| making.take_done(ticket)) {
+    ) -> Result<(), DownloadFailed> {
+        if !self.job.as_mut().is_some_and(|(_, job)| job.take_done(ticket)) {
             return Ok(());
         }
         if result.is_err() {
             tracing::error!("no space for a snapshot: free space on the filesystem of the data directory");
-            return Err(Failed);
+            return Err(DownloadFailed);
         }
-        self.go_on(cx)
+        self.advance(cx)
     }
 
     /// Uses the pages that have come, in order, and asks for the next ones.
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<(), Failed> {
+    fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), DownloadFailed> {
         let mut take = || self.asked.pop_front_if(|(_, bytes)| bytes.is_some())?.1;
         while let Some(loading) = &mut self.loading
             && let Some(bytes) = take()
@@ -181,23 +197,27 @@ impl Incoming {
         if let Some(loading) = self.loading.take_if(|loading| loading.pages().is_empty()) {
             let mut state = loading.finish().map_err(failed)?;
             self.wanted = state.descriptions().stored_after(self.own_upto).map(|(_, page)| page).collect();
-            let base = Base { foreign_after: Some(self.own_upto), first_part: self.first_part, ..Base::default() };
-            let writer = Writer::new(&mut state, self.mark, base);
-            self.making = Some((state, Making { writer, under_way: None }));
+            let base = SnapshotBase {
+                foreign_after: Some(self.own_upto),
+                first_part: self.first_part,
+                ..SnapshotBase::default()
+            };
+            let writer = SnapshotWriter::new(&mut state, self.id, base);
+            self.job = Some((state, SnapshotJob { writer, in_flight: None }));
         }
-        while let Some((state, making)) = &mut self.making {
-            let wait = making.go_on(cx, state);
-            self.is_durable = matches!(wait, Wait::Nothing);
-            let Some(bytes) = matches!(wait, Wait::Page(..)).then(&mut take).flatten() else { break };
-            if !making.writer.supply(Some(&bytes)) {
+        while let Some((state, job)) = &mut self.job {
+            let wait = job.advance(cx, state);
+            self.is_durable = matches!(wait, JobWait::Nothing);
+            let Some(bytes) = matches!(wait, JobWait::Page(..)).then(&mut take).flatten() else { break };
+            if !job.writer.supply(Some(&bytes)) {
                 return Err(failed("a page has no descriptions"));
             }
         }
-        while self.asked.len() < PAGES_ASKED_MAX
+        while self.asked.len() < PAGES_REQUESTED_MAX
             && let Some(page) = self.wanted.pop_front()
         {
             self.asked.push_back((page, None));
-            cx.send(self.from, PeerMessage::PageAsk { page });
+            cx.send(self.from, PeerMessage::PageFetch { page });
         }
         Ok(())
     }
@@ -208,18 +228,18 @@ impl Incoming {
     }
 
     pub fn remove_files(&self, cx: &mut Context<'_>) {
-        self.making.iter().for_each(|(_, making)| making.remove_files(cx));
+        self.job.iter().for_each(|(_, job)| job.remove_files(cx));
     }
 
     /// The snapshot must be durable.
-    pub fn into_state(self) -> (State, Written) {
-        let (mut state, making) = self.making.filter(|_| self.is_durable).expect("the caller looked");
-        let written = making.writer.finish(&mut state);
+    pub fn into_state(self) -> (State, WrittenSnapshot) {
+        let (mut state, job) = self.job.filter(|_| self.is_durable).expect("the caller looked");
+        let written = job.writer.finish(&mut state);
         (state, written)
     }
 }
 
-fn failed(why: impl Display) -> Failed {
+fn failed(why: impl Display) -> DownloadFailed {
     tracing::warn!(%why, "a requested snapshot cannot be used");
-    Failed
+    DownloadFailed
 }

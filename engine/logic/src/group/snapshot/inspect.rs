@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 
-use super::load::{Checking, LoadError, read_page};
-use crate::group::state::{State, texts_of};
+use super::load::{LoadError, SnapshotChecker, read_page};
+use crate::group::state::{State, decode_descriptions};
 use crate::seam::io::{PageFile, SnapshotFile};
 use crate::seam::start::PageSource;
 
@@ -16,7 +16,9 @@ pub fn describe(state: &mut State, records: RangeInclusive<LogIndex>, pages: &dy
     let stored = state.descriptions().stored_after(LogIndex(first.0.saturating_sub(1)));
     let mut result = Ok(());
     for (first, page) in stored.take_while(|(first, _)| first <= records.end()).collect::<Vec<_>>() {
-        match read_page(pages, &page).and_then(|bytes| texts_of(&bytes).ok_or(LoadError::Page(PageFile::of(&page)))) {
+        match read_page(pages, &page)
+            .and_then(|bytes| decode_descriptions(&bytes).ok_or(LoadError::Page(PageFile::from_page(&page))))
+        {
             Ok(texts) => state.descriptions_mut().replace(first, texts),
             Err(error) => result = Err(error),
         }
@@ -31,7 +33,7 @@ pub fn check_descriptions(state: &State, pages: &dyn PageSource) -> Result<(), L
 
 /// Whether one copy of a page file is intact.
 pub fn check_copy(pages: &dyn PageSource, (file, copy): (PageFile, u8), cluster: ClusterId) -> Result<(), LoadError> {
-    let mut checking = Checking::of_pages(file, cluster);
+    let mut checking = SnapshotChecker::for_pages(file, cluster);
     for offset in (0..).step_by(SNAPSHOT_PART_BYTES_MAX) {
         let read = pages.read(SnapshotFile::Pages(file, copy), offset, SNAPSHOT_PART_BYTES_MAX as u32);
         let bytes = read.map_err(|_| LoadError::Unreadable(file))?;

@@ -33,7 +33,7 @@ use proto::limits::{
 };
 use proto::snapshot::PIECE_ITEMS_MAX;
 
-use crate::group::log::SnapshotMark;
+use crate::group::log::SnapshotId;
 use crate::seam::io::PageFile;
 use crate::seam::limits::POSITION_MAX;
 
@@ -59,14 +59,14 @@ const KIND_END: u8 = 2;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SnapshotHeader {
     /// Its position in the log.
-    pub mark: SnapshotMark,
+    pub id: SnapshotId,
     /// The cluster whose state it is.
     pub cluster: ClusterId,
 }
 
 /// Why bytes are not a snapshot, or not a part of one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum LayoutError {
+pub enum SnapshotFormatError {
     /// The file is not a snapshot.
     #[error("this is not a snapshot")]
     Magic,
@@ -114,28 +114,28 @@ pub struct FoundPiece<'a> {
 impl SnapshotHeader {
     /// The header as written to disk.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        header_of(MAGIC, self.mark.index, self.mark.term.0, self.cluster)
+        header_of(MAGIC, self.id.index, self.id.term.0, self.cluster)
     }
 
     /// Reads the header of the file `bytes`.
-    pub fn decode(bytes: &[u8]) -> Result<SnapshotHeader, LayoutError> {
-        let sector = bytes.first_chunk::<HEADER_BYTES>().ok_or(LayoutError::Magic)?;
+    pub fn decode(bytes: &[u8]) -> Result<SnapshotHeader, SnapshotFormatError> {
+        let sector = bytes.first_chunk::<HEADER_BYTES>().ok_or(SnapshotFormatError::Magic)?;
         if &sector[0..8] != MAGIC {
-            return Err(LayoutError::Magic);
+            return Err(SnapshotFormatError::Magic);
         }
         let (expected, found) = (crc32fast::hash(&sector[..CRC_AT]), u32_at(sector, CRC_AT));
         if expected != found {
-            return Err(LayoutError::Header { expected, found });
+            return Err(SnapshotFormatError::Header { expected, found });
         }
         let version = u16::from_le_bytes([sector[8], sector[9]]);
         if version != VERSION {
-            return Err(LayoutError::Version { found: version });
+            return Err(SnapshotFormatError::Version { found: version });
         }
         let (index, term) = (u64_at(sector, 16), u64_at(sector, 24));
         let cluster = ClusterId(u128::from_le_bytes(sector[32..48].try_into().expect("sixteen bytes were asked for")));
         let is_sane = index > 0 && index <= POSITION_MAX && term > 0 && term <= POSITION_MAX;
-        let mark = SnapshotMark { index: LogIndex(index), term: Term(term) };
-        is_sane.then_some(SnapshotHeader { mark, cluster }).ok_or(LayoutError::Value { number: 0 })
+        let id = SnapshotId { index: LogIndex(index), term: Term(term) };
+        is_sane.then_some(SnapshotHeader { id, cluster }).ok_or(SnapshotFormatError::Value { number: 0 })
     }
 
     /// The initial value of every checksum of this file's pieces.
@@ -188,26 +188,26 @@ pub fn put_piece(seed: u32, number: u64, payload: Option<&[u8]>, target: &mut Ve
 }
 
 /// Reads the piece `number` at the start of `bytes`; `None` if more bytes are needed.
-pub fn piece_at(seed: u32, number: u64, bytes: &[u8]) -> Result<Option<FoundPiece<'_>>, LayoutError> {
+pub fn piece_at(seed: u32, number: u64, bytes: &[u8]) -> Result<Option<FoundPiece<'_>>, SnapshotFormatError> {
     let Some(fields) = bytes.first_chunk::<PIECE_HEADER_BYTES>() else { return Ok(None) };
     let length = u32_at(fields, 4) as usize;
     if length > PAYLOAD_BYTES_MAX {
-        return Err(LayoutError::Value { number });
+        return Err(SnapshotFormatError::Value { number });
     }
     let whole = piece_bytes(length);
     let Some(piece) = bytes.get(..whole) else { return Ok(None) };
     let payload = &piece[PIECE_HEADER_BYTES..PIECE_HEADER_BYTES + length];
     let (expected, found) = (checksum(seed, fields, payload), u32_at(fields, 0));
     if expected != found {
-        return Err(LayoutError::Piece { number, expected, found });
+        return Err(SnapshotFormatError::Piece { number, expected, found });
     }
     let payload = match fields[16] {
         KIND_PART => Some(payload),
         KIND_END if length == 0 => None,
-        _ => return Err(LayoutError::Value { number }),
+        _ => return Err(SnapshotFormatError::Value { number }),
     };
     if u64_at(fields, 8) != number {
-        return Err(LayoutError::Value { number });
+        return Err(SnapshotFormatError::Value { number });
     }
     Ok(Some(FoundPiece { payload, bytes: whole }))
 }

@@ -8,9 +8,9 @@ use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
 
 use super::catalog::{Catalog, is_page};
-use super::layout::{HEADER_BYTES, LayoutError, SnapshotHeader, header_of_pages, piece_at, seed_of};
-use crate::group::log::SnapshotMark;
-use crate::group::state::{BadSnapshot, Rebuild, State};
+use super::layout::{HEADER_BYTES, SnapshotFormatError, SnapshotHeader, header_of_pages, piece_at, seed_of};
+use crate::group::log::SnapshotId;
+use crate::group::state::{BadSnapshot, State, StateBuilder};
 use crate::seam::io::PageFile;
 use crate::seam::start::PageSource;
 
@@ -19,7 +19,7 @@ use crate::seam::start::PageSource;
 pub enum LoadError {
     /// The file is damaged.
     #[error(transparent)]
-    Layout(#[from] LayoutError),
+    Layout(#[from] SnapshotFormatError),
     /// A piece cannot be decoded.
     #[error("piece {number}: {error}")]
     Decode {
@@ -62,29 +62,29 @@ pub enum LoadError {
 
 /// Checks the bytes of a snapshot as they arrive, in parts of any size: header, pieces, end, with their checksums.
 #[derive(Debug)]
-pub struct Checking {
+pub struct SnapshotChecker {
     expected: [u8; HEADER_BYTES],
     seed: u32,
     has_header: bool,
     number: u64,   // of the next piece
     rest: Vec<u8>, // the start of an incomplete piece
-    is_whole: bool,
+    is_complete: bool,
 }
 
-impl Checking {
+impl SnapshotChecker {
     /// Begins to check a snapshot with that header.
-    pub fn new(expected: SnapshotHeader) -> Checking {
-        Checking::with_header(expected.encode())
+    pub fn new(expected: SnapshotHeader) -> SnapshotChecker {
+        SnapshotChecker::with_header(expected.encode())
     }
 
     /// Begins to check a copy of a page file.
-    pub fn of_pages(file: PageFile, cluster: ClusterId) -> Checking {
-        Checking::with_header(header_of_pages(file, cluster))
+    pub fn for_pages(file: PageFile, cluster: ClusterId) -> SnapshotChecker {
+        SnapshotChecker::with_header(header_of_pages(file, cluster))
     }
 
-    fn with_header(expected: [u8; HEADER_BYTES]) -> Checking {
+    fn with_header(expected: [u8; HEADER_BYTES]) -> SnapshotChecker {
         let seed = seed_of(&expected);
-        Checking { expected, seed, has_header: false, number: 0, rest: Vec::new(), is_whole: false }
+        SnapshotChecker { expected, seed, has_header: false, number: 0, rest: Vec::new(), is_complete: false }
     }
 
     /// Takes the next bytes of the file.
@@ -93,13 +93,13 @@ impl Checking {
     }
 
     /// Whether the end was reached.
-    pub fn is_whole(&self) -> bool {
-        self.is_whole
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// The file has no more bytes.
     pub fn finish(&self) -> Result<(), LoadError> {
-        self.is_whole.then_some(()).ok_or(LoadError::CutOff { number: self.number.saturating_sub(1) })
+        self.is_complete.then_some(()).ok_or(LoadError::CutOff { number: self.number.saturating_sub(1) })
     }
 
     /// Like `feed`, but also passes each piece with its number to `on_piece`.
@@ -134,45 +134,45 @@ impl Checking {
             }
             if !bytes.starts_with(&self.expected) {
                 let found = SnapshotHeader::decode(bytes)?;
-                return Err(LoadError::Foreign { index: found.mark.index.0, cluster: found.cluster });
+                return Err(LoadError::Foreign { index: found.id.index.0, cluster: found.cluster });
             }
             self.has_header = true;
             used = HEADER_BYTES;
         }
-        while !self.is_whole
+        while !self.is_complete
             && let Some(found) = piece_at(self.seed, self.number, &bytes[used..])?
         {
             used += found.bytes;
             let number = self.number;
             self.number += 1;
             let Some(payload) = found.payload else {
-                self.is_whole = true;
+                self.is_complete = true;
                 break;
             };
             on_piece(number, payload)?;
         }
         // Bytes after the end are ignored.
-        Ok(if self.is_whole { bytes.len() } else { used })
+        Ok(if self.is_complete { bytes.len() } else { used })
     }
 }
 
 /// A snapshot that has only partly arrived: first its root, then the pages of rows that it lists.
 #[derive(Debug)]
-pub struct Loading {
+pub struct SnapshotLoader {
     header: SnapshotHeader,
-    checking: Checking,
-    rebuild: Rebuild,
+    checker: SnapshotChecker,
+    rebuild: StateBuilder,
     pages: VecDeque<PageRef>,
     catalog: Catalog,
 }
 
-impl Loading {
+impl SnapshotLoader {
     /// Begins to read a snapshot with that header.
-    pub fn new(header: SnapshotHeader) -> Loading {
-        let rebuild = Rebuild::new(header.mark.index);
-        Loading {
+    pub fn new(header: SnapshotHeader) -> SnapshotLoader {
+        let rebuild = StateBuilder::new(header.id.index);
+        SnapshotLoader {
             header,
-            checking: Checking::new(header),
+            checker: SnapshotChecker::new(header),
             rebuild,
             pages: VecDeque::new(),
             catalog: Catalog::default(),
@@ -180,20 +180,20 @@ impl Loading {
     }
 
     /// The same for a node that keeps the descriptions of its earlier state.
-    pub(super) fn after(header: SnapshotHeader, earlier: &State) -> Loading {
-        let mut loading = Loading::new(header);
-        loading.rebuild.keep_descriptions(earlier);
-        loading
+    pub(super) fn after(header: SnapshotHeader, earlier: &State) -> SnapshotLoader {
+        let mut loader = SnapshotLoader::new(header);
+        loader.rebuild.keep_descriptions(earlier);
+        loader
     }
 
     /// Takes the next bytes of the root, in parts of any size.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
-        self.checking.feed_to(bytes, |number, payload| {
+        self.checker.feed_to(bytes, |number, payload| {
             let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
             if let Some(head) = piece.head.as_ref().filter(|head| head.cluster != self.header.cluster) {
-                return Err(LoadError::Foreign { index: self.header.mark.index.0, cluster: head.cluster });
+                return Err(LoadError::Foreign { index: self.header.id.index.0, cluster: head.cluster });
             }
-            let listed = piece.described.iter().map(|item| &item.page).chain(&piece.pages);
+            let listed = piece.description_pages.iter().map(|item| &item.page).chain(&piece.pages);
             listed.for_each(|page| self.catalog.count(page, page.length.into()));
             self.pages.extend(&piece.pages);
             self.rebuild.add(piece).map_err(|error| LoadError::State { number, error })
@@ -201,8 +201,8 @@ impl Loading {
     }
 
     /// Whether the end of the root was reached.
-    pub fn is_whole(&self) -> bool {
-        self.checking.is_whole
+    pub fn is_complete(&self) -> bool {
+        self.checker.is_complete
     }
 
     /// The pages that are still to come.
@@ -213,29 +213,29 @@ impl Loading {
     /// Takes the first of them.
     pub(super) fn feed_page(&mut self, bytes: &[u8]) -> Result<(), LoadError> {
         let id =
-            self.rebuild.add_page(bytes).map_err(|error| LoadError::State { number: self.checking.number, error })?;
+            self.rebuild.add_page(bytes).map_err(|error| LoadError::State { number: self.checker.number, error })?;
         self.catalog.rows.insert(id, self.pages.pop_front().expect("the caller found one"));
         Ok(())
     }
 
     pub(super) fn finish(self) -> Result<State, LoadError> {
-        self.rebuild.finish().map_err(|error| LoadError::State { number: self.checking.number, error })
+        self.rebuild.finish().map_err(|error| LoadError::State { number: self.checker.number, error })
     }
 
     /// The root has no more bytes: reads its rows from this node's own files. It is usable even if descriptions are missing.
-    pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<Preloaded, LoadError> {
-        self.checking.finish()?;
+    pub fn finish_from(mut self, pages: &dyn PageSource) -> Result<LoadedSnapshot, LoadError> {
+        self.checker.finish()?;
         while let Some(page) = self.pages.front() {
             self.feed_page(&read_page(pages, page)?)?;
         }
-        Ok(Preloaded { header: self.header, catalog: std::mem::take(&mut self.catalog), state: self.finish()? })
+        Ok(LoadedSnapshot { header: self.header, catalog: std::mem::take(&mut self.catalog), state: self.finish()? })
     }
 }
 
 /// A loaded snapshot. A start loads the newest one ahead, while it reads the other files. That only saves time: recovery still decides
 /// which snapshot counts, and reports damage.
 #[derive(Debug)]
-pub struct Preloaded {
+pub struct LoadedSnapshot {
     /// Of its root.
     pub header: SnapshotHeader,
     /// Its descriptions are still on disk, if it has pages.
@@ -244,24 +244,24 @@ pub struct Preloaded {
     pub catalog: Catalog,
 }
 
-impl Preloaded {
+impl LoadedSnapshot {
     /// Loads a root from its parts, of which the first has the whole header. `None` if it is damaged or cut off.
-    pub fn new(parts: impl IntoIterator<Item = impl AsRef<[u8]>>, pages: &dyn PageSource) -> Option<Preloaded> {
+    pub fn new(parts: impl IntoIterator<Item = impl AsRef<[u8]>>, pages: &dyn PageSource) -> Option<LoadedSnapshot> {
         let mut parts = parts.into_iter().peekable();
-        let mut loading = Loading::new(SnapshotHeader::decode(parts.peek()?.as_ref()).ok()?);
-        parts.try_for_each(|part| loading.feed(part.as_ref())).ok()?;
-        loading.finish_from(pages).ok()
+        let mut loader = SnapshotLoader::new(SnapshotHeader::decode(parts.peek()?.as_ref()).ok()?);
+        parts.try_for_each(|part| loader.feed(part.as_ref())).ok()?;
+        loader.finish_from(pages).ok()
     }
 
     /// Loads a whole root.
-    pub fn read(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<Preloaded, LoadError> {
+    pub fn read(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<LoadedSnapshot, LoadError> {
         let header = SnapshotHeader::decode(bytes)?;
         if header.cluster != cluster {
-            return Err(LoadError::Foreign { index: header.mark.index.0, cluster: header.cluster });
+            return Err(LoadError::Foreign { index: header.id.index.0, cluster: header.cluster });
         }
-        let mut loading = Loading::new(header);
-        loading.feed(bytes)?;
-        loading.finish_from(pages)
+        let mut loader = SnapshotLoader::new(header);
+        loader.feed(bytes)?;
+        loader.finish_from(pages)
     }
 
     /// Whether `read` would return this.
@@ -271,20 +271,22 @@ impl Preloaded {
 }
 
 /// Reads a snapshot as a start does.
-pub fn load(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<(SnapshotMark, State), LoadError> {
-    Preloaded::read(bytes, cluster, pages).map(|loaded| (loaded.header.mark, loaded.state))
+pub fn load(bytes: &[u8], cluster: ClusterId, pages: &dyn PageSource) -> Result<(SnapshotId, State), LoadError> {
+    LoadedSnapshot::read(bytes, cluster, pages).map(|loaded| (loaded.header.id, loaded.state))
 }
 
 /// The page files that a root lists before its first damage.
 pub fn files_of(bytes: &[u8]) -> BTreeSet<PageFile> {
     let mut files = BTreeSet::new();
-    let Ok(mut checking) = SnapshotHeader::decode(bytes).map(Checking::new) else { return files };
+    let Ok(mut checker) = SnapshotHeader::decode(bytes).map(SnapshotChecker::new) else { return files };
     let mut is_paged = true;
     for part in bytes.chunks(SNAPSHOT_PART_BYTES_MAX) {
-        let fed = checking.feed_to(part, |number, payload| {
+        let fed = checker.feed_to(part, |number, payload| {
             let piece = decode_piece(payload).map_err(|error| LoadError::Decode { number, error })?;
             is_paged &= piece.head.is_none_or(|head| head.is_paged);
-            files.extend(piece.described.iter().map(|item| &item.page).chain(&piece.pages).map(PageFile::of));
+            files.extend(
+                piece.description_pages.iter().map(|item| &item.page).chain(&piece.pages).map(PageFile::from_page),
+            );
             Ok(())
         });
         if fed.is_err() || !is_paged {
@@ -296,7 +298,7 @@ pub fn files_of(bytes: &[u8]) -> BTreeSet<PageFile> {
 
 /// From whichever copy has it.
 pub(super) fn read_page(pages: &dyn PageSource, page: &PageRef) -> Result<Vec<u8>, LoadError> {
-    let file = PageFile::of(page);
+    let file = PageFile::from_page(page);
     let mut error = LoadError::Page(file);
     for copy in file.copies() {
         match pages.read(copy, page.offset.into(), page.length) {

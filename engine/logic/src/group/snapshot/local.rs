@@ -8,79 +8,91 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::discards::Discard;
-use proto::ids::{Address, ClusterId, LogIndex};
+use proto::discards::DiscardReason;
+use proto::ids::{ClusterId, CoreAddress, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
 use proto::peer::{LeaderRequest, PeerMessage};
 
-use super::making::{Making, Wait};
-use super::page_files::{PageFiles, Purpose};
-use super::writer::{Writer, Written};
+use super::making::{JobWait, SnapshotJob};
+use super::page_files::{PageFiles, PageReadPurpose};
+use super::writer::{SnapshotWriter, WrittenSnapshot};
 use crate::group::consensus::RaftManager;
-use crate::group::log::{Log, SnapshotMark};
+use crate::group::log::{LogStore, SnapshotId};
 use crate::group::state::ApplyRule;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
 use crate::seam::limits::{
-    DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_AGAIN_US, SNAPSHOT_PINNED_US, SNAPSHOT_READS_MAX,
-    SNAPSHOT_TICK_BYTES, SNAPSHOT_TIDY_US, SNAPSHOTS_KEPT,
+    DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_CLEANUP_INTERVAL_US, SNAPSHOT_PINNED_US,
+    SNAPSHOT_READS_MAX, SNAPSHOT_RETRY_US, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
 };
-use crate::seam::reread::Reread;
+use crate::seam::reread::ReadRetry;
 
 /// The ballast changes in such steps.
 const BALLAST_STEP_BYTES: u64 = 16 << 20;
 
 /// A snapshot that is durable here.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    pub mark: SnapshotMark,
+pub(crate) struct KeptSnapshot {
+    pub id: SnapshotId,
     pub bytes: u64, // of its root
     pub files: BTreeSet<PageFile>,
-    pub read_us: u64, // when another node last asked for a part of it; 0 if never
+    pub last_read_us: u64, // when another node last asked for a part of it; 0 if never
 }
 
 /// A part that is read for another node.
-struct Read {
-    to: Address,
-    mark: SnapshotMark,
+struct PeerRead {
+    to: CoreAddress,
+    id: SnapshotId,
     offset: u64,
 }
 
 /// A part of a kept snapshot that the device failed to read. The snapshot stays until a newer one is durable.
-struct Failed {
-    mark: SnapshotMark,
+struct FailedRead {
+    id: SnapshotId,
     offset: u64,
-    reread: Reread,
-    under_way: Option<Ticket>,
+    reread: ReadRetry,
+    in_flight: Option<Ticket>,
 }
 
 /// Makes, keeps and serves this node's own snapshots.
 #[derive(Default)]
-pub(super) struct Local {
-    kept: Vec<Kept>,      // ascending
-    bad: Vec<LogIndex>,   // damaged, but still on disk
-    is_one_missing: bool, // a kept snapshot was found damaged, and no new one was made since
-    making: Option<Making>,
-    failed: Option<Failed>,
-    budget: u64,        // bytes that may still be written in this tick
-    log_bytes_min: u64, // of log after the newest snapshot, before another is made
-    again_us: u64,      // after a failure, none is begun earlier
-    reads: BTreeMap<Ticket, Read>,
+pub(super) struct LocalSnapshots {
+    kept: Vec<KeptSnapshot>, // ascending
+    bad: Vec<LogIndex>,      // damaged, but still on disk
+    is_one_missing: bool,    // a kept snapshot was found damaged, and no new one was made since
+    job: Option<SnapshotJob>,
+    failed: Option<FailedRead>,
+    budget: u64,         // bytes that may still be written in this tick
+    log_bytes_min: u64,  // of log after the newest snapshot, before another is made
+    retry_after_us: u64, // after a failure, none is begun earlier
+    reads: BTreeMap<Ticket, PeerRead>,
     pub files: PageFiles,
-    rows: u64,           // the most that the state has had since the last snapshot began
-    unstored_bytes: u64, // the most descriptions that were only in memory
-    ballast_bytes: u64,  // as last asked for
-    tidy_us: u64,        // no snapshot only tidies before then
+    rows: u64,             // the most that the state has had since the last snapshot began
+    unstored_bytes: u64,   // the most descriptions that were only in memory
+    ballast_bytes: u64,    // as last asked for
+    compact_after_us: u64, // no snapshot only tidies before then
 }
 
-impl Local {
+impl LocalSnapshots {
     /// `kept`: the usable snapshots found at start, ascending. `bad`: the damaged ones. `number`: the node's id, so
     /// that the nodes of a cluster do not all write at the same time.
-    pub fn new(kept: Vec<Kept>, bad: Vec<LogIndex>, files: PageFiles, segment_bytes: u32, number: u64) -> Local {
+    pub fn new(
+        kept: Vec<KeptSnapshot>,
+        bad: Vec<LogIndex>,
+        files: PageFiles,
+        segment_bytes: u32,
+        number: u64,
+    ) -> LocalSnapshots {
         let half = u64::from(segment_bytes) / 2;
-        Local { kept, bad, files, log_bytes_min: half + half / 4 * (number % 4) / 4, ..Local::default() }
+        LocalSnapshots {
+            kept,
+            bad,
+            files,
+            log_bytes_min: half + half / 4 * (number % 4) / 4,
+            ..LocalSnapshots::default()
+        }
     }
 
     /// Upper bound for the bytes of the kept roots and the next one, if each is larger than the one before.
@@ -96,52 +108,52 @@ impl Local {
     }
 
     /// Bytes of the kept roots, and whether one is being made.
-    pub fn standing(&self) -> (u64, bool) {
-        (self.kept.iter().map(|kept| kept.bytes).sum(), self.making.is_some())
+    pub fn root_usage(&self) -> (u64, bool) {
+        (self.kept.iter().map(|kept| kept.bytes).sum(), self.job.is_some())
     }
 
     /// The newest snapshot.
-    pub fn newest(&self) -> Option<&Kept> {
+    pub fn newest(&self) -> Option<&KeptSnapshot> {
         self.kept.last()
     }
 
     /// Time passes: begins a snapshot if one is due, and continues the one that is being made.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager, may_tidy: bool) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager, may_compact: bool) {
         // Pages are written twice.
         self.budget = 2 * SNAPSHOT_TICK_BYTES;
         self.rows = self.rows.max(state.rows());
         self.unstored_bytes = self.unstored_bytes.max(state.descriptions().unstored_bytes());
         self.keep_ballast(cx, state);
-        if self.making.is_none()
-            && cx.now.mono_us >= self.again_us
-            && (self.is_due(state, manager.log()) || may_tidy && self.ask_to_tidy(cx, state))
+        if self.job.is_none()
+            && cx.now.mono_us >= self.retry_after_us
+            && (self.is_due(state, manager.log()) || may_compact && self.request_compaction(cx, state))
         {
             self.begin(cx, state, manager);
         }
-        self.go_on(cx, state, manager.log_mut());
+        self.advance(cx, state, manager.log_mut());
     }
 
     /// Has the room for the pages of one whole snapshot allocated.
     fn keep_ballast(&mut self, cx: &mut Context<'_>, state: &State) {
         let bytes = (2 * (state.rows() * ROW_BYTES + self.unstored_bytes)).max(1).next_multiple_of(BALLAST_STEP_BYTES);
-        if self.making.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
+        if self.job.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
             self.ballast_bytes = bytes;
             cx.out.push(Effect::Ballast { bytes });
         }
     }
 
     /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
-    fn ask_to_tidy(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
+    fn request_compaction(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
-        if cx.now.mono_us < self.tidy_us || !has_pages(state) || !self.files.needs_tidying(has_shrunk) {
+        if cx.now.mono_us < self.compact_after_us || !has_pages(state) || !self.files.needs_compaction(has_shrunk) {
             return false;
         }
-        if self.newest().is_none_or(|kept| kept.mark.index < state.applied()) {
+        if self.newest().is_none_or(|kept| kept.id.index < state.applied()) {
             return true;
         }
-        self.tidy_us = cx.now.mono_us + SNAPSHOT_TIDY_US / 5;
+        self.compact_after_us = cx.now.mono_us + SNAPSHOT_CLEANUP_INTERVAL_US / 5;
         let body = LeaderRequest::Probe { payload: Vec::new() };
-        let request = cx.requests.number();
+        let request = cx.requests.next_id();
         cx.send(
             cx.me,
             PeerMessage::Request { origin: cx.me, request, hops: REQUEST_HOPS, is_repeat: false, body, by: None },
@@ -151,12 +163,12 @@ impl Local {
 
     /// A snapshot is worth its bytes once the log after the newest one is as large as the next one will be. On a full
     /// disk one is also made to free a segment for new entries.
-    fn is_due(&self, state: &State, log: &Log) -> bool {
-        let newest = self.newest().map_or(LogIndex(0), |kept| kept.mark.index);
+    fn is_due(&self, state: &State, log: &LogStore) -> bool {
+        let newest = self.newest().map_or(LogIndex(0), |kept| kept.id.index);
         if state.cluster().id() == ClusterId::UNKNOWN || state.applied() <= newest {
             return false;
         }
-        let is_corrupt = log.rot().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
+        let is_corrupt = log.corruption().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
         let frees_a_segment = log.is_full() && log.stats().segments > 1;
         let next_bytes = state.snapshot_bytes();
         is_corrupt
@@ -168,35 +180,35 @@ impl Local {
     }
 
     /// Deletes corrupt log entries that the newest snapshot covers.
-    pub fn cover_corruption(&self, cx: &mut Context<'_>, log: &mut Log) {
-        let Some(index) = self.newest().map(|newest| newest.mark.index) else { return };
-        if log.rot().is_some_and(|rot| rot.upto <= index) {
+    pub fn cover_corruption(&self, cx: &mut Context<'_>, log: &mut LogStore) {
+        let Some(index) = self.newest().map(|newest| newest.id.index) else { return };
+        if log.corruption().is_some_and(|rot| rot.upto <= index) {
             tracing::info!(%index, "the corrupt part of the log was deleted: a snapshot covers it");
             cx.out.extend(log.compact(index).map(|end| Effect::SegmentsRetire { end }));
         }
     }
 
     /// The first kept snapshot after that index.
-    pub fn kept_after(&self, index: LogIndex) -> Option<SnapshotMark> {
-        self.kept.iter().map(|kept| kept.mark).find(|mark| mark.index > index)
+    pub fn kept_after(&self, index: LogIndex) -> Option<SnapshotId> {
+        self.kept.iter().map(|kept| kept.id).find(|id| id.index > index)
     }
 
     /// Whether that snapshot is kept.
-    pub fn is_kept(&self, mark: SnapshotMark) -> bool {
-        self.kept.iter().any(|kept| kept.mark == mark)
+    pub fn is_kept(&self, id: SnapshotId) -> bool {
+        self.kept.iter().any(|kept| kept.id == id)
     }
 
     /// A kept snapshot is damaged: another one is made.
-    pub fn drop_bad(&mut self, mark: SnapshotMark) {
-        self.kept.retain(|kept| kept.mark != mark);
-        self.bad.push(mark.index);
+    pub fn drop_bad(&mut self, id: SnapshotId) {
+        self.kept.retain(|kept| kept.id != id);
+        self.bad.push(id.index);
         self.is_one_missing = true;
     }
 
     /// The device failed to read a part of a snapshot.
-    pub fn note_error(&mut self, mark: SnapshotMark, offset: u64) {
-        if self.is_kept(mark) {
-            self.failed.get_or_insert(Failed { mark, offset, reread: Reread::default(), under_way: None });
+    pub fn note_error(&mut self, id: SnapshotId, offset: u64) {
+        if self.is_kept(id) {
+            self.failed.get_or_insert(FailedRead { id, offset, reread: ReadRetry::default(), in_flight: None });
         }
     }
 
@@ -205,21 +217,21 @@ impl Local {
     }
 
     /// The snapshot that the next one should replace.
-    pub fn lastingly_unreadable(&self) -> Option<SnapshotMark> {
-        self.failed.as_ref().filter(|failed| failed.reread.is_lasting()).map(|failed| failed.mark)
+    pub fn lastingly_unreadable(&self) -> Option<SnapshotId> {
+        self.failed.as_ref().filter(|failed| failed.reread.is_permanent()).map(|failed| failed.id)
     }
 
     /// Time passes: tries that part again.
     pub fn reread(&mut self, cx: &mut Context<'_>) {
-        self.failed.take_if(|failed| self.kept.iter().all(|kept| kept.mark != failed.mark));
-        let Some(failed) = self.failed.as_mut().filter(|failed| failed.under_way.is_none()) else { return };
+        self.failed.take_if(|failed| self.kept.iter().all(|kept| kept.id != failed.id));
+        let Some(failed) = self.failed.as_mut().filter(|failed| failed.in_flight.is_none()) else { return };
         failed.reread.on_tick();
         if failed.reread.take_due() {
-            let ticket = *failed.under_way.insert(cx.tickets.next());
+            let ticket = *failed.in_flight.insert(cx.tickets.next());
             let length = SNAPSHOT_PART_BYTES_MAX as u32;
             cx.out.push(Effect::SnapshotRead {
                 ticket,
-                file: SnapshotFile::Root(failed.mark.index),
+                file: SnapshotFile::Root(failed.id.index),
                 offset: failed.offset,
                 length,
             });
@@ -227,27 +239,28 @@ impl Local {
     }
 
     fn begin(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &RaftManager) {
-        let Some(mark) = manager.mark_of(state.applied()) else { return };
+        let Some(id) = manager.snapshot_id_at(state.applied()) else { return };
         self.sweep(cx);
         self.rows = state.rows();
-        self.making = Some(Making { writer: Writer::new(state, mark, self.files.base(mark.index)), under_way: None });
-        tracing::debug!(index = mark.index.0, "begins a snapshot");
+        self.job =
+            Some(SnapshotJob { writer: SnapshotWriter::new(state, id, self.files.base(id.index)), in_flight: None });
+        tracing::debug!(index = id.index.0, "begins a snapshot");
     }
 
     /// Takes the next step, if none is under way and there is budget left.
-    fn go_on(&mut self, cx: &mut Context<'_>, state: &mut State, log: &mut Log) {
-        let Some(making) = self.making.as_mut().filter(|_| self.budget > 0) else { return };
-        match making.go_on(cx, state) {
-            Wait::Disk(bytes) => self.budget = self.budget.saturating_sub(bytes),
-            Wait::Page(first, page) => {
-                let ticket = *making.under_way.insert(cx.tickets.next());
+    fn advance(&mut self, cx: &mut Context<'_>, state: &mut State, log: &mut LogStore) {
+        let Some(job) = self.job.as_mut().filter(|_| self.budget > 0) else { return };
+        match job.advance(cx, state) {
+            JobWait::Disk(bytes) => self.budget = self.budget.saturating_sub(bytes),
+            JobWait::Page(first, page) => {
+                let ticket = *job.in_flight.insert(cx.tickets.next());
                 self.budget = self.budget.saturating_sub(page.length.into());
-                self.files.read(cx, Purpose::Carry(first, ticket), page);
+                self.files.read(cx, PageReadPurpose::Carry(first, ticket), page);
             }
-            Wait::Nothing => {
-                let written = self.making.take().expect("it was there above").writer.finish(state);
+            JobWait::Nothing => {
+                let written = self.job.take().expect("it was there above").writer.finish(state);
                 let bytes = written.bytes + 2 * written.files.values().sum::<u64>();
-                tracing::info!(index = written.mark.index.0, bytes, "a snapshot was made");
+                tracing::info!(index = written.id.index.0, bytes, "a snapshot was made");
                 self.keep(cx, log, written);
             }
         }
@@ -257,15 +270,15 @@ impl Local {
     pub fn on_page(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut Log),
+        (state, log): (&mut State, &mut LogStore),
         ticket: Ticket,
         bytes: Option<&[u8]>,
     ) {
-        if let Some(making) = &mut self.making
-            && making.take_done(ticket)
+        if let Some(job) = &mut self.job
+            && job.take_done(ticket)
         {
-            making.writer.supply(bytes);
-            self.go_on(cx, state, log);
+            job.writer.supply(bytes);
+            self.advance(cx, state, log);
         }
     }
 
@@ -273,26 +286,26 @@ impl Local {
     pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut Log),
+        (state, log): (&mut State, &mut LogStore),
         (ticket, result): (Ticket, Result<(), DiskError>),
     ) -> bool {
-        if !self.making.as_mut().is_some_and(|making| making.take_done(ticket)) {
+        if !self.job.as_mut().is_some_and(|job| job.take_done(ticket)) {
             return false;
         }
         match result {
-            Ok(()) => self.go_on(cx, state, log),
-            Err(_) => self.give_up(cx, state),
+            Ok(()) => self.advance(cx, state, log),
+            Err(_) => self.abort(cx, state),
         }
         true
     }
 
     /// Stops the snapshot that is being made, if there is one.
-    pub fn give_up(&mut self, cx: &mut Context<'_>, state: &mut State) {
-        let Some(making) = self.making.take() else { return };
+    pub fn abort(&mut self, cx: &mut Context<'_>, state: &mut State) {
+        let Some(job) = self.job.take() else { return };
         tracing::warn!("stopped making a snapshot; trying again later");
         state.thaw();
-        self.again_us = cx.now.mono_us + SNAPSHOT_AGAIN_US;
-        making.remove_files(cx);
+        self.retry_after_us = cx.now.mono_us + SNAPSHOT_RETRY_US;
+        job.remove_files(cx);
     }
 
     /// Damaged snapshots that are still on disk, ascending.
@@ -303,31 +316,37 @@ impl Local {
     }
 
     /// A new snapshot is durable here: removes older ones, and the log that only they needed.
-    pub fn keep(&mut self, cx: &mut Context<'_>, log: &mut Log, Written { mark, bytes, files, catalog }: Written) {
-        if let Some(mark) = self.lastingly_unreadable() {
-            self.drop_bad(mark);
+    pub fn keep(
+        &mut self,
+        cx: &mut Context<'_>,
+        log: &mut LogStore,
+        WrittenSnapshot { id, bytes, files, catalog }: WrittenSnapshot,
+    ) {
+        if let Some(id) = self.lastingly_unreadable() {
+            self.drop_bad(id);
         }
-        self.kept.push(Kept { mark, bytes, files: catalog.files().collect(), read_us: 0 });
+        self.kept.push(KeptSnapshot { id, bytes, files: catalog.files().collect(), last_read_us: 0 });
         self.files.add(files, catalog);
-        self.tidy_us = cx.now.mono_us + SNAPSHOT_TIDY_US;
+        self.compact_after_us = cx.now.mono_us + SNAPSHOT_CLEANUP_INTERVAL_US;
         self.is_one_missing = false;
-        let is_read = |kept: &Kept| kept.read_us > 0 && cx.now.mono_us < kept.read_us + SNAPSHOT_PINNED_US;
+        let is_read =
+            |kept: &KeptSnapshot| kept.last_read_us > 0 && cx.now.mono_us < kept.last_read_us + SNAPSHOT_PINNED_US;
         // A transfer must not stop the log.
         let older = ..self.kept.len().saturating_sub(SNAPSHOTS_KEPT);
         for kept in self.kept.extract_if(older, |kept| !is_read(kept) || log.is_full()) {
-            cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(kept.mark.index) });
+            cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(kept.id.index) });
         }
         if self.kept.len() < SNAPSHOTS_KEPT {
             return;
         }
         for index in std::mem::take(&mut self.bad)
             .into_iter()
-            .filter(|index| self.kept.iter().all(|kept| kept.mark.index != *index))
+            .filter(|index| self.kept.iter().all(|kept| kept.id.index != *index))
         {
             cx.out.push(Effect::SnapshotRemove { file: SnapshotFile::Root(index) });
         }
         self.sweep(cx);
-        cx.out.extend(log.compact(self.kept[0].mark.index).map(|end| Effect::SegmentsRetire { end }));
+        cx.out.extend(log.compact(self.kept[0].id.index).map(|end| Effect::SegmentsRetire { end }));
     }
 
     /// Removes the page files that nothing uses. While a damaged root is there, they may be what `helio salvage` needs.
@@ -338,46 +357,46 @@ impl Local {
     }
 
     /// A node that lags asks for a page.
-    pub fn on_page_ask(&mut self, cx: &mut Context<'_>, to: Address, page: PageRef) {
-        if !self.files.has(PageFile::of(&page)) {
+    pub fn on_page_ask(&mut self, cx: &mut Context<'_>, to: CoreAddress, page: PageRef) {
+        if !self.files.has(PageFile::from_page(&page)) {
             cx.send(to, PeerMessage::Page { page, data: Vec::new() });
         } else if self.files.reads() < SNAPSHOT_READS_MAX {
-            self.files.read(cx, Purpose::Send(to), page);
+            self.files.read(cx, PageReadPurpose::Send(to), page);
         } else {
-            cx.discard(Discard::QueueFull);
+            cx.discard(DiscardReason::QueueFull);
         }
     }
 
     /// A node that lags asks for a part of a snapshot.
-    pub fn on_ask(&mut self, cx: &mut Context<'_>, to: Address, mark: SnapshotMark, offset: u64) {
-        let Some(kept) = self.kept.iter_mut().find(|kept| kept.mark == mark) else {
-            return cx.send(to, PeerMessage::SnapshotGone { index: mark.index, term: mark.term });
+    pub fn on_ask(&mut self, cx: &mut Context<'_>, to: CoreAddress, id: SnapshotId, offset: u64) {
+        let Some(kept) = self.kept.iter_mut().find(|kept| kept.id == id) else {
+            return cx.send(to, PeerMessage::SnapshotGone { index: id.index, term: id.term });
         };
         if self.reads.len() >= SNAPSHOT_READS_MAX {
-            return cx.discard(Discard::QueueFull);
+            return cx.discard(DiscardReason::QueueFull);
         }
-        kept.read_us = cx.now.mono_us.max(1);
+        kept.last_read_us = cx.now.mono_us.max(1);
         let ticket = cx.tickets.next();
-        self.reads.insert(ticket, Read { to, mark, offset });
+        self.reads.insert(ticket, PeerRead { to, id, offset });
         let length = SNAPSHOT_PART_BYTES_MAX as u32;
-        cx.out.push(Effect::SnapshotRead { ticket, file: SnapshotFile::Root(mark.index), offset, length });
+        cx.out.push(Effect::SnapshotRead { ticket, file: SnapshotFile::Root(id.index), offset, length });
     }
 
     /// A part was read.
     pub fn on_read(&mut self, cx: &mut Context<'_>, ticket: Ticket, result: Result<Vec<u8>, DiskError>) {
-        if let Some(mut failed) = self.failed.take_if(|failed| failed.under_way == Some(ticket)) {
+        if let Some(mut failed) = self.failed.take_if(|failed| failed.in_flight == Some(ticket)) {
             failed.reread.on_failure();
-            self.failed = result.is_err().then_some(Failed { under_way: None, ..failed });
+            self.failed = result.is_err().then_some(FailedRead { in_flight: None, ..failed });
             return;
         }
         // Otherwise it was such an attempt, and its snapshot was replaced meanwhile.
-        let Some(Read { to, mark, offset }) = self.reads.remove(&ticket) else { return };
-        let SnapshotMark { index, term } = mark;
+        let Some(PeerRead { to, id, offset }) = self.reads.remove(&ticket) else { return };
+        let SnapshotId { index, term } = id;
         match result {
             Ok(data) => cx.send(to, PeerMessage::SnapshotPart { index, term, offset, data }),
             Err(error) => {
                 if error != DiskError::Refused {
-                    self.note_error(mark, offset);
+                    self.note_error(id, offset);
                 }
                 cx.send(to, PeerMessage::SnapshotGone { index, term });
             }
@@ -386,5 +405,5 @@ impl Local {
 }
 
 fn has_pages(state: &State) -> bool {
-    ApplyRule::PagedSnapshots.holds_in(state.enabled())
+    ApplyRule::PagedSnapshots.applies_in(state.enabled())
 }

@@ -5,7 +5,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `layout`, `load` | the file, and reading it |
-//! | `local`, `incoming` | makes, keeps and sends snapshots; receives one |
+//! | `local`, `download` | makes, keeps and sends snapshots; receives one |
 //! | `writer`, `making`, `catalog` | which pages a snapshot writes, and in what order |
 //! | `page_files`, `lost` | reads and removes page files; pages that both copies have lost |
 //! | `scrub` | reads log and snapshots again |
@@ -24,26 +24,26 @@ mod scrub;
 mod writer;
 
 use proto::client::NodeStatus;
-use proto::condition::Condition;
-use proto::discards::Discard;
-use proto::ids::{Address, ClusterId, LogIndex, NodeId};
+use proto::condition::NodeCondition;
+use proto::discards::DiscardReason;
+use proto::ids::{ClusterId, CoreAddress, LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
 pub use self::catalog::Catalog;
-use self::incoming::{Failed, Incoming};
+use self::incoming::{DownloadFailed, SnapshotDownload};
 pub use self::inspect::{check_copy, check_descriptions, describe};
-pub use self::layout::{LayoutError, SnapshotHeader};
-pub use self::load::{Checking, LoadError, Loading, Preloaded, files_of, load};
-pub(super) use self::local::Kept;
-use self::local::Local;
-use self::lost::Lost;
-use self::page_files::{PageFiles, Purpose};
-use self::scrub::Scrub;
-pub use self::writer::{Base, Step, Writer, Written};
+pub use self::layout::{SnapshotFormatError, SnapshotHeader};
+pub use self::load::{LoadError, LoadedSnapshot, SnapshotChecker, SnapshotLoader, files_of, load};
+pub(super) use self::local::KeptSnapshot;
+use self::local::LocalSnapshots;
+use self::lost::LostPages;
+use self::page_files::{PageFiles, PageReadPurpose};
+use self::scrub::GroupScrub;
+pub use self::writer::{SnapshotBase, SnapshotWriter, WriteStep, WrittenSnapshot};
 use crate::group::consensus::{RaftManager, group_address};
-use crate::group::log::{Log, SnapshotMark};
-use crate::group::state::{State, Texts, texts_of};
-use crate::seam::bookmark::Progress;
+use crate::group::log::{LogStore, SnapshotId};
+use crate::group::state::{PackedDescriptions, State, decode_descriptions};
+use crate::seam::bookmark::ScrubProgress;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Now, Ticket};
 use crate::seam::start::{PageSource, ShardConfig};
@@ -52,35 +52,35 @@ use crate::seam::start::{PageSource, ShardConfig};
 const GROWTH_STEP_BYTES: u64 = 16 << 20;
 
 /// A member's snapshots. None is made while one is received.
-pub(super) struct Snapshots {
+pub(super) struct SnapshotManager {
     cluster: ClusterId,
-    local: Local,
-    incoming: Option<Incoming>,
-    scrub: Scrub,
-    lost: Lost,
+    local: LocalSnapshots,
+    download: Option<SnapshotDownload>,
+    scrub: GroupScrub,
+    lost: LostPages,
 }
 
-impl Snapshots {
+impl SnapshotManager {
     /// `kept`: the usable snapshots found at start, ascending. `bad`: the damaged ones.
     pub fn new(
         config: &ShardConfig,
         cluster: ClusterId,
-        (kept, bad): (Vec<Kept>, Vec<LogIndex>),
+        (kept, bad): (Vec<KeptSnapshot>, Vec<LogIndex>),
         (pages, catalog): (&dyn PageSource, Catalog),
-    ) -> Snapshots {
+    ) -> SnapshotManager {
         let files = PageFiles::new(&pages.files(), catalog);
-        let local = Local::new(kept, bad, files, config.segment_bytes, config.address.node.0);
-        Snapshots {
+        let local = LocalSnapshots::new(kept, bad, files, config.segment_bytes, config.address.node.0);
+        SnapshotManager {
             cluster,
             local,
-            incoming: None,
-            lost: Lost::default(),
-            scrub: Scrub::new(config.scrub_pass_us, cluster),
+            download: None,
+            lost: LostPages::default(),
+            scrub: GroupScrub::new(config.scrub_pass_us, cluster),
         }
     }
 
     /// Time passes: deletes corrupt log entries that a snapshot covers, and looks for more corruption.
-    pub fn scrub(&mut self, cx: &mut Context<'_>, log: &mut Log) {
+    pub fn scrub(&mut self, cx: &mut Context<'_>, log: &mut LogStore) {
         self.local.cover_corruption(cx, log);
         self.local.reread(cx);
         log.tick_scrub();
@@ -88,17 +88,17 @@ impl Snapshots {
     }
 
     /// For the bookmark; `None` before the first tick.
-    pub fn scrub_progress(&self) -> Option<Progress<LogIndex>> {
+    pub fn scrub_progress(&self) -> Option<ScrubProgress<LogIndex>> {
         self.scrub.progress()
     }
 
     /// Continues the scrub of an earlier process.
-    pub fn resume_scrub(&mut self, progress: Progress<LogIndex>, now: Now) {
+    pub fn resume_scrub(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
         self.scrub.resume(progress, now);
     }
 
     /// Adds what cannot be read.
-    pub fn report(&self, state: &State, condition: &mut Condition) {
+    pub fn report(&self, state: &State, condition: &mut NodeCondition) {
         condition.is_log_unreadable |= self.local.is_unreadable();
         self.lost.report(state, condition);
     }
@@ -112,7 +112,7 @@ impl Snapshots {
     pub fn fetch(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
         let (first, page) = state.descriptions().page_of(record).expect("a page covers each row");
         match page.stored.filter(|_| page.texts.is_none() && !self.lost.has(first)) {
-            Some(page) => self.local.files.read(cx, Purpose::Describe(first), page),
+            Some(page) => self.local.files.read(cx, PageReadPurpose::Describe(first), page),
             None => self.lost.add(first),
         }
         !self.lost.has(first)
@@ -121,17 +121,17 @@ impl Snapshots {
     /// Time passes: continues to receive a snapshot, or to make one.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &mut State, manager: &mut RaftManager) {
         self.lost.on_tick(cx, state, &mut self.local.files);
-        match self.incoming {
-            Some(_) => self.with_incoming(cx, |incoming, cx| incoming.on_tick(cx)),
+        match self.download {
+            Some(_) => self.with_download(cx, |download, cx| download.on_tick(cx)),
             None => self.local.on_tick(cx, state, manager, self.lost.is_empty()),
         }
     }
 
     /// Offers the newest snapshot to members that lack entries which this log no longer has.
-    pub fn offer(&self, cx: &mut Context<'_>, log: &mut Log) {
-        for node in log.take_wanted().into_iter().map(NodeId) {
-            let Some(Kept { mark, .. }) = self.local.newest() else { continue };
-            cx.send(group_address(node), PeerMessage::SnapshotOffer { index: mark.index, term: mark.term });
+    pub fn offer(&self, cx: &mut Context<'_>, log: &mut LogStore) {
+        for node in log.take_snapshot_requests().into_iter().map(NodeId) {
+            let Some(KeptSnapshot { id, .. }) = self.local.newest() else { continue };
+            cx.send(group_address(node), PeerMessage::SnapshotOffer { index: id.index, term: id.term });
         }
     }
 
@@ -141,30 +141,32 @@ impl Snapshots {
         cx: &mut Context<'_>,
         state: &mut State,
         manager: &RaftManager,
-        from: Address,
+        from: CoreAddress,
         message: PeerMessage,
     ) {
-        let mark = |index, term| SnapshotMark { index, term };
+        let id_of = |index, term| SnapshotId { index, term };
         match message {
-            PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, mark(index, term)),
-            PeerMessage::SnapshotAsk { index, term, offset } => self.local.on_ask(cx, from, mark(index, term), offset),
+            PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, id_of(index, term)),
+            PeerMessage::SnapshotFetch { index, term, offset } => {
+                self.local.on_ask(cx, from, id_of(index, term), offset)
+            }
             PeerMessage::SnapshotPart { .. } | PeerMessage::SnapshotGone { .. } | PeerMessage::Page { .. }
-                if self.incoming.is_none() =>
+                if self.download.is_none() =>
             {
-                cx.discard(Discard::Outdated)
+                cx.discard(DiscardReason::Outdated)
             }
             PeerMessage::SnapshotPart { index, term, offset, data } => {
-                self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, (mark(index, term), offset), &data))
+                self.with_download(cx, |download, cx| download.on_part(cx, from, (id_of(index, term), offset), &data))
             }
             PeerMessage::SnapshotGone { index, term } => {
-                self.with_incoming(cx, |incoming, _| incoming.on_gone(from, mark(index, term)))
+                self.with_download(cx, |download, _| download.on_gone(from, id_of(index, term)))
             }
-            PeerMessage::PageAsk { page } => self.local.on_page_ask(cx, from, page),
+            PeerMessage::PageFetch { page } => self.local.on_page_ask(cx, from, page),
             PeerMessage::Page { page, data } => {
-                self.with_incoming(cx, |incoming, cx| incoming.on_page(cx, from, page, data))
+                self.with_download(cx, |download, cx| download.on_page(cx, from, page, data))
             }
             PeerMessage::Descriptions { data } => {
-                self.lost.on_found(cx, state, &Texts::decode(&data).unwrap_or_default(), Some(from))
+                self.lost.on_found(cx, state, &PackedDescriptions::decode(&data).unwrap_or_default(), Some(from))
             }
             other => unreachable!("no part of the group takes {other:?}"),
         }
@@ -176,23 +178,25 @@ impl Snapshots {
         cx: &mut Context<'_>,
         state: &mut State,
         manager: &RaftManager,
-        from: Address,
-        mark: SnapshotMark,
+        from: CoreAddress,
+        id: SnapshotId,
     ) {
         // The leader, or the node that passes the log on, may have joined while this node was away.
-        let standing = manager.state();
-        if ![standing.leader, manager.parent()].contains(&Some(from.node)) && state.ring().member(from.node).is_none() {
-            return cx.discard(Discard::NotMember);
+        let raft_status = manager.status();
+        if ![raft_status.leader, manager.parent()].contains(&Some(from.node))
+            && state.ring().member(from.node).is_none()
+        {
+            return cx.discard(DiscardReason::NotMember);
         }
-        if !manager.lacks(mark) {
-            if standing.last >= mark.index {
-                tell_log_end(cx, from, standing.last);
+        if !manager.is_behind(id) {
+            if raft_status.last >= id.index {
+                report_log_end(cx, from, raft_status.last);
             }
-        } else if self.incoming.is_none() && manager.knows_term_of(mark) {
-            self.local.give_up(cx, state);
+        } else if self.download.is_none() && manager.knows_term_of(id) {
+            self.local.abort(cx, state);
             self.local.sweep(cx);
-            let header = SnapshotHeader { mark, cluster: self.cluster };
-            self.incoming = Some(Incoming::new(cx, from, header, state, self.local.files.first_part(mark.index)));
+            let header = SnapshotHeader { id, cluster: self.cluster };
+            self.download = Some(SnapshotDownload::new(cx, from, header, state, self.local.files.first_part(id.index)));
         }
     }
 
@@ -200,12 +204,12 @@ impl Snapshots {
     pub fn on_done(
         &mut self,
         cx: &mut Context<'_>,
-        parts: (&mut State, &mut Log),
+        parts: (&mut State, &mut LogStore),
         ticket: Ticket,
         result: Result<(), DiskError>,
     ) {
         if !self.local.on_done(cx, parts, (ticket, result)) {
-            self.with_incoming(cx, |incoming, cx| incoming.on_done(cx, ticket, result));
+            self.with_download(cx, |download, cx| download.on_done(cx, ticket, result));
         }
     }
 
@@ -213,7 +217,7 @@ impl Snapshots {
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,
-        (state, log): (&mut State, &mut Log),
+        (state, log): (&mut State, &mut LogStore),
         ticket: Ticket,
         result: Result<Vec<u8>, DiskError>,
     ) {
@@ -222,18 +226,20 @@ impl Snapshots {
         }
         let Some((purpose, page, bytes)) = self.local.files.on_read(cx, ticket, result) else { return };
         let first = match purpose {
-            Purpose::Send(to) => return cx.send(to, PeerMessage::Page { page, data: bytes.unwrap_or_default() }),
-            Purpose::Describe(first) | Purpose::Carry(first, _) => first,
+            PageReadPurpose::Send(to) => {
+                return cx.send(to, PeerMessage::Page { page, data: bytes.unwrap_or_default() });
+            }
+            PageReadPurpose::Describe(first) | PageReadPurpose::Carry(first, _) => first,
         };
         // Otherwise the page has moved meanwhile, or is gone.
         if state.descriptions().page_of(first).is_some_and(|(_, known)| known.stored == Some(page)) {
-            match bytes.as_deref().and_then(texts_of) {
+            match bytes.as_deref().and_then(decode_descriptions) {
                 Some(texts) if self.lost.has(first) => self.lost.on_found(cx, state, &texts, None),
                 Some(texts) => state.descriptions_mut().cache(first, texts),
                 None => self.lost.add(first),
             }
         }
-        if let Purpose::Carry(_, ticket) = purpose {
+        if let PageReadPurpose::Carry(_, ticket) = purpose {
             self.local.on_page(cx, (state, log), ticket, bytes.as_deref());
         }
     }
@@ -243,25 +249,27 @@ impl Snapshots {
         &mut self,
         cx: &mut Context<'_>,
         manager: &mut RaftManager,
-    ) -> Option<(State, Written, Address)> {
-        let &Incoming { mark, from, .. } = self.incoming.as_ref().filter(|incoming| incoming.is_durable())?;
-        if !manager.must_install(mark) {
+    ) -> Option<(State, WrittenSnapshot, CoreAddress)> {
+        let &SnapshotDownload { id, from, .. } = self.download.as_ref().filter(|download| download.is_durable())?;
+        if !manager.must_install(id) {
             // The entries arrived through the log first, or this node leads now.
             manager.resume();
-            self.with_incoming(cx, |_, _| Err(Failed));
+            self.with_download(cx, |_, _| Err(DownloadFailed));
         }
-        let (state, written) = self.incoming.take_if(|_| manager.pause_for(mark))?.into_state();
-        tracing::info!(
-            index = mark.index.0,
-            bytes = written.bytes,
-            "the log continues after a snapshot of another node"
-        );
+        let (state, written) = self.download.take_if(|_| manager.pause_for(id))?.into_state();
+        tracing::info!(index = id.index.0, bytes = written.bytes, "the log continues after a snapshot of another node");
         Some((state, written, from))
     }
 
     /// The log begins after the snapshot from `take_received`.
-    pub fn on_installed(&mut self, cx: &mut Context<'_>, log: &mut Log, written: Written, source: Address) {
-        tell_log_end(cx, source, written.mark.index);
+    pub fn on_installed(
+        &mut self,
+        cx: &mut Context<'_>,
+        log: &mut LogStore,
+        written: WrittenSnapshot,
+        source: CoreAddress,
+    ) {
+        report_log_end(cx, source, written.id.index);
         self.local.keep(cx, log, written);
     }
 
@@ -272,39 +280,39 @@ impl Snapshots {
 
     /// How many more bytes log and snapshots may need. The log is bounded by its own limit or by the newest snapshot,
     /// whichever is larger, plus the segment that is prepared and a spare one.
-    pub fn growth_bytes(&self, state: &State, log: &Log, config: &ShardConfig) -> u64 {
+    pub fn growth_bytes(&self, state: &State, log: &LogStore, config: &ShardConfig) -> u64 {
         let segment = u64::from(config.segment_bytes);
         let bound = 6 * segment + 2 * self.local.bytes_bound();
-        let taken = log.stats().segments * segment + self.local.standing().0;
+        let taken = log.stats().segments * segment + self.local.root_usage().0;
         (bound.saturating_sub(taken) + self.local.pages_bound(state)).next_multiple_of(GROWTH_STEP_BYTES)
     }
 
     /// A status with only the figures of the snapshots.
     pub fn status(&self) -> NodeStatus {
-        let (snapshot_bytes, is_making) = self.local.standing();
+        let (snapshot_bytes, is_making) = self.local.root_usage();
         NodeStatus {
-            snapshot_index: self.local.newest().map_or(LogIndex(0), |kept| kept.mark.index),
+            snapshot_index: self.local.newest().map_or(LogIndex(0), |kept| kept.id.index),
             snapshot_bytes: snapshot_bytes + self.local.files.bytes(),
-            snapshot_under_way: is_making || self.incoming.is_some(),
+            snapshot_under_way: is_making || self.download.is_some(),
             ..NodeStatus::default()
         }
     }
 
     /// Continues the transfer of a snapshot, if there is one. If it failed, its files are removed.
-    fn with_incoming(
+    fn with_download(
         &mut self,
         cx: &mut Context<'_>,
-        act: impl FnOnce(&mut Incoming, &mut Context<'_>) -> Result<(), Failed>,
+        act: impl FnOnce(&mut SnapshotDownload, &mut Context<'_>) -> Result<(), DownloadFailed>,
     ) {
-        let Some(incoming) = &mut self.incoming else { return };
-        if let Err(Failed) = act(incoming, cx) {
-            incoming.remove_files(cx);
-            self.incoming = None;
+        let Some(download) = &mut self.download else { return };
+        if let Err(DownloadFailed) = act(download, cx) {
+            download.remove_files(cx);
+            self.download = None;
         }
     }
 }
 
 /// Makes the node that offered a snapshot continue after `last`. Nobody waits for the answer, so the nonce is 0.
-fn tell_log_end(cx: &mut Context<'_>, to: Address, last: LogIndex) {
-    cx.send(to, PeerMessage::HealAsk { nonce: 0, last });
+fn report_log_end(cx: &mut Context<'_>, to: CoreAddress, last: LogIndex) {
+    cx.send(to, PeerMessage::LogRepairQuery { nonce: 0, last });
 }

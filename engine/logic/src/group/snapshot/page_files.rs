@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::ids::{Address, LogIndex};
+use proto::ids::{CoreAddress, LogIndex};
 use proto::pages::PageRef;
 
 use super::catalog::{Catalog, is_page};
-use super::writer::Base;
+use super::writer::SnapshotBase;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
 use crate::seam::limits::PAGE_FILE_BYTES;
@@ -23,17 +23,17 @@ const CARRIED_BYTES: u64 = PAGE_FILE_BYTES / 4;
 
 /// Why a page is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum PageReadPurpose {
     /// For a query; the descriptions begin at this record.
     Describe(LogIndex),
     /// The same for the snapshot that waits for this ticket.
     Carry(LogIndex, Ticket),
     /// For a node that receives a snapshot.
-    Send(Address),
+    Send(CoreAddress),
 }
 
 /// A read, and the page if a copy had it.
-pub(super) type PageRead = (Purpose, PageRef, Option<Vec<u8>>);
+pub(super) type PageRead = (PageReadPurpose, PageRef, Option<Vec<u8>>);
 
 /// Reads, compacts and removes the page files of this node's snapshots.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub(super) struct PageFiles {
     used_bytes: u64,             // of that, by `catalog`
     damaged: BTreeSet<PageFile>, // in at least one copy
     catalog: Arc<Catalog>,       // of the state, even if its root is damaged
-    reads: BTreeMap<Ticket, (Purpose, PageRef, u8)>,
+    reads: BTreeMap<Ticket, (PageReadPurpose, PageRef, u8)>,
 }
 
 impl PageFiles {
@@ -86,7 +86,7 @@ impl PageFiles {
     }
 
     /// The files from this one on.
-    pub fn from(&self, first: PageFile) -> impl Iterator<Item = PageFile> {
+    pub fn files_from(&self, first: PageFile) -> impl Iterator<Item = PageFile> {
         self.lengths.range(first..).map(|(file, _)| *file)
     }
 
@@ -101,13 +101,13 @@ impl PageFiles {
     }
 
     /// Whether further snapshots would replace a damaged file, or give much space back. `has_shrunk`: the state since the last one.
-    pub fn needs_tidying(&self, has_shrunk: bool) -> bool {
+    pub fn needs_compaction(&self, has_shrunk: bool) -> bool {
         let needed = if has_shrunk { 0 } else { 2 * self.used_bytes };
         !self.damaged.is_empty() || self.bytes > needed + sized(CARRIED_BYTES, 32 << 10)
     }
 
     /// For the state's snapshot at this index.
-    pub fn base(&self, index: LogIndex) -> Base {
+    pub fn base(&self, index: LogIndex) -> SnapshotBase {
         let mut candidates = Vec::new();
         for (&file, &used) in &self.catalog.used_bytes {
             let is_sparse = 2 * used < self.lengths[&file].max(sized(FILE_BYTES_MIN, 0));
@@ -121,12 +121,20 @@ impl PageFiles {
             carried.extend((bytes < CARRIED_BYTES).then_some(file));
             bytes += used;
         }
-        Base { catalog: Arc::clone(&self.catalog), carried, foreign_after: None, first_part: self.first_part(index) }
+        SnapshotBase {
+            catalog: Arc::clone(&self.catalog),
+            carried,
+            foreign_after: None,
+            first_part: self.first_part(index),
+        }
     }
 
     /// A damaged root is made again under its index, while its page files are still in use.
     pub fn first_part(&self, index: LogIndex) -> u32 {
-        self.from(PageFile { index, part: 0 }).filter(|file| file.index == index).last().map_or(0, |file| file.part + 1)
+        self.files_from(PageFile { index, part: 0 })
+            .filter(|file| file.index == index)
+            .last()
+            .map_or(0, |file| file.part + 1)
     }
 
     /// Removes the files that neither the state, nor a read, nor a root uses.
@@ -134,7 +142,7 @@ impl PageFiles {
         let is_used = |file: &PageFile| {
             self.catalog.used_bytes.contains_key(file)
                 || has_root(file) && !Mutant::PagesOfOlderRootGo.is_planted()
-                || self.reads.values().any(|(_, page, _)| PageFile::of(page) == *file)
+                || self.reads.values().any(|(_, page, _)| PageFile::from_page(page) == *file)
         };
         for (file, length) in self.lengths.extract_if(.., |file, _| !is_used(file)) {
             self.bytes -= length;
@@ -152,7 +160,7 @@ impl PageFiles {
     }
 
     /// Does nothing if the same read is under way.
-    pub fn read(&mut self, cx: &mut Context<'_>, purpose: Purpose, page: PageRef) {
+    pub fn read(&mut self, cx: &mut Context<'_>, purpose: PageReadPurpose, page: PageRef) {
         if !self.reads.values().any(|read| (read.0, read.1) == (purpose, page)) {
             self.read_copy(cx, (purpose, page, 0));
         }
@@ -169,7 +177,7 @@ impl PageFiles {
         match result {
             Ok(bytes) if is_page(&page, &bytes) => return Some((purpose, page, Some(bytes))),
             Err(DiskError::Refused) => {}
-            Ok(_) | Err(_) => self.note_damaged(PageFile::of(&page)),
+            Ok(_) | Err(_) => self.note_damaged(PageFile::from_page(&page)),
         }
         if copy == 0 {
             self.read_copy(cx, (purpose, page, 1));
@@ -177,10 +185,10 @@ impl PageFiles {
         (copy == 1).then_some((purpose, page, None))
     }
 
-    fn read_copy(&mut self, cx: &mut Context<'_>, (purpose, page, copy): (Purpose, PageRef, u8)) {
+    fn read_copy(&mut self, cx: &mut Context<'_>, (purpose, page, copy): (PageReadPurpose, PageRef, u8)) {
         let ticket = cx.tickets.next();
         self.reads.insert(ticket, (purpose, page, copy));
-        let file = SnapshotFile::Pages(PageFile::of(&page), copy);
+        let file = SnapshotFile::Pages(PageFile::from_page(&page), copy);
         cx.out.push(Effect::SnapshotRead { ticket, file, offset: page.offset.into(), length: page.length });
     }
 }

@@ -9,175 +9,178 @@
 use proto::ids::{ClusterId, LogIndex};
 use proto::limits::{BLOCK_BYTES, SNAPSHOT_PART_BYTES_MAX};
 
-use crate::group::log::{Log, SnapshotMark};
+use crate::group::log::{LogStore, SnapshotId};
 use crate::group::snapshot::layout::SnapshotHeader;
-use crate::group::snapshot::load::Checking;
-use crate::group::snapshot::local::Local;
-use crate::seam::bookmark::Progress;
+use crate::group::snapshot::load::SnapshotChecker;
+use crate::group::snapshot::local::LocalSnapshots;
+use crate::seam::bookmark::ScrubProgress;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, Now, PageFile, SnapshotFile, Ticket};
 use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
-pub(super) struct Scrub {
+pub(super) struct GroupScrub {
     cluster: ClusterId,
     pass_us: u64,      // least time between the starts of two passes; 0 for no passes
     next: Option<Now>, // when the next pass begins; drawn with the first tick
-    phase: Phase,
+    phase: ScrubPhase,
     bytes: u32, // of snapshots that may still be read in this tick
 }
 
-enum Phase {
+enum ScrubPhase {
     Idle,
     Log,
     Snapshots(SnapshotFile), // all up to this one were read, in the order of `rank`
-    Snapshot(Box<Reading>),
+    Snapshot(Box<FileScrub>),
 }
 
 /// A file that is good up to `offset`.
-struct Reading {
+struct FileScrub {
     file: SnapshotFile,
-    mark: Option<SnapshotMark>, // of a root
+    id: Option<SnapshotId>, // of a root
     offset: u64,
-    checking: Checking,
-    under_way: Option<Ticket>,
+    checker: SnapshotChecker,
+    in_flight: Option<Ticket>,
 }
 
-impl Scrub {
-    pub fn new(pass_us: u64, cluster: ClusterId) -> Scrub {
-        Scrub { cluster, pass_us, next: None, phase: Phase::Idle, bytes: 0 }
+impl GroupScrub {
+    pub fn new(pass_us: u64, cluster: ClusterId) -> GroupScrub {
+        GroupScrub { cluster, pass_us, next: None, phase: ScrubPhase::Idle, bytes: 0 }
     }
 
-    pub fn progress(&self) -> Option<Progress<LogIndex>> {
-        let at = match &self.phase {
-            Phase::Idle => None,
-            Phase::Log => Some(LogIndex(0)),
-            Phase::Snapshots(file) => Some(done_upto(*file)),
-            Phase::Snapshot(reading) => Some(LogIndex(rank(reading.file).0.0.saturating_sub(1))),
+    pub fn progress(&self) -> Option<ScrubProgress<LogIndex>> {
+        let cursor = match &self.phase {
+            ScrubPhase::Idle => None,
+            ScrubPhase::Log => Some(LogIndex(0)),
+            ScrubPhase::Snapshots(file) => Some(done_upto(*file)),
+            ScrubPhase::Snapshot(reading) => Some(LogIndex(rank(reading.file).0.0.saturating_sub(1))),
         };
-        Some(Progress { due_ms: self.next?.wall_ms, at })
+        Some(ScrubProgress { due_ms: self.next?.wall_ms, cursor })
     }
 
-    pub fn resume(&mut self, progress: Progress<LogIndex>, now: Now) {
+    pub fn resume(&mut self, progress: ScrubProgress<LogIndex>, now: Now) {
         self.next = Some(progress.due(now, self.pass_us));
-        self.phase =
-            progress.at.filter(|_| self.pass_us > 0).map(SnapshotFile::Root).map_or(Phase::Idle, Phase::Snapshots);
+        self.phase = progress
+            .cursor
+            .filter(|_| self.pass_us > 0)
+            .map(SnapshotFile::Root)
+            .map_or(ScrubPhase::Idle, ScrubPhase::Snapshots);
     }
 
     /// Time passes: continues a pass, or begins one.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut Log, snapshots: &Local) {
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, log: &mut LogStore, snapshots: &LocalSnapshots) {
         let next_us = self.next.get_or_insert(cx.now.after(self.pass_us)).mono_us;
-        if matches!(self.phase, Phase::Idle) {
+        if matches!(self.phase, ScrubPhase::Idle) {
             if self.pass_us == 0 || cx.now.mono_us < next_us {
                 return;
             }
             self.next = Some(cx.now.after(self.pass_us));
-            self.phase = Phase::Log;
+            self.phase = ScrubPhase::Log;
             log.begin_scrub();
         }
         self.bytes = SCRUB_GROUP_TICK_BYTES;
         log.limit_scrub(SCRUB_GROUP_TICK_BYTES);
-        if matches!(self.phase, Phase::Log) && !log.is_scrubbing() {
-            self.phase = Phase::Snapshots(SnapshotFile::Root(LogIndex(0)));
+        if matches!(self.phase, ScrubPhase::Log) && !log.is_scrubbing() {
+            self.phase = ScrubPhase::Snapshots(SnapshotFile::Root(LogIndex(0)));
         }
         self.read_on(cx, snapshots);
     }
 
     /// Requests the next part of a snapshot, or ends the pass.
-    fn read_on(&mut self, cx: &mut Context<'_>, snapshots: &Local) {
-        if let Phase::Snapshots(upto) = self.phase {
+    fn read_on(&mut self, cx: &mut Context<'_>, snapshots: &LocalSnapshots) {
+        if let ScrubPhase::Snapshots(upto) = self.phase {
             let Some(reading) = self.next_after(upto, snapshots) else {
-                self.phase = Phase::Idle;
+                self.phase = ScrubPhase::Idle;
                 return tracing::debug!("log and snapshots were read again");
             };
-            self.phase = Phase::Snapshot(Box::new(reading));
+            self.phase = ScrubPhase::Snapshot(Box::new(reading));
         }
-        let Phase::Snapshot(reading) = &mut self.phase else { return };
+        let ScrubPhase::Snapshot(reading) = &mut self.phase else { return };
         let length = SNAPSHOT_PART_BYTES_MAX as u32;
-        if reading.under_way.is_some() || self.bytes < length {
+        if reading.in_flight.is_some() || self.bytes < length {
             return;
         }
         if !reading.is_kept(snapshots) || snapshots.lastingly_unreadable().is_some() {
-            self.phase = Phase::Snapshots(reading.file);
+            self.phase = ScrubPhase::Snapshots(reading.file);
             return; // It was removed meanwhile, or a new one is due: the next one follows with the next tick.
         }
         if snapshots.is_unreadable() {
             return;
         }
         let ticket = cx.tickets.next();
-        reading.under_way = Some(ticket);
+        reading.in_flight = Some(ticket);
         cx.out.push(Effect::SnapshotRead { ticket, file: reading.file, offset: reading.offset, length });
     }
 
-    fn next_after(&self, upto: SnapshotFile, snapshots: &Local) -> Option<Reading> {
+    fn next_after(&self, upto: SnapshotFile, snapshots: &LocalSnapshots) -> Option<FileScrub> {
         let root = snapshots.kept_after(done_upto(upto));
-        let files = snapshots.files.from(PageFile { index: rank(upto).0, part: 0 });
+        let files = snapshots.files.files_from(PageFile { index: rank(upto).0, part: 0 });
         let copy = files.flat_map(PageFile::copies).find(|copy| rank(*copy) > rank(upto));
         let file =
-            copy.into_iter().chain(root.map(|mark| SnapshotFile::Root(mark.index))).min_by_key(|file| rank(*file))?;
-        let (mark, checking) = match file {
-            SnapshotFile::Pages(pages, _) => (None, Checking::of_pages(pages, self.cluster)),
-            SnapshotFile::Root(_) => (root, Checking::new(SnapshotHeader { mark: root?, cluster: self.cluster })),
+            copy.into_iter().chain(root.map(|id| SnapshotFile::Root(id.index))).min_by_key(|file| rank(*file))?;
+        let (id, checker) = match file {
+            SnapshotFile::Pages(pages, _) => (None, SnapshotChecker::for_pages(pages, self.cluster)),
+            SnapshotFile::Root(_) => (root, SnapshotChecker::new(SnapshotHeader { id: root?, cluster: self.cluster })),
         };
-        Some(Reading { file, mark, offset: 0, checking, under_way: None })
+        Some(FileScrub { file, id, offset: 0, checker, in_flight: None })
     }
 
     /// A part of a snapshot was read, for the scrub or for a node that lags.
     pub fn on_read(
         &mut self,
         cx: &mut Context<'_>,
-        snapshots: &mut Local,
+        snapshots: &mut LocalSnapshots,
         ticket: Ticket,
         result: Result<Vec<u8>, DiskError>,
     ) {
         let reading = match &mut self.phase {
-            Phase::Snapshot(reading) if reading.under_way == Some(ticket) => reading,
+            ScrubPhase::Snapshot(reading) if reading.in_flight == Some(ticket) => reading,
             _ => return snapshots.on_read(cx, ticket, result),
         };
-        reading.under_way = None;
+        reading.in_flight = None;
         let file = reading.file;
         if !reading.is_kept(snapshots) {
-            self.phase = Phase::Snapshots(file);
+            self.phase = ScrubPhase::Snapshots(file);
             return self.read_on(cx, snapshots);
         }
         let fault = match result {
             // The snapshot may be good: the next pass reads it again.
             Err(DiskError::Refused) => {
-                self.phase = Phase::Snapshots(file);
+                self.phase = ScrubPhase::Snapshots(file);
                 return;
             }
-            Err(_) if let Some(mark) = reading.mark => return snapshots.note_error(mark, reading.offset),
+            Err(_) if let Some(id) = reading.id => return snapshots.note_error(id, reading.offset),
             Err(_) => Some("it cannot be read".to_owned()),
             Ok(bytes) => {
                 reading.offset += bytes.len() as u64;
                 self.bytes = self.bytes.saturating_sub(bytes.len().max(BLOCK_BYTES) as u32);
                 let is_end = bytes.len() < SNAPSHOT_PART_BYTES_MAX;
-                match reading.checking.feed(&bytes) {
+                match reading.checker.feed(&bytes) {
                     Err(error) => Some(error.to_string()),
-                    Ok(()) if is_end && !reading.checking.is_whole() => Some("it ends too early".to_owned()),
+                    Ok(()) if is_end && !reading.checker.is_complete() => Some("it ends too early".to_owned()),
                     Ok(()) => None,
                 }
             }
         };
-        let is_over = fault.is_some() || reading.checking.is_whole();
+        let is_over = fault.is_some() || reading.checker.is_complete();
         if let (Some(_), SnapshotFile::Pages(pages, _)) = (&fault, file) {
             snapshots.files.note_damaged(pages);
-        } else if let (Some(fault), Some(mark)) = (fault, reading.mark) {
-            tracing::error!(index = mark.index.0, %fault, "a snapshot is corrupt and will be replaced. Check the disk");
-            snapshots.drop_bad(mark);
+        } else if let (Some(fault), Some(id)) = (fault, reading.id) {
+            tracing::error!(index = id.index.0, %fault, "a snapshot is corrupt and will be replaced. Check the disk");
+            snapshots.drop_bad(id);
         }
         if is_over {
-            self.phase = Phase::Snapshots(file);
+            self.phase = ScrubPhase::Snapshots(file);
         }
         self.read_on(cx, snapshots);
     }
 }
 
-impl Reading {
-    fn is_kept(&self, snapshots: &Local) -> bool {
+impl FileScrub {
+    fn is_kept(&self, snapshots: &LocalSnapshots) -> bool {
         match self.file {
             SnapshotFile::Pages(file, _) => snapshots.files.has(file),
-            SnapshotFile::Root(_) => self.mark.is_some_and(|mark| snapshots.is_kept(mark)),
+            SnapshotFile::Root(_) => self.id.is_some_and(|id| snapshots.is_kept(id)),
         }
     }
 }

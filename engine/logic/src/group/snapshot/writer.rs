@@ -12,13 +12,13 @@ use std::sync::Arc;
 use proto::checksum::crc32;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::LogIndex;
-use proto::pages::{DescribedItem, PageRef};
-use proto::snapshot::{PIECE_ITEMS_MAX, Piece};
+use proto::pages::{DescriptionPageItem, PageRef};
+use proto::snapshot::{PIECE_ITEMS_MAX, SnapshotPiece};
 
 use super::catalog::Catalog;
 use super::layout::{HEADER_BYTES, PIECE_HEADER_BYTES, SnapshotHeader, header_of_pages, put_piece, seed_of};
-use crate::group::log::SnapshotMark;
-use crate::group::state::{State, Tables, TextPage, Texts, texts_of};
+use crate::group::log::SnapshotId;
+use crate::group::state::{DescriptionPage, FrozenTables, PackedDescriptions, State, decode_descriptions};
 use crate::seam::io::{PageFile, SnapshotFile};
 use crate::seam::limits::PAGE_FILE_BYTES;
 use crate::seam::mutant::{Mutant, sized};
@@ -28,7 +28,7 @@ const WRITE_BYTES: usize = 128 << 10;
 
 /// What has to happen next. Each must be complete before the next one begins.
 #[derive(Debug)]
-pub enum Step {
+pub enum WriteStep {
     /// As `Effect::SnapshotWrite`: the file, the offset and the bytes.
     Write(SnapshotFile, u64, Vec<u8>),
     /// As `Effect::SnapshotFinish`.
@@ -41,7 +41,7 @@ pub enum Step {
 
 /// What a snapshot builds on.
 #[derive(Debug, Default)]
-pub struct Base {
+pub struct SnapshotBase {
     /// That of the state's last snapshot.
     pub catalog: Arc<Catalog>,
     /// Files whose pages are to be written again.
@@ -54,9 +54,9 @@ pub struct Base {
 
 /// A durable snapshot.
 #[derive(Debug, Default)]
-pub struct Written {
+pub struct WrittenSnapshot {
     /// Its place in the log.
-    pub mark: SnapshotMark,
+    pub id: SnapshotId,
     /// Of its root.
     pub bytes: u64,
     /// The page files that it has written, with their lengths.
@@ -66,22 +66,22 @@ pub struct Written {
 }
 
 /// Writes one incremental snapshot in small steps, so that commits go on.
-pub struct Writer {
+pub struct SnapshotWriter {
     header: SnapshotHeader,
-    base: Base,
-    tables: Tables,
-    root: Output,
-    pages: Option<(PageFile, Output)>,
-    listed: Piece, // pages that are not in `root` yet
-    fetching: Option<(LogIndex, TextPage, PageRef)>,
-    described: Vec<DescribedItem>, // the pages of descriptions that were written
-    steps: VecDeque<Step>,
-    written: Written,
+    base: SnapshotBase,
+    tables: FrozenTables,
+    root: PieceBuffer,
+    pages: Option<(PageFile, PieceBuffer)>,
+    listed: SnapshotPiece, // pages that are not in `root` yet
+    fetching: Option<(LogIndex, DescriptionPage, PageRef)>,
+    described: Vec<DescriptionPageItem>, // the pages of descriptions that were written
+    steps: VecDeque<WriteStep>,
+    written: WrittenSnapshot,
     encoder: Encoder,
 }
 
 /// The pieces of a file, and of its copy if it has one.
-struct Output {
+struct PieceBuffer {
     files: Vec<SnapshotFile>,
     seed: u32,
     number: u64, // of the next piece
@@ -89,48 +89,48 @@ struct Output {
     gathered: Vec<u8>,
 }
 
-impl Writer {
-    /// Freezes the state, which must be that at `mark`.
-    pub fn new(state: &mut State, mark: SnapshotMark, base: Base) -> Writer {
-        let header = SnapshotHeader { mark, cluster: state.cluster().id() };
-        Writer {
+impl SnapshotWriter {
+    /// Freezes the state, which must be that at `id`.
+    pub fn new(state: &mut State, id: SnapshotId, base: SnapshotBase) -> SnapshotWriter {
+        let header = SnapshotHeader { id, cluster: state.cluster().id() };
+        SnapshotWriter {
             header,
             base,
             tables: state.freeze_with_pages(),
-            root: Output::new(vec![SnapshotFile::Root(mark.index)], &header.encode()),
+            root: PieceBuffer::new(vec![SnapshotFile::Root(id.index)], &header.encode()),
             pages: None,
-            listed: Piece::default(),
+            listed: SnapshotPiece::default(),
             fetching: None,
             described: Vec::new(),
             steps: VecDeque::new(),
-            written: Written { mark, ..Written::default() },
+            written: WrittenSnapshot { id, ..WrittenSnapshot::default() },
             encoder: Encoder::new(),
         }
     }
 
     /// The next step. The state may have applied further records.
-    pub fn step(&mut self, state: &mut State) -> Step {
+    pub fn step(&mut self, state: &mut State) -> WriteStep {
         loop {
             if let Some(step) = self.steps.pop_front() {
                 return step;
             }
             if let Some((first, _, page)) = self.fetching {
-                return Step::Fetch(first, page);
+                return WriteStep::Fetch(first, page);
             }
             if self.written.bytes > 0 {
-                return Step::Done;
+                return WriteStep::Done;
             }
             if Mutant::SettledBeforeRoot.is_planted() {
-                self.described.drain(..).for_each(|item| state.descriptions_mut().settle(&item));
+                self.described.drain(..).for_each(|item| state.descriptions_mut().mark_stored(&item));
             }
             self.advance(state);
         }
     }
 
-    /// Answers `Step::Fetch`. Without a usable page, this returns false and the root lists it where it was.
+    /// Answers `WriteStep::Fetch`. Without a usable page, this returns false and the root lists it where it was.
     pub fn supply(&mut self, bytes: Option<&[u8]>) -> bool {
         let (first, page, stored) = self.fetching.take().expect("a page was asked for");
-        let texts = bytes.and_then(texts_of);
+        let texts = bytes.and_then(decode_descriptions);
         match &texts {
             Some(texts) => self.write_descriptions(first, page.last, texts),
             None => self.keep_descriptions(first, &page, stored),
@@ -138,9 +138,9 @@ impl Writer {
         texts.is_some()
     }
 
-    /// Answers `Step::Done`.
-    pub fn finish(self, state: &mut State) -> Written {
-        self.described.iter().for_each(|item| state.descriptions_mut().settle(item));
+    /// Answers `WriteStep::Done`.
+    pub fn finish(self, state: &mut State) -> WrittenSnapshot {
+        self.described.iter().for_each(|item| state.descriptions_mut().mark_stored(item));
         self.written
     }
 
@@ -154,14 +154,14 @@ impl Writer {
             let listed = std::mem::take(&mut self.listed);
             return self.put_piece(&listed);
         }
-        if let Some(piece) = state.take_piece().or_else(|| self.tables.take_numbered()) {
+        if let Some(piece) = state.take_piece().or_else(|| self.tables.take_interned()) {
             return self.put_piece(&piece);
         }
         if let Some((first, page)) = self.tables.take_descriptions() {
             return self.add_descriptions(first, page);
         }
-        let Base { catalog, carried, .. } = &self.base;
-        let is_wanted = |id| catalog.rows.get(&id).is_none_or(|page| carried.contains(&PageFile::of(page)));
+        let SnapshotBase { catalog, carried, .. } = &self.base;
+        let is_wanted = |id| catalog.rows.get(&id).is_none_or(|page| carried.contains(&PageFile::from_page(page)));
         let Some((id, bytes)) = self.tables.take_rows(&is_wanted) else { return self.end() };
         let page = match bytes {
             Some(bytes) => self.put_page(&bytes),
@@ -172,10 +172,10 @@ impl Writer {
         self.listed.pages.push(page);
     }
 
-    fn add_descriptions(&mut self, first: LogIndex, page: TextPage) {
+    fn add_descriptions(&mut self, first: LogIndex, page: DescriptionPage) {
         let is_foreign = self.base.foreign_after.is_some_and(|own| first > own);
         match (page.stored, &page.texts) {
-            (Some(stored), _) if !is_foreign && !self.base.carried.contains(&PageFile::of(&stored)) => {
+            (Some(stored), _) if !is_foreign && !self.base.carried.contains(&PageFile::from_page(&stored)) => {
                 self.keep_descriptions(first, &page, stored);
             }
             (_, Some(texts)) => self.write_descriptions(first, page.last, texts),
@@ -183,20 +183,25 @@ impl Writer {
         }
     }
 
-    fn keep_descriptions(&mut self, first: LogIndex, &TextPage { last, count, rows, .. }: &TextPage, page: PageRef) {
+    fn keep_descriptions(
+        &mut self,
+        first: LogIndex,
+        &DescriptionPage { last, count, rows, .. }: &DescriptionPage,
+        page: PageRef,
+    ) {
         self.written.catalog.count(&page, u64::from(page.length) * u64::from(rows) / u64::from(count.max(rows)));
-        self.listed.described.push(DescribedItem { first, last, count, page });
+        self.listed.description_pages.push(DescriptionPageItem { first, last, count, page });
     }
 
-    fn write_descriptions(&mut self, first: LogIndex, last: LogIndex, texts: &Texts) {
+    fn write_descriptions(&mut self, first: LogIndex, last: LogIndex, texts: &PackedDescriptions) {
         let (bytes, count) = self.tables.page_of(texts, first, last);
-        let item = DescribedItem { first, last, count, page: self.put_page(&bytes) };
+        let item = DescriptionPageItem { first, last, count, page: self.put_page(&bytes) };
         self.written.catalog.count(&item.page, bytes.len() as u64);
-        self.listed.described.push(item);
+        self.listed.description_pages.push(item);
         self.described.push(item);
     }
 
-    fn put_piece(&mut self, piece: &Piece) {
+    fn put_piece(&mut self, piece: &SnapshotPiece) {
         if piece.head.is_some() || piece.items() > 0 {
             self.root.put(Some(encode_piece(&mut self.encoder, piece)), &mut self.steps);
         }
@@ -207,12 +212,10 @@ impl Writer {
             self.end_pages();
         }
         let (file, output) = self.pages.get_or_insert_with(|| {
-            let file = PageFile {
-                index: self.header.mark.index,
-                part: self.base.first_part + self.written.files.len() as u32,
-            };
+            let file =
+                PageFile { index: self.header.id.index, part: self.base.first_part + self.written.files.len() as u32 };
             self.written.files.insert(file, 0);
-            (file, Output::new(file.copies().to_vec(), &header_of_pages(file, self.header.cluster)))
+            (file, PieceBuffer::new(file.copies().to_vec(), &header_of_pages(file, self.header.cluster)))
         });
         let offset = output.length() as u32 + PIECE_HEADER_BYTES as u32;
         output.put(Some(bytes), &mut self.steps);
@@ -236,29 +239,29 @@ impl Writer {
     }
 }
 
-impl Output {
-    fn new(files: Vec<SnapshotFile>, header: &[u8; HEADER_BYTES]) -> Output {
-        Output { files, seed: seed_of(header), number: 0, offset: 0, gathered: header.to_vec() }
+impl PieceBuffer {
+    fn new(files: Vec<SnapshotFile>, header: &[u8; HEADER_BYTES]) -> PieceBuffer {
+        PieceBuffer { files, seed: seed_of(header), number: 0, offset: 0, gathered: header.to_vec() }
     }
 
     fn length(&self) -> u64 {
         self.offset + self.gathered.len() as u64
     }
 
-    fn put(&mut self, payload: Option<&[u8]>, steps: &mut VecDeque<Step>) {
+    fn put(&mut self, payload: Option<&[u8]>, steps: &mut VecDeque<WriteStep>) {
         put_piece(self.seed, self.number, payload, &mut self.gathered);
         self.number += 1;
         if payload.is_none() || self.gathered.len() >= sized(WRITE_BYTES, 1024) {
-            steps.extend(self.files.iter().map(|&file| Step::Write(file, self.offset, self.gathered.clone())));
+            steps.extend(self.files.iter().map(|&file| WriteStep::Write(file, self.offset, self.gathered.clone())));
             self.offset = self.length();
             self.gathered.clear();
         }
     }
 
     /// Returns the length of the file.
-    fn end(&mut self, steps: &mut VecDeque<Step>) -> u64 {
+    fn end(&mut self, steps: &mut VecDeque<WriteStep>) -> u64 {
         self.put(None, steps);
-        steps.extend(self.files.iter().copied().map(Step::Finish));
+        steps.extend(self.files.iter().copied().map(WriteStep::Finish));
         self.offset
     }
 }

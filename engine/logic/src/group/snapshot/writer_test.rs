@@ -8,18 +8,20 @@ use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{CoreId, InboxSeq, LogIndex, RequestId, Term};
-use proto::record::{Copies, RecordBody};
+use proto::record::{HolderCopies, RecordBody};
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use super::{Base, Step, Writer};
-use crate::group::log::SnapshotMark;
+use super::{SnapshotBase, SnapshotWriter, WriteStep};
+use crate::group::log::SnapshotId;
 use crate::group::queries::Queries;
 use crate::group::snapshot::load::read_page;
-use crate::group::snapshot::local::Local;
+use crate::group::snapshot::local::LocalSnapshots;
 use crate::group::snapshot::page_files::PageFiles;
-use crate::group::snapshot::{Catalog, Loading, Preloaded, SnapshotHeader, check_descriptions, describe, load};
-use crate::group::state::{Life, PoolFeed, Site, State, picture};
+use crate::group::snapshot::{
+    Catalog, LoadedSnapshot, SnapshotHeader, SnapshotLoader, check_descriptions, describe, load,
+};
+use crate::group::state::{PoolFeed, RecordGenerator, State, TestCluster, debug_dump};
 use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
 use crate::seam::mutant::{Mutant, with_tiny_pages};
@@ -28,28 +30,28 @@ use crate::seam::start::PageSource;
 const ENABLE: RecordBody = RecordBody::Enable { version: Version(9), is_new: false };
 
 #[derive(Default)]
-struct Disk {
+struct WriterTestDisk {
     files: BTreeMap<SnapshotFile, Vec<u8>>,
     catalog: Arc<Catalog>,
 }
 
-impl Disk {
-    fn begin(&self, state: &mut State, carries: bool) -> Writer {
+impl WriterTestDisk {
+    fn begin(&self, state: &mut State, carries: bool) -> SnapshotWriter {
         let carried = self.catalog.files().filter(|_| carries).collect();
-        Writer::new(
+        SnapshotWriter::new(
             state,
-            SnapshotMark { index: state.applied(), term: Term(1) },
-            Base { catalog: self.catalog.clone(), carried, ..Base::default() },
+            SnapshotId { index: state.applied(), term: Term(1) },
+            SnapshotBase { catalog: self.catalog.clone(), carried, ..SnapshotBase::default() },
         )
     }
 
     /// Returns whether more steps follow.
-    fn step(&mut self, writer: &mut Writer, state: &mut State) -> bool {
+    fn step(&mut self, writer: &mut SnapshotWriter, state: &mut State) -> bool {
         match writer.step(state) {
-            Step::Write(file, _, bytes) => self.files.entry(file).or_default().extend(bytes),
-            Step::Finish(_) => {}
-            Step::Fetch(_, page) => assert!(writer.supply(Some(&read_page(&self.files, &page).unwrap()))),
-            Step::Done => return false,
+            WriteStep::Write(file, _, bytes) => self.files.entry(file).or_default().extend(bytes),
+            WriteStep::Finish(_) => {}
+            WriteStep::Fetch(_, page) => assert!(writer.supply(Some(&read_page(&self.files, &page).unwrap()))),
+            WriteStep::Done => return false,
         }
         true
     }
@@ -82,9 +84,9 @@ fn inbox(images: usize) -> PoolFeed {
 #[test]
 fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
     for seed in 0..6 {
-        let [mut plain, mut paged] = [seed; 2].map(Life::new);
+        let [mut plain, mut paged] = [seed; 2].map(RecordGenerator::new);
         assert_eq!(plain.apply(ENABLE), paged.apply(ENABLE));
-        let mut disk = Disk::default();
+        let mut disk = WriterTestDisk::default();
         for round in 0..6 {
             let then = plain.state.clone();
             let mut writer = disk.begin(&mut paged.state, round % 2 == 1);
@@ -95,7 +97,7 @@ fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
                 steps += 1;
             }
             disk.catalog = Arc::new(with_tiny_pages(|| writer.finish(&mut paged.state)).catalog);
-            assert_eq!(picture(&disk.described(disk.load(&then))), picture(&then), "seed {seed}");
+            assert_eq!(debug_dump(&disk.described(disk.load(&then))), debug_dump(&then), "seed {seed}");
             if round == 2 {
                 disk.snapshot(&mut paged.state, false);
                 paged.state = disk.load(&paged.state);
@@ -103,20 +105,20 @@ fn node_with_tiny_pages_snapshots_and_restarts_judges_like_one_without() {
                 assert_eq!(plain.apply(ENABLE), paged.apply(ENABLE));
             }
         }
-        assert_eq!(picture(&disk.described(paged.state)), picture(&plain.state), "seed {seed}");
+        assert_eq!(debug_dump(&disk.described(paged.state)), debug_dump(&plain.state), "seed {seed}");
     }
 }
 
 #[test]
 fn history_forwards_and_unfinished_erasures_survive_a_snapshot() {
     for seed in 0..6 {
-        let mut site = Site::new();
-        let mut disk = Disk::default();
+        let mut site = TestCluster::new();
+        let mut disk = WriterTestDisk::default();
         for round in 0..30 {
             (0..15).for_each(|_| site.step(seed));
             let then = disk.described(site.state.clone());
             with_tiny_pages(|| disk.snapshot(&mut site.state, round % 2 == 1));
-            assert_eq!(picture(&disk.described(disk.load(&then))), picture(&then), "seed {seed}");
+            assert_eq!(debug_dump(&disk.described(disk.load(&then))), debug_dump(&then), "seed {seed}");
         }
     }
 }
@@ -132,10 +134,10 @@ fn that_comparison_catches_a_torn_snapshot() {
 fn abandoned_snapshot_leaves_the_descriptions_in_memory() {
     let keeps_names = || {
         let mut feed = inbox(100);
-        let mut abandoned = Disk::default();
+        let mut abandoned = WriterTestDisk::default();
         let mut writer = abandoned.begin(&mut feed.state, false);
         while abandoned.step(&mut writer, &mut feed.state) {}
-        check_descriptions(&feed.state, &Disk::default().files).is_ok()
+        check_descriptions(&feed.state, &WriterTestDisk::default().files).is_ok()
     };
     assert!(keeps_names() && !Mutant::SettledBeforeRoot.while_planted(keeps_names));
 }
@@ -143,28 +145,32 @@ fn abandoned_snapshot_leaves_the_descriptions_in_memory() {
 #[test]
 fn snapshot_writes_what_changed_and_the_reserve_covers_writing_all_rows() {
     let mut feed = inbox(50_000);
-    let mut disk = Disk::default();
+    let mut disk = WriterTestDisk::default();
     let all = disk.snapshot(&mut feed.state, false);
     feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(10))] });
     let mut feed = feed.with(10);
     assert!(disk.snapshot(&mut feed.state, false) < all / 40);
     feed.apply(ENABLE);
     disk.catalog = Arc::default();
-    assert!((all / 10..Local::default().pages_bound(&feed.state) / 2).contains(&disk.snapshot(&mut feed.state, false)));
+    assert!(
+        (all / 10..LocalSnapshots::default().pages_bound(&feed.state) / 2)
+            .contains(&disk.snapshot(&mut feed.state, false))
+    );
 }
 
 #[test]
 fn root_is_usable_without_a_file_that_has_only_descriptions() {
-    let mut disk = Disk::default();
+    let mut disk = WriterTestDisk::default();
     let mut feed = with_tiny_pages(|| inbox(500));
     with_tiny_pages(|| disk.snapshot(&mut feed.state, false));
     let first = disk.catalog.files().next().unwrap();
     disk.files.retain(|file, _| !first.copies().contains(file));
     let root = &disk.files[&SnapshotFile::Root(feed.state.applied())];
-    let Preloaded { state, catalog, .. } = Preloaded::read(root, feed.state.cluster().id(), &disk.files).unwrap();
+    let LoadedSnapshot { state, catalog, .. } =
+        LoadedSnapshot::read(root, feed.state.cluster().id(), &disk.files).unwrap();
     assert!(state.counts() == feed.state.counts() && check_descriptions(&state, &disk.files).is_err());
     let files = PageFiles::new(&disk.files.files(), catalog);
-    assert!(files.needs_tidying(false) && files.base(LogIndex(u64::MAX)).carried.contains(&first));
+    assert!(files.needs_compaction(false) && files.base(LogIndex(u64::MAX)).carried.contains(&first));
 }
 
 #[test]
@@ -172,12 +178,12 @@ fn receiver_of_a_snapshot_needs_only_the_later_descriptions() {
     with_tiny_pages(|| {
         let mut feed = inbox(100);
         let mut own = feed.state.clone();
-        Disk::default().snapshot(&mut own, false);
+        WriterTestDisk::default().snapshot(&mut own, false);
         feed = feed.with(10);
-        let mut source = Disk::default();
+        let mut source = WriterTestDisk::default();
         source.snapshot(&mut feed.state, false);
         let root = &source.files[&SnapshotFile::Root(feed.state.applied())];
-        let mut loading = Loading::after(SnapshotHeader::decode(root).unwrap(), &own);
+        let mut loading = SnapshotLoader::after(SnapshotHeader::decode(root).unwrap(), &own);
         loading.feed(root).unwrap();
         let state = loading.finish_from(&source.files).unwrap().state;
         let foreign = state.descriptions().stored_after(LogIndex(0)).filter(|(_, page)| page.index != own.applied());
@@ -189,13 +195,13 @@ fn receiver_of_a_snapshot_needs_only_the_later_descriptions() {
 fn damage_notice_needs_no_read_and_keeps_the_name_after_the_original_has_gone() {
     let mut feed = inbox(1);
     let record = feed.state.applied();
-    let mut disk = Disk::default();
+    let mut disk = WriterTestDisk::default();
     disk.snapshot(&mut feed.state, false);
     feed.state = disk.load(&feed.state);
     disk.catalog = Arc::new(Catalog { used_bytes: disk.catalog.used_bytes.clone(), ..Catalog::default() });
     feed.apply(RecordBody::Register { name: "cam".into(), seal: String::new() });
     while let Some(&[holder, ..]) = feed.state.images().holders_of(record) {
-        feed.apply(RecordBody::Lost(Copies { holder, records: vec![record] }));
+        feed.apply(RecordBody::Lost(HolderCopies { holder, records: vec![record] }));
     }
     feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(1))] });
     disk.snapshot(&mut feed.state, true);
@@ -222,7 +228,7 @@ fn answered_despite(
     let mut feed = inbox(2);
     let grant = Grant { name: "viewer".into(), receive: vec!["a".into()], ..Grant::default() };
     feed.apply(RecordBody::Grant(grant.clone()));
-    let mut disk = Disk::default();
+    let mut disk = WriterTestDisk::default();
     disk.snapshot(&mut feed.state, false);
     feed.state = disk.load(&feed.state);
     let mut queries = Queries::default();
@@ -236,16 +242,16 @@ fn answered_despite(
         counts: &mut Default::default(),
         discards: &mut Default::default(),
         out: &mut Vec::new(),
-        dismissed: Vec::new(),
+        disconnected: Vec::new(),
     };
     let note =
-        CoreNote::ClientAsk { conn: ConnId(1), message, freshness: Freshness::Applied, grant: Some(grant.into()) };
+        CoreNote::ClientQuery { conn: ConnId(1), message, freshness: Freshness::Applied, grant: Some(grant.into()) };
     queries.on_note(&mut cx, &feed.state, CoreId(0), note);
-    queries.describe(&mut cx, &feed.state, |_, _| true);
+    queries.resume_description_waits(&mut cx, &feed.state, |_, _| true);
     assert!(cx.out.is_empty());
     feed.apply(meanwhile(&feed));
-    queries.describe(&mut cx, &disk.described(feed.state), |_, _| panic!("all are in memory"));
-    let Some(Effect::Tell { note: CoreNote::ClientTold { message, .. }, .. }) = cx.out.pop() else {
+    queries.resume_description_waits(&mut cx, &disk.described(feed.state), |_, _| panic!("all are in memory"));
+    let Some(Effect::Notify { note: CoreNote::ClientQueryReply { message, .. }, .. }) = cx.out.pop() else {
         panic!("no answer")
     };
     match message {
@@ -279,12 +285,12 @@ fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
 
 #[test]
 fn image_that_may_have_been_deleted_before_a_snapshot_is_in_doubt_unless_it_is_retained() {
-    let (mut site, records) = Site::with_an_erased_image();
+    let (mut site, records) = TestCluster::with_an_erased_image();
     let doubts = |state: &State| records.map(|record| state.is_receipt_in_doubt(record));
     assert_eq!(doubts(&site.state), [false; 4]);
     assert_eq!(site.state.inboxes().deleted(&records[2..3]), 1);
 
-    let mut disk = Disk::default();
+    let mut disk = WriterTestDisk::default();
     disk.snapshot(&mut site.state, false);
     assert_eq!(doubts(&disk.load(&site.state)), [false, true, true, false]);
 }

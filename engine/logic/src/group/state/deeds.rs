@@ -4,43 +4,43 @@
 
 use std::fmt::Display;
 
-use proto::audit::Action;
+use proto::audit::AuditAction;
 use proto::grants::Grant;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, NodeId};
-use proto::members::{Leaving, Seat, Settings};
+use proto::members::{ClusterSettings, LeaveMode, SeatChange};
 use proto::pools::{InboxAction, InboxChange};
 use proto::postponing::Postponement;
 use proto::record::{Record, RecordBody};
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
 
-use crate::group::state::cluster::Cluster;
-use crate::group::state::history::History;
-use crate::group::state::images::Images;
-use crate::group::state::inboxes::Inboxes;
-use crate::group::state::keys::Keys;
+use crate::group::state::cluster::ClusterState;
+use crate::group::state::history::RetainedImages;
+use crate::group::state::images::ImageTable;
+use crate::group::state::inboxes::InboxTable;
+use crate::group::state::keys::KeyTable;
 use crate::group::state::routing::RouteTable;
+use crate::group::state::shared::ApplyOutcome;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::Outcome;
-use crate::group::state::trail::Step;
+use crate::group::state::trail::AuditStep;
 
 /// The parts of the state that a record is compared with.
-pub(super) struct Before<'a> {
-    pub(super) cluster: &'a Cluster,
-    pub(super) keys: &'a Keys,
-    pub(super) images: &'a Images,
-    pub(super) inboxes: &'a Inboxes,
-    pub(super) history: &'a History,
+pub(super) struct StateBefore<'a> {
+    pub(super) cluster: &'a ClusterState,
+    pub(super) keys: &'a KeyTable,
+    pub(super) images: &'a ImageTable,
+    pub(super) inboxes: &'a InboxTable,
+    pub(super) history: &'a RetainedImages,
     pub(super) routes: &'a RouteTable,
 }
 
 /// What a record does if it succeeds; `None` if that is nothing for the trail.
-pub(super) fn step_of(state: &Before<'_>, record: &Record) -> Option<Step> {
-    let member = |node: &NodeId, detail: &str| Some(step(Action::Member, &format!("node {}", node.0), detail));
+pub(super) fn audit_step(state: &StateBefore<'_>, record: &Record) -> Option<AuditStep> {
+    let member = |node: &NodeId, detail: &str| Some(step(AuditAction::Member, &format!("node {}", node.0), detail));
     match &record.body {
         RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
-            if !ApplyRule::MemberAudit.holds_in(state.cluster.versions().enabled()) =>
+            if !ApplyRule::MemberAudit.applies_in(state.cluster.versions().enabled()) =>
         {
             None
         }
@@ -51,39 +51,42 @@ pub(super) fn step_of(state: &Before<'_>, record: &Record) -> Option<Step> {
         RecordBody::Gone { node, .. } => member(node, "given up"),
         RecordBody::Removed { node, .. } => member(node, "removed"),
         _ if record.by.is_none() => None,
-        RecordBody::Leave { node, leaving: Leaving::No } => member(node, "stays"),
-        RecordBody::Leave { node, leaving: Leaving::Safely } => member(node, "leaves"),
-        RecordBody::Leave { node, leaving: Leaving::Anyway } => member(node, "leaves, even if images are lost"),
-        RecordBody::Seat(Seat { node, weight, zone }) => {
+        RecordBody::Leave { node, leaving: LeaveMode::No } => member(node, "stays"),
+        RecordBody::Leave { node, leaving: LeaveMode::Safely } => member(node, "leaves"),
+        RecordBody::Leave { node, leaving: LeaveMode::Anyway } => member(node, "leaves, even if images are lost"),
+        RecordBody::Seat(SeatChange { node, weight, zone }) => {
             member(node, &joined([named("weight", weight.as_ref()), named("zone", zone.as_ref())]))
         }
-        RecordBody::Set(settings) => Some(step(Action::Setting, "", &text_of_settings(settings))),
+        RecordBody::Set(settings) => Some(step(AuditAction::Setting, "", &settings_text(settings))),
         RecordBody::RepairRate { bytes_per_second } => {
-            Some(step(Action::Setting, "", &joined([named("repair-rate-min", Some(bytes_per_second))])))
+            Some(step(AuditAction::Setting, "", &joined([named("repair-rate-min", Some(bytes_per_second))])))
         }
-        RecordBody::Grant(grant) => step_of_grant(state, grant, false),
-        RecordBody::Restrict(grant) => step_of_grant(state, grant, true),
-        RecordBody::Register { name, seal } => step_of_registration(state, name, false, Rules::default(), seal),
+        RecordBody::Grant(grant) => grant_step(state, grant, false),
+        RecordBody::Restrict(grant) => grant_step(state, grant, true),
+        RecordBody::Register { name, seal } => registration_step(state, name, false, Rules::default(), seal),
         RecordBody::Postpone(Postponement { name, change, delay_ms, .. }) => {
-            let action = if name.is_empty() { Action::Setting } else { Action::Inbox };
-            Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, text_of_rules(*change))))
+            let action = if name.is_empty() { AuditAction::Setting } else { AuditAction::Inbox };
+            Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, rules_text(*change))))
         }
-        RecordBody::ChangeRoute(change) => step_of_route(state, change),
+        RecordBody::ChangeRoute(change) => route_step(state, change),
         RecordBody::ChangeLink(change) => {
-            Some(step(Action::Link, &change.link.name, &format!("{:?}", change.action).to_lowercase()))
+            Some(step(AuditAction::Link, &change.link.name, &format!("{:?}", change.action).to_lowercase()))
         }
         RecordBody::Forward(forward) => {
             let detail = format!("to {}", forward.receivers.join(","));
-            Some(Step { images: 1, ..step(Action::Replay, state.inboxes.name_of(forward.source.0)?, &detail) })
+            Some(AuditStep {
+                images: 1,
+                ..step(AuditAction::Replay, state.inboxes.name_of(forward.source.0)?, &detail)
+            })
         }
-        RecordBody::Dropped { inbox, unregister, .. } => step_of_drop(state, *inbox, *unregister),
-        RecordBody::ChangeInbox(change, _) => step_of_inbox(state, change),
-        RecordBody::ChangeHistory(change) => step_of_history(state, change),
+        RecordBody::Dropped { inbox, unregister, .. } => drop_step(state, *inbox, *unregister),
+        RecordBody::ChangeInbox(change, _) => inbox_step(state, change),
+        RecordBody::ChangeHistory(change) => history_step(state, change),
         _ => None,
     }
 }
 
-fn step_of_grant(state: &Before<'_>, grant: &Grant, is_restricted: bool) -> Option<Step> {
+fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Option<AuditStep> {
     let was_restricted = state.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
     if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
         return None;
@@ -100,11 +103,17 @@ fn step_of_grant(state: &Before<'_>, grant: &Grant, is_restricted: bool) -> Opti
         named("until-ms", (grant.until_ms > 0).then_some(grant.until_ms)),
     ]);
     let detail = format!("{}: {}", grant.key.short(), if grant.is_revoked() { "revoked" } else { &rights });
-    Some(step(Action::Key, &grant.name, &detail))
+    Some(step(AuditAction::Key, &grant.name, &detail))
 }
 
 /// Receivers and workers register at every start, which changes nothing.
-fn step_of_registration(state: &Before<'_>, name: &str, is_pool: bool, change: Rules, seal: &str) -> Option<Step> {
+fn registration_step(
+    state: &StateBefore<'_>,
+    name: &str,
+    is_pool: bool,
+    change: Rules,
+    seal: &str,
+) -> Option<AuditStep> {
     let inbox = state.inboxes.id_of(name);
     let keeps_rules = |inbox| {
         let rules = state.inboxes.rules_of(inbox);
@@ -113,66 +122,71 @@ fn step_of_registration(state: &Before<'_>, name: &str, is_pool: bool, change: R
     };
     let detail = joined([
         inbox.is_none().then(|| if is_pool { "registered as a pool" } else { "registered" }.to_owned()),
-        (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| text_of_rules(change)),
+        (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| rules_text(change)),
         named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != state.inboxes.seal_of(name))),
     ]);
-    (!detail.is_empty()).then(|| step(Action::Inbox, name, &detail))
+    (!detail.is_empty()).then(|| step(AuditAction::Inbox, name, &detail))
 }
 
-fn step_of_drop(state: &Before<'_>, inbox: InboxId, unregister: bool) -> Option<Step> {
+fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Option<AuditStep> {
     let name = state.inboxes.name_of(inbox)?;
-    Some(if unregister { step(Action::Inbox, name, "unregistered") } else { step(Action::Drop, name, "waiting") })
+    Some(if unregister {
+        step(AuditAction::Inbox, name, "unregistered")
+    } else {
+        step(AuditAction::Drop, name, "waiting")
+    })
 }
 
-fn step_of_inbox(state: &Before<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<Step> {
+fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<AuditStep> {
     match body {
-        InboxAction::Configure { is_pool, rules, seal } => step_of_registration(state, name, *is_pool, *rules, seal),
-        InboxAction::Revive { .. } => Some(step(Action::Retry, name, "")),
-        InboxAction::Discard { is_received: false, .. } => Some(step(Action::Drop, name, "waiting")),
+        InboxAction::Configure { is_pool, rules, seal } => registration_step(state, name, *is_pool, *rules, seal),
+        InboxAction::Retry { .. } => Some(step(AuditAction::Retry, name, "")),
+        InboxAction::Discard { is_received: false, .. } => Some(step(AuditAction::Drop, name, "waiting")),
         _ => None,
     }
 }
 
-fn step_of_history(state: &Before<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<Step> {
+fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<AuditStep> {
     match body {
         HistoryAction::Retain { retention } if *retention == state.inboxes.retention_of(*inbox) => None,
-        HistoryAction::Retain { retention: None } => Some(step(Action::Inbox, name, "retains by default")),
+        HistoryAction::Retain { retention: None } => Some(step(AuditAction::Inbox, name, "retains by default")),
         HistoryAction::Retain { retention: Some(limits) } => {
             let limits = joined([named("retain-for-ms", limits.for_ms), named("retain-bytes", limits.bytes)]);
-            Some(step(Action::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
+            Some(step(AuditAction::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
         }
         HistoryAction::RetainByDefault { for_ms } => (*for_ms != state.history.default_ms())
-            .then(|| step(Action::Setting, "", &format!("retain-for-ms={for_ms}"))),
-        HistoryAction::DeleteWaiting { .. } => Some(step(Action::Drop, name, "waiting")),
-        HistoryAction::DeleteRetained { .. } => Some(step(Action::Drop, name, "retained")),
+            .then(|| step(AuditAction::Setting, "", &format!("retain-for-ms={for_ms}"))),
+        HistoryAction::DeleteWaiting { .. } => Some(step(AuditAction::Drop, name, "waiting")),
+        HistoryAction::DeleteRetained { .. } => Some(step(AuditAction::Drop, name, "retained")),
         // Its answer counts places.
         HistoryAction::Erase { record, .. } if name.is_empty() => {
-            let is_news = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
-            is_news.then(|| Step { images: 1, ..step(Action::Erase, "", "") })
+            let is_new = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
+            is_new.then(|| AuditStep { images: 1, ..step(AuditAction::Erase, "", "") })
         }
-        HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
-        HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
+        HistoryAction::Erase { .. } => Some(step(AuditAction::Erase, name, "")),
+        HistoryAction::EraseAll { order, .. } => Some(step(AuditAction::Erase, name, order)),
         HistoryAction::NoteErasure { order, images } => {
-            Some(Step { images: *images, is_total: true, ..step(Action::Erase, "", order) })
+            Some(AuditStep { images: *images, is_total: true, ..step(AuditAction::Erase, "", order) })
         }
         // With places, undoing many images would push all other events out of the trail.
         HistoryAction::Undo { reviewer, result, .. } => {
             let decision = if result.is_some() { "sent on" } else { "done" };
-            Some(step(Action::Undo, name, &format!("{decision} by {reviewer}")))
+            Some(step(AuditAction::Undo, name, &format!("{decision} by {reviewer}")))
         }
         HistoryAction::NoteArchive { address, id } => {
-            let is_known = state.history.archives().iter().any(|known| known.pool == *name && known.is(address, *id));
-            (!is_known).then(|| step(Action::Inbox, name, &format!("archived to {address}")))
+            let is_known =
+                state.history.archives().iter().any(|known| known.pool == *name && known.matches(address, *id));
+            (!is_known).then(|| step(AuditAction::Inbox, name, &format!("archived to {address}")))
         }
         HistoryAction::ForgetArchive { address } => {
             let is_known = state.history.archives().iter().any(|known| known.address == *address);
-            is_known.then(|| step(Action::Setting, "", &format!("forgot the archive {address}")))
+            is_known.then(|| step(AuditAction::Setting, "", &format!("forgot the archive {address}")))
         }
         HistoryAction::Trim { .. } => None,
     }
 }
 
-fn step_of_route(state: &Before<'_>, change: &RouteChange) -> Option<Step> {
+fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep> {
     let new = &*change.route;
     let old = state.routes.rules().get(&new.name);
     if change.revision != state.routes.revision() || change.is_removed && old.is_none() {
@@ -184,30 +198,33 @@ fn step_of_route(state: &Before<'_>, change: &RouteChange) -> Option<Step> {
     let removed = old.rules.iter().filter(|rule| !new.rules.contains(rule));
     let changes = removed
         .map(|rule| format!("removed rule {}", rule.number))
-        .chain(added.map(|rule| format!("added rule {}: {}", rule.number, text_of_rule(rule))))
+        .chain(added.map(|rule| format!("added rule {}: {}", rule.number, route_rule_text(rule))))
         .chain(named("default", (old.default != new.default).then(|| new.default.join(","))));
     let detail = if change.is_removed { "removed".to_owned() } else { Vec::from_iter(changes).join("; ") };
-    (!detail.is_empty()).then(|| step(Action::Route, &new.name, &detail))
+    (!detail.is_empty()).then(|| step(AuditAction::Route, &new.name, &detail))
 }
 
-impl Step {
+impl AuditStep {
     /// With the count of its images; `None` if the record has done nothing.
-    pub(crate) fn ended_by(mut self, outcome: &Outcome) -> Option<Step> {
+    pub(crate) fn with_outcome(mut self, outcome: &ApplyOutcome) -> Option<AuditStep> {
         let images = match outcome {
-            Outcome::Ignored | Outcome::Nothing | Outcome::Inbox(Err(_), _) | Outcome::Dropped(None, _) => return None,
-            Outcome::Inbox(Ok(changed), _) | Outcome::History(changed, ..) => changed.images,
-            Outcome::Dropped(Some(dropped), _) => dropped.images,
+            ApplyOutcome::Ignored
+            | ApplyOutcome::Nothing
+            | ApplyOutcome::Inbox(Err(_), _)
+            | ApplyOutcome::Dropped(None, _) => return None,
+            ApplyOutcome::Inbox(Ok(changed), _) | ApplyOutcome::History(changed, ..) => changed.images,
+            ApplyOutcome::Dropped(Some(dropped), _) => dropped.images,
             _ => 0,
         };
         if self.images == 0 {
             self.images = images;
         }
-        (self.images > 0 || self.is_total || !self.action.counts()).then_some(self)
+        (self.images > 0 || self.is_total || !self.action.counts_images()).then_some(self)
     }
 }
 
-fn step(action: Action, subject: &str, detail: &str) -> Step {
-    Step { action, subject: subject.to_owned(), detail: detail.to_owned(), images: 0, is_total: false }
+fn step(action: AuditAction, subject: &str, detail: &str) -> AuditStep {
+    AuditStep { action, subject: subject.to_owned(), detail: detail.to_owned(), images: 0, is_total: false }
 }
 
 fn named(name: &str, value: Option<impl Display>) -> Option<String> {
@@ -218,8 +235,8 @@ fn joined(parts: impl IntoIterator<Item = Option<String>>) -> String {
     Vec::from_iter(parts.into_iter().flatten()).join(" ")
 }
 
-fn text_of_settings(settings: &Settings) -> String {
-    let Settings { copies, image_bytes_max, gone_s, voters, inbox_images_max, inbox_bytes_max } = *settings;
+fn settings_text(settings: &ClusterSettings) -> String {
+    let ClusterSettings { copies, image_bytes_max, gone_s, voters, inbox_images_max, inbox_bytes_max } = *settings;
     joined([
         named("copies", copies),
         named("image-bytes-max", image_bytes_max),
@@ -230,7 +247,7 @@ fn text_of_settings(settings: &Settings) -> String {
     ])
 }
 
-fn text_of_rules(rules: Rules) -> String {
+fn rules_text(rules: Rules) -> String {
     let Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } = rules;
     joined([
         named("max-images", max_images),
@@ -244,7 +261,7 @@ fn text_of_rules(rules: Rules) -> String {
     ])
 }
 
-fn text_of_rule(rule: &RouteRule) -> String {
+fn route_rule_text(rule: &RouteRule) -> String {
     let patterns =
         [("from", &rule.sender), ("origin", &rule.origin), ("path", &rule.path), ("content-type", &rule.content_type)];
     let patterns = patterns.map(|(name, pattern)| named(name, Some(pattern).filter(|pattern| !pattern.is_empty())));

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use proto::ids::{InboxId, InboxSeq};
-use proto::links::queue_of;
-use proto::pools::Stage;
+use proto::links::inbox_for;
+use proto::pools::PoolStage;
 
 use super::State;
 use super::shared::Freed;
@@ -21,17 +21,17 @@ pub(super) fn inboxes_over_all_links(state: &State, receivers: &[String]) -> Vec
     let links = state.links.all().iter();
     let further = links.flat_map(|link| receivers.iter().map(move |name| format!("{name}@{}", link.name)));
     let known = further.filter(|name| state.inboxes.id_of(name).is_some());
-    let names: BTreeSet<String> = known.flat_map(|name| [queue_of(&name, "").into_owned(), name]).collect();
+    let names: BTreeSet<String> = known.flat_map(|name| [inbox_for(&name, "").into_owned(), name]).collect();
     names.iter().filter_map(|name| state.inboxes.id_of(name)).collect()
 }
 
 /// `DoneTakesFresh`: finishes an image that no worker has had.
 pub(super) fn finish_next_fresh(state: &mut State, inbox: InboxId, freed: &mut Vec<Freed>) -> bool {
-    state.move_out(inbox, state.inboxes.at(inbox).acked.0 + 1);
+    state.dispatch_upto(inbox, state.inboxes.at(inbox).acked.0 + 1);
     state.finish((inbox, state.inboxes.at(inbox).acked), freed)
 }
 
 /// `StaleLease`: the image of whichever lease.
 pub(super) fn any_leased(state: &State, inbox: InboxId) -> Option<InboxSeq> {
-    state.leases.within(inbox, 1..=u64::MAX).find(|out| out.work.stage == Stage::Leased).map(|out| out.place)
+    state.leases.within(inbox, 1..=u64::MAX).find(|out| out.work.stage == PoolStage::Leased).map(|out| out.place)
 }

@@ -13,19 +13,19 @@ use std::collections::BTreeSet;
 use proto::error::Refusal;
 use proto::ids::{ImageId, LogIndex, ObjectId};
 
-use super::Holder;
-use super::object::Chunk;
-use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
+use super::HolderStage;
+use super::object::StoredChunk;
+use crate::image::store::chunks::{ChunkId, ChunkReadError, ReadPurpose};
 use crate::image::store::slot::Slot;
 use crate::seam::bookmark::{BAD_RANGES_MAX, Bookmark};
 use crate::seam::context::Context;
-use crate::seam::io::{DriveId, Now, Scanned, StoreStatus, Ticket};
+use crate::seam::io::{DriveId, DriveScanResult, Now, StoreStatus, Ticket};
 use crate::seam::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER_US};
 use crate::seam::mutant::Mutant;
 
-impl Holder {
+impl HolderStage {
     /// Reads some chunks that have spares, which frees those. A spare from an old list may lie under an erased image.
-    pub(super) fn settle_spares(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn verify_spares(&mut self, cx: &mut Context<'_>) {
         let slots = self.spares.chunks().filter_map(|id| self.chunk(id)?.slot());
         for slot in Vec::from_iter(slots.take(OVERWRITE_SPARES_MAX)) {
             self.chunks.read(cx, slot, ReadPurpose::Spare);
@@ -33,65 +33,65 @@ impl Holder {
     }
 
     /// A chunk was read, for whatever purpose.
-    pub fn note_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), Unread>) {
-        let id = ChunkId::of(&slot);
+    pub fn on_any_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<(), ChunkReadError>) {
+        let id = ChunkId::from_slot(&slot);
         let object = slot.object;
-        if read.is_ok() && !self.spares.has(object) {
+        if read.is_ok() && !self.spares.contains(object) {
             return;
         }
         // Only this decides which of two slots counts.
         self.unpack(object.image, cx.now);
         if self.chunk(id).and_then(|chunk| chunk.slot()) != Some(slot) {
             // Nothing would try a spare again, so it would be reported for ever.
-            return self.chunks.space.forget_unreadable(slot.extent);
+            return self.chunks.drives.forget_unreadable(slot.extent);
         }
         self.to_pack.push(object);
         match read {
             Ok(()) => {
                 self.spares.free(&mut self.chunks, id);
-                return self.overwriting.on_stray(&mut self.chunks, cx.now.mono_us);
+                return self.erase_schedule.on_stray(&mut self.chunks, cx.now.mono_us);
             }
-            Err(Unread::Refused) => return,
-            Err(Unread::Rotten) => {
+            Err(ChunkReadError::Refused) => return,
+            Err(ChunkReadError::Corrupt) => {
                 self.chunks.free(slot.extent);
                 self.vacate(id);
             }
             // A spare may be on a drive that works. They take turns.
-            Err(Unread::Failed) => {
+            Err(ChunkReadError::Failed) => {
                 self.spares.keep(slot);
                 self.vacate(id);
             }
         }
         if !self.undecided.contains(&object) {
-            self.scrub.note_fault();
-            self.repairs.bad.insert(object);
-            self.repairs.lack(object, cx.now.mono_us + REPAIR_AFTER_US);
+            self.scrub.on_fault();
+            self.repairs.corrupt.insert(object);
+            self.repairs.enqueue(object, cx.now.mono_us + REPAIR_AFTER_US);
         }
     }
 
     /// A drive takes no more writes. Returns those that were under way.
     pub fn on_drive_failed(&mut self, cx: &mut Context<'_>, drive: DriveId) -> Vec<Ticket> {
         let (tickets, unwritten): (Vec<Ticket>, Vec<ChunkId>) = self.chunks.retire(drive).into_iter().unzip();
-        let mut hit = BTreeSet::new();
+        let mut affected = BTreeSet::new();
         for id in unwritten {
             self.moves.take(id);
-            if matches!(self.chunk(id), Some(Chunk::InFlight)) {
+            if matches!(self.chunk(id), Some(StoredChunk::Writing)) {
                 self.vacate(id);
                 self.chunks.uncache(cx, id.object);
-                hit.insert(id.object);
+                affected.insert(id.object);
             }
         }
         for (&object, known) in &mut self.objects {
             for chunk in &mut known.chunks {
-                let Some(slot) = chunk.slot().filter(|slot| self.chunks.space.is_retired(slot)) else { continue };
-                hit.insert(object);
+                let Some(slot) = chunk.slot().filter(|slot| self.chunks.drives.is_retired(slot)) else { continue };
+                affected.insert(object);
                 if known.claim == LogIndex(0) && !Mutant::ConfirmOnFailedDrive.is_planted() {
-                    *chunk = Chunk::Found(slot);
+                    *chunk = StoredChunk::Unverified(slot);
                     known.is_whole = false;
                 }
             }
         }
-        hit.into_iter().for_each(|object| self.store_again(cx, object));
+        affected.into_iter().for_each(|object| self.store_again(cx, object));
         self.sweep = Some(ImageId::default());
         tickets
     }
@@ -103,21 +103,21 @@ impl Holder {
                 self.refuse(cx, ingest, object, (Refusal::Busy, text), false);
             }
         } else if !Mutant::StayOnFailedDrive.is_planted() {
-            self.repairs.lack(object, cx.now.mono_us);
+            self.repairs.enqueue(object, cx.now.mono_us);
         }
     }
 
     /// An attempt to read the files of a drive has ended.
-    pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: Scanned) {
-        self.chunks.space.on_scanned(drive, scanned, cx.now.mono_us);
-        if self.owes_claims_answer {
-            self.on_claims_ask(cx);
+    pub fn on_scanned(&mut self, cx: &mut Context<'_>, drive: DriveId, scanned: DriveScanResult) {
+        self.chunks.drives.on_scanned(drive, scanned, cx.now.mono_us);
+        if self.owes_claims_reply {
+            self.on_claims_ready_query(cx);
         }
     }
 
     /// For the node's status.
     pub fn store_status(&self) -> StoreStatus {
-        let space = &self.chunks.space;
+        let space = &self.chunks.drives;
         let hidden = if space.may_hide_chunks() && !space.is_loading() { self.repairs() as usize } else { 0 };
         let unreadable = space.unreadable_objects().max(hidden) as u64;
         StoreStatus {
@@ -127,7 +127,7 @@ impl Holder {
             failed_drives: space.failed(),
             unreadable,
             stranded: unreadable.min(self.repairs.stranded.len() as u64),
-            coming: self.repairs.coming.len() as u64 + self.packed.deferred_coming(),
+            new_copies: self.repairs.new_copies.len() as u64 + self.packed.deferred_new_copies(),
             expects_faults: self.scrub.expects_faults(),
             largest_image_bytes: space.largest_image_bytes(),
             is_settled: self.is_settled(),
@@ -138,14 +138,14 @@ impl Holder {
     /// What the next start should know of the images, once this one knows its claims. Freeing writes nothing, so it will find bad
     /// chunks again.
     pub fn bookmark(&self) -> Option<Bookmark> {
-        let mut images = self.repairs.bad.iter().map(|object| object.image);
-        let mut bad: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();
-        bad.extend(images.next().map(|first| first..=images.next_back().unwrap_or(first)));
-        let overwritten = self.overwriting.noted;
+        let mut images = self.repairs.corrupt.iter().map(|object| object.image);
+        let mut corrupt: Vec<_> = images.by_ref().take(BAD_RANGES_MAX - 1).map(|image| image..=image).collect();
+        corrupt.extend(images.next().map(|first| first..=images.next_back().unwrap_or(first)));
+        let overwritten_upto = self.erase_schedule.overwritten_upto;
         self.claims_complete.then(|| Bookmark {
             images: self.scrub.progress(),
-            bad,
-            overwritten,
+            corrupt,
+            overwritten_upto,
             ..Bookmark::default()
         })
     }
@@ -153,16 +153,16 @@ impl Holder {
     /// Continues where an earlier process ended.
     pub fn resume(&mut self, bookmark: &Bookmark, now: Now) {
         self.scrub.resume(&bookmark.images, now);
-        self.overwriting.noted = bookmark.overwritten;
+        self.erase_schedule.overwritten_upto = bookmark.overwritten_upto;
         if !Mutant::ForgetBadCopies.is_planted() {
-            self.bad_before.clone_from(&bookmark.bad);
+            self.corrupt_at_start.clone_from(&bookmark.corrupt);
         }
     }
 
     /// The record does not name this core any more, because it lacked the bytes: perhaps in an earlier process.
     pub fn on_lost(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex) {
         self.unpack(image, cx.now);
-        let Some((object, _)) = self.of_image(image).find(|(_, known)| known.claim == index) else { return };
+        let Some((object, _)) = self.objects_of(image).find(|(_, known)| known.claim == index) else { return };
         if !self.has_every_chunk(object) {
             return self.drop_object(cx, object);
         }
@@ -170,25 +170,25 @@ impl Holder {
         self.undecided.insert(object);
         let known = self.objects.get_mut(&object).expect("found above");
         known.claim = LogIndex(0);
-        known.is_coming = false;
+        known.is_new_copy = false;
         known.is_whole = false;
         known.touched_us = cx.now.mono_us;
         for chunk in &mut known.chunks {
-            *chunk = Chunk::Found(chunk.slot().expect("it has every chunk"));
+            *chunk = StoredChunk::Unverified(chunk.slot().expect("it has every chunk"));
         }
     }
 
     /// No node is known to have these bytes. Core 0 repeats that as long as something of them is unclaimed here.
     pub fn on_wanted(&mut self, cx: &mut Context<'_>, wanted: &[ObjectId]) {
         for wanted in wanted {
-            let unclaimed = self.of_image(wanted.image).filter(|(_, known)| known.claim == LogIndex(0));
+            let unclaimed = self.objects_of(wanted.image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in unclaimed.map(|(object, _)| object).collect::<Vec<_>>() {
                 if object == *wanted && self.has_every_chunk(object) {
                     self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono_us;
                     self.verify(cx, object);
-                    self.tell_leader(cx, object);
-                } else if !self.chunks.space.may_hide_chunks()
-                    && cx.now.mono_us >= self.objects[&object].supplied_until_us
+                    self.report_to_leader(cx, object);
+                } else if !self.chunks.drives.may_hide_chunks()
+                    && cx.now.mono_us >= self.objects[&object].restoring_until_us
                 {
                     self.drop_object(cx, object);
                 }
@@ -197,7 +197,7 @@ impl Holder {
     }
 
     fn has_every_chunk(&self, object: ObjectId) -> bool {
-        let is_there = |chunk: &Chunk| chunk.slot().is_some_and(|slot| !self.chunks.space.is_unreadable(&slot));
+        let is_there = |chunk: &StoredChunk| chunk.slot().is_some_and(|slot| !self.chunks.drives.is_unreadable(&slot));
         self.objects[&object].chunks.iter().all(is_there)
     }
 }

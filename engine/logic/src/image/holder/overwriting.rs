@@ -12,19 +12,19 @@
 
 use proto::ids::LogIndex;
 
-use crate::image::store::chunks::Chunks;
+use crate::image::store::chunks::ChunkStore;
 use crate::seam::io::Ticket;
 use crate::seam::limits::{OVERWRITE_PAUSE_US, OVERWRITE_STRAYS_US};
 use crate::seam::mutant::Mutant;
 
 /// Schedules the passes that overwrite a core's free blocks after an erasure.
 #[derive(Debug, Default)]
-pub(super) struct Overwriting {
-    stage: Stage,
+pub(super) struct EraseSchedule {
+    phase: PassPhase,
     /// No erasure that this core knows of has a later record.
-    heard: LogIndex,
+    last_erasure: LogIndex,
     /// Nothing is left of the erasures up to this record, on any drive.
-    pub noted: LogIndex,
+    pub overwritten_upto: LogIndex,
     /// A pass that begins earlier is not the last.
     quiet_us: u64,
     /// Nor is one that begins before the reads and writes up to this one have ended: they keep extents.
@@ -34,88 +34,94 @@ pub(super) struct Overwriting {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Stage {
+enum PassPhase {
     #[default]
     Done,
     Waiting {
         until_us: u64,
     },
-    Passing {
+    Running {
         is_last: bool,
     },
     /// The pass has skipped the blocks of chunks that were being written. Those may not be on the disk yet.
-    Landing {
+    Flushing {
         is_last: bool,
         awaited: Option<Ticket>,
     },
 }
 
-impl Overwriting {
+impl EraseSchedule {
     /// Core 0 names a record at or after the last erasure.
-    pub fn on_erasure(&mut self, chunks: &mut Chunks, index: LogIndex, now_us: u64) {
-        if index > self.heard.max(self.noted) {
-            self.heard = index;
+    pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now_us: u64) {
+        if index > self.last_erasure.max(self.overwritten_upto) {
+            self.last_erasure = index;
             self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
-            self.owe(chunks, now_us);
+            self.schedule_pass(chunks, now_us);
             if Mutant::ErasureNotedEarly.is_planted() {
-                self.noted = index;
+                self.overwritten_upto = index;
             }
         }
     }
 
     /// A chunk file was read.
-    pub fn on_file_found(&mut self, chunks: &mut Chunks, now_us: u64) {
-        if self.heard > self.noted {
+    pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+        if self.last_erasure > self.overwritten_upto {
             self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
-            self.owe(chunks, now_us);
+            self.schedule_pass(chunks, now_us);
         }
     }
 
     /// A copy that no record names was dropped, or a spare.
-    pub fn on_stray(&mut self, chunks: &mut Chunks, now_us: u64) {
+    pub fn on_stray(&mut self, chunks: &mut ChunkStore, now_us: u64) {
         if now_us < self.strays_until_us {
-            self.noted = self.noted.min(LogIndex(self.heard.0 - 1));
-            self.owe(chunks, now_us);
+            self.overwritten_upto = self.overwritten_upto.min(LogIndex(self.last_erasure.0 - 1));
+            self.schedule_pass(chunks, now_us);
         }
     }
 
     /// Whether the next tick begins a pass.
     pub fn is_due(&self, now_us: u64) -> bool {
-        matches!(self.stage, Stage::Waiting { until_us } if now_us >= until_us)
+        matches!(self.phase, PassPhase::Waiting { until_us } if now_us >= until_us)
     }
 
-    /// Time passes. `is_sorted_out`: the core has asked about all chunks that its start has found.
-    pub fn on_tick(&mut self, chunks: &mut Chunks, is_sorted_out: bool, now_us: u64) {
-        self.stage = match self.stage {
-            Stage::Waiting { until_us } if now_us >= until_us => {
+    /// Time passes. `is_reconciled`: the core has asked about all chunks that its start has found.
+    pub fn on_tick(&mut self, chunks: &mut ChunkStore, is_reconciled: bool, now_us: u64) {
+        self.phase = match self.phase {
+            PassPhase::Waiting { until_us } if now_us >= until_us => {
                 if !Mutant::OnlyErasedExtents.is_planted() {
-                    chunks.space.begin_pass();
+                    chunks.drives.begin_pass();
                 }
-                Stage::Passing { is_last: is_sorted_out && now_us >= self.quiet_us && chunks.has_ended(self.awaited) }
-            }
-            Stage::Passing { is_last } if chunks.space.is_pass_over() => {
-                Stage::Landing { is_last: is_last && chunks.space.was_pass_whole(), awaited: chunks.last_transfer() }
-            }
-            Stage::Landing { is_last: false, .. } => Stage::Waiting { until_us: now_us + OVERWRITE_PAUSE_US },
-            Stage::Landing { awaited, .. } if chunks.has_ended(awaited) => {
-                chunks.space.owe_overwriting(false);
-                if !chunks.space.has_retired() && !chunks.space.may_hide_chunks() {
-                    self.noted = self.heard;
+                PassPhase::Running {
+                    is_last: is_reconciled && now_us >= self.quiet_us && chunks.has_ended(self.awaited),
                 }
-                Stage::Done
             }
-            stage @ (Stage::Done | Stage::Waiting { .. } | Stage::Passing { .. } | Stage::Landing { .. }) => stage,
+            PassPhase::Running { is_last } if chunks.drives.is_pass_over() => PassPhase::Flushing {
+                is_last: is_last && chunks.drives.was_pass_complete(),
+                awaited: chunks.last_transfer(),
+            },
+            PassPhase::Flushing { is_last: false, .. } => PassPhase::Waiting { until_us: now_us + OVERWRITE_PAUSE_US },
+            PassPhase::Flushing { awaited, .. } if chunks.has_ended(awaited) => {
+                chunks.drives.set_erase_pending(false);
+                if !chunks.drives.has_retired() && !chunks.drives.may_hide_chunks() {
+                    self.overwritten_upto = self.last_erasure;
+                }
+                PassPhase::Done
+            }
+            phase @ (PassPhase::Done
+            | PassPhase::Waiting { .. }
+            | PassPhase::Running { .. }
+            | PassPhase::Flushing { .. }) => phase,
         };
     }
 
-    fn owe(&mut self, chunks: &mut Chunks, now_us: u64) {
-        chunks.space.owe_overwriting(true);
+    fn schedule_pass(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+        chunks.drives.set_erase_pending(true);
         self.quiet_us = now_us + OVERWRITE_PAUSE_US;
         self.awaited = chunks.last_transfer();
-        match &mut self.stage {
-            Stage::Done => self.stage = Stage::Waiting { until_us: self.quiet_us },
-            Stage::Waiting { .. } => {} // A stream of erasures must not put the pass off.
-            Stage::Passing { is_last } | Stage::Landing { is_last, .. } => *is_last = false,
+        match &mut self.phase {
+            PassPhase::Done => self.phase = PassPhase::Waiting { until_us: self.quiet_us },
+            PassPhase::Waiting { .. } => {} // A stream of erasures must not put the pass off.
+            PassPhase::Running { is_last } | PassPhase::Flushing { is_last, .. } => *is_last = false,
         }
     }
 }

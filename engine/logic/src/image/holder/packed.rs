@@ -9,13 +9,13 @@ use proto::ids::{Fingerprint, ImageId, LogIndex, Sequence, SessionId};
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{file_of_number, number_of_file};
 use crate::image::store::slot::Slot;
-use crate::seam::io::{Claim, FileId, Urgency};
+use crate::seam::io::{Claim, FileId, RepairPriority};
 use crate::seam::small_map::SmallMap;
-use crate::seam::table::Table;
+use crate::seam::table::PackedTable;
 
 /// A chunk.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Row {
+pub(super) struct ChunkRow {
     pub image: ImageId,
     pub chunk: u32,
     pub file: FileId,
@@ -23,9 +23,15 @@ pub(super) struct Row {
     pub claim: LogIndex, // 0 until it is judged
 }
 
-impl Row {
-    fn of(slot: &Slot, claim: LogIndex) -> Row {
-        Row { image: slot.object.image, chunk: slot.chunk, file: slot.extent.file, block: slot.extent.block, claim }
+impl ChunkRow {
+    fn new(slot: &Slot, claim: LogIndex) -> ChunkRow {
+        ChunkRow {
+            image: slot.object.image,
+            chunk: slot.chunk,
+            file: slot.extent.file,
+            block: slot.extent.block,
+            claim,
+        }
     }
 
     pub fn slot(&self, drives: &Drives) -> Slot {
@@ -39,35 +45,35 @@ impl Row {
 
 /// A compact index of the stored objects that are idle. A claimed object has one row for each chunk.
 #[derive(Debug, Default)]
-pub(super) struct Packed {
-    rows: Table<5, 6>,
-    claimed: u64,                             // objects
-    unjudged: u64,                            // rows
-    deferred: SmallMap<Urgency, Table<2, 6>>, // claims that need a repair while too many others do
-    deferred_coming: u64,                     // those of them that are new copies
+pub(super) struct PackedObjects {
+    rows: PackedTable<5, 6>,
+    claimed: u64,                                          // objects
+    unclaimed: u64,                                        // rows
+    deferred: SmallMap<RepairPriority, PackedTable<2, 6>>, // claims that need a repair while too many others do
+    deferred_new_copies: u64,                              // those of them that are new copies
 }
 
-impl Packed {
+impl PackedObjects {
     /// Claimed objects, whether or not they are here.
     pub fn claimed(&self) -> u64 {
         self.claimed + self.deferred()
     }
 
-    pub fn unjudged(&self) -> u64 {
-        self.unjudged
+    pub fn unclaimed(&self) -> u64 {
+        self.unclaimed
     }
 
     pub fn deferred(&self) -> u64 {
-        self.deferred.values().map(Table::len).sum()
+        self.deferred.values().map(PackedTable::len).sum()
     }
 
-    pub fn deferred_coming(&self) -> u64 {
-        self.deferred_coming
+    pub fn deferred_new_copies(&self) -> u64 {
+        self.deferred_new_copies
     }
 
     /// Adds a chunk, or changes its claim.
     pub fn insert(&mut self, slot: &Slot, claim: LogIndex) {
-        let row = Row::of(slot, claim);
+        let row = ChunkRow::new(slot, claim);
         let [session, sequence, chunk, file, block] = row.key();
         if let Some(before) = self.rows.insert([session, sequence, chunk, file, block, claim.0]) {
             self.count(&decode(before), -1);
@@ -77,20 +83,20 @@ impl Packed {
 
     /// Whether this very slot has a row with a claim.
     pub fn is_claimed(&self, slot: &Slot) -> bool {
-        self.rows.get(Row::of(slot, LogIndex(0)).key()).is_some_and(|row| decode(row).claim != LogIndex(0))
+        self.rows.get(ChunkRow::new(slot, LogIndex(0)).key()).is_some_and(|row| decode(row).claim != LogIndex(0))
     }
 
     /// The chunks from this one on.
-    pub fn from(&self, (image, chunk): (ImageId, u32)) -> impl Iterator<Item = Row> {
+    pub fn iter_from(&self, (image, chunk): (ImageId, u32)) -> impl Iterator<Item = ChunkRow> {
         self.rows.from([image.session.0, image.sequence.0, chunk.into(), 0, 0]).map(decode)
     }
 
-    pub fn of(&self, image: ImageId) -> impl Iterator<Item = Row> {
-        self.from((image, 0)).take_while(move |row| row.image == image)
+    pub fn rows_of(&self, image: ImageId) -> impl Iterator<Item = ChunkRow> {
+        self.iter_from((image, 0)).take_while(move |row| row.image == image)
     }
 
-    pub fn take(&mut self, image: ImageId) -> Vec<Row> {
-        let rows: Vec<Row> = self.of(image).collect();
+    pub fn take(&mut self, image: ImageId) -> Vec<ChunkRow> {
+        let rows: Vec<ChunkRow> = self.rows_of(image).collect();
         for row in &rows {
             self.rows.remove(row.key());
             self.count(row, -1);
@@ -99,11 +105,11 @@ impl Packed {
     }
 
     pub fn defer(&mut self, claim: Claim) {
-        let Claim { image, fingerprint: Fingerprint { length, checksum }, index, is_coming, urgency } = claim;
+        let Claim { image, fingerprint: Fingerprint { length, checksum }, index, is_new_copy, priority } = claim;
         self.take_deferred(image);
-        self.deferred_coming += u64::from(is_coming);
-        let row = [image.session.0, image.sequence.0, length, checksum, index.0, is_coming.into()];
-        self.deferred.entry(urgency).or_default().insert(row);
+        self.deferred_new_copies += u64::from(is_new_copy);
+        let row = [image.session.0, image.sequence.0, length, checksum, index.0, is_new_copy.into()];
+        self.deferred.entry(priority).or_default().insert(row);
     }
 
     /// The most urgent one.
@@ -113,29 +119,29 @@ impl Packed {
 
     pub fn take_deferred(&mut self, image: ImageId) -> Option<Claim> {
         let key = [image.session.0, image.sequence.0];
-        let (urgency, [_, _, length, checksum, index, is_coming]) =
-            self.deferred.iter_mut().find_map(|(urgency, table)| Some((*urgency, table.remove(key)?)))?;
-        self.deferred_coming -= is_coming;
+        let (priority, [_, _, length, checksum, index, is_new_copy]) =
+            self.deferred.iter_mut().find_map(|(priority, table)| Some((*priority, table.remove(key)?)))?;
+        self.deferred_new_copies -= is_new_copy;
         Some(Claim {
             image,
             fingerprint: Fingerprint { length, checksum },
             index: LogIndex(index),
-            is_coming: is_coming == 1,
-            urgency,
+            is_new_copy: is_new_copy == 1,
+            priority,
         })
     }
 
-    fn count(&mut self, row: &Row, change: i64) {
+    fn count(&mut self, row: &ChunkRow, change: i64) {
         if row.claim == LogIndex(0) {
-            self.unjudged = self.unjudged.strict_add_signed(change);
+            self.unclaimed = self.unclaimed.strict_add_signed(change);
         } else if row.chunk == 0 {
             self.claimed = self.claimed.strict_add_signed(change);
         }
     }
 }
 
-fn decode([session, sequence, chunk, file, block, claim]: [u64; 6]) -> Row {
-    Row {
+fn decode([session, sequence, chunk, file, block, claim]: [u64; 6]) -> ChunkRow {
+    ChunkRow {
         image: image_of(session, sequence),
         chunk: chunk as u32,
         file: file_of_number(file),

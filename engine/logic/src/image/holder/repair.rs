@@ -9,140 +9,141 @@
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
 use proto::copies::MISSING_PAGE;
-use proto::discards::Discard;
+use proto::discards::DiscardReason;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
-use proto::limits::{CHUNK_BYTES_MAX, LOST_MAX};
-use proto::members::Leaving;
-use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
-use proto::record::Copies;
+use proto::ids::{CoreAddress, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
+use proto::limits::{CHUNK_BYTES_MAX, LOST_RECORDS_MAX};
+use proto::members::LeaveMode;
+use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
+use proto::record::HolderCopies;
 
-use super::Holder;
-use super::object::Chunk;
-use super::repair_queue::Repair;
-use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
+use super::HolderStage;
+use super::object::StoredChunk;
+use super::repair_queue::ChunkRepair;
+use crate::image::store::chunks::{ChunkId, ChunkReadError, ReadPurpose};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
-use crate::seam::io::{Body, CoreNote, Pace, Urgency};
-use crate::seam::limits::{FETCH_AGAIN_US, FETCH_TIMEOUT_US, REPAIR_LOOKS_MAX};
+use crate::seam::io::{Body, CoreNote, RepairPace, RepairPriority};
+use crate::seam::limits::{FETCH_RETRY_US, FETCH_TIMEOUT_US, REPAIR_SCAN_MAX};
 use crate::seam::mutant::Mutant;
-use crate::seam::requests::{Answer, Purpose};
+use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// Requests of repairs have this bit, those of deliveries never.
 const REPAIR_BIT: u64 = 1 << 63;
 
 /// Whether a `Fetched` or `FetchFailed` is for a repair.
-pub(crate) fn is_of_repair(request: RequestId) -> bool {
+pub(crate) fn is_repair_request(request: RequestId) -> bool {
     request.0 & REPAIR_BIT != 0
 }
 
-impl Holder {
+impl HolderStage {
     /// Claimed objects that are not known to be whole on drives that work.
     pub fn repairs(&self) -> u64 {
-        let may_be_more = self.sweep.is_some() && self.chunks.space.has_retired();
-        self.repairs.lacking.len() as u64 + self.packed.deferred() + u64::from(may_be_more)
+        let may_be_more = self.sweep.is_some() && self.chunks.drives.has_retired();
+        self.repairs.queue.len() as u64 + self.packed.deferred() + u64::from(may_be_more)
     }
 
     /// Core 0 tells what the fetching must leave room for.
-    pub fn on_pace(&mut self, pace: Pace) {
+    pub fn on_pace(&mut self, pace: RepairPace) {
         self.repairs.throttle.set_pace(pace);
     }
 
     /// Continues what is late, begins what is due, and tells the leader what is lost.
     pub(super) fn repair(&mut self, cx: &mut Context<'_>) {
-        self.repairs.usual = Urgency { copies: cx.view.copies.saturating_sub(1), is_received: true };
-        let is_late = |repair: &Repair| {
+        self.repairs.default_priority = RepairPriority { copies: cx.view.copies.saturating_sub(1), is_received: true };
+        let is_late = |repair: &ChunkRepair| {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
             !repair.is_reading
                 && cx.lanes.waited_us(*asked.unwrap_or(&cx.me), Lane::Fetch, repair.since_us, cx.now)
                     >= FETCH_TIMEOUT_US
         };
         let late: Vec<ObjectId> =
-            self.repairs.busy.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
+            self.repairs.active.iter().filter(|(_, repair)| is_late(repair)).map(|(&object, _)| object).collect();
         for object in late {
             // The next holder may answer.
             self.repairs.by_request.retain(|_, other| *other != object);
             self.try_next_holder(cx, object);
         }
-        if !self.claims_complete || !cx.view.contact {
+        if !self.claims_complete || !cx.view.has_leader {
             return;
         }
         self.begin_due(cx);
-        self.tell_lost(cx);
-        self.tell_yielding(cx);
-        self.tell_copied(cx);
+        self.report_lost(cx);
+        self.request_replacements(cx);
+        self.report_copied(cx);
     }
 
     /// Goes on as soon as a rest is over.
-    pub(super) fn repair_after_rest(&mut self, cx: &mut Context<'_>) {
-        if self.repairs.throttle.take_rested(cx.now.mono_us) && cx.view.contact {
+    pub(super) fn resume_repairs(&mut self, cx: &mut Context<'_>) {
+        if self.repairs.throttle.take_resumed(cx.now.mono_us) && cx.view.has_leader {
             self.begin_due(cx);
         }
     }
 
     fn begin_due(&mut self, cx: &mut Context<'_>) {
-        if self.repairs.is_told {
+        if self.repairs.is_loss_report_pending {
             return; // What the leader is told to be lost must not come back meanwhile.
         }
         let now_us = cx.now.mono_us;
-        for _ in 0..REPAIR_LOOKS_MAX {
+        for _ in 0..REPAIR_SCAN_MAX {
             if !self.repairs.may_begin(now_us) {
                 return;
             }
             let Some(object) = self.repairs.take_due(now_us) else { return };
-            match self.objects[&object].next_to_repair(&self.chunks.space) {
+            match self.objects[&object].next_to_repair(&self.chunks.drives) {
                 Some(number) => self.begin_repair(cx, ChunkId { object, number }),
-                None => self.conclude(cx, object),
+                None => self.finish_if_healthy(cx, object),
             }
         }
     }
 
     fn begin_repair(&mut self, cx: &mut Context<'_>, id: ChunkId) {
         let chunk = self.chunk(id).expect("the caller found it");
-        if self.reads_well(id) && !self.has_room_for(id) {
+        if self.is_readable(id) && !self.has_space_for(id) {
             return; // It is served from its failed drive until there is room.
         }
         self.repairs.begin(id, chunk.slot().is_some(), cx.now.mono_us);
         match chunk.slot() {
             Some(slot) => self.chunks.read(cx, slot, ReadPurpose::Repair),
-            None => self.ask_for_holders(cx, id.object),
+            None => self.query_holders(cx, id.object),
         }
     }
 
-    fn ask_for_holders(&self, cx: &mut Context<'_>, object: ObjectId) {
-        cx.tell(CoreId(0), CoreNote::HoldersAsk { image: object.image, index: self.objects[&object].claim });
+    fn query_holders(&self, cx: &mut Context<'_>, object: ObjectId) {
+        cx.notify(CoreId(0), CoreNote::HoldersQuery { image: object.image, index: self.objects[&object].claim });
     }
 
-    fn has_room_for(&self, id: ChunkId) -> bool {
-        self.chunks.space.has_room_for(u64::from(blocks_for(id.length() as u32)))
+    fn has_space_for(&self, id: ChunkId) -> bool {
+        self.chunks.drives.has_space_for(u64::from(blocks_for(id.length() as u32)))
     }
 
-    fn reads_well(&self, id: ChunkId) -> bool {
-        matches!(self.chunk(id), Some(Chunk::Durable(slot)) if !self.chunks.space.is_unreadable(&slot))
+    fn is_readable(&self, id: ChunkId) -> bool {
+        matches!(self.chunk(id), Some(StoredChunk::Durable(slot)) if !self.chunks.drives.is_unreadable(&slot))
     }
 
     /// Whether only another holder can supply the chunk now.
     pub(super) fn needs_fetching(&self, id: ChunkId) -> bool {
-        let is_unreadable = |slot: Slot| self.chunks.space.is_unreadable(&slot);
-        self.chunk(id).is_some_and(|chunk| matches!(chunk, Chunk::Missing) || chunk.slot().is_some_and(is_unreadable))
+        let is_unreadable = |slot: Slot| self.chunks.drives.is_unreadable(&slot);
+        self.chunk(id)
+            .is_some_and(|chunk| matches!(chunk, StoredChunk::Missing) || chunk.slot().is_some_and(is_unreadable))
     }
 
     /// This core's own drive was tried. What is not right was noted before.
-    pub fn on_repair_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, Unread>) {
-        let id = ChunkId::of(&slot);
+    pub fn on_repair_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, ChunkReadError>) {
+        let id = ChunkId::from_slot(&slot);
         let object = slot.object;
-        let Some(repair) = self.repairs.busy.get_mut(&object).filter(|repair| repair.is_reading && repair.id == id)
+        let Some(repair) = self.repairs.active.get_mut(&object).filter(|repair| repair.is_reading && repair.id == id)
         else {
             return read.into_iter().for_each(|body| cx.release(body.buf));
         };
         repair.is_reading = false;
         repair.since_us = cx.now.mono_us;
-        let Ok(body) = read else { return self.ask_for_holders(cx, object) };
+        let Ok(body) = read else { return self.query_holders(cx, object) };
         let chunk = &mut self.objects.get_mut(&object).expect("it is being repaired").chunks[id.number as usize];
         if chunk.slot() == Some(slot) {
-            *chunk = Chunk::Durable(slot);
-            if self.chunks.space.is_retired(&slot) && self.has_room_for(id) && self.chunks.can_write() {
+            *chunk = StoredChunk::Durable(slot);
+            if self.chunks.drives.is_retired(&slot) && self.has_space_for(id) && self.chunks.can_write() {
                 return self.write(id, body);
             }
         }
@@ -152,21 +153,21 @@ impl Holder {
 
     /// Core 0 knows who has the bytes of a record; nobody if none of its receivers waits any more.
     pub fn on_holders(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex, holders: &[Named]) {
-        let object = self.of_image(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
+        let object = self.objects_of(image).find(|(_, known)| known.claim == index).map(|(object, _)| object);
         let Some(object) = object else { return };
         let Some(repair) =
-            self.repairs.busy.get_mut(&object).filter(|repair| repair.holders.is_none() && !repair.is_reading)
+            self.repairs.active.get_mut(&object).filter(|repair| repair.holders.is_none() && !repair.is_reading)
         else {
             return;
         };
         // A node that was given up never answers, and the image would wait for it for ever.
         let is_given_up = |holder: &&Named| {
             let member = cx.view.ring.member(holder.address.node);
-            member.is_some_and(|member| member.leaving == Leaving::Anyway && !member.up)
+            member.is_some_and(|member| member.leaving == LeaveMode::Anyway && !member.up)
         };
         let others = holders.iter().filter(|holder| !is_given_up(holder)).map(|&holder| cx.address_of(holder));
         let others = others.filter(|address| *address != cx.me);
-        let mut others: Vec<Address> = others.collect();
+        let mut others: Vec<CoreAddress> = others.collect();
         others.sort_by_key(|other| {
             cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.slow))
         });
@@ -175,16 +176,16 @@ impl Holder {
     }
 
     pub(super) fn try_next_holder(&mut self, cx: &mut Context<'_>, object: ObjectId) {
-        let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
+        let Some(repair) = self.repairs.active.get_mut(&object) else { return };
         repair.tried += 1;
-        repair.is_yielding = false;
+        repair.wants_replacement = false;
         self.fetch_next(cx, object);
     }
 
     /// Asks the holder whose turn it is.
     fn fetch_next(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let now_us = cx.now.mono_us;
-        let repair = &self.repairs.busy[&object];
+        let repair = &self.repairs.active[&object];
         let id = repair.id;
         let Some(holders) = repair.holders.as_deref().filter(|_| self.needs_fetching(id)) else {
             return self.repairs.pause(object, now_us);
@@ -195,27 +196,27 @@ impl Holder {
             } else {
                 self.repairs.stranded.remove(&object);
                 if repair.refused == holders.len() {
-                    self.repairs.hopeless.insert(object);
+                    self.repairs.lost.insert(object);
                 }
             }
-        } else if !self.repairs.unplaced.remove(&object) && self.has_room_for(id) {
+        } else if !self.repairs.unplaced.remove(&object) && self.has_space_for(id) {
             if self.chunks.can_write() {
                 return self.fetch(cx, object, id.offset());
             }
         } else if !self.is_settled() {
             return self.repairs.pause(object, now_us);
-        } else if self.objects[&object].is_coming && self.is_gone(id) {
-            self.ask_for_room(cx, object);
-            self.repairs.hopeless.insert(object); // Another node may have room.
+        } else if self.objects[&object].is_new_copy && self.is_gone(id) {
+            self.request_history_trim(cx, object);
+            self.repairs.lost.insert(object); // Another node may have room.
         } else {
-            self.ask_for_room(cx, object);
-            return self.begin_yielding(cx, object);
+            self.request_history_trim(cx, object);
+            return self.begin_replacement(cx, object);
         }
         self.repairs.pause(object, now_us);
     }
 
     pub(super) fn fetch(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64) {
-        let repair = self.repairs.busy.get_mut(&object).expect("the caller found it");
+        let repair = self.repairs.active.get_mut(&object).expect("the caller found it");
         let address = repair.holders.as_ref().expect("core 0 has named them")[repair.tried];
         repair.since_us = cx.now.mono_us;
         self.repairs.last_request += 1;
@@ -227,54 +228,54 @@ impl Holder {
 
     /// A holder sent a chunk.
     pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, (request, offset): (RequestId, u64), body: Body) {
-        let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.busy.get_mut(&object));
-        let Some(repair) = repair else { return cx.discard_body(Discard::Outdated, body) };
+        let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.active.get_mut(&object));
+        let Some(repair) = repair else { return cx.discard_body(DiscardReason::Outdated, body) };
         repair.since_us = cx.now.mono_us;
         let id = repair.id;
         let object = id.object;
-        if repair.is_yielding {
+        if repair.wants_replacement {
             cx.release(body.buf);
-            return self.yield_copy(cx, object);
+            return self.confirm_replacement(cx, object);
         }
         let is_asked_for = (offset, u64::from(body.length)) == (id.offset(), id.length());
         if !is_asked_for || !self.needs_fetching(id) {
-            return cx.discard_body(Discard::Outdated, body);
+            return cx.discard_body(DiscardReason::Outdated, body);
         }
         if !self.chunks.can_write() {
-            return cx.discard_body(Discard::QueueFull, body);
+            return cx.discard_body(DiscardReason::QueueFull, body);
         }
         self.repairs.stranded.remove(&object);
         self.write(id, body);
         if Mutant::CopiedBeforeSync.is_planted() {
             let known = &self.objects[&object];
-            if known.is_coming && !known.chunks.iter().any(|chunk| matches!(chunk, Chunk::Missing)) {
-                self.repairs.note_copied(object);
+            if known.is_new_copy && !known.chunks.iter().any(|chunk| matches!(chunk, StoredChunk::Missing)) {
+                self.repairs.mark_copied(object);
             }
         }
     }
 
     /// A holder does not have the chunk, or cannot send it now.
     pub fn on_repair_failed(&mut self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal) {
-        let Some(object) = self.repairs.by_request.remove(&request) else { return cx.discard(Discard::Outdated) };
-        let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
+        let Some(object) = self.repairs.by_request.remove(&request) else { return cx.discard(DiscardReason::Outdated) };
+        let Some(repair) = self.repairs.active.get_mut(&object) else { return };
         repair.refused += usize::from(refusal == Refusal::NotHeld);
         self.try_next_holder(cx, object);
     }
 
     /// A chunk of a claimed object became durable, or proved to be.
     pub(super) fn on_repaired(&mut self, cx: &mut Context<'_>, object: ObjectId) {
-        if self.objects[&object].is_coming {
+        if self.objects[&object].is_new_copy {
             self.chunks.uncache(cx, object); // Old images must not take the place of those that receivers are about to get.
         }
         self.repairs.finish(object, cx.now.mono_us);
-        self.conclude(cx, object);
+        self.finish_if_healthy(cx, object);
         self.begin_due(cx);
     }
 
     /// Ends the repair of an object if all its chunks are sound.
-    fn conclude(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+    fn finish_if_healthy(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let known = self.objects.get_mut(&object).expect("the caller found it");
-        if !known.is_sound(&self.chunks.space) {
+        if !known.is_healthy(&self.chunks.drives) {
             return;
         }
         self.repairs.end(object);
@@ -282,19 +283,19 @@ impl Holder {
         if known.sum() != Some(object.fingerprint) {
             // Some chunk is not what was accepted, and only all of them together tell.
             for chunk in &mut known.chunks {
-                if let Some(slot) = std::mem::replace(chunk, Chunk::Missing).slot() {
+                if let Some(slot) = std::mem::replace(chunk, StoredChunk::Missing).slot() {
                     self.image_bytes -= u64::from(slot.length);
                     self.chunks.free(slot.extent);
                 }
             }
             self.spares.free_all(&mut self.chunks, object);
             self.chunks.forget(cx, object);
-            self.repairs.bad.insert(object);
-            self.repairs.lack(object, cx.now.mono_us + FETCH_AGAIN_US);
-        } else if known.is_coming {
-            self.repairs.note_copied(object);
-            if self.repairs.copied.len() >= LOST_MAX {
-                self.tell_copied(cx);
+            self.repairs.corrupt.insert(object);
+            self.repairs.enqueue(object, cx.now.mono_us + FETCH_RETRY_US);
+        } else if known.is_new_copy {
+            self.repairs.mark_copied(object);
+            if self.repairs.copied.len() >= LOST_RECORDS_MAX {
+                self.report_copied(cx);
             }
         } else {
             tracing::info!(image = %object.image, "a copy is whole again");
@@ -303,18 +304,20 @@ impl Holder {
 
     /// The leader noted what is lost, or could not.
     pub fn on_lost_answer(&mut self) {
-        self.repairs.is_told = false;
+        self.repairs.is_loss_report_pending = false;
     }
 
-    fn tell_copied(&mut self, cx: &mut Context<'_>) {
-        let is_told = self.repairs.copied_request.is_some() || self.repairs.is_told;
-        if self.repairs.copied.is_empty() || is_told || !cx.requests.has_room() {
+    fn report_copied(&mut self, cx: &mut Context<'_>) {
+        let is_report_pending = self.repairs.copied_request.is_some() || self.repairs.is_loss_report_pending;
+        if self.repairs.copied.is_empty() || is_report_pending || !cx.requests.has_capacity() {
             return;
         }
-        let records = self.repairs.copied.iter().take(LOST_MAX).map(|object| self.objects[object].claim).collect();
+        let records =
+            self.repairs.copied.iter().take(LOST_RECORDS_MAX).map(|object| self.objects[object].claim).collect();
         let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
-        let copied = LeaderRequest::Copied(Copies { holder, records }, self.claims_upto);
-        self.repairs.copied_request = Some(cx.requests.ask(cx.me, cx.now, Purpose::Copied, copied, cx.out));
+        let copied = LeaderRequest::Copied(HolderCopies { holder, records }, self.claims_upto);
+        self.repairs.copied_request =
+            Some(cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::Copied, copied, cx.out));
     }
 
     /// The claim of an object ends. The answer to a report of its copy must not be taken for that of a later copy. The
@@ -329,50 +332,57 @@ impl Holder {
     }
 
     /// The leader noted what is whole, or could not.
-    pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &Answer) {
+    pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &RequestOutcome) {
         self.repairs.copied_request = None;
-        if let (LeaderRequest::Copied(Copies { records, .. }, _), Answer::Other(LeaderAnswer::Noted)) = (asked, answer)
+        if let (LeaderRequest::Copied(HolderCopies { records, .. }, _), RequestOutcome::Other(LeaderReply::Noted)) =
+            (asked, answer)
         {
             let objects = &mut self.objects;
             self.repairs.copied.retain(|object| {
                 let known = objects.get_mut(object).expect("it leaves both at once");
-                known.is_coming = !records.contains(&known.claim);
-                self.to_pack.extend((!known.is_coming).then_some(*object));
-                known.is_coming
+                known.is_new_copy = !records.contains(&known.claim);
+                self.to_pack.extend((!known.is_new_copy).then_some(*object));
+                known.is_new_copy
             });
         }
     }
 
-    fn tell_lost(&mut self, cx: &mut Context<'_>) {
-        if self.repairs.hopeless.is_empty() || self.repairs.is_told || !cx.requests.has_room() {
+    fn report_lost(&mut self, cx: &mut Context<'_>) {
+        if self.repairs.lost.is_empty() || self.repairs.is_loss_report_pending || !cx.requests.has_capacity() {
             return;
         }
-        let lost: Vec<ObjectId> = self.repairs.hopeless.iter().take(LOST_MAX).copied().collect();
+        let lost: Vec<ObjectId> = self.repairs.lost.iter().take(LOST_RECORDS_MAX).copied().collect();
         let records = lost.iter().map(|object| self.objects[object].claim).collect();
         // Asked again later: another holder may have come back.
         lost.iter().for_each(|object| {
-            self.repairs.hopeless.remove(object);
+            self.repairs.lost.remove(object);
         });
         let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
-        self.repairs.is_told = true;
-        cx.requests.ask(cx.me, cx.now, Purpose::Lost, LeaderRequest::Lost(Copies { holder, records }), cx.out);
+        self.repairs.is_loss_report_pending = true;
+        cx.requests.submit(
+            cx.me,
+            cx.now,
+            LeaderCallPurpose::Lost,
+            LeaderRequest::Lost(HolderCopies { holder, records }),
+            cx.out,
+        );
     }
 }
 
 /// Bytes that an operator brings from a former data directory. They end the repair of a stranded image. A damaged one
 /// is reported as `Stored` once it is whole, and a `Found` record claims it. Only the log makes them count, so those of
 /// an image that was received or erased are dropped.
-impl Holder {
+impl HolderStage {
     /// The next page of the objects that neither a drive nor another holder supplies. While a member is down, finding
     /// that out takes a timeout for each object, so all own copies that need a repair are listed.
     pub fn stranded_after(&self, cx: &Context<'_>, after: ImageId) -> Vec<ObjectId> {
-        let following = self.repairs.lacking.from(ObjectId { image: after, ..ObjectId::default() });
+        let following = self.repairs.queue.iter_from(ObjectId { image: after, ..ObjectId::default() });
         let lists_all = cx.view.ring.members().iter().any(|member| !member.up);
         // One that was supplied stays listed until all its chunks are sound.
         let is_stranded = |object: &ObjectId| {
             self.repairs.stranded.contains(object)
-                || self.objects[object].supplied_until_us > 0
-                || lists_all && !self.repairs.coming.contains(object)
+                || self.objects[object].restoring_until_us > 0
+                || lists_all && !self.repairs.new_copies.contains(object)
         };
         following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
     }
@@ -382,7 +392,8 @@ impl Holder {
         if Mutant::RepairsUncounted.is_planted() {
             return 0;
         }
-        let others = self.repairs.coming.union(&self.repairs.stranded).count() as u64 + self.packed.deferred_coming();
+        let others =
+            self.repairs.new_copies.union(&self.repairs.stranded).count() as u64 + self.packed.deferred_new_copies();
         self.repairs().saturating_sub(others) + u64::from(!self.claims_complete)
     }
 
@@ -401,7 +412,7 @@ impl Holder {
         self.begin(cx, object, false)?;
         let known = self.objects.get_mut(&object).expect("begun above");
         known.touched_us = cx.now.mono_us;
-        known.supplied_until_us = cx.now.mono_us + self.upload_idle_us;
+        known.restoring_until_us = cx.now.mono_us + self.upload_idle_us;
         let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
         if self.needs_fetching(id) {
             self.write(id, body);

@@ -1,23 +1,23 @@
 //! Reads a few chunks of each drive when the leader wants to rely on them: an idle drive may have failed unnoticed.
 //! Faults are noted as for any read.
 
-use crate::image::store::chunks::{Chunks, ReadPurpose};
+use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::seam::context::Context;
 use crate::seam::limits::{PROBE_READS, SAMPLE_READS};
 use crate::seam::mutant::Mutant;
 
 /// Core 0 asks for one at a time.
 #[derive(Debug, Default)]
-pub(crate) struct Sample {
+pub(crate) struct DriveSample {
     reads: usize, // under way
     has_read: bool,
 }
 
-impl Sample {
-    pub fn begin(&mut self, cx: &mut Context<'_>, chunks: &mut Chunks, cores: u16) {
+impl DriveSample {
+    pub fn begin(&mut self, cx: &mut Context<'_>, chunks: &mut ChunkStore, cores: u16) {
         let count = (SAMPLE_READS / usize::from(cores)).clamp(1, PROBE_READS);
-        let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.space.sample(count) };
-        *self = Sample { reads: slots.len(), has_read: slots.is_empty() };
+        let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.drives.sample(count) };
+        *self = DriveSample { reads: slots.len(), has_read: slots.is_empty() };
         slots.into_iter().for_each(|slot| chunks.read(cx, slot, ReadPurpose::Sample));
     }
 

@@ -3,10 +3,10 @@
 //! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
 //! `walk` says which chunks it reads, and in which order.
 
-use super::walk::Walks;
-use crate::image::store::chunks::{Chunks, ReadPurpose};
+use super::walk::DriveScans;
+use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::image::store::slot::Slot;
-use crate::seam::bookmark::{Places, Progress};
+use crate::seam::bookmark::{ScrubCursor, ScrubProgress};
 use crate::seam::context::Context;
 use crate::seam::io::Now;
 
@@ -26,39 +26,39 @@ const STRETCHED_US_MAX: u64 = 30 * 86_400_000_000;
 
 /// The passes of one core.
 #[derive(Debug)]
-pub(crate) struct Scrub {
+pub(crate) struct ChunkScrubber {
     pass_us: u64,           // time between the beginnings of two passes, at least; 0 if there are none
     periods_us: (u64, u64), // the least and the most of that
     rate_min: u64,          // this core's part of `RATE_MIN`
     next: Now,              // when the next pass begins
-    pass: Option<Pass>,
+    pass: Option<ScrubPass>,
     late_us: u64,       // how long a pass takes, if that is longer than `pass_us`; else 0
     is_disturbed: bool, // by faults or a pause, since the last pass ended
     was_held_up: bool,  // the last pass was disturbed and late, so what it read first, or left out, is long unchecked
 }
 
 #[derive(Debug)]
-struct Pass {
-    walks: Walks,
-    begun_us: u64,
-    total: u64,   // the most work that a whole pass would have been meanwhile
-    rate: u64,    // work per second
-    paid_us: u64, // the work so far was due by then
-    sample: Sample,
+struct ScrubPass {
+    scans: DriveScans,
+    started_us: u64,
+    total: u64,            // the most work that a whole pass would have been meanwhile
+    rate: u64,             // work per second
+    charged_until_us: u64, // the work so far was due by then
+    sample: RateSample,
 }
 
 /// A stretch of a pass.
 #[derive(Debug)]
-struct Sample {
-    begun_us: u64,
+struct RateSample {
+    started_us: u64,
     total: u64, // the work of a whole pass at that time
     done: u64,
 }
 
-impl Scrub {
-    pub fn new((pass_us, stretches): (u64, bool), cores: u16, now: Now) -> Scrub {
+impl ChunkScrubber {
+    pub fn new((pass_us, stretches): (u64, bool), cores: u16, now: Now) -> ChunkScrubber {
         let rate_min = RATE_MIN / u64::from(cores);
-        Scrub {
+        ChunkScrubber {
             pass_us,
             periods_us: (pass_us, if stretches { STRETCHED_US_MAX.max(pass_us) } else { pass_us }),
             rate_min,
@@ -71,17 +71,18 @@ impl Scrub {
     }
 
     /// For the bookmark.
-    pub(super) fn progress(&self) -> Progress<Places> {
-        Progress { due_ms: self.next.wall_ms, at: self.pass.as_ref().map(|pass| pass.walks.places()) }
+    pub(super) fn progress(&self) -> ScrubProgress<ScrubCursor> {
+        ScrubProgress { due_ms: self.next.wall_ms, cursor: self.pass.as_ref().map(|pass| pass.scans.cursor()) }
     }
 
     /// Continues where an earlier process ended.
-    pub(super) fn resume(&mut self, progress: &Progress<Places>, now: Now) {
+    pub(super) fn resume(&mut self, progress: &ScrubProgress<ScrubCursor>, now: Now) {
         self.next = progress.due(now, self.periods_us.1);
-        let Some(walks) = progress.at.clone().filter(|_| self.pass_us > 0).map(Walks::Due) else { return };
-        let begun_us = now.mono_us;
-        let sample = Sample { begun_us, total: u64::MAX, done: 0 };
-        self.pass = Some(Pass { walks, total: 0, begun_us, rate: self.rate_min, paid_us: begun_us, sample });
+        let Some(scans) = progress.cursor.clone().filter(|_| self.pass_us > 0).map(DriveScans::Due) else { return };
+        let started_us = now.mono_us;
+        let sample = RateSample { started_us, total: u64::MAX, done: 0 };
+        self.pass =
+            Some(ScrubPass { scans, total: 0, started_us, rate: self.rate_min, charged_until_us: started_us, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
@@ -90,12 +91,12 @@ impl Scrub {
     }
 
     /// A chunk has read wrong, or not at all.
-    pub(super) fn note_fault(&mut self) {
+    pub(super) fn on_fault(&mut self) {
         self.is_disturbed = true;
     }
 
     /// It waits for many repairs or new copies.
-    pub(super) fn note_pause(&mut self) {
+    pub(super) fn on_pause(&mut self) {
         self.is_disturbed = true;
     }
 
@@ -115,15 +116,15 @@ impl Scrub {
     }
 
     /// Reads the chunks that are due, as far as they are claimed.
-    pub(super) fn turn(&mut self, cx: &mut Context<'_>, chunks: &mut Chunks, is_claimed: impl Fn(&Slot) -> bool) {
+    pub(super) fn turn(&mut self, cx: &mut Context<'_>, chunks: &mut ChunkStore, is_claimed: impl Fn(&Slot) -> bool) {
         let now_us = cx.now.mono_us;
         // It would pass the files that are still being read.
-        let Some(pass) = self.pass.as_mut().filter(|_| !chunks.space.is_loading()) else { return };
-        for slot in pass.walks.advance(&chunks.space, pass.paid_us <= now_us, is_claimed) {
-            pass.pay(now_us, u64::from(slot.length) + if slot.chunk == 0 { OBJECT_COST } else { 0 });
+        let Some(pass) = self.pass.as_mut().filter(|_| !chunks.drives.is_loading()) else { return };
+        for slot in pass.scans.advance(&chunks.drives, pass.charged_until_us <= now_us, is_claimed) {
+            pass.charge(now_us, u64::from(slot.length) + if slot.chunk == 0 { OBJECT_COST } else { 0 });
             chunks.read(cx, slot, ReadPurpose::Scrub);
         }
-        if pass.walks.are_over() {
+        if pass.scans.are_done() {
             self.end(now_us);
         }
     }
@@ -131,26 +132,26 @@ impl Scrub {
     /// A chunk was read for the pass.
     pub fn on_read(&mut self, slot: &Slot, is_refused: bool) {
         if let Some(pass) = &mut self.pass {
-            pass.walks.on_read(slot, is_refused);
+            pass.scans.on_read(slot, is_refused);
         }
     }
 
     /// `total` is the work of a whole pass now.
     fn plan(&mut self, now: Now, total: u64) {
         let now_us = now.mono_us;
-        let sample = Sample { begun_us: now_us, total, done: 0 };
+        let sample = RateSample { started_us: now_us, total, done: 0 };
         // A quarter faster than needed, for the times at which the drives are busy.
         let rate_for = |total| scale(total, 1_250_000, self.pass_us).max(self.rate_min);
         let rate = rate_for(total);
         let Some(pass) = &mut self.pass else {
             if self.pass_us > 0 && now_us >= self.next.mono_us {
                 self.next = now.after(self.pass_us);
-                self.pass = Some(Pass {
-                    walks: Walks::Due(Places::default()),
+                self.pass = Some(ScrubPass {
+                    scans: DriveScans::Due(ScrubCursor::default()),
                     total,
-                    begun_us: now_us,
+                    started_us: now_us,
                     rate,
-                    paid_us: now_us,
+                    charged_until_us: now_us,
                     sample,
                 });
             }
@@ -158,24 +159,25 @@ impl Scrub {
         };
         pass.total = pass.total.max(total);
         pass.rate = rate_for(pass.total);
-        if now_us >= pass.sample.begun_us + SAMPLE_US.max(self.pass_us / SAMPLE_PARTS) {
-            let Sample { begun_us, total: before, done } = std::mem::replace(&mut pass.sample, sample);
+        if now_us >= pass.sample.started_us + SAMPLE_US.max(self.pass_us / SAMPLE_PARTS) {
+            let RateSample { started_us, total: before, done } = std::mem::replace(&mut pass.sample, sample);
             // A sample may fall between two bursts.
-            let on_time = if pass.paid_us > now_us { scale(now_us - begun_us, pass.rate, 1_000_000) } else { 0 };
+            let on_time =
+                if pass.charged_until_us > now_us { scale(now_us - started_us, pass.rate, 1_000_000) } else { 0 };
             let done = done.max(on_time);
-            let takes_us = scale(now_us - begun_us, total.min(before), done).max(now_us - pass.begun_us);
-            self.judge(takes_us);
+            let takes_us = scale(now_us - started_us, total.min(before), done).max(now_us - pass.started_us);
+            self.report_lateness(takes_us);
         }
     }
 
     fn end(&mut self, now_us: u64) {
         let pass = self.pass.take().expect("the caller is in a pass");
-        self.judge(now_us - pass.begun_us);
+        self.report_lateness(now_us - pass.started_us);
         self.was_held_up = std::mem::take(&mut self.is_disturbed) && self.late_us > 0;
     }
 
     /// Tells the operator when passes become late, and when they are in time again.
-    fn judge(&mut self, takes_us: u64) {
+    fn report_lateness(&mut self, takes_us: u64) {
         let (was_late, is_late) = (self.late_us > 0, takes_us > self.pass_us);
         self.late_us = if is_late { takes_us } else { 0 };
         let scrub_seconds = self.pass_us / 1_000_000;
@@ -191,9 +193,10 @@ impl Scrub {
     }
 }
 
-impl Pass {
-    fn pay(&mut self, now_us: u64, work: u64) {
-        self.paid_us = self.paid_us.max(now_us.saturating_sub(CATCH_UP_US)) + scale(work, 1_000_000, self.rate);
+impl ScrubPass {
+    fn charge(&mut self, now_us: u64, work: u64) {
+        self.charged_until_us =
+            self.charged_until_us.max(now_us.saturating_sub(CATCH_UP_US)) + scale(work, 1_000_000, self.rate);
         self.sample.done += work;
     }
 }
@@ -212,13 +215,13 @@ mod tests {
     const TEN_TB: u64 = 10_000_000_000_000;
 
     /// Runs a pass over 10 TB for a minute from `from_us`, on a disk that reads so many MiB a tick. Returns the bytes read.
-    fn minute(scrub: &mut Scrub, from_us: u64, chunks_a_tick: u64) -> u64 {
+    fn minute(scrub: &mut ChunkScrubber, from_us: u64, chunks_a_tick: u64) -> u64 {
         let mut read = 0;
         for now_us in (from_us..from_us + 60_000_000).step_by(TICK_US as usize) {
             scrub.plan(Now::default().after(now_us), TEN_TB);
             for _ in 0..chunks_a_tick {
-                if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.paid_us <= now_us) {
-                    pass.pay(now_us, 1 << 20);
+                if let Some(pass) = scrub.pass.as_mut().filter(|pass| pass.charged_until_us <= now_us) {
+                    pass.charge(now_us, 1 << 20);
                     read += 1 << 20;
                 }
             }
@@ -228,7 +231,7 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
         assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
         let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
@@ -238,7 +241,7 @@ mod tests {
     fn default_period_leaves_a_large_drive_most_of_its_time() {
         // One of 16 cores, on a node with four equal drives. Returns days, and MB a second on each drive.
         let plan = |terabytes: u64| {
-            let mut scrub = Scrub::new((DAY_US, true), 16, Now::default());
+            let mut scrub = ChunkScrubber::new((DAY_US, true), 16, Now::default());
             let drive = terabytes * TEN_TB / 10;
             scrub.on_tick(Now::default().after(DAY_US), 0, [drive / 4, 4 * drive, drive / 16]);
             (scrub.pass_us / DAY_US, scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
@@ -248,9 +251,9 @@ mod tests {
 
     #[test]
     fn doubt_outlasts_a_pass_that_was_held_up_but_not_the_next_one() {
-        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
         minute(&mut scrub, DAY_US, 100);
-        scrub.note_pause();
+        scrub.on_pause();
         scrub.end(4 * DAY_US);
         assert!(scrub.expects_faults());
         minute(&mut scrub, 4 * DAY_US, 100);
@@ -260,7 +263,7 @@ mod tests {
 
     #[test]
     fn slow_disk_is_reported_unless_it_is_brief_and_so_is_its_recovery() {
-        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
+        let mut scrub = ChunkScrubber::new((DAY_US, false), 1, Now::default());
         for number in 0..15 {
             assert_eq!(scrub.late_seconds(), 0);
             minute(&mut scrub, DAY_US + number * 60_000_000, 2);

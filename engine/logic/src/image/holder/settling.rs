@@ -6,11 +6,11 @@ const QUIET_US: u64 = 2_000_000;
 
 /// Tracks whether a core has freed the stale chunks that it found at its start.
 #[derive(Debug, Default)]
-pub(super) struct Settling {
+pub(super) struct StartupCleanup {
     until_us: Option<u64>,
 }
 
-impl Settling {
+impl StartupCleanup {
     /// Chunks were found.
     pub fn begin(&mut self, now_us: u64) {
         self.until_us = Some(now_us + QUIET_US);
@@ -25,7 +25,7 @@ impl Settling {
         self.until_us.take_if(|until_us| now_us >= *until_us);
     }
 
-    pub fn is_over(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         self.until_us.is_none()
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use proto::ids::ObjectId;
 
-use super::object::{Chunk, Object};
-use crate::image::store::chunks::{ChunkId, Chunks};
+use super::object::{StoredChunk, StoredObject};
+use crate::image::store::chunks::{ChunkId, ChunkStore};
 use crate::image::store::slot::Slot;
 use crate::seam::mutant::Mutant;
 
@@ -19,11 +19,11 @@ pub(super) struct Spares {
 
 impl Spares {
     /// Gives a slot that was found on disk its place; the youngest must come first. Returns the bytes that the object gains.
-    pub fn place(&mut self, chunks: &mut Chunks, object: &mut Object, slot: Slot) -> u64 {
-        let is_same = |chunk: &Chunk| chunk.slot().is_none_or(|other| other.crc64 == slot.crc64);
+    pub fn place(&mut self, chunks: &mut ChunkStore, object: &mut StoredObject, slot: Slot) -> u64 {
+        let is_same = |chunk: &StoredChunk| chunk.slot().is_none_or(|other| other.crc64 == slot.crc64);
         match object.chunks.get_mut(slot.chunk as usize) {
-            Some(chunk @ Chunk::Missing) => {
-                *chunk = Chunk::Found(slot);
+            Some(chunk @ StoredChunk::Missing) => {
+                *chunk = StoredChunk::Unverified(slot);
                 return u64::from(slot.length);
             }
             Some(chunk) if is_same(chunk) && !Mutant::FreeOlderSlot.is_planted() => self.keep(slot),
@@ -36,13 +36,13 @@ impl Spares {
         self.slots.entry(slot.object).or_default().push(slot);
     }
 
-    pub fn has(&self, object: ObjectId) -> bool {
+    pub fn contains(&self, object: ObjectId) -> bool {
         self.slots.contains_key(&object)
     }
 
     /// The chunks that have any.
     pub fn chunks(&self) -> impl Iterator<Item = ChunkId> {
-        self.slots.values().flatten().map(ChunkId::of)
+        self.slots.values().flatten().map(ChunkId::from_slot)
     }
 
     /// Takes out the first spare of a chunk.
@@ -56,13 +56,13 @@ impl Spares {
     }
 
     /// The chunk has proved good.
-    pub fn free(&mut self, chunks: &mut Chunks, id: ChunkId) {
+    pub fn free(&mut self, chunks: &mut ChunkStore, id: ChunkId) {
         while let Some(slot) = self.take(id) {
             chunks.free(slot.extent);
         }
     }
 
-    pub fn free_all(&mut self, chunks: &mut Chunks, object: ObjectId) {
+    pub fn free_all(&mut self, chunks: &mut ChunkStore, object: ObjectId) {
         self.slots.remove(&object).into_iter().flatten().for_each(|slot| chunks.free(slot.extent));
     }
 }

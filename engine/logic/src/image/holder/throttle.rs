@@ -9,7 +9,7 @@
 use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 
-use crate::seam::io::Pace;
+use crate::seam::io::RepairPace;
 use crate::seam::limits::{COPY_BYTES_PER_SECOND, TICK_US};
 use crate::seam::small_map::SmallMap;
 
@@ -24,83 +24,83 @@ const SILENT_US: u64 = 2 * TICK_US;
 
 /// Delay-based congestion control for the fetches of repairs.
 #[derive(Debug, Default)]
-pub(super) struct Throttle {
-    pace: Pace,
+pub(super) struct RepairThrottle {
+    pace: RepairPace,
     drives: u64,
     bytes_per_second: u64, // the operator's cap for the node; 0 if there is none
-    capped_us: u64,        // the cap allows the next chunk from then on
-    owed_us: u64,          // the minimum rate demands it from then on
+    cap_until_us: u64,     // the cap allows the next chunk from then on
+    min_rate_due_us: u64,  // the minimum rate demands it from then on
     window: u64,
-    quickest_us: SmallMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
-    rested_us: u64,                                    // a window of less than a chunk is kept by resting until then
-    is_resting: bool,
+    base_latency_us: SmallMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
+    paused_until_us: u64, // a window of less than a chunk is kept by resting until then
+    is_paused: bool,
 }
 
-impl Throttle {
-    pub fn new(bytes_per_second: u64, drives: usize) -> Throttle {
-        Throttle { bytes_per_second, drives: drives as u64, ..Throttle::default() }
+impl RepairThrottle {
+    pub fn new(bytes_per_second: u64, drives: usize) -> RepairThrottle {
+        RepairThrottle { bytes_per_second, drives: drives as u64, ..RepairThrottle::default() }
     }
 
     /// The next repair measures anew, since lines and disks change.
-    pub fn set_pace(&mut self, pace: Pace) {
+    pub fn set_pace(&mut self, pace: RepairPace) {
         if pace.cores == 0 {
-            self.quickest_us.clear();
+            self.base_latency_us.clear();
             self.window = 0;
         }
         self.pace = pace;
     }
 
     /// Whether another chunk may be fetched beside those under way: their bytes, and the time of their last news.
-    pub fn allows(&self, now_us: u64, under_way: impl Iterator<Item = (u64, u64)>) -> bool {
-        let moving = under_way.filter(|(_, news_us)| now_us < news_us + SILENT_US);
+    pub fn allows(&self, now_us: u64, in_flight: impl Iterator<Item = (u64, u64)>) -> bool {
+        let moving = in_flight.filter(|(_, last_activity_us)| now_us < last_activity_us + SILENT_US);
         let weight: u64 = moving.map(|(bytes, _)| bytes.max(WEIGHT_MIN)).sum();
-        let is_behind = self.pace.bytes_per_second_min > 0 && now_us >= self.owed_us;
-        let has_room = match self.pace.is_idle || is_behind {
+        let is_behind = self.pace.bytes_per_second_min > 0 && now_us >= self.min_rate_due_us;
+        let has_capacity = match self.pace.is_idle || is_behind {
             true => weight < IDLE_WEIGHT,
-            false => weight < self.window() && now_us >= self.rested_us,
+            false => weight < self.window() && now_us >= self.paused_until_us,
         };
-        has_room && now_us >= self.capped_us
+        has_capacity && now_us >= self.cap_until_us
     }
 
     /// A chunk is asked for.
-    pub fn on_begun(&mut self, now_us: u64, bytes: u64) {
+    pub fn on_started(&mut self, now_us: u64, bytes: u64) {
         let cost = bytes * 1_000_000 * self.cores();
         if let Some(cost_us) = cost.checked_div(self.bytes_per_second) {
-            pay(&mut self.capped_us, now_us, cost_us);
+            charge(&mut self.cap_until_us, now_us, cost_us);
         }
         // Being ahead earns no credit for later.
         if let Some(cost_us) = cost.checked_div(self.pace.bytes_per_second_min) {
-            self.owed_us = self.owed_us.min(now_us + TICK_US);
-            pay(&mut self.owed_us, now_us, cost_us);
+            self.min_rate_due_us = self.min_rate_due_us.min(now_us + TICK_US);
+            charge(&mut self.min_rate_due_us, now_us, cost_us);
         }
     }
 
-    /// A chunk from another node, or from this one, is durable `took_us` after it was asked for. Rests never make
+    /// A chunk from another node, or from this one, is durable `elapsed_us` after it was asked for. Rests never make
     /// copying slower than `COPY_BYTES_PER_SECOND`.
-    pub fn on_done(&mut self, now_us: u64, (source, bytes): (Option<NodeId>, u64), took_us: u64) {
+    pub fn on_done(&mut self, now_us: u64, (source, bytes): (Option<NodeId>, u64), elapsed_us: u64) {
         if self.pace.is_idle {
             return;
         }
         let weight = bytes.max(WEIGHT_MIN);
         let window = self.window();
-        let quickest_us = self.quickest_us.entry((source, weight.ilog2())).or_insert(took_us);
-        *quickest_us = took_us.min(*quickest_us);
-        let queued = window * (took_us - *quickest_us) / took_us.max(1);
+        let base_latency_us = self.base_latency_us.entry((source, weight.ilog2())).or_insert(elapsed_us);
+        *base_latency_us = elapsed_us.min(*base_latency_us);
+        let queued = window * (elapsed_us - *base_latency_us) / elapsed_us.max(1);
         let step = weight.min(window) / 4;
         self.window = if queued < self.queued_max() { IDLE_WEIGHT.min(window + step) } else { window - step };
         if window < weight {
-            let cost_us = (took_us * weight / window).min(weight * 1_000_000 * self.cores() / COPY_BYTES_PER_SECOND);
-            pay(&mut self.rested_us, now_us.saturating_sub(took_us), cost_us);
-            self.is_resting = true;
+            let cost_us = (elapsed_us * weight / window).min(weight * 1_000_000 * self.cores() / COPY_BYTES_PER_SECOND);
+            charge(&mut self.paused_until_us, now_us.saturating_sub(elapsed_us), cost_us);
+            self.is_paused = true;
         }
     }
 
     /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an image would meet
     /// several.
-    pub fn take_rested(&mut self, now_us: u64) -> bool {
-        let has_rested = self.is_resting && now_us >= self.rested_us;
-        self.is_resting &= !has_rested;
-        has_rested
+    pub fn take_resumed(&mut self, now_us: u64) -> bool {
+        let has_resumed = self.is_paused && now_us >= self.paused_until_us;
+        self.is_paused &= !has_resumed;
+        has_resumed
     }
 
     fn window(&self) -> u64 {
@@ -117,7 +117,7 @@ impl Throttle {
 }
 
 /// On a quiet core only a tick ends a wait, so the time of one tick can be saved up.
-fn pay(until_us: &mut u64, now_us: u64, cost_us: u64) {
+fn charge(until_us: &mut u64, now_us: u64, cost_us: u64) {
     *until_us = (*until_us).max(now_us.saturating_sub(TICK_US)) + cost_us;
 }
 
@@ -127,26 +127,26 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    const LOADED: Pace = Pace { is_idle: false, cores: 1, bytes_per_second_min: 0 };
+    const LOADED: RepairPace = RepairPace { is_idle: false, cores: 1, bytes_per_second_min: 0 };
 
     /// Fetches chunks over a line, through a disk that does 200 MiB a second. After ten seconds, senders put a queue of
     /// `busy_us` before that disk. Returns MiB a second and the longest wait behind other chunks, for the next ten.
-    fn fetch(pace: Pace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
-        let mut throttle = Throttle { pace, ..Throttle::new(cap, 1) };
-        let mut under_way: Vec<(u64, u64)> = Vec::new();
+    fn fetch(pace: RepairPace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
+        let mut throttle = RepairThrottle { pace, ..RepairThrottle::new(cap, 1) };
+        let mut in_flight: Vec<(u64, u64)> = Vec::new();
         let (mut free_us, mut fetched, mut wait_us) = (0, 0, 0);
         for now_us in (0..20_000_000).step_by(500) {
             let counts = u64::from(now_us >= 10_000_000);
-            for (begun_us, _) in under_way.extract_if(.., |(_, done_us)| now_us >= *done_us) {
-                throttle.on_done(now_us, (None, MIB), now_us - begun_us);
+            for (started_us, _) in in_flight.extract_if(.., |(_, done_us)| now_us >= *done_us) {
+                throttle.on_done(now_us, (None, MIB), now_us - started_us);
                 fetched += counts;
             }
-            while throttle.allows(now_us, under_way.iter().map(|_| (MIB, now_us))) {
-                throttle.on_begun(now_us, MIB);
+            while throttle.allows(now_us, in_flight.iter().map(|_| (MIB, now_us))) {
+                throttle.on_started(now_us, MIB);
                 free_us = now_us.max(free_us);
                 wait_us = wait_us.max(counts * (free_us - now_us));
                 free_us += 5000;
-                under_way.push((now_us, free_us + trip_us + counts * busy_us));
+                in_flight.push((now_us, free_us + trip_us + counts * busy_us));
             }
         }
         (fetched / 10, wait_us)
@@ -154,10 +154,10 @@ mod tests {
 
     #[test]
     fn idle_cluster_copies_as_fast_as_the_disk_unless_there_is_a_cap() {
-        let idle = Pace { is_idle: true, ..LOADED };
+        let idle = RepairPace { is_idle: true, ..LOADED };
         assert_eq!(fetch(idle, 0, 0, 0).0, 200);
         assert_eq!(fetch(idle, 20 * MIB, 0, 0).0, 20);
-        assert_eq!(fetch(Pace { cores: 4, ..idle }, 20 * MIB, 0, 0).0, 5);
+        assert_eq!(fetch(RepairPace { cores: 4, ..idle }, 20 * MIB, 0, 0).0, 5);
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn busy_disk_is_left_to_the_senders_unless_there_is_a_minimum_rate() {
-        let hurried = Pace { bytes_per_second_min: 100 * MIB, ..LOADED };
+        let hurried = RepairPace { bytes_per_second_min: 100 * MIB, ..LOADED };
         assert!((10..=25).contains(&fetch(LOADED, 0, 0, 45_000).0));
         assert!((98..=110).contains(&fetch(hurried, 0, 0, 45_000).0));
         assert!((48..=50).contains(&fetch(hurried, 50 * MIB, 0, 45_000).0), "the cap comes first");
@@ -178,9 +178,9 @@ mod tests {
 
     #[test]
     fn end_of_a_rest_is_noticed_once_and_a_silent_node_stops_nothing() {
-        let mut throttle = Throttle { rested_us: 1_000_000, ..Throttle::default() };
+        let mut throttle = RepairThrottle { paused_until_us: 1_000_000, ..RepairThrottle::default() };
         throttle.on_done(1_002_000, (None, MIB), 2_000);
-        assert_eq!([1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_rested(now_us)), [false, true, false]);
-        assert!(Throttle::default().allows(SILENT_US, [(MIB, 0)].into_iter()));
+        assert_eq!([1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_resumed(now_us)), [false, true, false]);
+        assert!(RepairThrottle::default().allows(SILENT_US, [(MIB, 0)].into_iter()));
     }
 }

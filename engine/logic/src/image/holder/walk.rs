@@ -8,7 +8,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{drive_of, first_file};
 use crate::image::store::slot::Slot;
-use crate::seam::bookmark::{Place, Places};
+use crate::seam::bookmark::{BlockPosition, ScrubCursor};
 use crate::seam::mutant::Mutant;
 
 /// Bytes that are read without a pause from the fullest drive. Others get less, so that all end together.
@@ -18,36 +18,36 @@ const READS_MAX: usize = 16;
 /// Their bytes.
 const READING_BYTES_MAX: u64 = CHUNK_BYTES_MAX as u64;
 /// Slots of each drive that are looked at in one turn.
-const LOOKS_MAX: usize = 256;
+const SLOTS_PER_TURN_MAX: usize = 256;
 
 /// The walks of one pass.
 #[derive(Debug)]
-pub(super) enum Walks {
+pub(super) enum DriveScans {
     /// They begin at these places, once all files are known.
-    Due(Places),
-    Begun {
+    Due(ScrubCursor),
+    Running {
         births_end: u64,
-        walks: Vec<Walk>,
+        scans: Vec<DriveScan>,
     },
 }
 
 /// Over one drive.
 #[derive(Debug)]
-pub(super) struct Walk {
-    next: Place,
+pub(super) struct DriveScan {
+    next: BlockPosition,
     burst_bytes: u64,   // that are left
     reads: Vec<Slot>,   // under way, ascending
     refused: Vec<Slot>, // those of `reads` that must begin again
-    is_over: bool,
+    is_done: bool,
 }
 
-impl Walks {
+impl DriveScans {
     /// The chunks to read now. New bursts begin only if the pass `has_time`.
     pub fn advance(&mut self, drives: &Drives, has_time: bool, is_claimed: impl Fn(&Slot) -> bool) -> Vec<Slot> {
-        let (births_end, walks) = match self {
-            Walks::Begun { births_end, walks } => (*births_end, walks),
-            Walks::Due(places) => {
-                *self = Walks::begin(places, drives);
+        let (births_end, scans) = match self {
+            DriveScans::Running { births_end, scans } => (*births_end, scans),
+            DriveScans::Due(cursor) => {
+                *self = DriveScans::begin(cursor, drives);
                 return self.advance(drives, has_time, is_claimed);
             }
         };
@@ -55,68 +55,68 @@ impl Walks {
             |slot: &Slot| (slot.birth < births_end || Mutant::ScrubChasesSenders.is_planted()) && is_claimed(slot);
         let mut slots = Vec::new();
         if has_time {
-            walks.iter_mut().for_each(|walk| walk.repeat_refused(drives, &mut slots));
+            scans.iter_mut().for_each(|scan| scan.repeat_refused(drives, &mut slots));
         }
-        for (walk, (_, bytes)) in walks.iter_mut().zip(drives.stored()).filter(|(walk, _)| !walk.is_over) {
-            if has_time && walk.burst_bytes == 0 {
-                walk.burst_bytes = 1 + bytes / drives.fullest_bytes().div_ceil(BURST_BYTES).max(1);
+        for (scan, (_, bytes)) in scans.iter_mut().zip(drives.stored()).filter(|(scan, _)| !scan.is_done) {
+            if has_time && scan.burst_bytes == 0 {
+                scan.burst_bytes = 1 + bytes / drives.fullest_bytes().div_ceil(BURST_BYTES).max(1);
             }
-            walk.advance(drives, &is_due, &mut slots);
+            scan.advance(drives, &is_due, &mut slots);
         }
         slots
     }
 
     /// A read of `advance` has ended. One that the system refused has checked nothing, so it is repeated.
     pub fn on_read(&mut self, slot: &Slot, is_refused: bool) {
-        let Walks::Begun { walks, .. } = self else { return };
-        for walk in walks {
-            if is_refused && walk.reads.contains(slot) {
-                walk.refused.push(*slot);
+        let DriveScans::Running { scans, .. } = self else { return };
+        for scan in scans {
+            if is_refused && scan.reads.contains(slot) {
+                scan.refused.push(*slot);
             } else {
-                walk.reads.retain(|read| read.extent != slot.extent);
+                scan.reads.retain(|read| read.extent != slot.extent);
             }
         }
     }
 
-    pub fn are_over(&self) -> bool {
-        let Walks::Begun { walks, .. } = self else { return false };
-        let mut ends = walks.iter().map(|walk| walk.is_over && walk.reads.is_empty());
+    pub fn are_done(&self) -> bool {
+        let DriveScans::Running { scans, .. } = self else { return false };
+        let mut ends = scans.iter().map(|scan| scan.is_done && scan.reads.is_empty());
         if Mutant::ScrubEndsWithOneDrive.is_planted() { ends.any(|is| is) } else { ends.all(|is| is) }
     }
 
     /// Where the next process continues.
-    pub fn places(&self) -> Places {
+    pub fn cursor(&self) -> ScrubCursor {
         match self {
-            Walks::Due(places) => places.clone(),
-            Walks::Begun { births_end, walks } => {
-                let unread = |walk: &Walk| walk.reads.first().map_or(walk.next, place_of);
-                Places { births_end: Some(*births_end), of_drives: walks.iter().map(unread).collect() }
+            DriveScans::Due(cursor) => cursor.clone(),
+            DriveScans::Running { births_end, scans } => {
+                let unread = |scan: &DriveScan| scan.reads.first().map_or(scan.next, position_of);
+                ScrubCursor { births_end: Some(*births_end), positions: scans.iter().map(unread).collect() }
             }
         }
     }
 
-    fn begin(places: &Places, drives: &Drives) -> Walks {
-        let walks = drives.stored().map(|(drive, _)| {
-            let noted = places.of_drives.iter().find(|place| drive_of(place.file) == drive);
-            let next = noted.copied().unwrap_or(Place { file: first_file(drive), block: 0 });
-            Walk { next, burst_bytes: 0, reads: Vec::new(), refused: Vec::new(), is_over: false }
+    fn begin(cursor: &ScrubCursor, drives: &Drives) -> DriveScans {
+        let scans = drives.stored().map(|(drive, _)| {
+            let noted = cursor.positions.iter().find(|place| drive_of(place.file) == drive);
+            let next = noted.copied().unwrap_or(BlockPosition { file: first_file(drive), block: 0 });
+            DriveScan { next, burst_bytes: 0, reads: Vec::new(), refused: Vec::new(), is_done: false }
         });
-        Walks::Begun { births_end: places.births_end.unwrap_or(drives.births_end()), walks: walks.collect() }
+        DriveScans::Running { births_end: cursor.births_end.unwrap_or(drives.births_end()), scans: scans.collect() }
     }
 }
 
-impl Walk {
+impl DriveScan {
     fn advance(&mut self, drives: &Drives, is_due: &dyn Fn(&Slot) -> bool, slots: &mut Vec<Slot>) {
         if !self.may_read() {
             return;
         }
         let mut following = drives.slots_from(self.next.file, self.next.block);
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..SLOTS_PER_TURN_MAX {
             let Some(slot) = following.next() else {
-                self.is_over = true;
+                self.is_done = true;
                 return;
             };
-            self.next = Place { block: slot.extent.block + 1, ..place_of(&slot) };
+            self.next = BlockPosition { block: slot.extent.block + 1, ..position_of(&slot) };
             if is_due(&slot) {
                 self.burst_bytes = self.burst_bytes.saturating_sub(slot.length.into());
                 self.reads.push(slot);
@@ -146,6 +146,6 @@ impl Walk {
     }
 }
 
-fn place_of(slot: &Slot) -> Place {
-    Place { file: slot.extent.file, block: slot.extent.block }
+fn position_of(slot: &Slot) -> BlockPosition {
+    BlockPosition { file: slot.extent.file, block: slot.extent.block }
 }

@@ -1,6 +1,6 @@
 //! Tells ingests which of their batched images are whole here.
 
-use proto::ids::{Address, ObjectId};
+use proto::ids::{CoreAddress, ObjectId};
 use proto::peer::PeerMessage;
 use proto::runs::BATCH_IMAGES_MAX;
 
@@ -9,12 +9,12 @@ use crate::seam::io::Effect;
 
 /// Joins the reports that were made last, if one of them is for this ingest. So nothing waits, and no report can
 /// outlive a drive that fails.
-pub(super) fn tell(cx: &mut Context<'_>, ingest: Address, object: ObjectId) {
+pub(super) fn report(cx: &mut Context<'_>, ingest: CoreAddress, object: ObjectId) {
     for effect in cx.out.iter_mut().rev() {
-        let Effect::Send { to, message: PeerMessage::Whole { objects, .. }, .. } = effect else { break };
+        let Effect::Send { to, message: PeerMessage::StoredBatch { objects, .. }, .. } = effect else { break };
         if *to == ingest && objects.len() < BATCH_IMAGES_MAX {
             return objects.push(object);
         }
     }
-    cx.send(ingest, PeerMessage::Whole { objects: vec![object], incarnation: cx.view.incarnation });
+    cx.send(ingest, PeerMessage::StoredBatch { objects: vec![object], incarnation: cx.view.incarnation });
 }

@@ -10,11 +10,11 @@ use proto::limits::BLOCK_BYTES;
 
 use crate::image::store::slot::blocks_for;
 use crate::seam::io::{Body, BufId};
-use crate::seam::limits::CACHED_US;
+use crate::seam::limits::CACHE_TTL_US;
 
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
-pub struct Cache {
+pub struct ChunkCache {
     chunks: BTreeMap<(ObjectId, u64), (u64, Body)>, // (object, offset) -> (age, body)
     ages: BTreeMap<u64, (ObjectId, u64, u64)>,      // the same entries and when they came, oldest first
     next_age: u64,
@@ -22,10 +22,10 @@ pub struct Cache {
     bytes_max: u64,
 }
 
-impl Cache {
+impl ChunkCache {
     /// An empty cache that keeps at most `bytes_max` of buffers.
-    pub fn new(bytes_max: u64) -> Cache {
-        Cache { chunks: BTreeMap::new(), ages: BTreeMap::new(), next_age: 0, bytes: 0, bytes_max }
+    pub fn new(bytes_max: u64) -> ChunkCache {
+        ChunkCache { chunks: BTreeMap::new(), ages: BTreeMap::new(), next_age: 0, bytes: 0, bytes_max }
     }
 
     /// Keeps a chunk; takes over the caller's hold. What must be released instead goes to `released`.
@@ -41,10 +41,10 @@ impl Cache {
         }
     }
 
-    /// Forgets the chunks that are older than `CACHED_US`.
+    /// Forgets the chunks that are older than `CACHE_TTL_US`.
     pub fn expire(&mut self, now_us: u64, released: &mut Vec<BufId>) {
         while let Some((_, &(object, offset, since_us))) = self.ages.first_key_value()
-            && now_us >= since_us + CACHED_US
+            && now_us >= since_us + CACHE_TTL_US
         {
             self.remove_one(object, offset, released);
         }
@@ -89,7 +89,7 @@ fn size(body: &Body) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{CACHED_US, Cache};
+    use super::{CACHE_TTL_US, ChunkCache};
     use crate::seam::io::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
 
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn each_hold_comes_back_once_and_the_bound_is_kept() {
-        let (mut cache, mut released) = (Cache::new(3 * 4096), Vec::new());
+        let (mut cache, mut released) = (ChunkCache::new(3 * 4096), Vec::new());
         for n in 1..=4 {
             cache.insert(0, object(n), 0, body(n), &mut released);
         }
@@ -118,18 +118,18 @@ mod tests {
 
     #[test]
     fn old_chunks_leave_a_cache_that_is_not_full() {
-        let (mut cache, mut released) = (Cache::new(1 << 20), Vec::new());
+        let (mut cache, mut released) = (ChunkCache::new(1 << 20), Vec::new());
         cache.insert(10, object(1), 0, body(1), &mut released);
         cache.insert(20, object(2), 0, body(2), &mut released);
-        cache.expire(9 + CACHED_US, &mut released);
+        cache.expire(9 + CACHE_TTL_US, &mut released);
         assert!(released.is_empty());
-        cache.expire(10 + CACHED_US, &mut released);
+        cache.expire(10 + CACHE_TTL_US, &mut released);
         assert_eq!((released.as_slice(), cache.bytes()), ([BufId(1)].as_slice(), 4096));
     }
 
     #[test]
     fn newest_chunk_stays_however_small_the_cache_is() {
-        let (mut cache, mut released) = (Cache::new(0), Vec::new());
+        let (mut cache, mut released) = (ChunkCache::new(0), Vec::new());
         cache.insert(0, object(1), 0, body(7), &mut released);
         assert!(released.is_empty() && cache.get(object(1), 0).is_some());
         cache.insert(0, object(2), 0, body(8), &mut released);

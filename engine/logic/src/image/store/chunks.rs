@@ -11,14 +11,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proto::ids::{Address, ObjectId, RequestId};
+use proto::ids::{CoreAddress, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::image::store::cache::Cache;
+use crate::image::store::cache::ChunkCache;
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{chunk_length, drive_of};
 use crate::image::store::slot::{Slot, blocks_for};
-use crate::image::store::space::FileStep;
+use crate::image::store::space::FileAction;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, BufId, DiskError, DriveId, Effect, Extent, FileId, Ticket};
 use crate::seam::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
@@ -32,7 +32,7 @@ pub(crate) struct ChunkId {
 }
 
 impl ChunkId {
-    pub fn of(slot: &Slot) -> ChunkId {
+    pub fn from_slot(slot: &Slot) -> ChunkId {
         ChunkId { object: slot.object, number: slot.chunk }
     }
 
@@ -52,7 +52,7 @@ pub(crate) enum ReadPurpose {
     /// Receivers that are connected here.
     Deliver { object: ObjectId, offset: u64 },
     /// Another core that lacks the bytes.
-    Fetch { to: Address, request: RequestId, object: ObjectId, offset: u64 },
+    Fetch { to: CoreAddress, request: RequestId, object: ObjectId, offset: u64 },
     /// To check that it is still what was written.
     Scrub,
     /// To check whether the bytes of a slot that was found at start reached the disk.
@@ -71,9 +71,9 @@ pub(crate) enum ReadPurpose {
 
 /// Why a chunk was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unread {
+pub(crate) enum ChunkReadError {
     /// What lies in its slot is not what was written, or an operator has given it up.
-    Rotten,
+    Corrupt,
     /// The drive reported an error or is late, or the file is forbidden. This says nothing about the bytes.
     Failed,
     /// The system did not let it happen now. This says nothing about the bytes.
@@ -82,27 +82,27 @@ pub(crate) enum Unread {
 
 /// The chunk store of one core.
 #[derive(Debug)]
-pub(crate) struct Chunks {
-    pub space: Drives,
-    cache: Cache,
+pub(crate) struct ChunkStore {
+    pub drives: Drives,
+    cache: ChunkCache,
     waiting: VecDeque<(ChunkId, Body)>, // for their turn, or for a file with room
     writing: BTreeMap<Ticket, Vec<(ChunkId, Slot)>>,
     small_writes: usize, // of `writing`
     reads: BTreeMap<Ticket, (Slot, ReadPurpose)>,
-    pins: BTreeMap<(FileId, u32), Pin>, // by first block of the extent
+    pins: BTreeMap<(FileId, u32), ExtentPin>, // by first block of the extent
 }
 
 #[derive(Debug, Default)]
-struct Pin {
+struct ExtentPin {
     readers: u32,
-    doomed: Option<Extent>, // freed while being read
+    pending_free: Option<Extent>, // freed while being read
 }
 
-impl Chunks {
-    pub fn new(space: Drives, cache_bytes: u64) -> Chunks {
-        Chunks {
-            space,
-            cache: Cache::new(cache_bytes),
+impl ChunkStore {
+    pub fn new(drives: Drives, cache_bytes: u64) -> ChunkStore {
+        ChunkStore {
+            drives,
+            cache: ChunkCache::new(cache_bytes),
             waiting: VecDeque::new(),
             writing: BTreeMap::new(),
             small_writes: 0,
@@ -147,18 +147,18 @@ impl Chunks {
     pub fn on_written(&mut self, ticket: Ticket) -> Vec<(ChunkId, Slot)> {
         let Some(written) = self.writing.remove(&ticket) else { return Vec::new() };
         self.small_writes -= usize::from(is_small(&written[0].1));
-        written.iter().for_each(|(_, slot)| self.space.note_written(*slot));
+        written.iter().for_each(|(_, slot)| self.drives.on_written(*slot));
         written
     }
 
     /// Retires a drive, and abandons the writes that are under way on it. Returns their chunks.
     pub fn retire(&mut self, drive: DriveId) -> Vec<(Ticket, ChunkId)> {
-        self.space.retire(drive);
+        self.drives.retire(drive);
         let mut abandoned = Vec::new();
         for (ticket, chunks) in self.writing.extract_if(.., |_, chunks| drive_of(chunks[0].1.extent.file) == drive) {
             self.small_writes -= usize::from(is_small(&chunks[0].1));
             for (id, slot) in chunks {
-                self.space.free(slot.extent);
+                self.drives.free(slot.extent);
                 abandoned.push((ticket, id));
             }
         }
@@ -167,13 +167,13 @@ impl Chunks {
 
     /// Time passes: learns more about the drives that fail.
     pub fn probe(&mut self, cx: &mut Context<'_>) {
-        for slot in self.space.take_probes() {
+        for slot in self.drives.take_probes() {
             self.read(cx, slot, ReadPurpose::Probe);
         }
     }
 
     /// The chunks that are being written.
-    pub fn under_way(&self) -> Vec<(ChunkId, Slot)> {
+    pub fn in_flight(&self) -> Vec<(ChunkId, Slot)> {
         self.writing.values().flatten().copied().collect()
     }
 
@@ -190,28 +190,28 @@ impl Chunks {
     /// Asks for what the inputs so far made due.
     pub fn turn(&mut self, cx: &mut Context<'_>) {
         self.start_waiting(cx);
-        while let Some(step) = self.space.take_step() {
+        while let Some(step) = self.drives.take_action() {
             cx.out.push(match step {
-                FileStep::Create(file) => Effect::FileCreate { file, reserve_bytes: self.space.reserve_bytes() },
-                FileStep::Open(file) => Effect::FileOpen {
+                FileAction::Create(file) => Effect::FileCreate { file, reserve_bytes: self.drives.reserve_bytes() },
+                FileAction::Open(file) => Effect::FileOpen {
                     file,
-                    signature: self.space.signature(file),
-                    reserve_bytes: self.space.reserve_bytes(),
+                    signature: self.drives.signature(file),
+                    reserve_bytes: self.drives.reserve_bytes(),
                 },
-                FileStep::Close(file, table) => {
-                    Effect::FileClose { file, signature: self.space.signature(file), table, is_list: false }
+                FileAction::Close(file, table) => {
+                    Effect::FileClose { file, signature: self.drives.signature(file), table, is_list: false }
                 }
-                FileStep::List(file, table) => {
-                    Effect::FileClose { file, signature: self.space.signature(file), table, is_list: true }
+                FileAction::List(file, table) => {
+                    Effect::FileClose { file, signature: self.drives.signature(file), table, is_list: true }
                 }
-                FileStep::Remove(file) => Effect::FileRemove { file },
+                FileAction::Remove(file) => Effect::FileRemove { file },
             });
         }
-        while let Some(mut extents) = self.space.take_overwrite(cx.now.mono_us) {
+        while let Some(mut extents) = self.drives.take_overwrite(cx.now.mono_us) {
             if Mutant::OverwriteNeighbour.is_planted() {
                 extents[0].blocks += 1;
             }
-            cx.out.push(Effect::Overwrite { extents, reserve_bytes: self.space.reserve_bytes() });
+            cx.out.push(Effect::Overwrite { extents, reserve_bytes: self.drives.reserve_bytes() });
         }
     }
 
@@ -221,7 +221,7 @@ impl Chunks {
     }
 
     /// Keeps a chunk in memory; takes over its hold.
-    pub fn keep(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64, body: Body) {
+    pub fn add_to_cache(&mut self, cx: &mut Context<'_>, object: ObjectId, offset: u64, body: Body) {
         if !Mutant::CacheKeepsCredit.is_planted() {
             cx.out.push(Effect::Cached { buf: body.buf });
         }
@@ -251,42 +251,42 @@ impl Chunks {
         cx: &mut Context<'_>,
         ticket: Ticket,
         result: Result<Body, DiskError>,
-    ) -> (Slot, ReadPurpose, Result<Body, Unread>) {
+    ) -> (Slot, ReadPurpose, Result<Body, ChunkReadError>) {
         let (slot, purpose) = self.reads.remove(&ticket).expect("a completion of what was asked for");
-        let read = self.judge(cx, &slot, purpose, result);
+        let read = self.check_read(cx, &slot, purpose, result);
         let place = (slot.extent.file, slot.extent.block);
         let pin = self.pins.get_mut(&place).expect("a read pins its extent");
         pin.readers -= 1;
         if pin.readers == 0
-            && let Some(extent) = self.pins.remove(&place).expect("it was there a line above").doomed
+            && let Some(extent) = self.pins.remove(&place).expect("it was there a line above").pending_free
         {
-            self.space.free(extent);
+            self.drives.free(extent);
         }
         (slot, purpose, read)
     }
 
-    fn judge(
+    fn check_read(
         &mut self,
         cx: &mut Context<'_>,
         slot: &Slot,
         purpose: ReadPurpose,
         result: Result<Body, DiskError>,
-    ) -> Result<Body, Unread> {
+    ) -> Result<Body, ChunkReadError> {
         let body = match result {
             Ok(body) => body,
-            Err(DiskError::Refused) if Mutant::RefusedIsRot.is_planted() => return Err(Unread::Rotten),
-            Err(DiskError::Refused) => return Err(Unread::Refused),
+            Err(DiskError::Refused) if Mutant::RefusedIsCorruption.is_planted() => return Err(ChunkReadError::Corrupt),
+            Err(DiskError::Refused) => return Err(ChunkReadError::Refused),
             // An order to give up does not count: its remedy loses nothing.
             Err(DiskError::Forbidden) => {
-                self.space.note_unreadable(slot);
-                return Err(Unread::Failed);
+                self.drives.mark_unreadable(slot);
+                return Err(ChunkReadError::Failed);
             }
             Err(DiskError::Unreadable | DiskError::NoSpace) => {
-                let is_given_up = self.space.note_unreadable(slot) || Mutant::ErrorIsRot.is_planted();
-                return Err(if is_given_up { Unread::Rotten } else { Unread::Failed });
+                let is_given_up = self.drives.mark_unreadable(slot) || Mutant::ErrorIsCorruption.is_planted();
+                return Err(if is_given_up { ChunkReadError::Corrupt } else { ChunkReadError::Failed });
             }
         };
-        self.space.note_readable(slot.extent);
+        self.drives.mark_readable(slot.extent);
         let is_sent_on = purpose != ReadPurpose::Verify;
         let is_right = (body.length, body.crc32, body.crc64) == (slot.length, slot.crc32, slot.crc64);
         if is_right || is_sent_on && Mutant::SkipChunkChecksum.is_planted() {
@@ -294,7 +294,7 @@ impl Chunks {
         }
         tracing::error!(image = %slot.object.image, chunk = slot.chunk, ?slot.extent, "a chunk on disk has other bytes than were written");
         cx.release(body.buf);
-        Err(Unread::Rotten)
+        Err(ChunkReadError::Corrupt)
     }
 
     /// Bytes of buffers in the cache.
@@ -321,28 +321,28 @@ impl Chunks {
     pub fn free(&mut self, extent: Extent) {
         match self.pins.get_mut(&(extent.file, extent.block)) {
             Some(pin) => {
-                assert!(pin.doomed.is_none(), "freed twice: {extent:?}");
-                pin.doomed = Some(extent);
+                assert!(pin.pending_free.is_none(), "freed twice: {extent:?}");
+                pin.pending_free = Some(extent);
             }
-            None => self.space.free(extent),
+            None => self.drives.free(extent),
         }
     }
 
     /// Chunks that wait for a file that cannot be made now. Smaller ones may still have room. While a file is drained, only its own
     /// chunks give up, and not while one of them is about to make room.
-    pub fn take_hopeless(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
+    pub fn take_unplaceable(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
         if self.writing.values().flatten().any(|(id, _)| is_moved(*id)) {
             return Vec::new();
         }
-        let Some(blocks) = self.space.give_up() else { return Vec::new() };
-        let is_draining = self.space.draining().is_some();
-        let (hopeless, waiting) =
+        let Some(blocks) = self.drives.give_up() else { return Vec::new() };
+        let is_draining = self.drives.draining().is_some();
+        let (unplaceable, waiting) =
             std::mem::take(&mut self.waiting).into_iter().partition::<VecDeque<_>, _>(|(id, body)| {
                 blocks_for(body.length) >= blocks && (!is_draining || is_moved(*id))
             });
         self.waiting = waiting;
-        release(cx, &hopeless.iter().map(|(_, body)| body.buf).collect::<Vec<_>>());
-        hopeless.into_iter().map(|(id, _)| id).collect()
+        release(cx, &unplaceable.iter().map(|(_, body)| body.buf).collect::<Vec<_>>());
+        unplaceable.into_iter().map(|(id, _)| id).collect()
     }
 
     fn start_waiting(&mut self, cx: &mut Context<'_>) {
@@ -354,7 +354,7 @@ impl Chunks {
                 return !self.start(cx, &[(id, body)]);
             }
             let is_next =
-                self.small_writes < SMALL_WRITES_MAX * self.space.count() && blocks + needed <= SMALL_WRITE_BLOCKS;
+                self.small_writes < SMALL_WRITES_MAX * self.drives.count() && blocks + needed <= SMALL_WRITE_BLOCKS;
             if is_next {
                 blocks += needed;
                 small.push((id, body));
@@ -371,7 +371,7 @@ impl Chunks {
     /// Writes chunks next to each other. Returns false if no open file has room.
     fn start(&mut self, cx: &mut Context<'_>, chunks: &[(ChunkId, Body)]) -> bool {
         let blocks = chunks.iter().map(|(_, body)| blocks_for(body.length)).sum();
-        let Some(extent) = self.space.allocate(blocks, blocks_for(chunks[0].1.length) <= SMALL_CHUNK_BLOCKS) else {
+        let Some(extent) = self.drives.allocate(blocks, blocks_for(chunks[0].1.length) <= SMALL_CHUNK_BLOCKS) else {
             return false;
         };
         let mut block = extent.block;
@@ -384,14 +384,14 @@ impl Chunks {
                 crc32: body.crc32,
                 crc64: body.crc64,
                 extent: Extent { file: extent.file, block, blocks },
-                birth: self.space.next_birth(),
+                birth: self.drives.next_birth(),
             };
             block += blocks;
             (id, slot)
         });
         let slots: Vec<(ChunkId, Slot)> = slots.collect();
         let ticket = cx.tickets.next();
-        let parts = chunks.iter().zip(&slots).map(|((_, body), (_, slot))| (body.buf, self.space.encode(slot)));
+        let parts = chunks.iter().zip(&slots).map(|((_, body), (_, slot))| (body.buf, self.drives.encode(slot)));
         cx.out.push(Effect::ChunkWrite { ticket, extent, chunks: parts.collect() });
         self.small_writes += usize::from(is_small(&slots[0].1));
         self.writing.insert(ticket, slots);

@@ -1,44 +1,44 @@
 //! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
 
-use crate::image::store::space::Space;
+use crate::image::store::space::DriveSpace;
 use crate::seam::io::{DriveId, Extent, FileId};
 
 /// One core's view of one drive: its files, its space and its health.
 #[derive(Debug)]
-pub(super) struct Drive {
+pub(super) struct StoreDrive {
     pub id: DriveId,
     pub path: String,
     pub marker_id: String,
-    pub space: Space,
-    pub faults: Faults,
+    pub space: DriveSpace,
+    pub faults: DriveHealth,
 }
 
-impl Drive {
-    pub fn writable(&mut self) -> Option<&mut Space> {
+impl StoreDrive {
+    pub fn writable(&mut self) -> Option<&mut DriveSpace> {
         self.faults.takes_writes().then_some(&mut self.space)
     }
 }
 
 /// What fails on it.
 #[derive(Debug, Default)]
-pub(super) struct Faults {
+pub(super) struct DriveHealth {
     pub is_retired: bool,
     pub is_given_up: bool, // a chunk was, and no read has succeeded since
     pub unreadable: usize, // chunks
-    pub probe: Option<Probe>,
+    pub probe: Option<DriveProbe>,
     pub rescan: Option<Rescan>,
 }
 
 /// A chunk whose last read failed.
 #[derive(Debug)]
-pub(super) struct Unreadable {
+pub(super) struct UnreadableChunk {
     pub extent: Extent,
     pub is_given_up: bool, // if the next read fails, too
 }
 
 /// Reads a drive's chunks in batches, for as long as each batch has a failure.
 #[derive(Debug, Default)]
-pub(super) struct Probe {
+pub(super) struct DriveProbe {
     pub file: FileId,
     pub block: u32,
     pub reads: usize,  // under way
@@ -51,23 +51,23 @@ pub(super) struct Rescan {
     pub is_listed: bool,
     pub due_us: Option<u64>, // `None` during a scan
     pub wait_us: u64,
-    pub order: Order,
-    pub is_loading: bool,      // none has failed: the start left them for later
-    pub is_incomplete: bool,   // none has failed: some are absent
-    pub whole_us: Option<u64>, // since when the core has lacked nothing all the same
+    pub give_up: GiveUpState,
+    pub is_loading: bool,               // none has failed: the start left them for later
+    pub is_incomplete: bool,            // none has failed: some are absent
+    pub complete_since_us: Option<u64>, // since when the core has lacked nothing all the same
 }
 
 /// How far an operator's order to give up these files is carried out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum GiveUpState {
     #[default]
     None,
-    Given,
+    Requested,
     Scanning,
     Done,
 }
 
-impl Faults {
+impl DriveHealth {
     /// Without a list of its files, a new one could take the name of an old one.
     pub fn takes_writes(&self) -> bool {
         !self.is_retired && self.rescan.as_ref().is_none_or(|rescan| rescan.is_listed)

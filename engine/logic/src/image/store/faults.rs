@@ -9,18 +9,18 @@
 
 use proto::condition::FailedDrive;
 
-use crate::image::store::drive::{Drive, Faults, Order, Unreadable};
+use crate::image::store::drive::{DriveHealth, GiveUpState, StoreDrive, UnreadableChunk};
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::seam::context::Context;
-use crate::seam::io::{DriveId, Effect, Extent, FileId, Scanned};
-use crate::seam::limits::{ABSENT_FORGET_US, PROBE_READS, REREAD_US, RESCAN_US_MAX};
+use crate::seam::io::{DriveId, DriveScanResult, Effect, Extent, FileId};
+use crate::seam::limits::{ABSENT_FORGET_US, PROBE_READS, READ_RETRY_US, RESCAN_US_MAX};
 use crate::seam::mutant::Mutant;
 
 impl Drives {
     /// Whether a chunk may stay where it is.
-    pub fn is_sound(&self, slot: &Slot) -> bool {
+    pub fn is_healthy(&self, slot: &Slot) -> bool {
         !self.is_retired(slot) && !self.is_unreadable(slot)
     }
 
@@ -30,7 +30,7 @@ impl Drives {
     }
 
     pub fn is_file_retired(&self, file: FileId) -> bool {
-        self.drives[self.place(drive_of(file))].faults.is_retired
+        self.drives[self.index_of(drive_of(file))].faults.is_retired
     }
 
     pub fn has_retired(&self) -> bool {
@@ -60,12 +60,12 @@ impl Drives {
     /// Whether a chunk that seems to be missing may be in a file that was not read.
     pub fn may_hide_chunks(&self) -> bool {
         let mut rescans = self.drives.iter().filter_map(|drive| drive.faults.rescan.as_ref());
-        rescans.any(|rescan| rescan.order != Order::Done) && !Mutant::UnscannedIsLost.is_planted()
+        rescans.any(|rescan| rescan.give_up != GiveUpState::Done) && !Mutant::UnscannedIsLost.is_planted()
     }
 
     /// For the node's status.
     pub fn failed(&self) -> Vec<FailedDrive> {
-        let describe = |Drive { path, marker_id, faults, .. }: &Drive| {
+        let describe = |StoreDrive { path, marker_id, faults, .. }: &StoreDrive| {
             let misses_files = faults.rescan.as_ref().is_some_and(|rescan| !rescan.is_loading);
             (faults.is_retired || faults.is_given_up || faults.fails_reads() || misses_files).then(|| {
                 let mut failed = FailedDrive::default();
@@ -85,14 +85,14 @@ impl Drives {
     }
 
     /// A read has failed. Returns whether an operator has given the chunk up.
-    pub fn note_unreadable(&mut self, slot: &Slot) -> bool {
+    pub fn mark_unreadable(&mut self, slot: &Slot) -> bool {
         let chunks = self.unreadable.entry(slot.object).or_default();
         if let Some(known) = chunks.iter().find(|chunk| chunk.extent == slot.extent) {
             let is_given_up = known.is_given_up;
             self.faults_mut(drive_of(slot.extent.file)).is_given_up |= is_given_up;
             return is_given_up;
         }
-        chunks.push(Unreadable { extent: slot.extent, is_given_up: false });
+        chunks.push(UnreadableChunk { extent: slot.extent, is_given_up: false });
         let faults = self.faults_mut(drive_of(slot.extent.file));
         faults.unreadable += 1;
         faults.probe.get_or_insert_default();
@@ -100,7 +100,7 @@ impl Drives {
     }
 
     /// A read has succeeded.
-    pub fn note_readable(&mut self, extent: Extent) {
+    pub fn mark_readable(&mut self, extent: Extent) {
         self.faults_mut(drive_of(extent.file)).is_given_up = false;
         self.forget_unreadable(extent);
     }
@@ -125,17 +125,17 @@ impl Drives {
         for rescan in
             self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut()).filter(|rescan| !rescan.is_loading)
         {
-            rescan.order = if Mutant::GiveUpUnread.is_planted() { Order::Done } else { Order::Given };
+            rescan.give_up = if Mutant::GiveUpUnread.is_planted() { GiveUpState::Done } else { GiveUpState::Requested };
         }
     }
 
     /// Stops waiting for absent files once the core has lacked nothing for a while: the log names no chunk of them.
     pub fn forget_absent_files(&mut self, lacks_nothing: bool, now_us: u64) {
         let rescans = self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut());
-        for rescan in rescans.filter(|rescan| rescan.is_incomplete && rescan.order == Order::default()) {
-            rescan.whole_us = rescan.whole_us.or(Some(now_us)).filter(|_| lacks_nothing);
-            if rescan.whole_us.is_some_and(|since_us| now_us >= since_us + ABSENT_FORGET_US) {
-                rescan.order = Order::Given;
+        for rescan in rescans.filter(|rescan| rescan.is_incomplete && rescan.give_up == GiveUpState::default()) {
+            rescan.complete_since_us = rescan.complete_since_us.or(Some(now_us)).filter(|_| lacks_nothing);
+            if rescan.complete_since_us.is_some_and(|since_us| now_us >= since_us + ABSENT_FORGET_US) {
+                rescan.give_up = GiveUpState::Requested;
             }
         }
     }
@@ -144,11 +144,10 @@ impl Drives {
     /// that has lost its contents may still return what was written since.
     pub fn sample(&self, count: usize) -> Vec<Slot> {
         let mut sample = Vec::new();
-        for Drive { space, .. } in &self.drives {
-            let looked_at = space.files.keys().step_by(space.files.len().div_ceil(count).max(1));
+        for StoreDrive { space, .. } in &self.drives {
+            let sampled = space.files.keys().step_by(space.files.len().div_ceil(count).max(1));
             // The next file with chunks stands in for an empty one.
-            let mut files =
-                Vec::from_iter(looked_at.filter_map(|&id| Some(space.slots_from(id, 0).next()?.extent.file)));
+            let mut files = Vec::from_iter(sampled.filter_map(|&id| Some(space.slots_from(id, 0).next()?.extent.file)));
             files.dedup();
             for &file in &files {
                 let mut slots = Vec::from_iter(space.slots_from(file, 0).take_while(|slot| slot.extent.file == file));
@@ -162,7 +161,7 @@ impl Drives {
     /// The chunks to probe now. Report each to `on_probed`.
     pub fn take_probes(&mut self) -> Vec<Slot> {
         let mut slots = Vec::new();
-        for Drive { space, faults, .. } in &mut self.drives {
+        for StoreDrive { space, faults, .. } in &mut self.drives {
             faults.probe.take_if(|probe| probe.reads == 0 && probe.is_over);
             let Some(probe) = faults.probe.as_mut().filter(|probe| probe.reads == 0) else { continue };
             probe.is_over = true;
@@ -184,12 +183,12 @@ impl Drives {
 
     /// Begins the scans that are due.
     pub fn rescan(&mut self, cx: &mut Context<'_>) {
-        for Drive { id, faults, .. } in &mut self.drives {
+        for StoreDrive { id, faults, .. } in &mut self.drives {
             let Some(rescan) = &mut faults.rescan else { continue };
-            let skips_errors = rescan.order == Order::Given;
+            let skips_errors = rescan.give_up == GiveUpState::Requested;
             if rescan.due_us.take_if(|due_us| skips_errors || cx.now.mono_us >= *due_us).is_some() {
                 if skips_errors {
-                    rescan.order = Order::Scanning;
+                    rescan.give_up = GiveUpState::Scanning;
                 }
                 cx.out.push(Effect::DriveScan { drive: *id, skips_errors });
             }
@@ -197,31 +196,33 @@ impl Drives {
     }
 
     /// A scan has ended.
-    pub fn on_scanned(&mut self, drive: DriveId, scanned: Scanned, now_us: u64) {
-        let at = self.place(drive);
-        let Drive { space, faults, .. } = &mut self.drives[at];
+    pub fn on_scanned(&mut self, drive: DriveId, scanned: DriveScanResult, now_us: u64) {
+        let at = self.index_of(drive);
+        let StoreDrive { space, faults, .. } = &mut self.drives[at];
         let mut rescan = faults.rescan.take().unwrap_or_default();
-        rescan.is_loading = matches!(scanned, Scanned::Loading { .. });
-        rescan.is_incomplete = matches!(scanned, Scanned::Incomplete { .. });
-        rescan.is_listed |= scanned != Scanned::Nothing;
-        if let Scanned::Partly { last } | Scanned::Loading { last } | Scanned::Incomplete { last: Some(last) } = scanned
+        rescan.is_loading = matches!(scanned, DriveScanResult::Loading { .. });
+        rescan.is_incomplete = matches!(scanned, DriveScanResult::Incomplete { .. });
+        rescan.is_listed |= scanned != DriveScanResult::Nothing;
+        if let DriveScanResult::Partly { last }
+        | DriveScanResult::Loading { last }
+        | DriveScanResult::Incomplete { last: Some(last) } = scanned
         {
             space.number_files_from(FileId(last.0 + 1));
         }
-        if rescan.order == Order::Scanning {
-            rescan.order = Order::Done;
+        if rescan.give_up == GiveUpState::Scanning {
+            rescan.give_up = GiveUpState::Done;
         }
-        rescan.wait_us = (rescan.wait_us + REREAD_US).min(RESCAN_US_MAX);
+        rescan.wait_us = (rescan.wait_us + READ_RETRY_US).min(RESCAN_US_MAX);
         rescan.due_us = Some(if rescan.is_loading { now_us } else { now_us + rescan.wait_us });
-        faults.rescan = (scanned != Scanned::All).then_some(rescan);
+        faults.rescan = (scanned != DriveScanResult::All).then_some(rescan);
     }
 
-    fn faults_of(&self, slot: &Slot) -> &Faults {
-        &self.drives[self.place(drive_of(slot.extent.file))].faults
+    fn faults_of(&self, slot: &Slot) -> &DriveHealth {
+        &self.drives[self.index_of(drive_of(slot.extent.file))].faults
     }
 
-    fn faults_mut(&mut self, drive: DriveId) -> &mut Faults {
-        let at = self.place(drive);
+    fn faults_mut(&mut self, drive: DriveId) -> &mut DriveHealth {
+        let at = self.index_of(drive);
         &mut self.drives[at].faults
     }
 }

@@ -8,9 +8,9 @@ use crate::seam::io::Extent;
 
 /// The block allocator of one chunk file.
 #[derive(Debug)]
-pub(super) struct File {
+pub(super) struct FileAllocator {
     pub signature: u64,
-    pub stage: Stage,
+    pub state: ChunkFileState,
     free: BTreeMap<u32, u32>, // first block -> blocks; no two touch
     pub free_blocks: u32,     // sum over `free`
     pub free_chunks: u32,     // how many of the largest chunks fit into `free`
@@ -21,7 +21,7 @@ pub(super) struct File {
 
 /// See `space`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum ChunkFileState {
     Closed,
     Opening,
     Open,
@@ -29,12 +29,12 @@ pub(super) enum Stage {
     Closing,
 }
 
-impl File {
-    pub fn new(signature: u64) -> File {
+impl FileAllocator {
+    pub fn new(signature: u64) -> FileAllocator {
         let free = BTreeMap::from([(0, FILE_BLOCKS)]);
-        File {
+        FileAllocator {
             signature,
-            stage: Stage::Opening,
+            state: ChunkFileState::Opening,
             free,
             free_blocks: FILE_BLOCKS,
             free_chunks: FILE_BLOCKS / CHUNK_BLOCKS,
@@ -46,47 +46,51 @@ impl File {
 
     pub fn close(&mut self) {
         self.run_blocks = self.longest_run();
-        self.stage = Stage::Closed;
+        self.state = ChunkFileState::Closed;
     }
 
     /// The most free blocks in a row.
     pub fn longest_run(&self) -> u32 {
-        if self.stage == Stage::Closed { self.run_blocks } else { self.free.values().copied().max().unwrap_or(0) }
+        if self.state == ChunkFileState::Closed {
+            self.run_blocks
+        } else {
+            self.free.values().copied().max().unwrap_or(0)
+        }
     }
 
     /// Free blocks that the largest chunks cannot use.
-    pub fn scattered_blocks(&self) -> u32 {
+    pub fn fragmented_blocks(&self) -> u32 {
         self.free_blocks - self.free_chunks * CHUNK_BLOCKS
     }
 
     /// The stretch with the most of those, and at most `used_max` other blocks in use. Returns their number, too.
-    pub fn most_scattered(&self, used_max: u32) -> (u32, Range<u32>) {
+    pub fn most_fragmented(&self, used_max: u32) -> (u32, Range<u32>) {
         let mut best = (0, 0..0);
-        let (mut free, mut scattered) = (0, 0);
+        let (mut free, mut fragmented) = (0, 0);
         let mut firsts = self.free.iter().peekable();
         for (&start, &blocks) in &self.free {
             free += blocks;
-            scattered += blocks % CHUNK_BLOCKS;
+            fragmented += blocks % CHUNK_BLOCKS;
             while let Some((_, left)) = firsts.next_if(|(first, _)| start + blocks - **first - free > used_max) {
                 free -= left;
-                scattered -= left % CHUNK_BLOCKS;
+                fragmented -= left % CHUNK_BLOCKS;
             }
-            if scattered > best.0 {
-                best = (scattered, *firsts.peek().expect("one run alone has no used block").0..start);
+            if fragmented > best.0 {
+                best = (fragmented, *firsts.peek().expect("one run alone has no used block").0..start);
             }
         }
         best
     }
 
     /// The first free blocks in a row within a stretch.
-    pub fn first_free_in(&self, stretch: Range<u32>) -> Option<Range<u32>> {
-        let mut runs = self.free.range(..stretch.start).next_back().into_iter().chain(self.free.range(stretch.start..));
-        let (&start, &blocks) = runs.find(|&(start, blocks)| start + blocks > stretch.start)?;
-        Some(start.max(stretch.start)..stretch.end.min(start + blocks)).filter(|run| !run.is_empty())
+    pub fn first_free_in(&self, range: Range<u32>) -> Option<Range<u32>> {
+        let mut runs = self.free.range(..range.start).next_back().into_iter().chain(self.free.range(range.start..));
+        let (&start, &blocks) = runs.find(|&(start, blocks)| start + blocks > range.start)?;
+        Some(start.max(range.start)..range.end.min(start + blocks)).filter(|run| !run.is_empty())
     }
 
     /// Takes free extents for a while, also from a closed file.
-    pub fn lend(&mut self, extents: &[Extent]) {
+    pub fn withhold(&mut self, extents: &[Extent]) {
         for &extent in extents {
             let was_free = self.take_exactly(extent);
             assert!(was_free, "{extent:?} is in use");
@@ -140,7 +144,7 @@ impl File {
         blocks
     }
 
-    pub fn give_back(&mut self, extent: Extent) {
+    pub fn release(&mut self, extent: Extent) {
         let (mut start, mut end) = (extent.block, extent.block + extent.blocks);
         if let Some((&before, &length)) = self.free.range(..start).next_back() {
             assert!(before + length <= start, "freed twice: {extent:?}");

@@ -6,7 +6,7 @@
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
-use crate::image::store::space::{Draining, Joining, Space};
+use crate::image::store::space::{DefragAttempts, Draining, DriveSpace};
 use crate::seam::limits::TICK_US;
 
 /// A core wants room for so many of the largest chunks, whatever arrives.
@@ -14,9 +14,9 @@ const WANTED_CHUNKS_MIN: u64 = 4;
 /// An image counts as recent for one to two periods of ten minutes.
 const RECENT_TICKS: u64 = 600_000_000 / TICK_US;
 /// Gaps are joined only at some ticks. At the others, a chunk that waits in vain is refused.
-const JOIN_TICKS: u64 = 4;
+const DEFRAG_TICKS: u64 = 4;
 /// To join gaps, at most so many of the largest chunks move at a time. That must make room for one more.
-const JOINED_CHUNKS_MAX: u32 = 16;
+const DEFRAG_CHUNKS_MAX: u32 = 16;
 /// After so many attempts in a row without a gain, what does not fit is refused for good.
 const FAILURES_MAX: u8 = 3;
 /// Joining is sure to gain only while more than one block in so many is free.
@@ -24,13 +24,13 @@ const SURE_PARTS: u64 = 8;
 
 /// The largest images that a core was offered lately.
 #[derive(Debug, Default)]
-pub(super) struct Demand {
+pub(super) struct RecentDemand {
     bytes: [u64; 2], // in this period, and in the one before
     ticks: u64,
 }
 
-impl Demand {
-    pub fn note(&mut self, image_bytes: u64) {
+impl RecentDemand {
+    pub fn record(&mut self, image_bytes: u64) {
         self.bytes[0] = self.bytes[0].max(image_bytes);
     }
 
@@ -47,26 +47,29 @@ impl Demand {
     }
 }
 
-impl Space {
+impl DriveSpace {
     /// Time passes. If the core lacks room in a row, empties the stretch with the most small gaps.
-    pub(super) fn join_gaps(&mut self, is_wanted: bool) {
+    pub(super) fn defragment(&mut self, is_wanted: bool) {
         if !is_wanted {
-            self.joining = Joining::default();
+            self.defrag = DefragAttempts::default();
             return;
         }
-        if !self.is_short() || !self.upkeep.ticks.is_multiple_of(JOIN_TICKS) || self.upkeep.draining.is_some() {
+        if !self.is_short()
+            || !self.maintenance.ticks.is_multiple_of(DEFRAG_TICKS)
+            || self.maintenance.draining.is_some()
+        {
             return;
         }
-        if let Some((blocks, chunks)) = self.joining.last {
+        if let Some((blocks, chunks)) = self.defrag.last {
             let has_gained = self.free_chunks > chunks;
-            self.joining.failures = if has_gained { 0 } else { self.joining.failures.saturating_add(1) };
+            self.defrag.failures = if has_gained { 0 } else { self.defrag.failures.saturating_add(1) };
             if !has_gained && self.free_blocks == blocks {
                 return; // It would end as the last one did.
             }
         }
-        self.joining.last = Some((self.free_blocks, self.free_chunks));
-        let Some((id, file)) = self.candidates().max_by_key(|(_, file)| file.scattered_blocks()) else { return };
-        let (gained, blocks) = file.most_scattered(JOINED_CHUNKS_MAX * CHUNK_BLOCKS);
+        self.defrag.last = Some((self.free_blocks, self.free_chunks));
+        let Some((id, file)) = self.candidates().max_by_key(|(_, file)| file.fragmented_blocks()) else { return };
+        let (gained, blocks) = file.most_fragmented(DEFRAG_CHUNKS_MAX * CHUNK_BLOCKS);
         if gained >= CHUNK_BLOCKS {
             // Each chunk may take the place of the one before it, so room for the first one is enough.
             self.drain(Draining { file: id, blocks, takes_chunks: true });
@@ -74,17 +77,17 @@ impl Space {
     }
 
     /// Whether joining may still make room for another large chunk.
-    pub(super) fn may_join(&self) -> bool {
+    pub(super) fn may_defragment(&self) -> bool {
         self.is_short()
-            && self.joining.failures < FAILURES_MAX
+            && self.defrag.failures < FAILURES_MAX
             && self.free_blocks >= (self.free_chunks + 1) * u64::from(CHUNK_BLOCKS)
     }
 
     /// How many of the largest chunks fit, at least, once gaps are joined.
-    pub(super) fn joined_chunks(&self) -> u64 {
+    pub(super) fn chunks_after_defrag(&self) -> u64 {
         let unsure = self.file_count() * u64::from(FILE_BLOCKS) / SURE_PARTS;
-        let sure = self.room_blocks().saturating_sub(unsure) / u64::from(CHUNK_BLOCKS);
-        self.room_chunks().max(if self.may_join() && self.free_chunks > 0 { sure } else { 0 })
+        let sure = self.available_blocks().saturating_sub(unsure) / u64::from(CHUNK_BLOCKS);
+        self.available_chunks().max(if self.may_defragment() && self.free_chunks > 0 { sure } else { 0 })
     }
 }
 
@@ -94,9 +97,9 @@ mod tests {
 
     #[test]
     fn demand_follows_the_largest_recent_image() {
-        let mut demand = Demand::default();
+        let mut demand = RecentDemand::default();
         let mut wanted_after = |bytes| {
-            demand.note(bytes);
+            demand.record(bytes);
             (0..RECENT_TICKS).for_each(|_| demand.on_tick());
             demand.wanted_chunks()
         };

@@ -9,17 +9,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::image::store::file::File;
+use crate::image::store::file::FileAllocator;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::seam::io::{Extent, FileId};
-use crate::seam::limits::{OVERWRITE_BLOCKS_MAX, OVERWRITE_EXTENTS_MAX, OVERWRITE_LOOKS_MAX, OVERWRITE_URGENT_MAX};
+use crate::seam::limits::{OVERWRITE_BLOCKS_MAX, OVERWRITE_EXTENTS_MAX, OVERWRITE_SCAN_MAX, OVERWRITE_URGENT_MAX};
 
 /// Blocks of one extent that is overwritten: as many as a chunk's write has, so that neither holds the other up.
 const PIECE_BLOCKS: u32 = 256;
 
 /// Tracks the free blocks of one drive that may still hold the bytes of an image.
 #[derive(Debug, Default)]
-pub(super) struct Remains {
+pub(super) struct Overwriter {
     stale: BTreeSet<FileId>,
     due: BTreeSet<FileId>,
     /// The file that the pass is in, and its next block.
@@ -29,22 +29,22 @@ pub(super) struct Remains {
     /// Files that could not be written since the pass began.
     refused: BTreeSet<FileId>,
     /// All in one file.
-    lent: Vec<Extent>,
-    lent_us: u64,
+    in_flight: Vec<Extent>,
+    started_us: u64,
     /// While chunks are written, a pass rests until then.
-    rest_until_us: u64,
+    paused_until_us: u64,
     /// Whether a stale file may have erased bytes.
-    pub is_owed: bool,
+    pub is_erase_pending: bool,
 }
 
-impl Remains {
+impl Overwriter {
     /// Blocks of the file were freed, or a start has found it.
-    pub fn note_stale(&mut self, file: FileId) {
+    pub fn mark_stale(&mut self, file: FileId) {
         self.stale.insert(file);
     }
 
     /// The extent of an erased image comes first. Beyond the bound it waits for the pass.
-    pub fn note_erased(&mut self, extent: Extent) {
+    pub fn mark_erased(&mut self, extent: Extent) {
         if self.urgent.len() < OVERWRITE_URGENT_MAX {
             self.add_urgent(extent.file, extent.block..extent.block + extent.blocks);
         }
@@ -58,11 +58,11 @@ impl Remains {
 
     /// Whether nothing is due, urgent or under way.
     pub fn is_idle(&self) -> bool {
-        self.due.is_empty() && self.visit.is_none() && self.urgent.is_empty() && !self.is_lending()
+        self.due.is_empty() && self.visit.is_none() && self.urgent.is_empty() && !self.is_writing()
     }
 
-    pub fn is_lending(&self) -> bool {
-        !self.lent.is_empty()
+    pub fn is_writing(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Whether the pass had to leave out a file.
@@ -77,7 +77,7 @@ impl Remains {
         let is_due = self.due.remove(&file);
         let is_visited = self.visit.take_if(|(visited, _)| *visited == file).is_some();
         let is_urgent = self.urgent.range((file, 0)..(file, FILE_BLOCKS)).next().is_some();
-        if (self.is_owed || is_urgent) && (is_stale || is_due || is_visited) {
+        if (self.is_erase_pending || is_urgent) && (is_stale || is_due || is_visited) {
             self.add_urgent(file, 0..FILE_BLOCKS);
             return false;
         }
@@ -88,12 +88,12 @@ impl Remains {
         true
     }
 
-    /// Chooses the free blocks to overwrite next, until `take_back`. `is_busy`: chunks are being written.
-    pub fn lend(&mut self, files: &BTreeMap<FileId, File>, now_us: u64, is_busy: bool) -> Vec<Extent> {
-        if self.is_lending() {
+    /// Chooses the free blocks to overwrite next, until `on_batch_done`. `is_busy`: chunks are being written.
+    pub fn next_batch(&mut self, files: &BTreeMap<FileId, FileAllocator>, now_us: u64, is_busy: bool) -> Vec<Extent> {
+        if self.is_writing() {
             return Vec::new();
         }
-        for _ in 0..OVERWRITE_LOOKS_MAX {
+        for _ in 0..OVERWRITE_SCAN_MAX {
             let Some(((file, block), end)) = self.urgent.pop_first() else { break };
             let reached = self.gather(file, &files[&file], block..end);
             if reached < end {
@@ -101,9 +101,9 @@ impl Remains {
                 break;
             }
         }
-        let may_pass = self.urgent.is_empty() && !(is_busy && now_us < self.rest_until_us);
-        for _ in 0..OVERWRITE_LOOKS_MAX {
-            if !may_pass || self.is_lending() {
+        let may_pass = self.urgent.is_empty() && !(is_busy && now_us < self.paused_until_us);
+        for _ in 0..OVERWRITE_SCAN_MAX {
+            if !may_pass || self.is_writing() {
                 break;
             }
             let Some((file, block)) = self.visit.take().or_else(|| Some((self.due.pop_first()?, 0))) else { break };
@@ -112,50 +112,50 @@ impl Remains {
                 self.visit = Some((file, reached));
             }
         }
-        self.lent_us = now_us;
-        self.lent.clone()
+        self.started_us = now_us;
+        self.in_flight.clone()
     }
 
     /// What was lent is overwritten, or its file cannot be written now.
-    pub fn take_back(&mut self, file: FileId, is_done: bool, now_us: u64) -> Vec<Extent> {
-        assert_eq!(self.lent.first().map(|extent| extent.file), Some(file), "a completion of what was asked for");
-        self.rest_until_us = now_us + (now_us - self.lent_us);
+    pub fn on_batch_done(&mut self, file: FileId, is_done: bool, now_us: u64) -> Vec<Extent> {
+        assert_eq!(self.in_flight.first().map(|extent| extent.file), Some(file), "a completion of what was asked for");
+        self.paused_until_us = now_us + (now_us - self.started_us);
         if !is_done {
             self.refused.insert(file);
             self.visit.take_if(|(visited, _)| *visited == file);
             self.urgent.extract_if((file, 0)..(file, FILE_BLOCKS), |_, _| true).for_each(drop);
         }
-        std::mem::take(&mut self.lent)
+        std::mem::take(&mut self.in_flight)
     }
 
     /// Lends the free blocks of a stretch while the batch has room. Returns the first block that is left.
-    fn gather(&mut self, id: FileId, file: &File, stretch: Range<u32>) -> u32 {
+    fn gather(&mut self, id: FileId, file: &FileAllocator, range: Range<u32>) -> u32 {
         // Stretches may overlap, and come in ascending order.
-        let mut block = match self.lent.last() {
-            Some(last) if last.file != id => return stretch.start,
-            Some(last) => stretch.start.max(last.block + last.blocks),
-            None => stretch.start,
+        let mut block = match self.in_flight.last() {
+            Some(last) if last.file != id => return range.start,
+            Some(last) => range.start.max(last.block + last.blocks),
+            None => range.start,
         };
-        while let Some(run) = file.first_free_in(block..stretch.end) {
-            let room = OVERWRITE_BLOCKS_MAX - self.lent.iter().map(|extent| extent.blocks).sum::<u32>();
-            if room == 0 || self.lent.len() == OVERWRITE_EXTENTS_MAX {
+        while let Some(run) = file.first_free_in(block..range.end) {
+            let blocks_left = OVERWRITE_BLOCKS_MAX - self.in_flight.iter().map(|extent| extent.blocks).sum::<u32>();
+            if blocks_left == 0 || self.in_flight.len() == OVERWRITE_EXTENTS_MAX {
                 return run.start;
             }
-            let blocks = (run.end - run.start).min(PIECE_BLOCKS).min(room);
-            match self.lent.last_mut() {
+            let blocks = (run.end - run.start).min(PIECE_BLOCKS).min(blocks_left);
+            match self.in_flight.last_mut() {
                 Some(last) if last.block + last.blocks == run.start && last.blocks + blocks <= PIECE_BLOCKS => {
                     last.blocks += blocks;
                 }
-                _ => self.lent.push(Extent { file: id, block: run.start, blocks }),
+                _ => self.in_flight.push(Extent { file: id, block: run.start, blocks }),
             }
             block = run.start + blocks;
         }
-        stretch.end
+        range.end
     }
 
-    fn add_urgent(&mut self, file: FileId, stretch: Range<u32>) {
-        let end = self.urgent.entry((file, stretch.start)).or_default();
-        *end = stretch.end.max(*end);
+    fn add_urgent(&mut self, file: FileId, range: Range<u32>) {
+        let end = self.urgent.entry((file, range.start)).or_default();
+        *end = range.end.max(*end);
     }
 }
 
@@ -170,19 +170,19 @@ mod tests {
     }
 
     /// Only the blocks of `used` are not free.
-    fn files(used: &[Extent]) -> BTreeMap<FileId, File> {
-        let mut file = File::new(7);
+    fn files(used: &[Extent]) -> BTreeMap<FileId, FileAllocator> {
+        let mut file = FileAllocator::new(7);
         assert!(used.iter().all(|extent| file.take_exactly(*extent)));
         BTreeMap::from([(FILE, file)])
     }
 
     /// The blocks that are overwritten until nothing is left to do.
-    fn finish(remains: &mut Remains, files: &BTreeMap<FileId, File>) -> Vec<u32> {
+    fn finish(remains: &mut Overwriter, files: &BTreeMap<FileId, FileAllocator>) -> Vec<u32> {
         let mut blocks = Vec::new();
         while !remains.is_idle() {
-            if !remains.lend(files, 0, false).is_empty() {
-                let lent = remains.take_back(FILE, true, 0);
-                blocks.extend(lent.iter().flat_map(|extent| extent.block..extent.block + extent.blocks));
+            if !remains.next_batch(files, 0, false).is_empty() {
+                let in_flight = remains.on_batch_done(FILE, true, 0);
+                blocks.extend(in_flight.iter().flat_map(|extent| extent.block..extent.block + extent.blocks));
             }
         }
         blocks
@@ -191,12 +191,12 @@ mod tests {
     #[test]
     fn erased_extents_come_first_without_the_blocks_that_a_new_chunk_has_taken() {
         let files = files(&[extent(0, 10), extent(12, 1), extent(20, FILE_BLOCKS - 21)]);
-        let mut remains = Remains::default();
-        remains.note_stale(FILE);
+        let mut remains = Overwriter::default();
+        remains.mark_stale(FILE);
         remains.begin_pass();
-        [extent(11, 4), extent(14, 2)].into_iter().for_each(|erased| remains.note_erased(erased));
-        assert_eq!(remains.lend(&files, 0, false), [extent(11, 1), extent(13, 3)]);
-        remains.take_back(FILE, true, 0);
+        [extent(11, 4), extent(14, 2)].into_iter().for_each(|erased| remains.mark_erased(erased));
+        assert_eq!(remains.next_batch(&files, 0, false), [extent(11, 1), extent(13, 3)]);
+        remains.on_batch_done(FILE, true, 0);
         assert_eq!(finish(&mut remains, &files), [10, 11, 13, 14, 15, 16, 17, 18, 19, FILE_BLOCKS - 1]);
         remains.begin_pass();
         assert!(remains.is_idle(), "nothing was freed since");
@@ -205,22 +205,22 @@ mod tests {
     #[test]
     fn pass_leaves_half_of_the_time_to_new_chunks() {
         let files = files(&[]);
-        let mut remains = Remains::default();
-        remains.note_stale(FILE);
+        let mut remains = Overwriter::default();
+        remains.mark_stale(FILE);
         remains.begin_pass();
-        remains.lend(&files, 100, true);
-        remains.take_back(FILE, true, 130);
-        assert_eq!(remains.lend(&files, 159, true), []);
-        assert_eq!(remains.lend(&files, 160, true)[0].block, OVERWRITE_BLOCKS_MAX);
+        remains.next_batch(&files, 100, true);
+        remains.on_batch_done(FILE, true, 130);
+        assert_eq!(remains.next_batch(&files, 159, true), []);
+        assert_eq!(remains.next_batch(&files, 160, true)[0].block, OVERWRITE_BLOCKS_MAX);
     }
 
     #[test]
     fn empty_file_is_overwritten_before_its_removal_only_after_an_erasure() {
-        let mut remains = Remains::default();
-        remains.note_stale(FILE);
+        let mut remains = Overwriter::default();
+        remains.mark_stale(FILE);
         assert!(remains.release(FILE));
-        remains.is_owed = true;
-        remains.note_stale(FILE);
+        remains.is_erase_pending = true;
+        remains.mark_stale(FILE);
         assert!(!remains.release(FILE) && !remains.release(FILE));
         assert_eq!(finish(&mut remains, &files(&[])), Vec::from_iter(0..FILE_BLOCKS));
         assert!(remains.release(FILE));
@@ -229,10 +229,10 @@ mod tests {
     #[test]
     fn file_that_cannot_be_written_waits_for_the_next_pass() {
         let files = files(&[extent(2, FILE_BLOCKS - 2)]);
-        let mut remains = Remains::default();
-        remains.note_erased(extent(0, 1));
-        remains.lend(&files, 0, false);
-        remains.take_back(FILE, false, 0);
+        let mut remains = Overwriter::default();
+        remains.mark_erased(extent(0, 1));
+        remains.next_batch(&files, 0, false);
+        remains.on_batch_done(FILE, false, 0);
         assert!(remains.is_idle() && remains.has_refused());
         remains.begin_pass();
         assert_eq!((finish(&mut remains, &files), remains.has_refused()), (vec![0, 1], false));

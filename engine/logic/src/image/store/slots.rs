@@ -6,13 +6,13 @@ use proto::limits::CHUNK_BYTES_MAX;
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::io::{Extent, FileId};
-use crate::seam::table::Table;
+use crate::seam::table::PackedTable;
 
 /// The slots of one drive's durable chunks, in a table sorted by their place.
 #[derive(Debug, Default)]
-pub(super) struct Slots(Table<2, 10>);
+pub(super) struct SlotIndex(PackedTable<2, 10>);
 
-impl Slots {
+impl SlotIndex {
     pub fn insert(&mut self, slot: &Slot) {
         let ObjectId { image, fingerprint } = slot.object;
         let before = self.0.insert([
@@ -39,7 +39,7 @@ impl Slots {
     }
 
     /// From that block of that file on.
-    pub fn from(&self, file: FileId, block: u32) -> impl Iterator<Item = Slot> {
+    pub fn iter_from(&self, file: FileId, block: u32) -> impl Iterator<Item = Slot> {
         self.0.from([file.0, block.into()]).map(decode)
     }
 }

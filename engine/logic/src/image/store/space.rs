@@ -13,14 +13,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::image::store::file::{File, Stage};
+use crate::image::store::file::{ChunkFileState, FileAllocator};
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
-use crate::image::store::remains::Remains;
+use crate::image::store::remains::Overwriter;
 use crate::image::store::slot::{Slot, slots_in, table_of};
-use crate::image::store::slots::Slots;
-use crate::seam::io::{DiskError, Extent, FileId, Room};
+use crate::image::store::slots::SlotIndex;
+use crate::seam::io::{DiskError, Extent, FileId, FilesystemSpace};
 use crate::seam::limits::POSITION_MAX;
-use crate::seam::start::ChunkFileStart;
+use crate::seam::start::ChunkFileIndex;
 
 /// With fewer free blocks in the open files the next one is made ready.
 const SPARE_BLOCKS: u32 = FILE_BLOCKS / 4;
@@ -33,7 +33,7 @@ pub(super) const OPEN_FILES_MAX: usize = 2;
 
 /// Something to do about a file.
 #[derive(Debug, PartialEq, Eq)]
-pub enum FileStep {
+pub enum FileAction {
     /// Make it.
     Create(FileId),
     /// Note that it takes new chunks.
@@ -48,9 +48,9 @@ pub enum FileStep {
 
 type Ranking = BTreeSet<(u32, Reverse<FileId>)>;
 
-/// See `upkeep`.
+/// See `maintenance`.
 #[derive(Debug, Default)]
-pub(super) struct Upkeep {
+pub(super) struct FileMaintenance {
     pub writes_lists: bool,
     pub unlisted: BTreeSet<FileId>, // they were last closed with a whole table
     pub draining: Option<Draining>,
@@ -75,16 +75,16 @@ pub struct Draining {
     pub takes_chunks: bool,
 }
 
-/// How the attempts of `joining` have gone.
+/// How the attempts of `defrag` have gone.
 #[derive(Debug, Default)]
-pub(super) struct Joining {
+pub(super) struct DefragAttempts {
     pub last: Option<(u64, u64)>, // `free_blocks` and `free_chunks` before the last one
     pub failures: u8,
 }
 
 /// What a drive is for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum DriveRole {
     #[default]
     Images,
     LogAndImages,
@@ -93,26 +93,26 @@ pub(crate) enum Role {
 
 /// Free and used space of one core on one drive.
 #[derive(Debug, Default)]
-pub struct Space {
-    pub(super) files: BTreeMap<FileId, File>,
-    slots: Slots,
+pub struct DriveSpace {
+    pub(super) files: BTreeMap<FileId, FileAllocator>,
+    slots: SlotIndex,
     pub(super) by_free: Ranking, // the closed files by their free blocks,
     by_run: Ranking,             // and by the most in a row
-    pub(super) upkeep: Upkeep,
-    pub(super) joining: Joining,
-    pub(super) remains: Remains,
+    pub(super) maintenance: FileMaintenance,
+    pub(super) defrag: DefragAttempts,
+    pub(super) overwriter: Overwriter,
     closing: usize,                        // files
     pub(super) active: Vec<FileId>,        // neither closed nor closing
     is_preparing: bool,                    // a file is being made or opened
     spare_blocks: u32,                     // `SPARE_BLOCKS` or `SPARE_BLOCKS_GROWING`
-    pub(super) lacking: u32, // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
-    pub(super) is_stuck: bool, // for what is lacking there is no other file to open, and none can be made
+    pub(super) needed_blocks: u32, // blocks in a row that no open file has, the fewest asked for; 0 if nothing waits
+    pub(super) is_stuck: bool,     // for what is lacking there is no other file to open, and none can be made
     pub(super) refused: Option<DiskError>, // why the last creation failed; cleared when it may do better
     next_file: u64,
     next_birth: u64,
-    pub(super) room: Room,
+    pub(super) filesystem: FilesystemSpace,
     reserve_bytes: u64,
-    pub(super) role: Role,
+    pub(super) role: DriveRole,
     pub(super) log_growth_bytes: u64, // what log and snapshots may come to take beside what they have
     pub(super) free_blocks: u64,      // over all files
     pub(super) free_chunks: u64,      // the same
@@ -122,24 +122,30 @@ pub struct Space {
     image_bytes: u64,                 // payload of the written ones
 }
 
-impl Space {
+impl DriveSpace {
     /// Takes over the files found on disk. Returns the slots in use: of overlapping ones the youngest.
     pub fn recover(
-        files: impl IntoIterator<Item = ChunkFileStart>,
-        room: Room,
+        files: impl IntoIterator<Item = ChunkFileIndex>,
+        filesystem: FilesystemSpace,
         reserve_bytes: u64,
-    ) -> (Space, Vec<Slot>) {
-        let mut space =
-            Space { spare_blocks: SPARE_BLOCKS, next_file: 1, next_birth: 1, room, reserve_bytes, ..Space::default() };
-        let used = files.into_iter().flat_map(|found| space.take_over(found)).collect();
+    ) -> (DriveSpace, Vec<Slot>) {
+        let mut space = DriveSpace {
+            spare_blocks: SPARE_BLOCKS,
+            next_file: 1,
+            next_birth: 1,
+            filesystem,
+            reserve_bytes,
+            ..DriveSpace::default()
+        };
+        let used = files.into_iter().flat_map(|found| space.load_file(found)).collect();
         (space, used)
     }
 
     /// The same for one more file.
-    pub fn take_over(&mut self, ChunkFileStart { file: id, signature, table }: ChunkFileStart) -> Vec<Slot> {
-        let mut file = File::new(signature);
+    pub fn load_file(&mut self, ChunkFileIndex { file: id, signature, table }: ChunkFileIndex) -> Vec<Slot> {
+        let mut file = FileAllocator::new(signature);
         let mut slots: Vec<Slot> = slots_in(&table, id, signature).collect();
-        self.upkeep.unlisted.extend((table.len() > slots.len() * SLOT_BYTES).then_some(id));
+        self.maintenance.unlisted.extend((table.len() > slots.len() * SLOT_BYTES).then_some(id));
         slots.sort_by_key(|slot| Reverse(slot.birth));
         self.next_birth = self.next_birth.max(slots.first().map_or(0, |youngest| youngest.birth + 1));
         slots.retain(|slot| file.take_exactly(slot.extent));
@@ -149,14 +155,14 @@ impl Space {
         self.is_stuck = false;
         file.live_blocks = FILE_BLOCKS - file.free_blocks;
         self.add_file(id, file);
-        self.remains.note_stale(id);
-        self.change(id, File::close);
+        self.overwriter.mark_stale(id);
+        self.update_file(id, FileAllocator::close);
         slots
     }
 
     /// The durable chunks from that block of that file on.
     pub fn slots_from(&self, first: FileId, block: u32) -> impl Iterator<Item = Slot> {
-        self.slots.from(first, block)
+        self.slots.iter_from(first, block)
     }
 
     /// The durable chunk that begins there.
@@ -170,27 +176,27 @@ impl Space {
     }
 
     /// Blocks that could still be allocated, files not yet made included.
-    pub fn room_blocks(&self) -> u64 {
+    pub fn available_blocks(&self) -> u64 {
         let usable = self.free_blocks - self.unallocated_blocks;
-        (usable + self.coming_files() * u64::from(FILE_BLOCKS)).saturating_sub(self.owed_blocks())
+        (usable + self.creatable_files() * u64::from(FILE_BLOCKS)).saturating_sub(self.owed_blocks())
     }
 
     /// How many of the largest chunks fit into that room.
-    pub fn room_chunks(&self) -> u64 {
-        let chunks = self.free_chunks + self.coming_files() * u64::from(FILE_BLOCKS / CHUNK_BLOCKS);
-        chunks.min(self.room_blocks() / u64::from(CHUNK_BLOCKS))
+    pub fn available_chunks(&self) -> u64 {
+        let chunks = self.free_chunks + self.creatable_files() * u64::from(FILE_BLOCKS / CHUNK_BLOCKS);
+        chunks.min(self.available_blocks() / u64::from(CHUNK_BLOCKS))
     }
 
     /// The most blocks in a row of that room, in the files that exist.
     pub fn longest_run(&self) -> u64 {
         let open = self.active.iter().map(|id| self.files[id].longest_run());
         let longest = open.chain(self.by_run.last().map(|(blocks, _)| *blocks)).max();
-        u64::from(longest.unwrap_or(0)).min(self.room_blocks())
+        u64::from(longest.unwrap_or(0)).min(self.available_blocks())
     }
 
-    fn coming_files(&self) -> u64 {
+    fn creatable_files(&self) -> u64 {
         let new_files = if self.refused.is_some() { 0 } else { self.new_files() };
-        new_files + u64::from(self.upkeep.is_removing && self.room.free_bytes >= self.reserve())
+        new_files + u64::from(self.maintenance.is_removing && self.filesystem.free_bytes >= self.reserve())
     }
 
     /// Blocks that are being written.
@@ -214,7 +220,7 @@ impl Space {
             let takes_chunks = self.takes_chunks(id);
             let file = self.files.get_mut(&id).expect("an active file exists");
             let chunks_before = file.free_chunks;
-            if file.stage == Stage::Open
+            if file.state == ChunkFileState::Open
                 && takes_chunks
                 && let Some(block) = file.take(blocks, is_small)
             {
@@ -224,8 +230,8 @@ impl Space {
                 return Some(Extent { file: id, block, blocks });
             }
         }
-        if self.lacking == 0 || blocks < self.lacking {
-            (self.lacking, self.is_stuck) = (blocks, false);
+        if self.needed_blocks == 0 || blocks < self.needed_blocks {
+            (self.needed_blocks, self.is_stuck) = (blocks, false);
         }
         None
     }
@@ -233,9 +239,9 @@ impl Space {
     /// Gives an extent back. Its slot stays on disk until its blocks are used again.
     pub fn free(&mut self, extent: Extent) {
         let slot = self.slots.remove(extent);
-        self.remains.note_stale(extent.file);
-        self.change(extent.file, |file| {
-            file.give_back(extent);
+        self.overwriter.mark_stale(extent.file);
+        self.update_file(extent.file, |file| {
+            file.release(extent);
             file.live_blocks -= slot.map_or(0, |_| extent.blocks);
         });
         match slot {
@@ -250,19 +256,19 @@ impl Space {
     }
 
     /// The free blocks to overwrite now, all in one file. No chunk gets them until `on_overwritten`.
-    pub(super) fn lend(&mut self, now_us: u64) -> Option<Vec<Extent>> {
-        if self.remains.is_idle() {
+    pub(super) fn next_overwrite(&mut self, now_us: u64) -> Option<Vec<Extent>> {
+        if self.overwriter.is_idle() {
             return None;
         }
-        let extents = self.remains.lend(&self.files, now_us, self.writing_blocks > 0);
-        self.change(extents.first()?.file, |file| file.lend(&extents));
+        let extents = self.overwriter.next_batch(&self.files, now_us, self.writing_blocks > 0);
+        self.update_file(extents.first()?.file, |file| file.withhold(&extents));
         Some(extents)
     }
 
     /// They are free again.
     pub(super) fn on_overwritten(&mut self, id: FileId, is_done: bool, now_us: u64) {
-        let extents = self.remains.take_back(id, is_done, now_us);
-        self.change(id, |file| extents.into_iter().for_each(|extent| file.give_back(extent)));
+        let extents = self.overwriter.on_batch_done(id, is_done, now_us);
+        self.update_file(id, |file| extents.into_iter().for_each(|extent| file.release(extent)));
         self.is_stuck = false;
     }
 
@@ -283,31 +289,32 @@ impl Space {
     }
 
     /// The chunk is durable.
-    pub fn note_written(&mut self, slot: Slot) {
+    pub fn on_written(&mut self, slot: Slot) {
         assert!(slot.birth <= POSITION_MAX, "birth {}", slot.birth);
         self.slots.insert(&slot);
-        self.change(slot.extent.file, |file| file.live_blocks += slot.extent.blocks);
+        self.update_file(slot.extent.file, |file| file.live_blocks += slot.extent.blocks);
         self.writing_blocks -= u64::from(slot.extent.blocks);
         self.image_bytes += u64::from(slot.length);
     }
 
     /// What is to be done about the files now. Ask until there is nothing.
-    pub fn take_step(&mut self) -> Option<FileStep> {
-        let is_quiet =
-            |file: &File| file.stage == Stage::Retiring && file.free_blocks + file.live_blocks == FILE_BLOCKS;
+    pub fn take_action(&mut self) -> Option<FileAction> {
+        let is_quiet = |file: &FileAllocator| {
+            file.state == ChunkFileState::Retiring && file.free_blocks + file.live_blocks == FILE_BLOCKS
+        };
         if let Some(at) = self.active.iter().position(|id| is_quiet(&self.files[id])) {
             let id = self.active.remove(at);
             return Some(self.close(id));
         }
-        self.take_leaving().or_else(|| self.prepare()).or_else(|| self.take_upkeep())
+        self.take_leaving().or_else(|| self.prepare()).or_else(|| self.take_maintenance())
     }
 
     /// Makes another file ready for chunks, if one is needed.
-    fn prepare(&mut self) -> Option<FileStep> {
-        let open = self.active.iter().map(|id| &self.files[id]).filter(|file| file.stage == Stage::Open);
+    fn prepare(&mut self) -> Option<FileAction> {
+        let open = self.active.iter().map(|id| &self.files[id]).filter(|file| file.state == ChunkFileState::Open);
         let has_spare = open.map(|file| file.free_blocks).sum::<u32>() >= self.spare_blocks;
-        self.is_stuck |= self.role == Role::Log;
-        if self.is_preparing || self.is_stuck || (has_spare && self.lacking == 0) {
+        self.is_stuck |= self.role == DriveRole::Log;
+        if self.is_preparing || self.is_stuck || (has_spare && self.needed_blocks == 0) {
             return None;
         }
         self.is_preparing = true;
@@ -315,9 +322,9 @@ impl Space {
             return Some(self.open(id));
         }
         if self.refused.is_none() && self.new_files() > 0 {
-            return Some(FileStep::Create(FileId(self.next_file)));
+            return Some(FileAction::Create(FileId(self.next_file)));
         }
-        if let Some(id) = (self.lacking > 0).then(|| self.closed_with(1)).flatten() {
+        if let Some(id) = (self.needed_blocks > 0).then(|| self.closed_with(1)).flatten() {
             return Some(self.open(id));
         }
         (self.is_preparing, self.is_stuck) = (false, true);
@@ -330,21 +337,21 @@ impl Space {
         self.refused = result.err();
         self.is_preparing = false;
         if let Ok(signature) = result {
-            if self.lacking > 0 && !self.files.is_empty() {
+            if self.needed_blocks > 0 && !self.files.is_empty() {
                 self.spare_blocks = SPARE_BLOCKS_GROWING;
             }
             // The next measurement may be a second away.
-            self.room.free_bytes = self.room.free_bytes.saturating_sub(FILE_BYTES);
-            self.add_file(file, File::new(signature));
+            self.filesystem.free_bytes = self.filesystem.free_bytes.saturating_sub(FILE_BYTES);
+            self.add_file(file, FileAllocator::new(signature));
             self.on_open(file);
         }
     }
 
     /// The file takes new chunks.
     pub fn on_file_opened(&mut self, file: FileId) {
-        if self.upkeep.listing == Some(file) {
+        if self.maintenance.listing == Some(file) {
             self.active.push(file);
-            return self.change(file, |file| file.stage = Stage::Retiring);
+            return self.update_file(file, |file| file.state = ChunkFileState::Retiring);
         }
         assert!(self.is_preparing, "a file that nobody asked for");
         (self.is_preparing, self.spare_blocks) = (false, SPARE_BLOCKS);
@@ -355,15 +362,15 @@ impl Space {
     pub fn on_file_unallocated(&mut self, file: FileId) {
         self.on_file_forbidden(file);
         // The last measurement may be older than that.
-        self.room.free_bytes = self.room.free_bytes.min(self.reserve());
+        self.filesystem.free_bytes = self.filesystem.free_bytes.min(self.reserve());
     }
 
     /// The file could not be opened. It is avoided like one with holes, and tried again with those.
     pub fn on_file_forbidden(&mut self, file: FileId) {
-        if self.upkeep.listing.take_if(|listed| *listed == file).is_none() {
+        if self.maintenance.listing.take_if(|listed| *listed == file).is_none() {
             self.is_preparing = false;
         }
-        self.change(file, File::close);
+        self.update_file(file, FileAllocator::close);
         if self.unallocated.insert(file) {
             self.unallocated_blocks += u64::from(self.files[&file].free_blocks);
         }
@@ -378,9 +385,9 @@ impl Space {
 
     /// The file takes no new chunks, and its table is complete.
     pub fn on_file_closed(&mut self, file: FileId) {
-        self.upkeep.listing.take_if(|listed| *listed == file);
+        self.maintenance.listing.take_if(|listed| *listed == file);
         self.closing -= 1;
-        self.change(file, File::close);
+        self.update_file(file, FileAllocator::close);
         self.is_stuck = false;
     }
 
@@ -396,10 +403,10 @@ impl Space {
     }
 
     /// Room for new files now.
-    pub fn on_room(&mut self, room: Room) {
-        let had_bytes = std::mem::replace(&mut self.room, room).free_bytes;
+    pub fn on_free_space(&mut self, filesystem: FilesystemSpace) {
+        let had_bytes = std::mem::replace(&mut self.filesystem, filesystem).free_bytes;
         // A creation may fail with less than a file's bytes free, and then it needs more than there were.
-        let is_still_full = self.new_files() == 0 || room.free_bytes <= had_bytes;
+        let is_still_full = self.new_files() == 0 || filesystem.free_bytes <= had_bytes;
         if !is_still_full {
             self.retry_unallocated();
         }
@@ -409,39 +416,39 @@ impl Space {
 
     /// Files that there is room for.
     pub(super) fn new_files(&self) -> u64 {
-        self.room.free_bytes.saturating_sub(self.reserve()) / FILE_BYTES
+        self.filesystem.free_bytes.saturating_sub(self.reserve()) / FILE_BYTES
     }
 
     /// Gives up on what is lacking if there is no hope for it now. Returns how many blocks in a row there are nowhere.
     pub fn give_up(&mut self) -> Option<u32> {
-        self.is_hopeless().then(|| std::mem::take(&mut self.lacking))
+        self.is_exhausted().then(|| std::mem::take(&mut self.needed_blocks))
     }
 
     /// Whether a chunk found no room, and no file can give it any now.
-    pub fn is_hopeless(&self) -> bool {
-        self.lacks_room()
+    pub fn is_exhausted(&self) -> bool {
+        self.lacks_space()
             && self.closing == 0
-            && self.upkeep.listing.is_none()
-            && !self.upkeep.is_removing
-            && !self.remains.is_lending()
+            && self.maintenance.listing.is_none()
+            && !self.maintenance.is_removing
+            && !self.overwriter.is_writing()
     }
 
     /// The same, but what is under way may still give it some.
-    pub(super) fn lacks_room(&self) -> bool {
-        self.lacking > 0 && self.is_stuck
+    pub(super) fn lacks_space(&self) -> bool {
+        self.needed_blocks > 0 && self.is_stuck
     }
 
     /// Keeps the rankings right.
-    pub(super) fn change(&mut self, id: FileId, change: impl FnOnce(&mut File)) {
+    pub(super) fn update_file(&mut self, id: FileId, update_file: impl FnOnce(&mut FileAllocator)) {
         let file = self.files.get_mut(&id).expect("an extent lies in a file that exists");
-        if file.stage == Stage::Closed {
+        if file.state == ChunkFileState::Closed {
             self.by_free.remove(&(file.free_blocks, Reverse(id)));
             self.by_run.remove(&(file.run_blocks, Reverse(id)));
         }
         self.free_chunks -= u64::from(file.free_chunks);
-        change(file);
+        update_file(file);
         self.free_chunks += u64::from(file.free_chunks);
-        if file.stage == Stage::Closed {
+        if file.state == ChunkFileState::Closed {
             self.by_free.insert((file.free_blocks, Reverse(id)));
             self.by_run.insert((file.run_blocks, Reverse(id)));
         }
@@ -451,44 +458,46 @@ impl Space {
     fn closed_with(&self, blocks: u32) -> Option<FileId> {
         let best =
             |ranking: &Ranking| ranking.iter().rev().map(|(_, Reverse(id))| *id).find(|id| self.takes_chunks(*id));
-        let has_room = |file: &File| file.free_blocks >= blocks && file.run_blocks >= self.lacking.max(1);
-        [&self.by_free, &self.by_run].into_iter().filter_map(best).find(|id| has_room(&self.files[id]))
+        let has_capacity =
+            |file: &FileAllocator| file.free_blocks >= blocks && file.run_blocks >= self.needed_blocks.max(1);
+        [&self.by_free, &self.by_run].into_iter().filter_map(best).find(|id| has_capacity(&self.files[id]))
     }
 
-    fn close(&mut self, id: FileId) -> FileStep {
-        self.change(id, |file| file.stage = Stage::Closing);
+    fn close(&mut self, id: FileId) -> FileAction {
+        self.update_file(id, |file| file.state = ChunkFileState::Closing);
         self.closing += 1;
         let signature = self.signature(id);
-        let slots = self.slots.from(id, 0).take_while(|slot| slot.extent.file == id);
-        if !self.upkeep.writes_lists {
-            self.upkeep.unlisted.insert(id);
-            return FileStep::Close(id, table_of(slots, signature));
+        let slots = self.slots.iter_from(id, 0).take_while(|slot| slot.extent.file == id);
+        if !self.maintenance.writes_lists {
+            self.maintenance.unlisted.insert(id);
+            return FileAction::Close(id, table_of(slots, signature));
         }
-        self.upkeep.unlisted.remove(&id);
-        FileStep::List(id, slots.map(|slot| slot.encode(signature)).collect::<Vec<_>>().into_flattened())
+        self.maintenance.unlisted.remove(&id);
+        FileAction::List(id, slots.map(|slot| slot.encode(signature)).collect::<Vec<_>>().into_flattened())
     }
 
-    pub(super) fn open(&mut self, id: FileId) -> FileStep {
-        self.change(id, |file| file.stage = Stage::Opening);
-        FileStep::Open(id)
+    pub(super) fn open(&mut self, id: FileId) -> FileAction {
+        self.update_file(id, |file| file.state = ChunkFileState::Opening);
+        FileAction::Open(id)
     }
 
     fn on_open(&mut self, id: FileId) {
-        self.change(id, |file| file.stage = Stage::Open);
+        self.update_file(id, |file| file.state = ChunkFileState::Open);
         self.active.push(id);
-        (self.lacking, self.is_stuck) = (0, false);
-        let open: Vec<FileId> = self.active.iter().copied().filter(|id| self.files[id].stage == Stage::Open).collect();
+        (self.needed_blocks, self.is_stuck) = (0, false);
+        let open: Vec<FileId> =
+            self.active.iter().copied().filter(|id| self.files[id].state == ChunkFileState::Open).collect();
         if open.len() > OPEN_FILES_MAX {
             let fullest = open
                 .into_iter()
                 .filter(|other| *other != id)
                 .min_by_key(|id| self.files[id].free_blocks)
                 .expect("there are some");
-            self.change(fullest, |file| file.stage = Stage::Retiring);
+            self.update_file(fullest, |file| file.state = ChunkFileState::Retiring);
         }
     }
 
-    fn add_file(&mut self, id: FileId, file: File) {
+    fn add_file(&mut self, id: FileId, file: FileAllocator) {
         self.free_blocks += u64::from(file.free_blocks);
         self.free_chunks += u64::from(file.free_chunks);
         assert!(self.files.insert(id, file).is_none(), "chunk file {id:?} twice");

@@ -3,30 +3,30 @@
 
 use std::cmp::Reverse;
 
-use crate::image::store::file::{File, Stage};
+use crate::image::store::file::{ChunkFileState, FileAllocator};
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS, FILE_BYTES};
-use crate::image::store::space::{Draining, FileStep, OPEN_FILES_MAX, Space};
+use crate::image::store::space::{Draining, DriveSpace, FileAction, OPEN_FILES_MAX};
 use crate::seam::io::FileId;
 use crate::seam::mutant::sized;
 
 /// Ticks between two looks at the files.
-pub(super) const LOOK_TICKS: u64 = 20;
+pub(super) const CHECK_TICKS: u64 = 20;
 /// Files that stayed empty for so many looks are removed.
-const EMPTY_LOOKS: u64 = 10;
+const EMPTY_CHECKS: u64 = 10;
 /// So many of them stay, since an old file is ready sooner than a new one.
 const SPARE_FILES: usize = 1;
 /// The emptiest closed files that a look considers for draining.
 const CANDIDATES_MAX: usize = 64;
 
-impl Space {
+impl DriveSpace {
     /// Time passes. `writes_lists`: every program that may open this directory reads them.
     pub fn on_tick(&mut self, writes_lists: bool) {
-        self.upkeep.writes_lists = writes_lists;
-        self.upkeep.may_list = writes_lists;
-        self.upkeep.ticks += 1;
-        let is_look = self.upkeep.ticks.is_multiple_of(sized(LOOK_TICKS, 3 * LOOK_TICKS));
-        if is_look || self.is_hopeless() {
-            self.look();
+        self.maintenance.writes_lists = writes_lists;
+        self.maintenance.may_list = writes_lists;
+        self.maintenance.ticks += 1;
+        let is_check_due = self.maintenance.ticks.is_multiple_of(sized(CHECK_TICKS, 3 * CHECK_TICKS));
+        if is_check_due || self.is_exhausted() {
+            self.check_files();
         }
     }
 
@@ -35,99 +35,104 @@ impl Space {
         sized(self.new_files() == 0 || self.refused.is_some(), true)
     }
 
-    fn look(&mut self) {
+    fn check_files(&mut self) {
         let is_short = self.is_short();
         let empty = self.empty_files().count();
-        self.upkeep.empty_min = self.upkeep.empty_min.min(empty);
-        if self.upkeep.ticks.is_multiple_of(EMPTY_LOOKS * LOOK_TICKS) {
+        self.maintenance.empty_min = self.maintenance.empty_min.min(empty);
+        if self.maintenance.ticks.is_multiple_of(EMPTY_CHECKS * CHECK_TICKS) {
             // Another core may need the space of the spare ones.
             let spare = if is_short { 0 } else { SPARE_FILES };
-            self.upkeep.removable = std::mem::replace(&mut self.upkeep.empty_min, empty).saturating_sub(spare);
+            self.maintenance.removable =
+                std::mem::replace(&mut self.maintenance.empty_min, empty).saturating_sub(spare);
         }
-        if sized(is_short && self.upkeep.is_sharing, true) {
-            self.upkeep.removable = empty;
+        if sized(is_short && self.maintenance.is_sharing, true) {
+            self.maintenance.removable = empty;
         }
-        if is_short && empty == 0 && self.upkeep.draining.is_none() {
+        if is_short && empty == 0 && self.maintenance.draining.is_none() {
             self.begin_draining();
         }
     }
 
     /// The chunks that are to be moved, until `end_draining`.
     pub fn draining(&self) -> Option<&Draining> {
-        self.upkeep.draining.as_ref()
+        self.maintenance.draining.as_ref()
     }
 
     /// Whether chunks may be put into a file.
     pub(super) fn takes_chunks(&self, id: FileId) -> bool {
-        self.upkeep.leaving != Some(id)
+        self.maintenance.leaving != Some(id)
             && !self.unallocated.contains(&id)
             && self.draining().is_none_or(|it| it.file != id || it.takes_chunks)
     }
 
     /// What could be moved is moved. The file is tried again only when it has changed.
     pub fn end_draining(&mut self) {
-        if let Some(draining) = self.upkeep.draining.take() {
-            self.change(draining.file, |file| file.drained_to = file.live_blocks);
+        if let Some(draining) = self.maintenance.draining.take() {
+            self.update_file(draining.file, |file| file.drained_to = file.live_blocks);
             self.is_stuck = false;
         }
     }
 
-    /// The file of `FileStep::Remove` is gone.
+    /// The file of `FileAction::Remove` is gone.
     pub fn on_file_removed(&mut self) {
-        self.upkeep.is_removing = false;
-        self.room.free_bytes = self.room.free_bytes.saturating_add(FILE_BYTES);
+        self.maintenance.is_removing = false;
+        self.filesystem.free_bytes = self.filesystem.free_bytes.saturating_add(FILE_BYTES);
         self.refused = None;
         self.is_stuck = false;
     }
 
-    pub(super) fn take_upkeep(&mut self) -> Option<FileStep> {
-        let may_remove =
-            self.upkeep.removable > 0 && !self.upkeep.is_removing && self.files.len() > sized(OPEN_FILES_MAX, 1);
+    pub(super) fn take_maintenance(&mut self) -> Option<FileAction> {
+        let may_remove = self.maintenance.removable > 0
+            && !self.maintenance.is_removing
+            && self.files.len() > sized(OPEN_FILES_MAX, 1);
         if let Some(id) = may_remove.then(|| self.empty_files().next()).flatten()
-            && self.remains.release(id)
+            && self.overwriter.release(id)
         {
-            self.upkeep.removable -= 1;
+            self.maintenance.removable -= 1;
             return Some(self.remove(id));
         }
-        if !std::mem::take(&mut self.upkeep.may_list) || self.lacking > 0 || self.upkeep.listing.is_some() {
+        if !std::mem::take(&mut self.maintenance.may_list)
+            || self.needed_blocks > 0
+            || self.maintenance.listing.is_some()
+        {
             return None;
         }
         // It is opened first, so that a start does not believe a table that is half overwritten.
-        let id = self.upkeep.unlisted.pop_first().filter(|id| self.files[id].stage == Stage::Closed)?;
-        self.upkeep.listing = Some(id);
+        let id = self.maintenance.unlisted.pop_first().filter(|id| self.files[id].state == ChunkFileState::Closed)?;
+        self.maintenance.listing = Some(id);
         Some(self.open(id))
     }
 
     /// Removes a closed file that is empty.
-    pub(super) fn remove(&mut self, id: FileId) -> FileStep {
-        self.change(id, |file| file.stage = Stage::Closing);
+    pub(super) fn remove(&mut self, id: FileId) -> FileAction {
+        self.update_file(id, |file| file.state = ChunkFileState::Closing);
         self.files.remove(&id);
         self.retry_unallocated();
         self.free_blocks -= u64::from(FILE_BLOCKS);
         self.free_chunks -= u64::from(FILE_BLOCKS / CHUNK_BLOCKS);
-        self.upkeep.unlisted.remove(&id);
-        self.upkeep.is_removing = true;
-        FileStep::Remove(id)
+        self.maintenance.unlisted.remove(&id);
+        self.maintenance.is_removing = true;
+        FileAction::Remove(id)
     }
 
     /// The emptiest closed files, and the open ones.
-    pub(super) fn candidates(&self) -> impl Iterator<Item = (FileId, &File)> {
+    pub(super) fn candidates(&self) -> impl Iterator<Item = (FileId, &FileAllocator)> {
         let closed = self.by_free.iter().rev().take(CANDIDATES_MAX).map(|(_, Reverse(id))| id);
         closed.chain(&self.active).map(|id| (*id, &self.files[id]))
     }
 
     fn empty_files(&self) -> impl Iterator<Item = FileId> {
         let empty = self.by_free.range((FILE_BLOCKS, Reverse(FileId(u64::MAX)))..);
-        let is_busy = |id| self.upkeep.leaving == Some(id) || self.draining().is_some_and(|it| it.file == id);
+        let is_busy = |id| self.maintenance.leaving == Some(id) || self.draining().is_some_and(|it| it.file == id);
         empty.map(|(_, Reverse(id))| *id).filter(move |id| !is_busy(*id))
     }
 
     /// Chooses the emptiest file that is kept for only a few chunks. For another core, it may be half full.
     fn begin_draining(&mut self) {
-        let sparse_blocks = if self.upkeep.is_sharing { FILE_BLOCKS / 2 } else { FILE_BLOCKS / 8 };
-        let is_worth_it = |file: &File| {
-            let is_sparse = sized(file.stage == Stage::Closed, true) && file.live_blocks <= sparse_blocks;
-            let fits_elsewhere = self.room_blocks() >= u64::from(file.free_blocks + 2 * file.live_blocks);
+        let sparse_blocks = if self.maintenance.is_sharing { FILE_BLOCKS / 2 } else { FILE_BLOCKS / 8 };
+        let is_worth_it = |file: &FileAllocator| {
+            let is_sparse = sized(file.state == ChunkFileState::Closed, true) && file.live_blocks <= sparse_blocks;
+            let fits_elsewhere = self.available_blocks() >= u64::from(file.free_blocks + 2 * file.live_blocks);
             is_sparse && fits_elsewhere && ![0, file.drained_to].contains(&file.live_blocks)
         };
         let candidates = self.candidates().filter(|(_, file)| is_worth_it(file));
@@ -139,12 +144,12 @@ impl Space {
     /// Has all chunks of a file moved to others.
     pub(super) fn drain_whole(&mut self, id: FileId) {
         self.drain(Draining { file: id, blocks: 0..FILE_BLOCKS, takes_chunks: false });
-        if self.files[&id].stage == Stage::Open {
-            self.change(id, |file| file.stage = Stage::Retiring);
+        if self.files[&id].state == ChunkFileState::Open {
+            self.update_file(id, |file| file.state = ChunkFileState::Retiring);
         }
     }
 
     pub(super) fn drain(&mut self, draining: Draining) {
-        self.upkeep.draining = Some(draining);
+        self.maintenance.draining = Some(draining);
     }
 }

@@ -11,26 +11,26 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
-use proto::client::Target;
+use proto::client::CoreSelector;
 use proto::ids::ClusterId;
 
 use crate::limits::{
     ADDRESSES_AT_ONCE_MAX, CONNECT_US_MAX, NEXT_ADDRESS_AFTER, OTHER_ADDRESSES_WAIT, OTHER_CLUSTER_DEADLINE,
 };
-use crate::request::{Answer, Question};
-use crate::shell::transport::addresses::{Attempts, Report};
-use crate::shell::transport::affinity::Affinity;
-use crate::shell::transport::connection::Dial;
+use crate::request::{Rpc, RpcReply};
+use crate::shell::transport::addresses::{DialRace, DialReport};
+use crate::shell::transport::affinity::ClusterAffinity;
+use crate::shell::transport::connection::Dialer;
 use crate::shell::transport::options::Options;
-use crate::shell::transport::requests::Requests;
+use crate::shell::transport::requests::RequestDriver;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::strangers;
 
-type Clusters = BTreeMap<ClusterId, Vec<String>>;
+type ClusterAddresses = BTreeMap<ClusterId, Vec<String>>;
 
 /// For how long addresses may answer.
 #[derive(Clone, Copy, PartialEq)]
-enum Wait {
+enum DiscoveryWait {
     ForAll,
     /// Nothing is wrong so far, so a machine that is off must cost little.
     Briefly,
@@ -38,7 +38,7 @@ enum Wait {
 
 /// How likely it is that a cluster is meant.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Fit {
+enum ClusterFit {
     Empty,
     /// It has receivers, or does not tell.
     Used,
@@ -47,10 +47,10 @@ enum Fit {
 
 /// If the addresses lead to several clusters, it warns. The result names the one that fits best, if there is one.
 pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
-    if !options.leaves_a_choice() {
+    if !options.is_cluster_ambiguous() {
         return options;
     }
-    let clusters = block_on(clusters_at(Runtime::Threads, &options, Wait::Briefly));
+    let clusters = block_on(clusters_at(Runtime::Threads, &options, DiscoveryWait::Briefly));
     if clusters.len() < 2 {
         return options;
     }
@@ -63,7 +63,7 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
         warn_of_several(&clusters);
         return options;
     }
-    let wanted = receiver.filter(|_| best == Fit::KnowsReceiver).unwrap_or("any receiver");
+    let wanted = receiver.filter(|_| best == ClusterFit::KnowsReceiver).unwrap_or("any receiver");
     for (_, other) in &fits[1..] {
         strangers::warn(&clusters[other].join(", "), &format!("it does not know {wanted}, but cluster {cluster} does"));
     }
@@ -74,11 +74,11 @@ impl Options {
     /// The clusters that answer at the addresses, each with its own. If `expected` is among them, it warns of the others.
     #[doc(hidden)]
     pub fn clusters_found(&self, expected: Option<ClusterId>) -> BTreeMap<ClusterId, Vec<String>> {
-        let look = |wait| block_on(greet(Runtime::Threads, self, wait, 1));
-        let mut clusters = look(Wait::Briefly);
+        let look = |wait| block_on(discover_clusters(Runtime::Threads, self, wait, 1));
+        let mut clusters = look(DiscoveryWait::Briefly);
         let Some(expected) = expected else { return clusters };
         if !clusters.is_empty() && !clusters.contains_key(&expected) {
-            clusters = look(Wait::ForAll);
+            clusters = look(DiscoveryWait::ForAll);
         }
         if clusters.contains_key(&expected) {
             for (_, nodes) in clusters.iter().filter(|(cluster, _)| **cluster != expected) {
@@ -89,16 +89,19 @@ impl Options {
     }
 }
 
-async fn fit_of(options: Options, receiver: Option<&str>) -> Fit {
+async fn fit_of(options: Options, receiver: Option<&str>) -> ClusterFit {
     let deadline = options.deadline;
-    let Ok(mut requests) = Requests::<()>::new(Runtime::Threads, options) else { return Fit::Used };
-    let listed = requests.ask(Question::Inboxes(String::new(), String::new())).await;
-    if matches!(listed.into_answer("listing inboxes", deadline), Ok(Answer::Inboxes(page)) if page.inboxes.is_empty()) {
-        return Fit::Empty;
+    let Ok(mut requests) = RequestDriver::<()>::new(Runtime::Threads, options) else { return ClusterFit::Used };
+    let listed = requests.ask(Rpc::Inboxes(String::new(), String::new())).await;
+    if matches!(listed.into_answer("listing inboxes", deadline), Ok(RpcReply::Inboxes(page)) if page.inboxes.is_empty())
+    {
+        return ClusterFit::Empty;
     }
     match receiver {
-        Some(name) if requests.knows_all(&[name.to_owned()], deadline).await.unwrap_or(false) => Fit::KnowsReceiver,
-        _ => Fit::Used,
+        Some(name) if requests.knows_all(&[name.to_owned()], deadline).await.unwrap_or(false) => {
+            ClusterFit::KnowsReceiver
+        }
+        _ => ClusterFit::Used,
     }
 }
 
@@ -109,16 +112,16 @@ pub(in crate::shell) async fn other_cluster(
     first: ClusterId,
     receivers: &[String],
 ) -> Option<ClusterId> {
-    let mut clusters = clusters_at(runtime, options, Wait::ForAll).await;
+    let mut clusters = clusters_at(runtime, options, DiscoveryWait::ForAll).await;
     let found = clusters.clone();
     let skipped = clusters.remove(&first).unwrap_or_else(|| vec![format!("a node of cluster {first}")]);
     for (cluster, nodes) in clusters {
         let there = only_at(options, cluster, &nodes);
         let deadline = there.deadline;
-        if Requests::<()>::new(runtime, there).ok()?.knows_all(receivers, deadline).await.unwrap_or(false) {
+        if RequestDriver::<()>::new(runtime, there).ok()?.knows_all(receivers, deadline).await.unwrap_or(false) {
             let why = format!("it does not know {}, but cluster {cluster} does", receivers.join(" or "));
             strangers::warn(&skipped.join(", "), &why);
-            Affinity::of(options).inspect(|affinity| affinity.on_known_receiver(cluster));
+            ClusterAffinity::find(options).inspect(|affinity| affinity.on_known_receiver(cluster));
             return Some(cluster);
         }
     }
@@ -133,29 +136,34 @@ fn only_at(options: &Options, cluster: ClusterId, nodes: &[String]) -> Options {
     Options { nodes: nodes.to_vec(), cluster, deadline: Some(deadline), ..options.clone() }
 }
 
-fn warn_of_several(clusters: &Clusters) {
+fn warn_of_several(clusters: &ClusterAddresses) {
     let each = clusters.iter().map(|(cluster, nodes)| format!("{}: {cluster}", nodes.join(" ")));
     strangers::warn_of_several(&each.collect::<Vec<_>>().join(", "));
 }
 
 /// The clusters that admit the key, each with its addresses. Nothing is asked if there is only one address.
-async fn clusters_at(runtime: Runtime, options: &Options, wait: Wait) -> Clusters {
-    greet(runtime, options, wait, 2).await
+async fn clusters_at(runtime: Runtime, options: &Options, wait: DiscoveryWait) -> ClusterAddresses {
+    discover_clusters(runtime, options, wait, 2).await
 }
 
-async fn greet(runtime: Runtime, options: &Options, wait: Wait, addresses_min: usize) -> Clusters {
+async fn discover_clusters(
+    runtime: Runtime,
+    options: &Options,
+    wait: DiscoveryWait,
+    addresses_min: usize,
+) -> ClusterAddresses {
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for node in &options.nodes {
         addresses.extend(runtime.resolve(node).await.unwrap_or_default());
     }
     let timeout = options.deadline.unwrap_or(Duration::MAX).min(Duration::from_micros(CONNECT_US_MAX));
-    let dial = Dial::new(runtime, options.key.clone(), Target::Any, ClusterId::UNKNOWN, timeout);
-    let mut clusters = Clusters::new();
+    let dial = Dialer::new(runtime, options.key.clone(), CoreSelector::Any, ClusterId::UNKNOWN, timeout);
+    let mut clusters = ClusterAddresses::new();
     let Ok(credentials) = dial.credentials().await else { return clusters };
     if addresses.len() < addresses_min {
         return clusters;
     }
-    let mut attempts = Attempts::new(runtime);
+    let mut attempts = DialRace::new(runtime);
     for some in Vec::from_iter(addresses).chunks(ADDRESSES_AT_ONCE_MAX) {
         for &address in some {
             let dial = dial.clone();
@@ -167,13 +175,13 @@ async fn greet(runtime: Runtime, options: &Options, wait: Wait, addresses_min: u
         let began = Instant::now();
         let mut until = match wait {
             // Connecting, encrypting and greeting may each take the whole time.
-            Wait::ForAll => began + 3 * timeout,
-            Wait::Briefly => began + timeout.min(OTHER_ADDRESSES_WAIT),
+            DiscoveryWait::ForAll => began + 3 * timeout,
+            DiscoveryWait::Briefly => began + timeout.min(OTHER_ADDRESSES_WAIT),
         };
         for _ in some {
-            if let Some(Report::Ended(address, Ok(cluster))) = attempts.next(until).await {
+            if let Some(DialReport::Ended(address, Ok(cluster))) = attempts.next(until).await {
                 clusters.entry(cluster).or_default().push(address.to_string());
-                if wait == Wait::Briefly {
+                if wait == DiscoveryWait::Briefly {
                     until = until.min(Instant::now() + began.elapsed() + NEXT_ADDRESS_AFTER);
                 }
             }

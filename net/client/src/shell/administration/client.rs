@@ -11,17 +11,17 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::members::ClusterChange;
-use proto::search::{Found, Search};
+use proto::search::{InboxSearch, SearchPage};
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
-use crate::request::{Answer, Question, RequestSession};
+use crate::request::{RequestSession, Rpc, RpcReply};
 use crate::shell::administration::choice::other_cluster;
 use crate::shell::administration::one_node::report_of;
 #[cfg(feature = "tokio")]
 use crate::shell::transport::multiplexer::Multiplexer;
 use crate::shell::transport::options::Options;
-use crate::shell::transport::requests::{Reply, Requests};
+use crate::shell::transport::requests::{RequestDriver, RpcCompletion};
 use crate::shell::transport::runtime::Runtime;
 
 /// What has become of an accepted image.
@@ -51,8 +51,8 @@ pub struct Client(pub(in crate::shell) AsyncClient);
 /// A [`Client`] for tokio. A call that is cancelled may still take effect.
 #[derive(Debug)]
 pub struct AsyncClient {
-    route: Route,
-    choice: Option<Arc<Choice>>,
+    route: ClientChannel,
+    choice: Option<Arc<ClusterChoice>>,
     pub(in crate::shell) runtime: Runtime,
     pub(in crate::shell) deadline: Option<Duration>,
     cluster: ClusterId,
@@ -62,23 +62,23 @@ pub struct AsyncClient {
 
 /// A connection may take another cluster until its first success.
 #[derive(Debug)]
-struct Choice {
+struct ClusterChoice {
     options: Options,
     is_made: AtomicBool,
     has_missed: AtomicBool, // its cluster did not know a receiver
 }
 
-impl Choice {
-    fn of(options: &Options) -> Option<Arc<Choice>> {
-        options
-            .leaves_a_choice()
-            .then(|| Arc::new(Choice { options: options.clone(), is_made: false.into(), has_missed: false.into() }))
+impl ClusterChoice {
+    fn from_options(options: &Options) -> Option<Arc<ClusterChoice>> {
+        options.is_cluster_ambiguous().then(|| {
+            Arc::new(ClusterChoice { options: options.clone(), is_made: false.into(), has_missed: false.into() })
+        })
     }
 }
 
 #[derive(Debug)]
-enum Route {
-    Own(Box<Requests<()>>),
+enum ClientChannel {
+    Own(Box<RequestDriver<()>>),
     #[cfg(feature = "tokio")]
     Shared(Arc<Multiplexer>),
 }
@@ -88,7 +88,7 @@ enum Route {
 #[derive(Debug)]
 pub struct SharedConnection {
     multiplexer: Arc<Multiplexer>,
-    choice: Option<Arc<Choice>>,
+    choice: Option<Arc<ClusterChoice>>,
     deadline: Option<Duration>,
 }
 
@@ -98,7 +98,7 @@ impl SharedConnection {
     pub fn new(options: Options) -> Result<SharedConnection, ClientError> {
         Ok(SharedConnection {
             deadline: options.deadline,
-            choice: Choice::of(&options),
+            choice: ClusterChoice::from_options(&options),
             multiplexer: Multiplexer::start(options)?.into(),
         })
     }
@@ -107,7 +107,7 @@ impl SharedConnection {
     pub fn client(&self) -> AsyncClient {
         let known = self.multiplexer.known();
         AsyncClient {
-            route: Route::Shared(self.multiplexer.clone()),
+            route: ClientChannel::Shared(self.multiplexer.clone()),
             choice: self.choice.clone(),
             runtime: Runtime::Tokio,
             deadline: self.deadline,
@@ -158,16 +158,16 @@ impl AsyncClient {
     }
 
     /// Images pass its connection, so it returns to its first address after a failure.
-    pub(in crate::shell) fn of_worker(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
+    pub(in crate::shell) fn for_worker(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
         AsyncClient::with(runtime, options, |session| session.fails_back = true)
     }
 
     fn with(runtime: Runtime, options: Options, adjust: fn(&mut RequestSession)) -> Result<AsyncClient, ClientError> {
         let Options { deadline, cluster, .. } = options;
-        let choice = Choice::of(&options);
-        let mut requests = Requests::new(runtime, options)?;
+        let choice = ClusterChoice::from_options(&options);
+        let mut requests = RequestDriver::new(runtime, options)?;
         adjust(&mut requests.session);
-        let route = Route::Own(Box::new(requests));
+        let route = ClientChannel::Own(Box::new(requests));
         Ok(AsyncClient { route, choice, runtime, deadline, cluster, restored: 0, connections: 0 })
     }
 
@@ -188,40 +188,42 @@ impl AsyncClient {
 
     /// Registers a name, and the public key for which images are sealed from then on (`seal::Keys::public`).
     pub async fn register_sealed(&mut self, name: &str, public: &str) -> Result<InboxId, ClientError> {
-        let Answer::Registered(inbox) =
-            self.ask("registering", Question::Register(name.to_owned(), public.to_owned())).await?
+        let RpcReply::Registered(inbox) =
+            self.ask("registering", Rpc::Register(name.to_owned(), public.to_owned())).await?
         else {
-            unmatched()
+            mismatched_reply()
         };
         Ok(inbox)
     }
 
     /// The public keys of these receivers, in their order; empty for those that want images as they are.
     pub async fn seals(&mut self, names: &[String]) -> Result<Vec<String>, ClientError> {
-        let Answer::Seals(seals) = self.ask("asking for the receivers' keys", Question::Seals(names.to_vec())).await?
+        let RpcReply::Seals(seals) = self.ask("asking for the receivers' keys", Rpc::Seals(names.to_vec())).await?
         else {
-            unmatched()
+            mismatched_reply()
         };
         Ok(seals)
     }
 
     /// The state of one of the nodes.
     pub async fn status(&mut self) -> Result<NodeStatus, ClientError> {
-        let Answer::Status(status) = self.ask("asking for the status", Question::Status).await? else { unmatched() };
+        let RpcReply::Status(status) = self.ask("asking for the status", Rpc::Status).await? else {
+            mismatched_reply()
+        };
         Ok(*status)
     }
 
     /// Changes the cluster's settings, or gives up a node that is down.
     pub async fn change_cluster(&mut self, change: ClusterChange) -> Result<(), ClientError> {
-        let Answer::Probed(_) = self.ask("changing the cluster", Question::ChangeCluster(change)).await? else {
-            unmatched()
+        let RpcReply::Probed(_) = self.ask("changing the cluster", Rpc::ChangeCluster(change)).await? else {
+            mismatched_reply()
         };
         Ok(())
     }
 
     /// Makes each node fetch new copies and repairs at least so fast, whatever that costs the senders. 0 ends that.
     pub async fn set_repair_rate_min(&mut self, bytes_per_second: u64) -> Result<(), ClientError> {
-        self.ask("setting the rate of repair", Question::RepairRate(bytes_per_second)).await.map(drop)
+        self.ask("setting the rate of repair", Rpc::RepairRate(bytes_per_second)).await.map(drop)
     }
 
     /// What each key allows, in the order of their ids.
@@ -231,8 +233,8 @@ impl AsyncClient {
 
     /// Commits a record that does nothing.
     pub async fn probe(&mut self, payload: &[u8]) -> Result<LogIndex, ClientError> {
-        let Answer::Probed(index) = self.ask("committing a probe", Question::Probe(payload.to_vec())).await? else {
-            unmatched()
+        let RpcReply::Probed(index) = self.ask("committing a probe", Rpc::Probe(payload.to_vec())).await? else {
+            mismatched_reply()
         };
         Ok(index)
     }
@@ -240,10 +242,10 @@ impl AsyncClient {
     /// Inboxes whose names begin with `prefix` and come after `after`, sorted by name, as one of the nodes knows them.
     /// The answer may lag; see `InboxPage`.
     pub async fn inboxes(&mut self, prefix: &str, after: &str) -> Result<InboxPage, ClientError> {
-        let Answer::Inboxes(page) =
-            self.ask("listing inboxes", Question::Inboxes(prefix.to_owned(), after.to_owned())).await?
+        let RpcReply::Inboxes(page) =
+            self.ask("listing inboxes", Rpc::Inboxes(prefix.to_owned(), after.to_owned())).await?
         else {
-            unmatched()
+            mismatched_reply()
         };
         Ok(page)
     }
@@ -253,10 +255,10 @@ impl AsyncClient {
     /// If `is_fresh`, images that were accepted before the call are in the list. Otherwise it is as one of the nodes knows it, which costs
     /// less.
     pub async fn waiting(&mut self, name: &str, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, ClientError> {
-        let Answer::Waiting(page) =
-            self.ask("listing images", Question::Waiting(name.to_owned(), after, is_fresh)).await?
+        let RpcReply::Waiting(page) =
+            self.ask("listing images", Rpc::Waiting(name.to_owned(), after, is_fresh)).await?
         else {
-            unmatched()
+            mismatched_reply()
         };
         Ok(page)
     }
@@ -264,15 +266,15 @@ impl AsyncClient {
     /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the inbox, at
     /// most for `timeout` or a few seconds. Call it in a loop.
     pub async fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
-        let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
-        let Answer::Waiting(page) = self.ask("waiting for images", question).await? else { unmatched() };
+        let rpc = Rpc::Watch(name.to_owned(), after, self.wait_ms(timeout));
+        let RpcReply::Waiting(page) = self.ask("waiting for images", rpc).await? else { mismatched_reply() };
         Ok(page)
     }
 
     /// Some of the images that wait, as one of the nodes knows them. They stay there.
-    pub async fn search(&mut self, search: &Search) -> Result<Found, ClientError> {
-        let Answer::Found(found) = self.ask("searching the inbox", Question::Search(search.clone())).await? else {
-            unmatched()
+    pub async fn search(&mut self, search: &InboxSearch) -> Result<SearchPage, ClientError> {
+        let RpcReply::Found(found) = self.ask("searching the inbox", Rpc::Search(search.clone())).await? else {
+            mismatched_reply()
         };
         Ok(found)
     }
@@ -290,14 +292,11 @@ impl AsyncClient {
         seq: InboxSeq,
         offset: u64,
     ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
-        self.ask_for_piece(Question::Peek(name.to_owned(), seq, offset)).await
+        self.read_chunk(Rpc::Peek(name.to_owned(), seq, offset)).await
     }
 
-    pub(in crate::shell) async fn ask_for_piece(
-        &mut self,
-        question: Question,
-    ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
-        let mut reply = self.request(question).await?;
+    pub(in crate::shell) async fn read_chunk(&mut self, rpc: Rpc) -> Result<(Vec<u8>, PlacedImage), ClientError> {
+        let mut reply = self.request(rpc).await?;
         let bytes = std::mem::take(&mut reply.body);
         let placed = reply.placed.take();
         reply.into_answer("reading an image", self.deadline)?;
@@ -306,19 +305,21 @@ impl AsyncClient {
     }
 
     /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::slips`.
-    pub async fn slip(
+    pub async fn dedup_record(
         &mut self,
         sender: &str,
         name: &str,
         path: &str,
-    ) -> Result<Option<proto::slips::Slip>, ClientError> {
+    ) -> Result<Option<proto::slips::DedupRecord>, ClientError> {
         let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
         proto::name::check_name(sender).map_err(invalid)?;
         // No image has a longer one, or an empty one.
         let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
-        let question = Question::Slip(sender.to_owned(), name.to_owned(), path.to_owned());
-        let Answer::Slip(slip) = self.ask("asking for an image", question).await? else { unmatched() };
-        Ok(slip)
+        let rpc = Rpc::DedupRecord(sender.to_owned(), name.to_owned(), path.to_owned());
+        let RpcReply::DedupRecord(dedup_record) = self.ask("asking for an image", rpc).await? else {
+            mismatched_reply()
+        };
+        Ok(dedup_record)
     }
 
     /// The status of the inbox of `name`, from the leader.
@@ -357,12 +358,11 @@ impl AsyncClient {
         loop {
             let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
             let wait_ms = self.wait_ms(left);
-            let settled =
-                match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms)).await? {
-                    Answer::Received(missing) => Settled { missing, deleted: 0 },
-                    Answer::Deleted(missing, deleted) => Settled { missing, deleted },
-                    _ => unmatched(),
-                };
+            let settled = match self.ask("waiting for the receivers", Rpc::Received(records.to_vec(), wait_ms)).await? {
+                RpcReply::Received(missing) => Settled { missing, deleted: 0 },
+                RpcReply::Deleted(missing, deleted) => Settled { missing, deleted },
+                _ => mismatched_reply(),
+            };
             if settled.missing == 0 || left.is_zero() {
                 return Ok(settled);
             }
@@ -372,13 +372,13 @@ impl AsyncClient {
     /// For the next calls, unless the connection is shared.
     pub(in crate::shell) fn set_deadline(&mut self, deadline: Option<Duration>) {
         match &mut self.route {
-            Route::Own(requests) => {
+            ClientChannel::Own(requests) => {
                 self.deadline = deadline;
                 requests.session.deadline_us =
                     deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
             }
             #[cfg(feature = "tokio")]
-            Route::Shared(_) => {}
+            ClientChannel::Shared(_) => {}
         }
     }
 
@@ -417,55 +417,55 @@ impl AsyncClient {
     }
 
     async fn ask_about_inbox(&mut self, request: InboxRequest<'_>) -> Result<InboxDropped, ClientError> {
-        let Answer::Dropped(dropped) = self.ask("asking for the inbox", Question::Drop(request.into())).await? else {
-            unmatched()
+        let RpcReply::Dropped(dropped) = self.ask("asking for the inbox", Rpc::Drop(request.into())).await? else {
+            mismatched_reply()
         };
         Ok(dropped)
     }
 
-    pub(crate) async fn ask(&mut self, what: &'static str, question: Question) -> Result<Answer, ClientError> {
+    pub(crate) async fn ask(&mut self, what: &'static str, rpc: Rpc) -> Result<RpcReply, ClientError> {
         let since = Instant::now();
-        let reply = self.request(question).await?;
+        let reply = self.request(rpc).await?;
         tracing::debug!(what, elapsed_us = since.elapsed().as_micros() as u64, "asked");
         reply.into_answer(what, self.deadline)
     }
 
     /// The bodies of several answers, unchecked. That of a refusal is empty. A shared connection is not asked.
-    pub(in crate::shell) async fn ask_for_pieces(&mut self, questions: Vec<Question>) -> Vec<Vec<u8>> {
+    pub(in crate::shell) async fn read_chunks(&mut self, rpcs: Vec<Rpc>) -> Vec<Vec<u8>> {
         match &mut self.route {
-            Route::Own(requests) => requests.ask_all(questions).await.into_iter().map(|reply| reply.body).collect(),
+            ClientChannel::Own(requests) => requests.ask_all(rpcs).await.into_iter().map(|reply| reply.body).collect(),
             #[cfg(feature = "tokio")]
-            Route::Shared(_) => Vec::new(),
+            ClientChannel::Shared(_) => Vec::new(),
         }
     }
 
     /// See `Requests::knows_all`. A shared connection is not asked.
     pub(in crate::shell) async fn knows_all(&mut self, receivers: &[String]) -> Result<bool, ClientError> {
         match &mut self.route {
-            Route::Own(requests) => requests.knows_all(receivers, self.deadline).await,
+            ClientChannel::Own(requests) => requests.knows_all(receivers, self.deadline).await,
             #[cfg(feature = "tokio")]
-            Route::Shared(_) => Ok(true),
+            ClientChannel::Shared(_) => Ok(true),
         }
     }
 
-    async fn request(&mut self, question: Question) -> Result<Reply, ClientError> {
+    async fn request(&mut self, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
         match self.choice.clone().filter(|choice| !choice.is_made.load(Ordering::Acquire)) {
-            Some(choice) => Box::pin(self.request_first(&choice, question)).await,
-            None => self.request_here(question).await,
+            Some(choice) => Box::pin(self.request_first(&choice, rpc)).await,
+            None => self.request_here(rpc).await,
         }
     }
 
     /// Before the first success: if the cluster does not know the receiver, the client moves to one that does.
-    async fn request_first(&mut self, choice: &Choice, question: Question) -> Result<Reply, ClientError> {
+    async fn request_first(&mut self, choice: &ClusterChoice, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
         // Any cluster would register a name, and programs register theirs at each start.
-        let first = match &question {
-            Question::Register(name, _) => Question::Drop(InboxRequest::LookUp(name).into()),
+        let first = match &rpc {
+            Rpc::Register(name, _) => Rpc::Drop(InboxRequest::LookUp(name).into()),
             other => other.clone(),
         };
         let mut reply = self.request_here(first.clone()).await?;
         let has_moved = self.move_if_unknown(choice, &first, &reply).await;
-        if has_moved || first != question && !reply.is_timeout() {
-            reply = self.request_here(question.clone()).await?;
+        if has_moved || first != rpc && !reply.is_timeout() {
+            reply = self.request_here(rpc.clone()).await?;
         }
         if reply.is_answer() {
             self.stay();
@@ -474,11 +474,11 @@ impl AsyncClient {
     }
 
     /// Returns whether the question is worth another try.
-    async fn move_if_unknown(&mut self, choice: &Choice, question: &Question, reply: &Reply) -> bool {
+    async fn move_if_unknown(&mut self, choice: &ClusterChoice, rpc: &Rpc, reply: &RpcCompletion) -> bool {
         let had_missed = choice.has_missed.fetch_or(reply.is_unknown_receiver(), Ordering::AcqRel);
         // The cluster that did not know it may have been stopped since.
         let is_in_doubt = reply.is_unknown_receiver() || reply.is_timeout() && had_missed;
-        let Some(receiver) = question.receiver().filter(|_| is_in_doubt).map(std::slice::from_ref) else {
+        let Some(receiver) = rpc.receiver().filter(|_| is_in_doubt).map(std::slice::from_ref) else {
             return false;
         };
         let Some(cluster) = other_cluster(self.runtime, &choice.options, reply.cluster, receiver).await else {
@@ -487,9 +487,9 @@ impl AsyncClient {
         // Another client of a shared connection may have had a success meanwhile.
         if !choice.is_made.swap(true, Ordering::AcqRel) {
             match &mut self.route {
-                Route::Own(requests) => requests.move_to(cluster),
+                ClientChannel::Own(requests) => requests.move_to(cluster),
                 #[cfg(feature = "tokio")]
-                Route::Shared(multiplexer) => multiplexer.move_to(cluster),
+                ClientChannel::Shared(multiplexer) => multiplexer.move_to(cluster),
             }
         }
         true
@@ -502,12 +502,12 @@ impl AsyncClient {
         }
     }
 
-    async fn request_here(&mut self, question: Question) -> Result<Reply, ClientError> {
+    async fn request_here(&mut self, rpc: Rpc) -> Result<RpcCompletion, ClientError> {
         let reply = match &mut self.route {
             // Boxed, so that the many calls that wait on a shared connection stay small.
-            Route::Own(requests) => Box::pin(requests.ask(question)).await,
+            ClientChannel::Own(requests) => Box::pin(requests.ask(rpc)).await,
             #[cfg(feature = "tokio")]
-            Route::Shared(multiplexer) => multiplexer.ask(question).await?,
+            ClientChannel::Shared(multiplexer) => multiplexer.ask(rpc).await?,
         };
         self.cluster = reply.cluster;
         self.restored = reply.restored;
@@ -517,6 +517,6 @@ impl AsyncClient {
 }
 
 /// For an answer of another kind than its question.
-pub(in crate::shell) fn unmatched() -> ! {
+pub(in crate::shell) fn mismatched_reply() -> ! {
     unreachable!("the session matches answers to questions")
 }

@@ -10,22 +10,22 @@ use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::grants::Grant;
-use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
+use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, OriginalImage};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
-use crate::shell::administration::erasure_steps::{self, Places, Step, parents};
-use crate::shell::administration::family::{Members, check_count, find_unerased, gather, has_it, own_grant};
-use crate::shell::administration::overturned::{Overturned, Stages};
+use crate::shell::administration::erasure_steps::{self, PlaceErasure, PlaceSet, parents};
+use crate::shell::administration::family::{FamilyMembers, check_count, find_unerased, gather, has_it, own_grant};
+use crate::shell::administration::overturned::{LabelConflicts, Overturned};
 use crate::shell::administration::paths;
 use crate::utc;
 
 /// What an erasure takes with the images that it is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Reach {
+pub enum ErasureScope {
     /// All that share their bytes: originals, replayed copies, and what workers have passed on.
     #[default]
     Copies,
@@ -37,17 +37,17 @@ pub enum Reach {
 #[derive(Clone, Debug)]
 pub struct Erasure {
     order: String,
-    reach: Reach,
+    scope: ErasureScope,
     grant: Option<Grant>,
     inbox: String, // the one that was named, if any
     elsewhere: Vec<Whereabouts>,
     overturned: Vec<Overturned>,
     named: BTreeSet<LogIndex>, // originals
-    members: Members,
-    matches: Places,
-    originals: Vec<Original>,   // what an administrator has left to do; the last one goes next
-    steps: Vec<Step>,           // the same for any other key
-    previous: Option<LogIndex>, // the original of its last step
+    members: FamilyMembers,
+    matches: PlaceSet,
+    originals: Vec<OriginalImage>, // what an administrator has left to do; the last one goes next
+    steps: Vec<PlaceErasure>,      // the same for any other key
+    previous: Option<LogIndex>,    // the original of its last step
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
     blocked_from: BTreeMap<InboxId, InboxSeq>, // the lowest place that an inbox has refused
     held: BTreeSet<LogIndex>,                  // images through which a repetition finds a kept result
@@ -73,7 +73,7 @@ impl Erasure {
     }
 
     /// How many different pictures they are: those that share their bytes count once.
-    pub fn pictures(&self) -> u64 {
+    pub fn distinct_images(&self) -> u64 {
         BTreeSet::from_iter(self.images().map(|image| image.original_record)).len() as u64
     }
 
@@ -90,7 +90,7 @@ impl Erasure {
     }
 
     /// The places in ordered inboxes that only an administrator can erase, since other images wait before them. They
-    /// show while it goes on, or after `rehearse`. Those for which `is_held` or `is_read_only` is true are listed, too.
+    /// show while it goes on, or after `dry_run`. Those for which `is_held` or `is_read_only` is true are listed, too.
     pub fn kept(&self) -> impl ExactSizeIterator<Item = &Whereabouts> {
         self.kept.values()
     }
@@ -138,14 +138,14 @@ impl Erasure {
         Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
     }
 
-    /// Refuses a plan with more `pictures` than the caller expects. Call it before the first step.
+    /// Refuses a plan with more `distinct_images` than the caller expects. Call it before the first step.
     pub fn check_at_most(&self, expected: u64) -> Result<(), ClientError> {
-        let pictures = self.pictures();
-        if pictures <= expected {
+        let distinct_images = self.distinct_images();
+        if distinct_images <= expected {
             return Ok(());
         }
         let text = format!(
-            "this would erase more images than the {expected} expected, namely {pictures}, so nothing was erased: \
+            "this would erase more images than the {expected} expected, namely {distinct_images}, so nothing was erased: \
              check the filters, or raise the number"
         );
         Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
@@ -158,7 +158,7 @@ impl Erasure {
 
     /// For a dry run: ends the plan without erasing anything. `kept` then has the places that would stay, if no inbox
     /// changed meanwhile.
-    pub fn rehearse(&mut self) {
+    pub fn dry_run(&mut self) {
         self.originals.clear();
         while let Some(step) = self.steps.pop() {
             let next = self.next_places.get(&step.at.inbox).copied();
@@ -174,7 +174,7 @@ impl Erasure {
 
     fn takes(&self, image: &FoundImage) -> bool {
         !image.is_erased
-            && (self.reach == Reach::Derived || self.named.contains(&image.original_record))
+            && (self.scope == ErasureScope::Derived || self.named.contains(&image.original_record))
             && (self.is_everywhere() || image.receivers.iter().any(|at| self.loses(at)))
     }
 
@@ -189,18 +189,18 @@ impl Erasure {
     }
 
     /// Whether an earlier step has shown that this place stays.
-    fn must_keep(&self, step: &Step) -> bool {
+    fn must_keep(&self, step: &PlaceErasure) -> bool {
         let original = self.members[&step.record].original_record;
         self.held.contains(&original) || step.is_match && original < self.held_before || self.is_blocked(&step.at)
     }
 
     /// The place waits behind other images.
-    fn block(&mut self, step: &Step) {
+    fn block(&mut self, step: &PlaceErasure) {
         self.blocked_from.insert(step.at.inbox, step.at.place);
         self.keep(step);
     }
 
-    fn keep(&mut self, step: &Step) {
+    fn keep(&mut self, step: &PlaceErasure) {
         self.kept.insert((step.at.inbox, step.at.place), step.at.clone());
         let image = &self.members[&step.record];
         if step.is_match || self.named.contains(&image.original_record) {
@@ -219,8 +219,12 @@ impl Erasure {
         }
     }
 
-    fn action(&self, originals: Vec<Original>) -> HistoryAction {
-        HistoryAction::EraseAll { originals, takes_derived: self.reach == Reach::Derived, order: self.order.clone() }
+    fn action(&self, originals: Vec<OriginalImage>) -> HistoryAction {
+        HistoryAction::EraseAll {
+            originals,
+            takes_derived: self.scope == ErasureScope::Derived,
+            order: self.order.clone(),
+        }
     }
 }
 
@@ -228,14 +232,14 @@ impl Erasure {
 pub(super) async fn plan_erasure(
     client: &mut AsyncClient,
     query: &Query,
-    reach: Reach,
+    scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
-    order_of(query)?; // Refuses an empty filter before the search.
+    describe_query(query)?; // Refuses an empty filter before the search.
     let matches = find_all_to_erase(client, query).await?;
     if matches.is_empty() {
         paths::check_path(client, query).await?;
     }
-    plan_erasure_among(client, query, &matches, reach).await
+    plan_erasure_among(client, query, &matches, scope).await
 }
 
 /// See `AsyncClient::find_all_to_erase`.
@@ -257,9 +261,9 @@ pub(super) async fn plan_erasure_of(
     client: &mut AsyncClient,
     images: &[FoundImage],
     order: &str,
-    reach: Reach,
+    scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
-    plan(client, &Query::everywhere(), images, order, reach).await
+    plan(client, &Query::everywhere(), images, order, scope).await
 }
 
 /// See `AsyncClient::plan_erasure_among`.
@@ -267,9 +271,9 @@ pub(super) async fn plan_erasure_among(
     client: &mut AsyncClient,
     query: &Query,
     matches: &[FoundImage],
-    reach: Reach,
+    scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
-    plan(client, query, matches, &order_of(query)?, reach).await
+    plan(client, query, matches, &describe_query(query)?, scope).await
 }
 
 /// See `AsyncClient::find_to_erase`.
@@ -318,10 +322,10 @@ async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
     }
     let from = erasure.originals.len().saturating_sub(ORIGINALS_MAX);
     let action = erasure.action(erasure.originals[from..].to_vec());
-    client.change_history(HistoryChange::of_cluster(action)).await?;
-    if from == 0 && erasure.reach == Reach::Copies {
+    client.change_history(HistoryChange::for_cluster(action)).await?;
+    if from == 0 && erasure.scope == ErasureScope::Copies {
         // Workers went on until now.
-        let mut later = Members::new();
+        let mut later = FamilyMembers::new();
         gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
         later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
     }
@@ -334,12 +338,12 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
         add_new_members(client, erasure).await?;
     }
     let Some(step) = erasure.steps.last().cloned() else { return Ok(()) };
-    let Step { record, ref at, .. } = step;
+    let PlaceErasure { record, ref at, .. } = step;
     let FoundImage { original, original_record, .. } = erasure.members[&record];
     if erasure.must_keep(&step) {
         erasure.keep(&step);
     } else {
-        let body = erasure.action(vec![Original { record, image: original }]);
+        let body = erasure.action(vec![OriginalImage { record, image: original }]);
         match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
             Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => erasure.block(&step),
             erased => _ = erased?,
@@ -359,18 +363,18 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
 /// find those results once their match has gone.
 async fn has_new_results(client: &mut AsyncClient, erasure: &Erasure) -> Result<bool, ClientError> {
     let Some(next) = erasure.steps.last() else { return Ok(false) };
-    if !next.is_match || erasure.reach != Reach::Derived {
+    if !next.is_match || erasure.scope != ErasureScope::Derived {
         return Ok(false);
     }
     let records = erasure.previous.into_iter().chain([erasure.members[&next.record].original_record]);
-    let mut family = Members::new();
+    let mut family = FamilyMembers::new();
     gather(client, records.collect(), &mut family, forget_description).await?;
     Ok(family.keys().any(|record| !erasure.members.contains_key(record)))
 }
 
 /// Adds the steps for all that workers have made since the plan.
 async fn add_new_members(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
-    let mut later = Members::new();
+    let mut later = FamilyMembers::new();
     let records = erasure.members.keys().chain(&erasure.named).copied().collect();
     gather(client, records, &mut later, forget_description).await?;
     later.retain(|record, _| !erasure.members.contains_key(record));
@@ -379,12 +383,16 @@ async fn add_new_members(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
 }
 
 /// For a key that is no administrator's. An error changes nothing.
-async fn add_steps(client: &mut AsyncClient, erasure: &mut Erasure, mut members: Members) -> Result<(), ClientError> {
+async fn add_steps(
+    client: &mut AsyncClient,
+    erasure: &mut Erasure,
+    mut members: FamilyMembers,
+) -> Result<(), ClientError> {
     let mut steps = erasure.steps.clone();
     for image in members.values().filter(|image| erasure.takes(image)) {
         for at in image.receivers.iter().filter(|at| erasure.loses(at)) {
             let is_match = erasure.matches.contains(&(at.inbox, at.place));
-            steps.push(Step { record: image.record, at: at.clone(), is_match });
+            steps.push(PlaceErasure { record: image.record, at: at.clone(), is_match });
         }
     }
     let waiting = steps.iter().filter(|step| step.at.fate == Fate::Waiting);
@@ -409,7 +417,7 @@ async fn check_right(client: &mut AsyncClient, at: &Whereabouts) -> Result<(), C
     client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await.map(drop)
 }
 
-fn places_of(images: &[FoundImage]) -> Places {
+fn places_of(images: &[FoundImage]) -> PlaceSet {
     images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
@@ -418,23 +426,23 @@ async fn gather_unless_overturned(
     client: &mut AsyncClient,
     named: &mut BTreeSet<LogIndex>,
     labels: &Details,
-    reach: Reach,
-) -> Result<(Members, Vec<Overturned>), ClientError> {
-    let mut members = Members::new();
-    let mut stages = Stages::new(labels);
+    scope: ErasureScope,
+) -> Result<(FamilyMembers, Vec<Overturned>), ClientError> {
+    let mut members = FamilyMembers::new();
+    let mut stages = LabelConflicts::new(labels);
     let trim = |image: &mut FoundImage| {
         stages.add(image);
         forget_description(image);
     };
     gather(client, named.clone(), &mut members, trim).await?;
     let overturned = stages.overturned(&members);
-    let kept = overturned.iter().filter(|(picture, _)| named.remove(picture));
+    let kept = overturned.iter().filter(|(original, _)| named.remove(original));
     let kept = Vec::from_iter(kept.map(|(_, stage)| stage.clone()));
     if !kept.is_empty() {
         members.clear();
         gather(client, named.clone(), &mut members, forget_description).await?;
     }
-    if reach == Reach::Derived
+    if scope == ErasureScope::Derived
         && let Some(result) = members.values().find_map(|image| overturned.get(&image.original_record))
     {
         return Err(result.refusal());
@@ -448,7 +456,7 @@ async fn plan(
     query: &Query,
     matches: &[FoundImage],
     order: &str,
-    reach: Reach,
+    scope: ErasureScope,
 ) -> Result<Erasure, ClientError> {
     let grant = own_grant(client).await?;
     if let Some(grant) = &grant
@@ -459,12 +467,12 @@ async fn plan(
         return Err(ClientError::Refused { refusal: Refusal::NotPermitted, text });
     }
     let mut named = matches.iter().map(|image| image.original_record).collect();
-    let (members, overturned) = gather_unless_overturned(client, &mut named, &query.details, reach).await?;
-    let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
+    let (members, overturned) = gather_unless_overturned(client, &mut named, &query.details, scope).await?;
+    let mut order = if scope == ErasureScope::Derived { format!("--derived {order}") } else { order.to_owned() };
     order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
     let mut erasure = Erasure {
         order,
-        reach,
+        scope,
         grant,
         inbox: String::new(),
         elsewhere: Vec::new(),
@@ -483,7 +491,7 @@ async fn plan(
     };
     if erasure.is_everywhere() {
         let owners = erasure.images().filter(|image| image.record == image.original_record);
-        erasure.originals = owners.map(|image| Original { record: image.record, image: image.original }).collect();
+        erasure.originals = owners.map(|image| OriginalImage { record: image.record, image: image.original }).collect();
     } else {
         let members = std::mem::take(&mut erasure.members);
         for at in members.values().filter(|image| !image.is_erased).flat_map(|image| &image.receivers) {
@@ -506,7 +514,7 @@ fn forget_description(image: &mut FoundImage) {
 
 /// A search as the arguments of `helio erase`, for the audit trail. One without a filter, or with an empty one, is
 /// refused: an unset variable must not choose what is erased.
-pub fn order_of(query: &Query) -> Result<String, ClientError> {
+pub fn describe_query(query: &Query) -> Result<String, ClientError> {
     let empty_label = query.details.labels().find(|(_, value)| value.trim().is_empty());
     // As `*$NAME*` is with an unset variable.
     let is_path_blank = !query.path.is_empty() && query.path.chars().all(|sign| sign == '*' || sign.is_whitespace());

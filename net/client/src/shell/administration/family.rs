@@ -16,7 +16,7 @@ use crate::shell::administration::client::AsyncClient;
 pub(super) const FAMILY_MAX: usize = 1_000_000;
 
 /// Images by their records.
-pub(super) type Members = BTreeMap<LogIndex, FoundImage>;
+pub(super) type FamilyMembers = BTreeMap<LogIndex, FoundImage>;
 
 /// See `AsyncClient::find_in_all`.
 pub(super) async fn find_in_all(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
@@ -43,7 +43,7 @@ pub(super) async fn find_unerased(client: &mut AsyncClient, query: &Query) -> Re
 
 /// See `AsyncClient::family_of`.
 pub(super) async fn family_of(client: &mut AsyncClient, images: &[FoundImage]) -> Result<Vec<FoundImage>, ClientError> {
-    let mut members = Members::new();
+    let mut members = FamilyMembers::new();
     gather(client, images.iter().map(|image| image.original_record).collect(), &mut members, |_| ()).await?;
     Ok(members.into_values().collect())
 }
@@ -74,7 +74,7 @@ pub(super) async fn own_grant(client: &mut AsyncClient) -> Result<Option<Grant>,
 pub(super) async fn gather(
     client: &mut AsyncClient,
     mut records: BTreeSet<LogIndex>,
-    members: &mut Members,
+    members: &mut FamilyMembers,
     mut trim: impl FnMut(&mut FoundImage),
 ) -> Result<(), ClientError> {
     let mut unasked = Vec::from_iter(records.iter().copied());

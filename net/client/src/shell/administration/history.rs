@@ -4,21 +4,21 @@
 use std::time::Duration;
 
 use client_macros::blocking;
-use proto::archives::{ARCHIVES_PAGE, KnownArchive, cut};
+use proto::archives::{ARCHIVES_PAGE, KnownArchive, truncate_address};
 use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
-use proto::timelines::{Past, Timelines, Witness};
+use proto::timelines::{ImageProof, TimelinePosition, Timelines};
 use proto::versions::Version;
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
-use crate::shell::administration::erasure::{self, Erasure, Reach};
-use crate::shell::administration::reading::Pieces;
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
+use crate::shell::administration::erasure::{self, Erasure, ErasureScope};
+use crate::shell::administration::reading::ChunkReader;
 use crate::shell::administration::{family, paths};
 
 #[blocking(Client)]
@@ -28,9 +28,8 @@ impl AsyncClient {
         let mut inboxes = Vec::new();
         let mut first = InboxId(0);
         loop {
-            let Answer::Histories(mut page, next) = self.ask("listing history", Question::Histories(first)).await?
-            else {
-                unmatched()
+            let RpcReply::Histories(mut page, next) = self.ask("listing history", Rpc::Histories(first)).await? else {
+                mismatched_reply()
             };
             inboxes.append(&mut page.inboxes);
             if next <= first {
@@ -54,7 +53,7 @@ impl AsyncClient {
         before: Option<Retention>,
         retention: Option<Retention>,
     ) -> Result<(), ClientError> {
-        if let Some(Err(text)) = retention.map(|retention| retention.check_meaning(before)) {
+        if let Some(Err(text)) = retention.map(|retention| retention.check_consistent(before)) {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text: text.to_owned() });
         }
         self.change_history(change_of(inbox, HistoryAction::Retain { retention })).await.map(drop)
@@ -63,7 +62,7 @@ impl AsyncClient {
     /// Sets for how long all other inboxes retain; zero turns that off. What is older is deleted at once.
     pub async fn retain_by_default(&mut self, time: Duration) -> Result<(), ClientError> {
         let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        self.change_history(HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms })).await.map(drop)
+        self.change_history(HistoryChange::for_cluster(HistoryAction::RetainByDefault { for_ms })).await.map(drop)
     }
 
     /// The next images that fit. `Query::after` goes on from there, also after an empty answer. The first call
@@ -81,8 +80,8 @@ impl AsyncClient {
     }
 
     pub(super) async fn find_page(&mut self, query: &Query) -> Result<Findings, ClientError> {
-        let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
-            unmatched()
+        let RpcReply::Findings(findings) = self.ask("searching", Rpc::Query(Box::new(query.clone()))).await? else {
+            mismatched_reply()
         };
         Ok(findings)
     }
@@ -111,7 +110,7 @@ impl AsyncClient {
             let text = format!("no inbox has image {} any more", image.image);
             return Err(ClientError::Refused { refusal: Refusal::NotWaiting, text }.into());
         };
-        let mut pieces = Pieces::new(self, &at.name, at.place, image.fingerprint).with_history();
+        let mut pieces = ChunkReader::new(self, &at.name, at.place, image.fingerprint).with_history();
         while let Some(piece) = pieces.next().await? {
             take(piece)?;
         }
@@ -125,7 +124,7 @@ impl AsyncClient {
         place: InboxSeq,
         offset: u64,
     ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
-        self.ask_for_piece(Question::PeekHistory(name.to_owned(), place, offset)).await
+        self.read_chunk(Rpc::PeekHistory(name.to_owned(), place, offset)).await
     }
 
     /// Deletes the images that wait in an ordered inbox up to a place, without retaining them. Returns how many.
@@ -145,7 +144,7 @@ impl AsyncClient {
     /// overwrite the bytes within a minute.
     pub async fn erase(&mut self, image: &FoundImage) -> Result<u64, ClientError> {
         let action = HistoryAction::Erase { record: image.original_record, original: image.original };
-        self.change_history(HistoryChange::of_cluster(action)).await
+        self.change_history(HistoryChange::for_cluster(action)).await
     }
 
     /// Removes an image from one inbox, and from no other. Returns whether it was there.
@@ -162,12 +161,12 @@ impl AsyncClient {
     pub async fn undo(
         &mut self,
         pool: &InboxStatus,
-        image: Witness,
+        image: ImageProof,
         reviewer: &str,
         result: Option<ImageId>,
     ) -> Result<bool, ClientError> {
         let action =
-            HistoryAction::Undo { place: image.place, reviewer: reviewer.to_owned(), result, witness: image.digest };
+            HistoryAction::Undo { place: image.place, reviewer: reviewer.to_owned(), result, proof: image.digest };
         Ok(self.change_history(change_of(pool, action)).await? > 0)
     }
 
@@ -205,7 +204,7 @@ impl AsyncClient {
     /// }
     /// # Ok(()) }
     /// ```
-    pub async fn plan_erasure(&mut self, query: &Query, reach: Reach) -> Result<Erasure, ClientError> {
+    pub async fn plan_erasure(&mut self, query: &Query, reach: ErasureScope) -> Result<Erasure, ClientError> {
         erasure::plan_erasure(self, query, reach).await
     }
 
@@ -214,7 +213,7 @@ impl AsyncClient {
         &mut self,
         query: &Query,
         matches: &[FoundImage],
-        reach: Reach,
+        reach: ErasureScope,
     ) -> Result<Erasure, ClientError> {
         erasure::plan_erasure_among(self, query, matches, reach).await
     }
@@ -225,7 +224,7 @@ impl AsyncClient {
         &mut self,
         images: &[FoundImage],
         order: &str,
-        reach: Reach,
+        reach: ErasureScope,
     ) -> Result<Erasure, ClientError> {
         erasure::plan_erasure_of(self, images, order, reach).await
     }
@@ -256,13 +255,13 @@ impl AsyncClient {
     /// ten minutes are one event, which has the highest count.
     pub async fn note_erasure(&mut self, order: &str, images: u64) -> Result<(), ClientError> {
         let order = order[..order.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
-        self.change_history(HistoryChange::of_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
+        self.change_history(HistoryChange::for_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
     }
 
     /// The archives of the pools that the key may read.
     pub async fn archives(&mut self) -> Result<Vec<KnownArchive>, ClientError> {
-        let Answer::Histories(page, _) = self.ask("listing archives", Question::Histories(ARCHIVES_PAGE)).await? else {
-            unmatched()
+        let RpcReply::Histories(page, _) = self.ask("listing archives", Rpc::Histories(ARCHIVES_PAGE)).await? else {
+            mismatched_reply()
         };
         Ok(page.archives)
     }
@@ -272,14 +271,14 @@ impl AsyncClient {
         if self.status().await?.enabled < Version::KNOWN_ARCHIVES {
             return Ok(());
         }
-        let body = HistoryAction::NoteArchive { address: cut(address).to_owned(), id };
+        let body = HistoryAction::NoteArchive { address: truncate_address(address).to_owned(), id };
         self.change_history(HistoryChange { name: pool.name.clone(), inbox: pool.inbox, body }).await.map(drop)
     }
 
     /// With an administrator's key: says that all archives at its address are gone. Nothing is deleted in them.
     pub async fn forget_archive(&mut self, archive: &KnownArchive) -> Result<(), ClientError> {
         let action = HistoryAction::ForgetArchive { address: archive.address.clone() };
-        self.change_history(HistoryChange::of_cluster(action)).await.map(drop)
+        self.change_history(HistoryChange::for_cluster(action)).await.map(drop)
     }
 
     /// With an administrator's key: all events that the cluster keeps, the oldest first.
@@ -287,8 +286,8 @@ impl AsyncClient {
         let mut all = AuditPage::default();
         loop {
             let after = all.events.last().map_or(LogIndex(0), |last| last.record);
-            let Answer::Audit(page) = self.ask("reading the audit trail", Question::Audit(after)).await? else {
-                unmatched()
+            let RpcReply::Audit(page) = self.ask("reading the audit trail", Rpc::Audit(after)).await? else {
+                mismatched_reply()
             };
             let is_last = page.events.len() < EVENTS_PAGE;
             all.events.extend(page.events);
@@ -302,10 +301,10 @@ impl AsyncClient {
     pub(super) async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {
         let mut images = 0;
         loop {
-            let Answer::InboxChanged(changed) =
-                self.ask("changing history", Question::ChangeHistory(change.clone())).await?
+            let RpcReply::InboxChanged(changed) =
+                self.ask("changing history", Rpc::ChangeHistory(change.clone())).await?
             else {
-                unmatched()
+                mismatched_reply()
             };
             images += changed.images;
             if !changed.is_unfinished {
@@ -326,21 +325,21 @@ impl AsyncClient {
 
     /// The cluster's timelines. It costs a log record.
     pub async fn timelines(&mut self) -> Result<Timelines, ClientError> {
-        self.ask_for_timelines(Question::Timelines).await
+        self.ask_for_timelines(Rpc::Timelines).await
     }
 
     /// The newest entry that the node has applied, if that has a timeline.
-    pub async fn present(&mut self) -> Result<Option<Past>, ClientError> {
-        Ok(self.ask_for_timelines(Question::Timeline).await?.present())
+    pub async fn present(&mut self) -> Result<Option<TimelinePosition>, ClientError> {
+        Ok(self.ask_for_timelines(Rpc::Timeline).await?.latest())
     }
 
     /// Acknowledges the images of an ordered inbox up to one that was listed, and returns what is left. Fails with
     /// `Refusal::NotWaiting` if the place has another image, because the cluster was restored since.
-    pub async fn acknowledge(&mut self, inbox: &InboxStatus, upto: Witness) -> Result<InboxStatus, ClientError> {
+    pub async fn acknowledge(&mut self, inbox: &InboxStatus, upto: ImageProof) -> Result<InboxStatus, ClientError> {
         let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto: upto.place, unregister: false };
         loop {
-            let question = Question::DropSeen(drop.clone(), upto.digest);
-            let Answer::Dropped(dropped) = self.ask("acknowledging", question).await? else { unmatched() };
+            let rpc = Rpc::DropSeen(drop.clone(), upto.digest);
+            let RpcReply::Dropped(dropped) = self.ask("acknowledging", rpc).await? else { mismatched_reply() };
             if dropped.left.images == 0 || dropped.left.acked >= upto.place {
                 return Ok(dropped.left);
             }
@@ -348,17 +347,19 @@ impl AsyncClient {
     }
 
     /// Fails with `Refusal::WrongCluster` if the cluster has lost one of these entries. Otherwise returns its newest.
-    pub async fn check_past(&mut self, known: &[Past]) -> Result<Option<Past>, ClientError> {
+    pub async fn check_past(&mut self, known: &[TimelinePosition]) -> Result<Option<TimelinePosition>, ClientError> {
         let timelines = self.timelines().await?;
         if known.iter().any(|past| timelines.has_lost(*past)) {
             let text = "the cluster was restored from an older copy, and has lost what it had confirmed".to_owned();
             return Err(ClientError::Refused { refusal: Refusal::WrongCluster, text });
         }
-        Ok(timelines.present())
+        Ok(timelines.latest())
     }
 
-    async fn ask_for_timelines(&mut self, question: Question) -> Result<Timelines, ClientError> {
-        let Answer::Timelines(timelines) = self.ask("asking for the timelines", question).await? else { unmatched() };
+    async fn ask_for_timelines(&mut self, rpc: Rpc) -> Result<Timelines, ClientError> {
+        let RpcReply::Timelines(timelines) = self.ask("asking for the timelines", rpc).await? else {
+            mismatched_reply()
+        };
         Ok(timelines)
     }
 }

@@ -10,8 +10,8 @@ use proto::terms::{Secret, SignInStep};
 
 use crate::credentials::TOKEN_BYTES;
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
 
 /// All that a cluster knows about a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,8 +59,8 @@ impl AsyncClient {
     pub async fn keys(&mut self) -> Result<Vec<KnownKey>, ClientError> {
         let mut all: Vec<KnownKey> = Vec::new();
         loop {
-            let question = Question::Keys(all.last().map(|last| last.grant.key));
-            let Answer::Keys(page, terms) = self.ask("asking for the keys", question).await? else { unmatched() };
+            let rpc = Rpc::Keys(all.last().map(|last| last.grant.key));
+            let RpcReply::Keys(page, terms) = self.ask("asking for the keys", rpc).await? else { mismatched_reply() };
             let is_over = !page.more || page.grants.is_empty();
             for grant in page.grants {
                 let own = terms.iter().find(|terms| terms.key == grant.key).copied().unwrap_or_default();
@@ -78,29 +78,29 @@ impl AsyncClient {
         request
             .check()
             .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
-        self.ask("making the key", Question::Restrict(grant)).await.map(drop)
+        self.ask("making the key", Rpc::GrantRestricted(grant)).await.map(drop)
     }
 
     /// Gives `token` the rights of this client's key.
     pub async fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
-        self.ask("signing in", Question::SignIn(SignInStep::Token, token.0)).await.map(drop)
+        self.ask("signing in", Rpc::SignIn(SignInStep::Token, token.0)).await.map(drop)
     }
 
     /// Makes `code` a key that can only be redeemed, once, for a token with the rights of this client's key.
     pub async fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
-        self.ask("making the sign-in link", Question::SignIn(SignInStep::Link, code.0)).await.map(drop)
+        self.ask("making the sign-in link", Rpc::SignIn(SignInStep::Link, code.0)).await.map(drop)
     }
 
     /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is answered: after
     /// `Refusal::NotPermitted`, only trying the token tells whether it worked.
     pub async fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
-        self.ask("signing in", Question::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
+        self.ask("signing in", Rpc::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
     }
 
     /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
     pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
-        let question = Question::SignIn(SignInStep::End, key.0);
-        match self.ask("signing out", question).await {
+        let rpc = Rpc::SignIn(SignInStep::End, key.0);
+        match self.ask("signing out", rpc).await {
             Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => Ok(false),
             answer => answer.map(|_| true),
         }

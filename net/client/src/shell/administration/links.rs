@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client_macros::blocking;
-use proto::client::Target;
+use proto::client::CoreSelector;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::limits::LINK_ADDRESSES_MAX;
@@ -13,9 +13,9 @@ use proto::name::check_link_name;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
+use crate::request::{Rpc, RpcReply};
 use crate::session::ConnectFailure;
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
 use crate::shell::transport::connection::Connection;
 use crate::shell::transport::options::Options;
 
@@ -29,7 +29,8 @@ pub fn find_link(name: &str, address: &str, access: &str, timeout: Duration) -> 
         ConnectFailure::Refused { refusal, text } => ClientError::Refused { refusal, text },
     };
     let (_, welcome) =
-        Connection::open(address, key_of(access).as_ref(), Target::Any, ClusterId::UNKNOWN, timeout).map_err(failed)?;
+        Connection::open(address, key_of(access).as_ref(), CoreSelector::Any, ClusterId::UNKNOWN, timeout)
+            .map_err(failed)?;
     let mut addresses = vec![address.to_owned()];
     for contact in welcome.guide.contacts {
         if !addresses.contains(&contact.address) && !contact.address.is_empty() {
@@ -75,18 +76,17 @@ impl AsyncClient {
     }
 
     async fn links_known(&mut self, is_fresh: bool) -> Result<Vec<Link>, ClientError> {
-        let Answer::Links(links) = self.ask("asking for the links", Question::Links(is_fresh)).await? else {
-            unmatched()
+        let RpcReply::Links(links) = self.ask("asking for the links", Rpc::Links(is_fresh)).await? else {
+            mismatched_reply()
         };
         Ok(links)
     }
 
     /// Changes a link. `find_link` makes the one to add or to reset.
     pub async fn change_link(&mut self, action: LinkAction, link: Link) -> Result<(), ClientError> {
-        let Answer::Probed(_) =
-            self.ask("changing the link", Question::ChangeLink(LinkChange { action, link })).await?
+        let RpcReply::Probed(_) = self.ask("changing the link", Rpc::ChangeLink(LinkChange { action, link })).await?
         else {
-            unmatched()
+            mismatched_reply()
         };
         Ok(())
     }

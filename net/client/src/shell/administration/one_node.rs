@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
-use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
-use proto::condition::Condition;
+use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
+use proto::condition::NodeCondition;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId, RequestId};
 use proto::timelines::Timelines;
@@ -12,7 +12,7 @@ use proto::timelines::Timelines;
 use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::session::ConnectFailure;
-use crate::shell::transport::connection::{Connection, Dial};
+use crate::shell::transport::connection::{Connection, Dialer};
 use crate::shell::transport::runtime::Runtime;
 
 /// All that a node says about itself. [`crate::health`] judges it.
@@ -22,7 +22,7 @@ pub struct NodeReport {
     /// Its state.
     pub status: NodeStatus,
     /// Its faults.
-    pub condition: Condition,
+    pub condition: NodeCondition,
     /// Only over an encrypted connection.
     pub certificate: Option<Vec<u8>>,
 }
@@ -34,7 +34,7 @@ pub fn report_of(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<NodeReport, ClientError> {
-    block_on(async { Call::open(Runtime::Threads, address, key, cluster, timeout).await?.report().await })
+    block_on(async { NodeConnection::open(Runtime::Threads, address, key, cluster, timeout).await?.report().await })
 }
 
 #[cfg(feature = "tokio")]
@@ -46,7 +46,7 @@ impl NodeReport {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<NodeReport, ClientError> {
-        Call::open(Runtime::Tokio, address, key, cluster, timeout).await?.report().await
+        NodeConnection::open(Runtime::Tokio, address, key, cluster, timeout).await?.report().await
     }
 }
 
@@ -57,10 +57,12 @@ pub fn timelines_of(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Timelines, ClientError> {
-    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
-    block_on(call.ask(&ClientRequest::Timelines { request: RequestId(1), is_whole: true }, |reply| match reply {
-        ClientReply::Timelines { timelines, applied, .. } => Some(Timelines::new(timelines, applied)),
-        _ => None,
+    let mut node_connection = block_on(NodeConnection::open(Runtime::Threads, address, key, cluster, timeout))?;
+    block_on(node_connection.ask(&ClientRequest::Timelines { request: RequestId(1), is_whole: true }, |reply| {
+        match reply {
+            ClientReply::Timelines { timelines, applied, .. } => Some(Timelines::new(timelines, applied)),
+            _ => None,
+        }
     }))
 }
 
@@ -72,12 +74,12 @@ pub fn count_refusals(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<(), ClientError> {
-    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    let mut node_connection = block_on(NodeConnection::open(Runtime::Threads, address, key, cluster, timeout))?;
     for &(refusal, times) in refusals {
         let times = u16::try_from(times).unwrap_or(u16::MAX);
-        block_on(call.send(&ClientRequest::CountRefusals { refusal, times }, &[]))?;
+        block_on(node_connection.send(&ClientRequest::CountRefusals { refusal, times }, &[]))?;
     }
-    block_on(call.ask(&ClientRequest::Ping, |reply| matches!(reply, ClientReply::Pong).then_some(())))
+    block_on(node_connection.ask(&ClientRequest::Ping, |reply| matches!(reply, ClientReply::Pong).then_some(())))
 }
 
 /// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.
@@ -88,12 +90,12 @@ pub fn give_up_unreadable(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<(), ClientError> {
-    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    let mut node_connection = block_on(NodeConnection::open(Runtime::Threads, address, key, cluster, timeout))?;
     let request = ClientRequest::GiveUp { request: RequestId(1), node };
-    block_on(call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(())))
+    block_on(node_connection.ask(&request, |reply| matches!(reply, ClientReply::Done { .. }).then_some(())))
 }
 
-pub(super) struct Call<'a> {
+pub(super) struct NodeConnection<'a> {
     address: &'a str,
     connection: Connection,
     timeout: Duration,
@@ -101,27 +103,29 @@ pub(super) struct Call<'a> {
     sent: u64,
 }
 
-impl<'a> Call<'a> {
+impl<'a> NodeConnection<'a> {
     async fn open(
         runtime: Runtime,
         address: &'a str,
         key: Option<&KeySource>,
         cluster: ClusterId,
         timeout: Duration,
-    ) -> Result<Call<'a>, ClientError> {
-        Call::open_at(runtime, address, Target::Any, key, cluster, timeout).await
+    ) -> Result<NodeConnection<'a>, ClientError> {
+        NodeConnection::open_at(runtime, address, CoreSelector::Any, key, cluster, timeout).await
     }
 
     pub async fn open_at(
         runtime: Runtime,
         address: &'a str,
-        target: Target,
+        target: CoreSelector,
         key: Option<&KeySource>,
         cluster: ClusterId,
         timeout: Duration,
-    ) -> Result<Call<'a>, ClientError> {
-        match Dial::new(runtime, key.cloned(), target, cluster, timeout).open(address, |_| {}).await {
-            Ok((connection, welcome)) => Ok(Call { address, connection, timeout, credit: welcome.credit, sent: 0 }),
+    ) -> Result<NodeConnection<'a>, ClientError> {
+        match Dialer::new(runtime, key.cloned(), target, cluster, timeout).open(address, |_| {}).await {
+            Ok((connection, welcome)) => {
+                Ok(NodeConnection { address, connection, timeout, credit: welcome.credit, sent: 0 })
+            }
             Err(ConnectFailure::Unreachable { text }) => Err(ClientError::Connection { address: address.into(), text }),
             Err(ConnectFailure::Refused { refusal, text, .. }) => Err(ClientError::Refused { refusal, text }),
         }

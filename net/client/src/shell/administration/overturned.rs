@@ -9,7 +9,7 @@ use proto::ids::{ImageId, LogIndex};
 
 use crate::error::ClientError;
 use crate::file_name::printable;
-use crate::shell::administration::family::Members;
+use crate::shell::administration::family::FamilyMembers;
 
 /// A picture that an erasure keeps, by its newest stage that has another value for a label of the filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,15 +43,15 @@ impl Overturned {
 }
 
 /// What each image says about the labels. It sees the images before they lose their descriptions, in any order.
-pub(super) struct Stages<'a> {
+pub(super) struct LabelConflicts<'a> {
     labels: &'a Details,
     matches: BTreeSet<LogIndex>,
     others: BTreeMap<LogIndex, Overturned>,
 }
 
-impl<'a> Stages<'a> {
-    pub fn new(labels: &'a Details) -> Stages<'a> {
-        Stages { labels, matches: BTreeSet::new(), others: BTreeMap::new() }
+impl<'a> LabelConflicts<'a> {
+    pub fn new(labels: &'a Details) -> LabelConflicts<'a> {
+        LabelConflicts { labels, matches: BTreeSet::new(), others: BTreeMap::new() }
     }
 
     pub fn add(&mut self, image: &FoundImage) {
@@ -66,21 +66,21 @@ impl<'a> Stages<'a> {
 
     /// By their originals. A match after the contradiction counts only if it was made of that: any other may have
     /// inherited its labels from before.
-    pub fn overturned(mut self, members: &Members) -> BTreeMap<LogIndex, Overturned> {
+    pub fn overturned(mut self, members: &FamilyMembers) -> BTreeMap<LogIndex, Overturned> {
         let mut matched = BTreeSet::new();
         let mut contradictions = BTreeMap::new();
         for image in members.values() {
-            let picture = image.original_record;
+            let original = image.original_record;
             if self.matches.contains(&image.record) {
-                matched.insert(picture);
-                if contradictions.get(&picture).copied() == image.input {
-                    contradictions.remove(&picture);
+                matched.insert(original);
+                if contradictions.get(&original).copied() == image.input {
+                    contradictions.remove(&original);
                 }
-            } else if self.others.contains_key(&image.record) && matched.contains(&picture) {
-                contradictions.insert(picture, image.record);
+            } else if self.others.contains_key(&image.record) && matched.contains(&original) {
+                contradictions.insert(original, image.record);
             }
         }
         let stages = contradictions.into_iter();
-        stages.filter_map(|(picture, stage)| Some((picture, self.others.remove(&stage)?))).collect()
+        stages.filter_map(|(original, stage)| Some((original, self.others.remove(&stage)?))).collect()
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn check_answer(client: &mut AsyncClient, query: &Query, page: 
 pub(super) async fn check_path(client: &mut AsyncClient, query: &Query) -> Result<(), ClientError> {
     let Some([part, whole]) = query.path_probes() else { return Ok(()) };
     if finds_any(client, part).await? && !finds_any(client, whole).await? {
-        return Err(ClientError::Refused { refusal: Refusal::BadRequest, text: query.text_of_partial_path() });
+        return Err(ClientError::Refused { refusal: Refusal::BadRequest, text: query.partial_path_message() });
     }
     Ok(())
 }

@@ -8,12 +8,12 @@ use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
 use proto::rules::Rules;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
-use crate::worker::job::Taken;
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
+use crate::worker::job::LeaseGrant;
 
 #[blocking(Client)]
 impl AsyncClient {
@@ -33,7 +33,7 @@ impl AsyncClient {
 
     /// Lets failed images of a pool wait again, without attempts. Returns how many of them had failed.
     pub async fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
-        self.change_places(pool, places, |places| InboxAction::Revive { places }).await
+        self.change_places(pool, places, |places| InboxAction::Retry { places }).await
     }
 
     /// Deletes images of a pool, unless they are leased. Returns how many.
@@ -57,7 +57,7 @@ impl AsyncClient {
         name: &str,
         inbox: InboxId,
         body: InboxAction,
-        worker: Option<WorkerFacts>,
+        worker: Option<WorkerInfo>,
     ) -> Result<InboxChanged, ClientError> {
         if matches!(body, InboxAction::Lease { .. }) && worker.as_ref().is_some_and(|worker| worker.batch > 0) {
             return Err(ClientError::Refused {
@@ -65,7 +65,9 @@ impl AsyncClient {
                 text: "this call leases one image: leave `batch` at 0".to_owned(),
             });
         }
-        let Answer::InboxChanged(changed) = self.ask_to_change(name, inbox, body, worker).await? else { unmatched() };
+        let RpcReply::InboxChanged(changed) = self.ask_to_change(name, inbox, body, worker).await? else {
+            mismatched_reply()
+        };
         Ok(changed)
     }
 
@@ -75,10 +77,10 @@ impl AsyncClient {
         name: &str,
         inbox: InboxId,
         body: InboxAction,
-        worker: WorkerFacts,
-    ) -> Result<Taken, ClientError> {
+        worker: WorkerInfo,
+    ) -> Result<LeaseGrant, ClientError> {
         let answer = self.ask_to_change(name, inbox, body.clone(), Some(worker)).await?;
-        Ok(Taken::of(&body, answer).unwrap_or_else(|| unmatched()))
+        Ok(LeaseGrant::from_reply(&body, answer).unwrap_or_else(|| mismatched_reply()))
     }
 
     /// A pool's rates and its workers. A new leader measures anew.
@@ -105,8 +107,10 @@ impl AsyncClient {
     }
 
     async fn ask_activity(&mut self, name: &str, first: InboxId) -> Result<ActivityPage, ClientError> {
-        let question = Question::Activity(name.to_owned(), first);
-        let Answer::Activity(page) = self.ask("asking for the pool's workers", question).await? else { unmatched() };
+        let rpc = Rpc::Activity(name.to_owned(), first);
+        let RpcReply::Activity(page) = self.ask("asking for the pool's workers", rpc).await? else {
+            mismatched_reply()
+        };
         Ok(page)
     }
 
@@ -115,18 +119,18 @@ impl AsyncClient {
         name: &str,
         inbox: InboxId,
         body: InboxAction,
-        worker: Option<WorkerFacts>,
-    ) -> Result<Answer, ClientError> {
+        worker: Option<WorkerInfo>,
+    ) -> Result<RpcReply, ClientError> {
         let change = InboxChange { name: name.to_owned(), inbox, body };
         change
             .check_with(worker.as_ref())
             .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
         let what = if change.body.is_work() { "working on the pool" } else { "changing the inbox" };
-        let question = match worker {
-            Some(worker) => Question::Work(change, Box::new(worker)),
-            None => Question::ChangeInbox(change),
+        let rpc = match worker {
+            Some(worker) => Rpc::Work(change, Box::new(worker)),
+            None => Rpc::ChangeInbox(change),
         };
-        self.ask(what, question).await
+        self.ask(what, rpc).await
     }
 
     async fn change_places(

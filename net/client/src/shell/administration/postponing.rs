@@ -7,12 +7,12 @@ use proto::error::Refusal;
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
-use proto::postponing::{ALL_INBOXES, Postponement, Tally};
+use proto::postponing::{ALL_INBOXES, DeletionPreview, Postponement};
 use proto::rules::Rules;
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
 
 /// The images that a change of limits would delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl AsyncClient {
     /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
     pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
         change.check().map_err(bad_request)?;
-        self.count_losses(|counted| Question::Preview(name.to_owned(), change, counted)).await
+        self.count_losses(|counted| Rpc::Preview(name.to_owned(), change, counted)).await
     }
 
     /// The same for the retained images, and a new retention; `None` is the cluster's default.
@@ -59,17 +59,17 @@ impl AsyncClient {
     }
 
     async fn preview_history(&mut self, name: &str, change: HistoryLimit) -> Result<LimitsPreview, ClientError> {
-        self.count_losses(|counted| Question::PreviewHistory(name.to_owned(), change, counted)).await
+        self.count_losses(|counted| Rpc::PreviewHistory(name.to_owned(), change, counted)).await
     }
 
     async fn count_losses(
         &mut self,
-        question: impl Fn(Tally) -> Question + Send,
+        rpc: impl Fn(DeletionPreview) -> Rpc + Send,
     ) -> Result<LimitsPreview, ClientError> {
-        let mut counted = Tally::default();
+        let mut counted = DeletionPreview::default();
         loop {
-            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question(counted)).await? else {
-                unmatched()
+            let RpcReply::Previewed(tally) = self.ask("counting what the limits delete", rpc(counted)).await? else {
+                mismatched_reply()
             };
             if !tally.is_unfinished {
                 return Ok(LimitsPreview { images: tally.images, bytes: tally.bytes });
@@ -93,7 +93,7 @@ impl AsyncClient {
             delay_ms: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
         };
         postponement.check().map_err(bad_request)?;
-        self.ask("postponing the limits", Question::Postpone(postponement)).await.map(drop)
+        self.ask("postponing the limits", Rpc::Postpone(postponement)).await.map(drop)
     }
 
     /// The postponed changes of the cluster, and of the inboxes that the key may read.
@@ -101,9 +101,8 @@ impl AsyncClient {
         let mut all = Vec::new();
         let mut first = ALL_INBOXES;
         loop {
-            let Answer::Postponed(page) = self.ask("listing postponed limits", Question::Postponed(first)).await?
-            else {
-                unmatched()
+            let RpcReply::Postponed(page) = self.ask("listing postponed limits", Rpc::Postponed(first)).await? else {
+                mismatched_reply()
             };
             all.extend(page.changes.iter().map(|postponed| PostponedLimits {
                 inbox: Some(postponed.inbox).filter(|inbox| *inbox != ALL_INBOXES),

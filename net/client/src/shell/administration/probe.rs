@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::error::Refusal;
 use proto::ids::{LogIndex, RequestId};
 use proto::limits::PROBE_BYTES_MAX;
@@ -16,7 +16,7 @@ use crate::limits::{CONNECT_US_MAX, PROBE_ANSWER_US_MAX, PROBE_REFUSED_WAIT_US, 
 use crate::session::{ConnectFailure, SessionFailure, Welcome};
 use crate::shell::transport::connection::Connection;
 use crate::shell::transport::options::Options;
-use crate::troubles::Troubles;
+use crate::troubles::AddressErrors;
 
 /// What a load does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct ProbeLoad {
 
 impl ProbeLoad {
     /// Connects to the first of the options' nodes that answers.
-    pub fn connect(options: &Options, target: Target) -> Result<ProbeLoad, ClientError> {
+    pub fn connect(options: &Options, target: CoreSelector) -> Result<ProbeLoad, ClientError> {
         let mut last = ClientError::NoNodes;
         for address in &options.nodes {
             let timeout = Duration::from_micros(CONNECT_US_MAX);
@@ -102,7 +102,7 @@ impl ProbeLoad {
     pub fn run(&mut self, plan: &ProbePlan, on_sample: impl FnMut(ProbeSample)) -> Result<ProbeReport, ClientError> {
         let in_flight = plan.in_flight.clamp(1, PROBES_IN_FLIGHT_MAX);
         let started = Instant::now();
-        let mut run = Run {
+        let mut run = ProbeRun {
             load: self,
             payload: vec![0x5a; plan.payload_bytes.min(PROBE_BYTES_MAX)],
             open: BTreeMap::new(),
@@ -115,7 +115,7 @@ impl ProbeLoad {
         };
         run.refill(in_flight)?;
         while !run.open.is_empty() || run.may_send() {
-            run.turn(in_flight)?;
+            run.poll(in_flight)?;
         }
         run.report.elapsed = started.elapsed();
         Ok(run.report)
@@ -123,7 +123,7 @@ impl ProbeLoad {
 }
 
 /// One load under way.
-struct Run<'l, F> {
+struct ProbeRun<'l, F> {
     load: &'l mut ProbeLoad,
     payload: Vec<u8>,
     open: BTreeMap<RequestId, Instant>, // the first is the oldest
@@ -135,13 +135,13 @@ struct Run<'l, F> {
     on_sample: F,
 }
 
-impl<F: FnMut(ProbeSample)> Run<'_, F> {
+impl<F: FnMut(ProbeSample)> ProbeRun<'_, F> {
     fn may_send(&self) -> bool {
         self.left > 0 && Instant::now() < self.ends_at
     }
 
     /// Waits for an answer, reads all that have arrived, and sends as many new probes.
-    fn turn(&mut self, in_flight: usize) -> Result<(), ClientError> {
+    fn poll(&mut self, in_flight: usize) -> Result<(), ClientError> {
         let pause = self
             .refused_at
             .map(|at| (at + Duration::from_micros(PROBE_REFUSED_WAIT_US)).saturating_duration_since(Instant::now()));
@@ -162,7 +162,11 @@ impl<F: FnMut(ProbeSample)> Run<'_, F> {
         let oldest = self.open.first_key_value().map(|(_, since)| since.elapsed());
         if oldest.is_some_and(|age| age >= Duration::from_micros(PROBE_ANSWER_US_MAX)) {
             let seconds = PROBE_ANSWER_US_MAX / 1_000_000;
-            return Err(ClientError::TimedOut { what: "committing a probe", seconds, troubles: Troubles::default() });
+            return Err(ClientError::TimedOut {
+                what: "committing a probe",
+                seconds,
+                last_errors: AddressErrors::default(),
+            });
         }
         if self.refused_at.is_some_and(|at| at.elapsed() >= Duration::from_micros(PROBE_REFUSED_WAIT_US)) {
             self.refused_at = None;
@@ -192,7 +196,7 @@ impl<F: FnMut(ProbeSample)> Run<'_, F> {
 
     fn on_reply(&mut self, reply: ClientReply) -> Result<(), ClientError> {
         match reply {
-            ClientReply::ProbeDone { request, index } => {
+            ClientReply::Done { request, index } => {
                 if let Some(since) = self.open.remove(&request) {
                     let now = Instant::now();
                     self.report.committed += 1;

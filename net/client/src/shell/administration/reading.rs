@@ -8,42 +8,42 @@ use proto::ids::{Fingerprint, InboxSeq};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::error::ClientError;
-use crate::request::Question;
+use crate::request::Rpc;
 use crate::shell::administration::client::AsyncClient;
 
 /// A streaming read of one image, verified at its end.
 #[derive(Debug)]
-pub(in crate::shell) struct Pieces<'a> {
+pub(in crate::shell) struct ChunkReader<'a> {
     client: &'a mut AsyncClient,
     name: &'a str,
     place: InboxSeq,
     wanted: Fingerprint,
     read: Fingerprint,
     whole: Option<Vec<u8>>,
-    question: fn(String, InboxSeq, u64) -> Question,
+    rpc: fn(String, InboxSeq, u64) -> Rpc,
 }
 
-impl<'a> Pieces<'a> {
-    pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
-        Pieces {
+impl<'a> ChunkReader<'a> {
+    pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> ChunkReader<'a> {
+        ChunkReader {
             client,
             name,
             place,
             wanted,
             read: Fingerprint { length: 0, checksum: 0 },
             whole: None,
-            question: Question::Peek,
+            rpc: Rpc::Peek,
         }
     }
 
     /// The image may be a retained one.
-    pub fn with_history(self) -> Pieces<'a> {
-        Pieces { question: Question::PeekHistory, ..self }
+    pub fn with_history(self) -> ChunkReader<'a> {
+        ChunkReader { rpc: Rpc::PeekHistory, ..self }
     }
 
     /// With all its bytes, if they were fetched and checked before.
-    pub fn with_whole(self, whole: Option<Vec<u8>>) -> Pieces<'a> {
-        Pieces { read: if whole.is_some() { self.wanted } else { self.read }, whole, ..self }
+    pub fn with_whole(self, whole: Option<Vec<u8>>) -> ChunkReader<'a> {
+        ChunkReader { read: if whole.is_some() { self.wanted } else { self.read }, whole, ..self }
     }
 
     /// The next piece. The last one is only given if all were right.
@@ -51,8 +51,7 @@ impl<'a> Pieces<'a> {
         if self.read.length == self.wanted.length {
             return Ok(self.whole.take());
         }
-        let (piece, _) =
-            self.client.ask_for_piece((self.question)(self.name.to_owned(), self.place, self.read.length)).await?;
+        let (piece, _) = self.client.read_chunk((self.rpc)(self.name.to_owned(), self.place, self.read.length)).await?;
         let length = piece.len() as u64;
         let checksum = crc64_combine(self.read.checksum, crc64(&piece), length);
         self.read = Fingerprint { length: self.read.length + length, checksum };
@@ -64,15 +63,15 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// The bytes of those images that are one piece and come intact. `Pieces` reads the others, and tells what is wrong with them.
+/// The bytes of those images that are one piece and come intact. `ChunkReader` reads the others, and tells what is wrong with them.
 pub(in crate::shell) async fn read_small(
     client: &mut AsyncClient,
     name: &str,
     images: &[(InboxSeq, Fingerprint)],
 ) -> BTreeMap<InboxSeq, Vec<u8>> {
     let small = || images.iter().filter(|(_, wanted)| wanted.length <= CHUNK_BYTES_MAX as u64);
-    let questions = small().map(|(place, _)| Question::Peek(name.to_owned(), *place, 0)).collect();
-    let bodies = client.ask_for_pieces(questions).await;
+    let rpcs = small().map(|(place, _)| Rpc::Peek(name.to_owned(), *place, 0)).collect();
+    let bodies = client.read_chunks(rpcs).await;
     small()
         .zip(bodies)
         .filter(|((_, wanted), body)| body.len() as u64 == wanted.length && crc64(body) == wanted.checksum)

@@ -12,15 +12,15 @@ use crate::shell::administration::client::AsyncClient;
 
 /// Equal for an image and its replayed copies. What a worker passes on has other labels: at least `input`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Stage {
+struct CopyKey {
     original: LogIndex,
     labels: Vec<(String, String)>,
 }
 
-impl Stage {
-    fn of(image: &FoundImage) -> Stage {
+impl CopyKey {
+    fn from_image(image: &FoundImage) -> CopyKey {
         let labels = image.description.details().labels().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Stage { original: image.original_record, labels: labels.collect() }
+        CopyKey { original: image.original_record, labels: labels.collect() }
     }
 }
 
@@ -36,10 +36,11 @@ pub(super) async fn leave_out(
         return Ok(());
     }
     let is_shared = |image: &FoundImage| image.record != image.original_record && !image.is_erased;
-    let stages = page.images.iter().filter(|image| is_shared(image)).map(Stage::of).collect();
+    let stages = page.images.iter().filter(|image| is_shared(image)).map(CopyKey::from_image).collect();
     let firsts = first_places(client, query, lowest, page, stages).await?;
-    page.images
-        .retain(|image| !is_shared(image) || firsts.get(&Stage::of(image)).is_none_or(|first| image.place() <= *first));
+    page.images.retain(|image| {
+        !is_shared(image) || firsts.get(&CopyKey::from_image(image)).is_none_or(|first| image.place() <= *first)
+    });
     Ok(())
 }
 
@@ -49,8 +50,8 @@ async fn first_places(
     query: &Query,
     lowest: InboxSeq,
     page: &Findings,
-    mut stages: BTreeSet<Stage>,
-) -> Result<BTreeMap<Stage, InboxSeq>, ClientError> {
+    mut stages: BTreeSet<CopyKey>,
+) -> Result<BTreeMap<CopyKey, InboxSeq>, ClientError> {
     // Copies differ from their image only in these filters, and in place and state.
     let mut copies = Query::everywhere();
     copies.since_ms = query.since_ms;
@@ -69,7 +70,7 @@ async fn first_places(
             let Some(at) = image.receivers.iter().find(|at| at.name == query.name) else { continue };
             let is_selected =
                 at.place >= lowest.max(InboxSeq(1)) && (query.fates == 0 || query.fates & at.fate.bit() != 0);
-            if is_selected && let Some(stage) = stages.take(&Stage::of(image)) {
+            if is_selected && let Some(stage) = stages.take(&CopyKey::from_image(image)) {
                 firsts.insert(stage, at.place);
             }
         }

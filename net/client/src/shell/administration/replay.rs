@@ -3,13 +3,13 @@
 use client_macros::blocking;
 use proto::checksum::session_key;
 use proto::finding::{Findings, Query};
-use proto::history::{Forwarded, Forwarding};
+use proto::history::{ForwardRequest, Forwarded};
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
 use crate::shell::administration::repeats;
 use crate::shell::administration::replay_plan::ReplayPlan;
 
@@ -19,7 +19,7 @@ use crate::shell::administration::replay_plan::ReplayPlan;
 /// for as long as the cluster remembers idempotency keys. So each selection of images needs a key of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Forward(Forwarding);
+pub struct Forward(ForwardRequest);
 
 impl Forward {
     /// The client's key must allow reading `source`, and sending as `sender` to `receivers`.
@@ -33,14 +33,14 @@ impl Forward {
         receivers.sort();
         // No sender has such a name, so no upload has this secret.
         let key = session_key(&format!("{sender} {} {}", source.inbox, receivers.join(",")), idempotency_key);
-        Forward(Forwarding {
+        Forward(ForwardRequest {
             sender: sender.to_owned(),
             key,
             name: source.name.clone(),
             inbox: source.inbox,
             places: Vec::new(),
             receivers,
-            is_guest: false,
+            is_send_only: false,
         })
     }
 }
@@ -67,7 +67,7 @@ pub struct Replay {
 
 impl Replay {
     /// These places, which are sorted. A program that has stored `left` and `missing` can continue with this.
-    pub fn of(forward: Forward, mut places: Vec<InboxSeq>) -> Replay {
+    pub fn from_places(forward: Forward, mut places: Vec<InboxSeq>) -> Replay {
         places.sort_unstable();
         places.dedup();
         let mut plan = ReplayPlan::default();
@@ -121,7 +121,7 @@ impl AsyncClient {
         query.inbox = forward.0.inbox;
         query.seen = start;
         let lowest = InboxSeq(query.first);
-        let mut plan = ReplayPlan::of_search(query, Some(start));
+        let mut plan = ReplayPlan::from_search(query, Some(start));
         while let Some(query) = &plan.search {
             let mut page = self.find(query).await?;
             self.leave_out_repeats(query, lowest, &mut page).await?;
@@ -154,8 +154,8 @@ impl AsyncClient {
     }
 
     async fn forward_some(&mut self, forward: &Forward, places: &[InboxSeq]) -> Result<Forwarded, ClientError> {
-        let question = Question::Forward(Forwarding { places: places.to_vec(), ..forward.0.clone() });
-        let Answer::Forwarded(forwarded) = self.ask("forwarding images", question).await? else { unmatched() };
+        let rpc = Rpc::Forward(ForwardRequest { places: places.to_vec(), ..forward.0.clone() });
+        let RpcReply::Forwarded(forwarded) = self.ask("forwarding images", rpc).await? else { mismatched_reply() };
         Ok(forwarded)
     }
 }

@@ -17,7 +17,7 @@ pub struct ReplayPlan {
     /// The bytes of the images that the search has selected. Each image is left, passed or missing.
     pub bytes: u64,
     /// Still to be forwarded.
-    pub left: Places,
+    pub left: PlaceRanges,
     /// How many were forwarded or skipped.
     pub passed: u64,
     /// Gone or damaged.
@@ -27,7 +27,7 @@ pub struct ReplayPlan {
 
 impl ReplayPlan {
     /// Selects images from before the record `end`. With the id of the replay's session, every run has the same end.
-    pub fn of_search(mut query: Query, end: Option<LogIndex>) -> ReplayPlan {
+    pub fn from_search(mut query: Query, end: Option<LogIndex>) -> ReplayPlan {
         query.before = query.before.into_iter().chain(end).min();
         query.is_backwards = false;
         ReplayPlan { search: Some(query), ..ReplayPlan::default() }
@@ -67,9 +67,9 @@ impl ReplayPlan {
 
 /// Ascending places. The journals of `helio replay` contain the serialized form.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-pub struct Places(VecDeque<(u64, u64)>);
+pub struct PlaceRanges(VecDeque<(u64, u64)>);
 
-impl Places {
+impl PlaceRanges {
     /// Adds `first..=last`, which must come after all others.
     pub fn push(&mut self, first: u64, last: u64) {
         match self.0.back_mut() {

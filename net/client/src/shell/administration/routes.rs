@@ -7,8 +7,8 @@ use proto::name::check_name;
 use proto::routes::{Route, RouteChange, RoutePage, RouteStatus};
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question};
-use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::request::{Rpc, RpcReply};
+use crate::shell::administration::client::{AsyncClient, Client, mismatched_reply};
 
 /// How often a change is made anew because another one came between.
 const TRIES_MAX: usize = 200;
@@ -105,9 +105,9 @@ impl AsyncClient {
                 is_removed: wanted.is_none(),
                 route: wanted.unwrap_or_else(|| Route::new(name)).into(),
             };
-            let Answer::InboxChanged(changed) = self.ask("changing the route", Question::ChangeRoute(change)).await?
+            let RpcReply::InboxChanged(changed) = self.ask("changing the route", Rpc::ChangeRoute(change)).await?
             else {
-                unmatched()
+                mismatched_reply()
             };
             if !changed.is_unfinished {
                 return Ok(());
@@ -126,9 +126,8 @@ impl AsyncClient {
     }
 
     async fn route_page(&mut self, first: &str, is_fresh: bool) -> Result<RoutePage, ClientError> {
-        let Answer::Routes(page) = self.ask("listing routes", Question::Routes(first.to_owned(), is_fresh)).await?
-        else {
-            unmatched()
+        let RpcReply::Routes(page) = self.ask("listing routes", Rpc::Routes(first.to_owned(), is_fresh)).await? else {
+            mismatched_reply()
         };
         Ok(page)
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
 use proto::checksum::crc32;
-use proto::client::{ClientReply, ClientRequest, Target};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::copies::MISSING_PAGE;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, ObjectId, RequestId};
@@ -14,7 +14,7 @@ use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
-use crate::shell::administration::one_node::Call;
+use crate::shell::administration::one_node::NodeConnection;
 use crate::shell::transport::runtime::Runtime;
 
 const REQUEST: RequestId = RequestId(1);
@@ -22,12 +22,12 @@ const REQUEST: RequestId = RequestId(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection to one core, for an administrator. All calls block.
-pub struct TakingBack<'a> {
-    call: Call<'a>,
+pub struct TakeBackClient<'a> {
+    connection: NodeConnection<'a>,
     timeout: Duration,
 }
 
-impl<'a> TakingBack<'a> {
+impl<'a> TakeBackClient<'a> {
     /// Connects to a core of the node at `address`. This and each later step may take `timeout`.
     pub fn open(
         address: &'a str,
@@ -35,9 +35,16 @@ impl<'a> TakingBack<'a> {
         key: Option<&KeySource>,
         cluster: ClusterId,
         timeout: Duration,
-    ) -> Result<TakingBack<'a>, ClientError> {
-        let call = block_on(Call::open_at(Runtime::Threads, address, Target::Core(core), key, cluster, timeout))?;
-        Ok(TakingBack { call, timeout })
+    ) -> Result<TakeBackClient<'a>, ClientError> {
+        let connection = block_on(NodeConnection::open_at(
+            Runtime::Threads,
+            address,
+            CoreSelector::Core(core),
+            key,
+            cluster,
+            timeout,
+        ))?;
+        Ok(TakeBackClient { connection, timeout })
     }
 
     /// The waiting and retained images whose bytes no node has. Any core takes them.
@@ -69,7 +76,7 @@ impl<'a> TakingBack<'a> {
             let text = "this is no chunk of an image: send pieces of 1 MiB, and then the rest".to_owned();
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
-        self.ask(&request, chunk, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(()))
+        self.ask(&request, chunk, |reply| matches!(reply, ClientReply::Done { .. }).then_some(()))
     }
 
     fn count(&mut self, is_stranded: bool) -> Result<u64, ClientError> {
@@ -104,8 +111,8 @@ impl<'a> TakingBack<'a> {
     ) -> Result<T, ClientError> {
         let began = Instant::now();
         loop {
-            block_on(self.call.send(request, body))?;
-            match block_on(self.call.reply(pick)) {
+            block_on(self.connection.send(request, body))?;
+            match block_on(self.connection.reply(pick)) {
                 Err(ClientError::Refused { refusal: Refusal::Busy | Refusal::NotReady, .. })
                     if began.elapsed() < self.timeout =>
                 {
@@ -117,7 +124,7 @@ impl<'a> TakingBack<'a> {
     }
 }
 
-impl fmt::Debug for TakingBack<'_> {
+impl fmt::Debug for TakeBackClient<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("TakingBack").finish_non_exhaustive()
     }

@@ -16,21 +16,21 @@ use crate::utc;
 
 /// The times of one page or batch of images.
 #[derive(Debug, Default)]
-pub(in crate::shell) struct Acceptances {
+pub(in crate::shell) struct AcceptanceTimes {
     known_ms: BTreeMap<(InboxSeq, ImageId), u64>,
     inbox: Option<(Box<Client>, String)>, // whom to ask, and about which name
 }
 
-impl Acceptances {
+impl AcceptanceTimes {
     /// For an ordered inbox. It connects only when a time is needed.
-    pub fn of_inbox(options: Options, name: &str) -> Result<Acceptances, ClientError> {
+    pub fn from_inbox(options: Options, name: &str) -> Result<AcceptanceTimes, ClientError> {
         let client = Client::new(Options { deadline: Some(ACCEPTANCE_TIMEOUT), ..options })?;
-        Ok(Acceptances { known_ms: BTreeMap::new(), inbox: Some((Box::new(client), name.to_owned())) })
+        Ok(AcceptanceTimes { known_ms: BTreeMap::new(), inbox: Some((Box::new(client), name.to_owned())) })
     }
 
     /// For leased images, which come with their times.
-    pub fn of_batch<'a>(images: impl Iterator<Item = (&'a ImageHead, u64)>) -> Acceptances {
-        Acceptances { known_ms: images.map(|(head, ms)| ((head.seq, head.image), ms)).collect(), inbox: None }
+    pub fn from_batch<'a>(images: impl Iterator<Item = (&'a ImageHead, u64)>) -> AcceptanceTimes {
+        AcceptanceTimes { known_ms: images.map(|(head, ms)| ((head.seq, head.image), ms)).collect(), inbox: None }
     }
 
     /// `None` if the image has been dropped since its delivery.

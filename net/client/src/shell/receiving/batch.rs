@@ -23,10 +23,10 @@ use proto::ids::Fingerprint;
 
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
-use crate::shell::receiving::directory::{Directory, may_be_of_name};
+use crate::shell::receiving::directory::{LockedDirectory, is_name_error};
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
-use crate::shell::receiving::record::{Draft, Entry, FILE_BYTES_MAX, RECORD, Record};
+use crate::shell::receiving::record::{DraftId, FILE_BYTES_MAX, RECORD, ReceiveRecord, RecordEntry};
 use crate::shell::receiving::sidecar_file::{self, SidecarFile};
 use crate::shell::receiving::syncing::sync_all;
 
@@ -49,60 +49,64 @@ pub struct StoredFile {
 
 /// An image that is whole under a partial name, and not durable yet.
 #[derive(Debug)]
-pub(super) struct Whole {
+pub(super) struct CompleteDraft {
     pub head: ImageHead,
     pub accepted: Option<DateTime>, // if it is wanted
     pub partial: String,
-    pub draft: Option<Draft>, // none where a whiteout proves nothing
-    pub content: Fingerprint, // of the file
-    pub ending: &'static str, // follows its name
+    pub draft: Option<DraftId>, // none where a whiteout proves nothing
+    pub content: Fingerprint,   // of the file
+    pub ending: &'static str,   // follows its name
     pub sidecar: Option<SidecarFile>,
 }
 
-impl Whole {
+impl CompleteDraft {
     /// The names that it takes if its picture gets this one.
-    fn names_with(&self, picture: &str) -> impl Iterator<Item = String> {
-        [picture.to_owned()].into_iter().chain(self.sidecar.as_ref().map(|_| sidecar_file::name_for(picture)))
+    fn names_with(&self, file_name: &str) -> impl Iterator<Item = String> {
+        [file_name.to_owned()].into_iter().chain(self.sidecar.as_ref().map(|_| sidecar_file::name_for(file_name)))
     }
 }
 
 /// Whole images, and where they go. Another thread may keep them while the next ones are received.
-pub(in crate::shell) struct Batch {
-    pub(super) directory: Arc<Directory>,
-    pub(super) record: Arc<Record>,
+pub(in crate::shell) struct FileBatch {
+    pub(super) directory: Arc<LockedDirectory>,
+    pub(super) record: Arc<ReceiveRecord>,
     pub(super) naming: Naming,
     pub(super) layout: Option<Layout>,
-    pub(super) images: Vec<Whole>,
+    pub(super) images: Vec<CompleteDraft>,
     pub(super) files: Vec<File>,
 }
 
 /// Names that the record has and no file has yet, in lower case: some filesystems ignore case.
-type Reserved = HashSet<String>;
+type ReservedNames = HashSet<String>;
 
-impl Batch {
+impl FileBatch {
     /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are thrown away.
-    pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+    pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
         let before = stored.len();
         let kept = self.sync_drafts(files).and_then(|()| self.name_all(stored));
         kept.inspect_err(|_| self.remove_drafts(&self.images[stored.len() - before..]))
     }
 
-    /// As `keep`, on another thread, since that mostly waits for the disk.
-    pub fn keep_beside(mut self, stored: &mut Vec<StoredFile>, meanwhile: impl FnOnce()) -> Result<(), ClientError> {
+    /// As `commit`, on another thread, since that mostly waits for the disk.
+    pub fn commit_in_background(
+        mut self,
+        stored: &mut Vec<StoredFile>,
+        meanwhile: impl FnOnce(),
+    ) -> Result<(), ClientError> {
         let kept = thread::scope(|scope| {
-            let keeper = thread::Builder::new().spawn_scoped(scope, || self.keep(stored));
+            let committer = thread::Builder::new().spawn_scoped(scope, || self.commit(stored));
             meanwhile();
-            Some(keeper.ok()?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            Some(committer.ok()?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
         // The process may have no more threads.
-        kept.unwrap_or_else(|| self.keep(stored))
+        kept.unwrap_or_else(|| self.commit(stored))
     }
 
     /// The names and lengths of the pictures, and then of their sidecars.
     fn partials(&self) -> impl Iterator<Item = (&str, u64)> {
-        let pictures = self.images.iter().map(|image| (&*image.partial, image.content.length));
-        pictures.chain(self.sidecars().map(|sidecar| (&*sidecar.partial, sidecar.text.len() as u64)))
+        let files = self.images.iter().map(|image| (&*image.partial, image.content.length));
+        files.chain(self.sidecars().map(|sidecar| (&*sidecar.partial, sidecar.text.len() as u64)))
     }
 
     fn sidecars(&self) -> impl Iterator<Item = &SidecarFile> {
@@ -110,7 +114,7 @@ impl Batch {
     }
 
     /// Also their whiteouts, if they have been renamed.
-    fn remove_drafts(&self, images: &[Whole]) {
+    fn remove_drafts(&self, images: &[CompleteDraft]) {
         let sidecars = images.iter().flat_map(|image| &image.sidecar).map(|sidecar| &sidecar.partial);
         for partial in images.iter().map(|image| &image.partial).chain(sidecars) {
             let _ = self.directory.remove(partial);
@@ -118,17 +122,17 @@ impl Batch {
     }
 
     /// On return the files of these images may be deleted: their whiteouts prove nothing any more.
-    fn strike(&self, images: &[Whole]) -> io::Result<()> {
+    fn invalidate_proofs(&self, images: &[CompleteDraft]) -> io::Result<()> {
         let mut proven = images.iter().filter(|image| image.draft.is_some()).peekable();
         if proven.peek().is_none() {
             return Ok(());
         }
-        proven.try_for_each(|image| self.record.strike(image.head.seq))?;
+        proven.try_for_each(|image| self.record.clear_draft(image.head.seq))?;
         self.record.sync()
     }
 
     fn sync_drafts(&self, mut files: Vec<File>) -> Result<(), ClientError> {
-        for (Whole { head, partial, .. }, file) in self.images.iter().zip(&files) {
+        for (CompleteDraft { head, partial, .. }, file) in self.images.iter().zip(&files) {
             self.directory.finish(file).map_err(|error| self.directory.at(partial, error))?;
             let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
             if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
@@ -150,7 +154,7 @@ impl Batch {
     fn name_all(&self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let mut rest = &self.images[..];
         while !rest.is_empty() {
-            rest = &rest[self.keep_first(rest, stored)?..];
+            rest = &rest[self.commit_first(rest, stored)?..];
         }
         Ok(())
     }
@@ -168,18 +172,18 @@ impl Batch {
     }
 
     /// Keeps the first images whose names do not depend on each other. Returns how many; at least one.
-    fn keep_first(&self, images: &[Whole], stored: &mut Vec<StoredFile>) -> Result<usize, ClientError> {
+    fn commit_first(&self, images: &[CompleteDraft], stored: &mut Vec<StoredFile>) -> Result<usize, ClientError> {
         let (planned, reserved) = self.plan(images)?;
         let mut names = Vec::new();
         let renamed = images.iter().zip(planned).try_for_each(|(image, name)| {
             names.push(self.rename(image, name, &reserved)?);
             Ok(())
         });
-        self.directory.sync_all(&names).map_err(|error| self.disown(&images[..names.len()], &names, error))?;
+        self.directory.sync_all(&names).map_err(|error| self.roll_back(&images[..names.len()], &names, error))?;
         // The syncs may have taken long. The files stay, and count if their folder comes back.
         self.directory.check_path()?;
-        stored.extend(images.iter().zip(&names).map(|(Whole { head, accepted, content, ending, .. }, name)| {
-            StoredFile {
+        stored.extend(images.iter().zip(&names).map(
+            |(CompleteDraft { head, accepted, content, ending, .. }, name)| StoredFile {
                 is_renamed: match &self.layout {
                     Some(layout) => !layout.is_kept(head, *accepted, name, ending),
                     None => naming::is_renamed(head, name, ending, self.naming),
@@ -187,15 +191,15 @@ impl Batch {
                 path: self.directory.path_of(name),
                 head: head.clone(),
                 content: *content,
-            }
-        }));
+            },
+        ));
         renamed.map(|()| names.len())
     }
 
     /// Takes back files whose names could not be synced, and returns the error. Another sync might succeed without having
     /// written anything, so they must not count when their images come again.
-    fn disown(&self, images: &[Whole], names: &[String], error: io::Error) -> ClientError {
-        let may_remove = self.strike(images).is_ok();
+    fn roll_back(&self, images: &[CompleteDraft], names: &[String], error: io::Error) -> ClientError {
+        let may_remove = self.invalidate_proofs(images).is_ok();
         for (image, name) in images.iter().zip(names) {
             if may_remove {
                 image.names_with(name).for_each(|name| drop(self.directory.remove(&name)));
@@ -208,8 +212,8 @@ impl Batch {
 
     /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of an
     /// earlier one.
-    fn plan(&self, images: &[Whole]) -> Result<(Vec<Option<String>>, Reserved), ClientError> {
-        let (mut planned, mut reserved) = (Vec::new(), Reserved::new());
+    fn plan(&self, images: &[CompleteDraft]) -> Result<(Vec<Option<String>>, ReservedNames), ClientError> {
+        let (mut planned, mut reserved) = (Vec::new(), ReservedNames::new());
         for image in images {
             // A new folder might take a name that is reserved.
             let lacks_folder = || self.directory.has(&self.wanted_path(image)).is_err();
@@ -222,7 +226,7 @@ impl Batch {
                     break;
                 }
                 reserved.extend(image.names_with(name).map(|name| name.to_lowercase()));
-                self.enter(image, name)?;
+                self.write_entry(image, name)?;
             }
             planned.push(name);
         }
@@ -231,13 +235,18 @@ impl Batch {
     }
 
     /// Gives the file its planned name, or else the first one that works, and returns that. The record has it before the file does.
-    fn rename(&self, image: &Whole, planned: Option<String>, reserved: &Reserved) -> Result<String, ClientError> {
+    fn rename(
+        &self,
+        image: &CompleteDraft,
+        planned: Option<String>,
+        reserved: &ReservedNames,
+    ) -> Result<String, ClientError> {
         let directory = &self.directory;
         let mut refusal = None;
         let mut is_done = |name: &str, renamed: io::Result<bool>| match renamed {
             Ok(is_renamed) => Ok(is_renamed),
             // A network share may have renamed the file in spite of the error. Then the entry must stay.
-            Err(error) if may_be_of_name(&error) && directory.has(&image.partial).unwrap_or(false) => {
+            Err(error) if is_name_error(&error) && directory.has(&image.partial).unwrap_or(false) => {
                 refusal = Some(error);
                 Ok(false)
             }
@@ -252,7 +261,7 @@ impl Batch {
             // The record must not name another file: after a crash it would count if it had the same bytes.
             let renamed = match self.is_free(image, &name) {
                 Ok(true) => {
-                    self.enter(image, &name)?;
+                    self.write_entry(image, &name)?;
                     self.record.sync().map_err(|error| directory.at(RECORD, error))?;
                     self.rename_new(image, &name)
                 }
@@ -268,14 +277,14 @@ impl Batch {
         Err(directory.at(&first.unwrap_or_default(), error))
     }
 
-    fn is_free(&self, image: &Whole, name: &str) -> io::Result<bool> {
+    fn is_free(&self, image: &CompleteDraft, name: &str) -> io::Result<bool> {
         if self.directory.has(name)? {
             return Ok(false);
         }
         image.sidecar.as_ref().map_or(Ok(true), |sidecar| sidecar.fits(&self.directory, name))
     }
 
-    fn rename_new(&self, image: &Whole, name: &str) -> io::Result<bool> {
+    fn rename_new(&self, image: &CompleteDraft, name: &str) -> io::Result<bool> {
         let leaves_whiteout = image.draft.is_some();
         match &image.sidecar {
             Some(sidecar) => sidecar.rename_with(&self.directory, &image.partial, name, leaves_whiteout),
@@ -283,27 +292,31 @@ impl Batch {
         }
     }
 
-    fn wanted_path(&self, Whole { head, accepted, .. }: &Whole) -> String {
+    fn wanted_path(&self, CompleteDraft { head, accepted, .. }: &CompleteDraft) -> String {
         self.layout
             .as_ref()
             .map_or_else(|| naming::unhidden(&naming::own_path(head)), |layout| layout.path_of(head, *accepted))
     }
 
-    fn enter(&self, Whole { head, content, draft, .. }: &Whole, name: &str) -> Result<(), ClientError> {
+    fn write_entry(
+        &self,
+        CompleteDraft { head, content, draft, .. }: &CompleteDraft,
+        name: &str,
+    ) -> Result<(), ClientError> {
         let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
-        let entry = Entry { seq, image, checksum, content: *content, file: name.to_owned() };
+        let entry = RecordEntry { seq, image, checksum, content: *content, file: name.to_owned() };
         let failed = |error| self.directory.at(RECORD, error);
         self.record.write(&entry).map_err(failed)?;
         draft.iter().try_for_each(|draft| self.record.write_draft(&entry, draft)).map_err(failed)
     }
 
     /// All names that the file may get, the best one first.
-    fn names(&self, image: &Whole) -> Result<impl Iterator<Item = String>, ClientError> {
+    fn names(&self, image: &CompleteDraft) -> Result<impl Iterator<Item = String>, ClientError> {
         Ok(self.own_names(image)?.into_iter().chain(naming::place_names(&image.head, image.ending, self.naming)))
     }
 
     /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
-    fn own_names(&self, image: &Whole) -> Result<Vec<String>, ClientError> {
+    fn own_names(&self, image: &CompleteDraft) -> Result<Vec<String>, ClientError> {
         if self.naming == Naming::Places {
             return Ok(Vec::new());
         }
@@ -314,7 +327,7 @@ impl Batch {
     }
 }
 
-fn is_reserved(reserved: &Reserved, image: &Whole, name: &str) -> bool {
+fn is_reserved(reserved: &ReservedNames, image: &CompleteDraft, name: &str) -> bool {
     image.names_with(name).any(|name| reserved.contains(&name.to_lowercase()))
 }
 

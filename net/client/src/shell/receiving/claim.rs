@@ -8,10 +8,10 @@ use proto::ids::InboxId;
 
 use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
-use crate::session::LinkInput;
+use crate::session::ConnectionInput;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::wire::{Told, Wire};
+use crate::shell::transport::wire::{ConnectionDriver, DriverInput};
 
 /// Counts as the receiver of a name, and takes no images. Like any receiver, it ends the one before it, and a newer one ends it.
 ///
@@ -23,7 +23,7 @@ pub struct InboxClaim(AsyncInboxClaim);
 /// An [`InboxClaim`] for tokio.
 #[derive(Debug)]
 pub struct AsyncInboxClaim {
-    wire: Wire<()>,
+    io: ConnectionDriver<()>,
     session: InboxSession,
 }
 
@@ -56,8 +56,10 @@ impl AsyncInboxClaim {
     ) -> Result<Option<AsyncInboxClaim>, ClientError> {
         let session = InboxSession::new(options.session()?, name, Some(inbox))
             .map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut claim =
-            AsyncInboxClaim { wire: Wire::new(runtime, options.key.clone()), session: session.without_images() };
+        let mut claim = AsyncInboxClaim {
+            io: ConnectionDriver::new(runtime, options.key.clone()),
+            session: session.without_images(),
+        };
         let until = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
         let mut input = InboxInput::Start;
         while is_wanted() {
@@ -66,8 +68,8 @@ impl AsyncInboxClaim {
                 return Ok(Some(claim));
             }
             if until.is_some_and(|until| Instant::now() >= until) {
-                let (seconds, troubles) = (options.deadline_seconds(), claim.session.troubles());
-                return Err(ClientError::TimedOut { what: "claiming the inbox", seconds, troubles });
+                let (seconds, last_errors) = (options.deadline_seconds(), claim.session.last_errors());
+                return Err(ClientError::TimedOut { what: "claiming the inbox", seconds, last_errors });
             }
             input = claim.listen(until).await;
         }
@@ -86,24 +88,24 @@ impl AsyncInboxClaim {
     }
 
     async fn listen(&mut self, until: Option<Instant>) -> InboxInput {
-        match self.wire.listen(self.session.wake_at(), until).await {
-            Some(Told::Frame { link, reply, facts, .. }) => {
-                InboxInput::Link(LinkInput::Reply { link, reply, body: facts })
+        match self.io.listen(self.session.wake_at(), until).await {
+            Some(DriverInput::Frame { id: connection, reply, facts, .. }) => {
+                InboxInput::Connection(ConnectionInput::Reply { connection, reply, body: facts })
             }
-            Some(Told::Link(input)) => InboxInput::Link(input),
-            Some(Told::Command(())) | None => InboxInput::Tick,
+            Some(DriverInput::Connection(input)) => InboxInput::Connection(input),
+            Some(DriverInput::Command(())) | None => InboxInput::Tick,
         }
     }
 
     fn step(&mut self, input: InboxInput) -> Result<(), ClientError> {
         let mut actions = Vec::new();
-        self.session.step(self.wire.now_us(), input, &mut actions);
+        self.session.step(self.io.now_us(), input, &mut actions);
         for action in actions {
-            if let Some(InboxEvent::Failed(failure)) = self.wire.carry_out(action) {
+            if let Some(InboxEvent::Failed(failure)) = self.io.execute(action) {
                 return Err(ClientError::Session(failure));
             }
         }
-        self.wire.flush();
+        self.io.flush();
         Ok(())
     }
 }

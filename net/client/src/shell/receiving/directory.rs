@@ -18,36 +18,36 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use crate::drafts::Drafts;
+use crate::drafts::DraftPermissions;
 use crate::error::ClientError;
 use crate::folder::{self, KnownFolders, Replaced};
 use crate::shell::receiving::naming;
 
 /// The directory itself, or a folder in it.
-enum Folder<'a> {
+enum FolderHandle<'a> {
     Top(&'a File),
     Inner(File),
 }
 
-impl Deref for Folder<'_> {
+impl Deref for FolderHandle<'_> {
     type Target = File;
 
     fn deref(&self) -> &File {
         match self {
-            Folder::Top(file) => file,
-            Folder::Inner(file) => file,
+            FolderHandle::Top(file) => file,
+            FolderHandle::Inner(file) => file,
         }
     }
 }
 
 /// A folder that files of the top are renamed into. It stays the same if another program moves it. Of the names that files get
 /// there, only the last part counts.
-pub(super) struct Destination<'a> {
+pub(super) struct RenameTarget<'a> {
     top: &'a File,
-    folder: Folder<'a>,
+    folder: FolderHandle<'a>,
 }
 
-impl Destination<'_> {
+impl RenameTarget<'_> {
     /// Renames a file of the top, unless the new name is taken: then returns false.
     pub fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
         is_renamed(rename_new((self.top, from), (&self.folder, last_part(to))))
@@ -73,24 +73,24 @@ impl Destination<'_> {
 }
 
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(super) struct LockedDirectory {
     path: PathBuf,
-    top: folder::Folder, // holds the lock
-    drafts: Drafts,
+    top: folder::OpenFolder, // holds the lock
+    drafts: DraftPermissions,
 }
 
-impl Drop for Directory {
+impl Drop for LockedDirectory {
     fn drop(&mut self) {
         // Closing is not enough while another thread starts a process, which shares the descriptor for a moment.
         let _ = self.top.handle().unlock();
     }
 }
 
-impl Directory {
+impl LockedDirectory {
     /// Opens the directory, or creates it, and locks it. Refuses one that has taken the place of a known folder.
-    pub fn open(path: &Path) -> Result<Directory, ClientError> {
-        let top = KnownFolders::of_user().create(path).map_err(|error| {
-            if Replaced::of(&error).is_some() {
+    pub fn open(path: &Path) -> Result<LockedDirectory, ClientError> {
+        let top = KnownFolders::for_user().create(path).map_err(|error| {
+            if Replaced::from_error(&error).is_some() {
                 return at(path, error);
             }
             let text = match error.kind() {
@@ -109,7 +109,7 @@ impl Directory {
             }
             TryLockError::Error(error) => at(path, error),
         })?;
-        Ok(Directory { path: path.to_owned(), top, drafts: Drafts::default() })
+        Ok(LockedDirectory { path: path.to_owned(), top, drafts: DraftPermissions::default() })
     }
 
     /// Fails if the path no longer leads to this directory: the user would not find the files there.
@@ -138,7 +138,7 @@ impl Directory {
 
     /// Creates the first file, to learn the usual permissions here. Later ones are private until `finish`.
     pub fn probe(&mut self, name: &str) -> io::Result<()> {
-        self.drafts = Drafts::like(&self.create(name)?)?;
+        self.drafts = DraftPermissions::from_probe(&self.create(name)?)?;
         Ok(())
     }
 
@@ -195,17 +195,17 @@ impl Directory {
     /// Finds or creates a folder in a folder, and so on. Each level gets the first of its names that works. Returns the path,
     /// with a '/' after each folder. New folders are durable only after `sync`.
     pub fn make_folders(&self, levels: impl Iterator<Item = impl Iterator<Item = String>>) -> io::Result<String> {
-        let (mut folder, mut path) = (Folder::Top(self.top.handle()), String::new());
+        let (mut folder, mut path) = (FolderHandle::Top(self.top.handle()), String::new());
         for names in levels {
             let mut made = Err(ErrorKind::NotFound.into());
             for name in names {
                 made = make_folder(&folder, &name).map(|inner| (inner, name));
-                if !made.as_ref().is_err_and(may_be_of_name) {
+                if !made.as_ref().is_err_and(is_name_error) {
                     break;
                 }
             }
             let (inner, name) = made?;
-            (folder, path) = (Folder::Inner(inner), path + &name + "/");
+            (folder, path) = (FolderHandle::Inner(inner), path + &name + "/");
         }
         Ok(path)
     }
@@ -217,7 +217,7 @@ impl Directory {
         let name = parts.next_back().unwrap_or_default();
         match self.make_folders(parts.map(naming::folder_names)) {
             Ok(folder) => Ok(naming::file_names(name, head).map(|name| format!("{folder}{name}")).collect()),
-            Err(error) if may_be_of_name(&error) => Ok(Vec::new()),
+            Err(error) if is_name_error(&error) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }
@@ -228,8 +228,8 @@ impl Directory {
     }
 
     /// The folder in which a file of this name would lie.
-    pub fn destination_of(&self, name: &str) -> io::Result<Destination<'_>> {
-        Ok(Destination { top: self.top.handle(), folder: self.folder_of(name)?.0 })
+    pub fn destination_of(&self, name: &str) -> io::Result<RenameTarget<'_>> {
+        Ok(RenameTarget { top: self.top.handle(), folder: self.folder_of(name)?.0 })
     }
 
     /// Removes the file, if there is one.
@@ -300,23 +300,27 @@ impl Directory {
     }
 
     /// The folder that has the file, and the file's name in it.
-    fn folder_of<'a>(&self, name: &'a str) -> io::Result<(Folder<'_>, &'a str)> {
+    fn folder_of<'a>(&self, name: &'a str) -> io::Result<(FolderHandle<'_>, &'a str)> {
         self.walk(name, |_| Ok(()))
     }
 
     /// As `folder_of`, and shows `on_the_way` each folder above that one.
-    fn walk<'a>(&self, name: &'a str, on_the_way: fn(&File) -> io::Result<()>) -> io::Result<(Folder<'_>, &'a str)> {
-        let (mut folder, mut rest) = (Folder::Top(self.top.handle()), name);
+    fn walk<'a>(
+        &self,
+        name: &'a str,
+        on_the_way: fn(&File) -> io::Result<()>,
+    ) -> io::Result<(FolderHandle<'_>, &'a str)> {
+        let (mut folder, mut rest) = (FolderHandle::Top(self.top.handle()), name);
         while let Some((first, after)) = rest.split_once('/') {
             on_the_way(&folder)?;
-            (folder, rest) = (Folder::Inner(open_folder(&folder, first)?), after);
+            (folder, rest) = (FolderHandle::Inner(open_folder(&folder, first)?), after);
         }
         Ok((folder, rest))
     }
 }
 
 /// Whether another name might not fail like this. Filesystems refuse names with all sorts of codes, so the others are listed.
-pub(super) fn may_be_of_name(error: &io::Error) -> bool {
+pub(super) fn is_name_error(error: &io::Error) -> bool {
     !matches!(
         Errno::from_io_error(error),
         Some(Errno::NOSPC | Errno::DQUOT | Errno::NOMEM | Errno::MFILE | Errno::NFILE)
@@ -354,10 +358,10 @@ fn is_renamed(outcome: Result<(), Errno>) -> io::Result<bool> {
 }
 
 /// A name in a folder.
-type Name<'a> = (&'a File, &'a str);
+type NameIn<'a> = (&'a File, &'a str);
 
 /// Renames a file in the safest way that the filesystem has. Fails with `EXIST` if the new name is taken.
-fn rename_new(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+fn rename_new(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
     match renameat_with(source.0, source.1, target.0, target.1, RenameFlags::NOREPLACE) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_by_link(source, target),
         renamed => renamed,
@@ -365,25 +369,25 @@ fn rename_new(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
 }
 
 /// For filesystems that cannot refuse to replace a file, such as NFS.
-fn rename_by_link(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+fn rename_by_link(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
     match linkat(source.0, source.1, target.0, target.1, AtFlags::empty()) {
         Ok(()) => {
             // The file has its name. If the old one stays, the next start removes it.
             let _ = unlinkat(source.0, source.1, AtFlags::empty());
             Ok(())
         }
-        Err(Errno::PERM | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_after_look(source, target),
+        Err(Errno::PERM | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => rename_after_check(source, target),
         Err(error) => Err(error),
     }
 }
 
 /// For filesystems that have no links either, such as exFAT through FUSE. The lock keeps other receivers out, but not another
 /// program that creates this very name between the two calls.
-fn rename_after_look(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
+fn rename_after_check(source: NameIn<'_>, target: NameIn<'_>) -> Result<(), Errno> {
     if exists(target)? { Err(Errno::EXIST) } else { renameat(source.0, source.1, target.0, target.1) }
 }
 
-fn exists((folder, name): Name<'_>) -> Result<bool, Errno> {
+fn exists((folder, name): NameIn<'_>) -> Result<bool, Errno> {
     match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(_) => Ok(true),
         Err(Errno::NOENT) => Ok(false),
@@ -417,21 +421,21 @@ mod tests {
 
     use rustix::io::Errno;
 
-    use super::{Directory, rename_after_look, rename_by_link, rename_new};
+    use super::{LockedDirectory, rename_after_check, rename_by_link, rename_new};
 
     #[test]
     fn the_lock_ends_although_a_starting_process_shares_its_descriptor() {
         let folder = tempfile::tempdir().unwrap();
-        let first = Directory::open(folder.path()).unwrap();
+        let first = LockedDirectory::open(folder.path()).unwrap();
         let _inherited = first.top.handle().try_clone().unwrap();
-        assert!(Directory::open(folder.path()).is_err());
+        assert!(LockedDirectory::open(folder.path()).is_err());
         drop(first);
-        Directory::open(folder.path()).unwrap();
+        LockedDirectory::open(folder.path()).unwrap();
     }
 
     #[test]
     fn no_way_to_rename_replaces_a_file_or_a_link() {
-        for rename in [rename_new, rename_by_link, rename_after_look] {
+        for rename in [rename_new, rename_by_link, rename_after_check] {
             let directory = tempfile::tempdir().unwrap();
             let (path, here) = (directory.path(), File::open(directory.path()).unwrap());
             fs::write(path.join("partial"), "new").unwrap();

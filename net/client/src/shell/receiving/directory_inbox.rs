@@ -9,15 +9,15 @@ use proto::ids::{ClusterId, InboxSeq};
 use proto::name::check_name;
 
 use crate::error::ClientError;
-use crate::limits::{BATCH_PATIENCE, BATCHES_TIME_MAX, INBOX_RECORD_PLACES};
-use crate::shell::receiving::acceptance::Acceptances;
+use crate::limits::{BATCH_LINGER, BATCHES_TIME_MAX, INBOX_RECORD_PLACES};
+use crate::shell::receiving::acceptance::AcceptanceTimes;
 use crate::shell::receiving::inbox::Inbox;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
-use crate::shell::receiving::record::Owner;
-use crate::shell::receiving::store::{Store, StoredFile};
+use crate::shell::receiving::record::DirectoryOwner;
+use crate::shell::receiving::store::{FileStore, StoredFile};
 use crate::shell::transport::options::Options;
-use crate::troubles::Troubles;
+use crate::troubles::AddressErrors;
 
 /// A receiver that stores each image as a file, under a safe name that begins with the image's place in the inbox, or under
 /// the image's own path: see `with_naming`.
@@ -39,7 +39,7 @@ use crate::troubles::Troubles;
 #[derive(Debug)]
 pub struct DirectoryInbox {
     inbox: Inbox,
-    store: Store,
+    store: FileStore,
     delivered_upto: InboxSeq, // until this is acknowledged, files that are moved away need their proof
 }
 
@@ -50,7 +50,7 @@ impl DirectoryInbox {
         // Check the arguments before a directory is created.
         options.session()?;
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut store = Store::open(directory, name, &options.seals)?;
+        let mut store = FileStore::open(directory, name, &options.seals)?;
         let expected = store.owner().map(|owner| (owner.cluster, owner.inbox));
         if let Some((cluster, _)) = expected {
             if options.cluster != ClusterId::UNKNOWN && options.cluster != cluster {
@@ -60,8 +60,8 @@ impl DirectoryInbox {
         }
         let opened = Inbox::open_as(options.clone(), name, expected.map(|(_, inbox)| inbox));
         let mut inbox = opened.map_err(|error| store.explain(error))?;
-        store.bind(Owner { cluster: inbox.cluster(), inbox: inbox.inbox(), receiver: name.to_owned() })?;
-        store.acceptances = Acceptances::of_inbox(Options { cluster: inbox.cluster(), ..options }, name)?;
+        store.bind(DirectoryOwner { cluster: inbox.cluster(), inbox: inbox.inbox(), receiver: name.to_owned() })?;
+        store.acceptances = AcceptanceTimes::from_inbox(Options { cluster: inbox.cluster(), ..options }, name)?;
         let acked_upto = inbox.acked_upto();
         let last = store.resume_after(acked_upto)?;
         // A new directory begins wherever the inbox is.
@@ -70,7 +70,7 @@ impl DirectoryInbox {
         }
         let delivered_upto = store.inherited_upto().unwrap_or(InboxSeq(0));
         let mut opened = DirectoryInbox { inbox, store, delivered_upto };
-        opened.tidy();
+        opened.release_proofs();
         Ok(opened)
     }
 
@@ -128,11 +128,13 @@ impl DirectoryInbox {
             if places.is_empty() {
                 break;
             }
-            let kept = if outcome.is_ok() && !self.store.has_room() && Instant::now() < until {
+            let kept = if outcome.is_ok() && !self.store.has_capacity() && Instant::now() < until {
                 let whole = self.store.take_batch();
-                whole.keep_beside(&mut stored, || outcome = self.take(&mut left, places.len() as u64, BATCH_PATIENCE))
+                whole.commit_in_background(&mut stored, || {
+                    outcome = self.take(&mut left, places.len() as u64, BATCH_LINGER)
+                })
             } else {
-                self.store.keep(&mut stored)
+                self.store.commit(&mut stored)
             };
             if kept.is_err() {
                 places.extend(self.store.places());
@@ -140,12 +142,12 @@ impl DirectoryInbox {
             }
             let (durable, lost) = places.split_at(stored.len() - before);
             // The first one last, so that one message acknowledges all. A second one would have to wait its turn.
-            let told = durable.iter().rev().try_for_each(|&seq| self.inbox.acknowledge(seq));
-            let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.0.lose(seq)));
-            outcome = told.and(kept).and(outcome);
+            let acknowledged = durable.iter().rev().try_for_each(|&seq| self.inbox.acknowledge(seq));
+            let acknowledged = acknowledged.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.0.lose(seq)));
+            outcome = acknowledged.and(kept).and(outcome);
         }
         self.delivered_upto = stored.iter().map(|file| file.head.seq).fold(self.delivered_upto, InboxSeq::max);
-        self.tidy();
+        self.release_proofs();
         // The image that failed is the first of the next call, which reports the error if it lasts.
         outcome.or_else(|error| if stored.is_empty() { Err(self.store.explain(error)) } else { Ok(()) })?;
         Ok(stored)
@@ -154,21 +156,21 @@ impl DirectoryInbox {
     /// Writes images until a batch or the record is full, or none are `left`, without syncing them. `taken` earlier ones are not
     /// acknowledged yet.
     fn take(&mut self, left: &mut u64, mut taken: u64, timeout: Duration) -> Result<(), ClientError> {
-        let mut patience = timeout;
-        while *left > 0 && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES && self.store.has_room() {
-            match self.inbox.take_into(&mut self.store, patience) {
+        let mut wait = timeout;
+        while *left > 0 && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES && self.store.has_capacity() {
+            match self.inbox.take_into(&mut self.store, wait) {
                 Ok(Some(_)) => {}
                 // If no node says when the image was accepted, it comes again. An outage is no error of this call.
                 Ok(None) | Err(ClientError::TimedOut { .. }) => break,
                 Err(error) => return Err(error),
             }
-            (*left, taken, patience) = (*left - 1, taken + 1, BATCH_PATIENCE);
+            (*left, taken, wait) = (*left - 1, taken + 1, BATCH_LINGER);
         }
         Ok(())
     }
 
     /// Removes the proof of each delivery that the cluster has confirmed.
-    fn tidy(&mut self) {
+    fn release_proofs(&mut self) {
         self.store.on_confirmed(self.inbox.acked_upto());
         if self.inbox.acked_upto() >= self.delivered_upto {
             self.store.on_all_confirmed();
@@ -178,7 +180,7 @@ impl DirectoryInbox {
     /// Waits until all acknowledgements given so far are committed; false if that took longer than `timeout`.
     pub fn flush(&mut self, timeout: Duration) -> Result<bool, ClientError> {
         let is_flushed = self.inbox.flush(timeout).map_err(|error| self.store.explain(error))?;
-        self.tidy();
+        self.release_proofs();
         Ok(is_flushed)
     }
 
@@ -189,7 +191,7 @@ impl DirectoryInbox {
             // A restored cluster may not have the later places any more.
             self.delivered_upto = self.delivered_upto.min(self.inbox.0.stored_upto());
         }
-        self.tidy();
+        self.release_proofs();
         Ok(is_caught_up)
     }
 
@@ -215,7 +217,7 @@ impl DirectoryInbox {
     }
 
     /// The last problem with each node.
-    pub fn troubles(&self) -> Troubles {
-        self.inbox.troubles()
+    pub fn last_errors(&self) -> AddressErrors {
+        self.inbox.last_errors()
     }
 }

@@ -14,9 +14,9 @@ use proto::checksum::crc64;
 use proto::ids::InboxSeq;
 
 use crate::limits::INBOX_RECORD_PLACES;
-use crate::shell::receiving::directory::Directory;
+use crate::shell::receiving::directory::LockedDirectory;
 use crate::shell::receiving::filesystem::AtomicRenames;
-use crate::shell::receiving::record::{Draft, Record};
+use crate::shell::receiving::record::{DraftId, ReceiveRecord};
 use crate::shell::transport::options::random_u64;
 
 /// How the names of drafts begin.
@@ -24,17 +24,17 @@ pub(super) const PARTIAL: &str = ".heliograph-partial";
 
 /// Names the drafts of one receiver, and keeps their whiteouts until the cluster has confirmed the images.
 #[derive(Debug)]
-pub(super) struct Proofs {
+pub(super) struct DeliveryProofs {
     renames: AtomicRenames,
     run: u64,           // random, so that no receiver on another machine takes our draft for its own
     number: u64,        // of the next draft
     stamp: Option<u64>, // none without a record, or where a whiteout proves nothing
-    whiteouts: VecDeque<(InboxSeq, Draft)>, // oldest first; at most INBOX_RECORD_PLACES
+    whiteouts: VecDeque<(InboxSeq, DraftId)>, // oldest first; at most INBOX_RECORD_PLACES
 }
 
-impl Proofs {
-    pub fn new(renames: AtomicRenames) -> Proofs {
-        Proofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
+impl DeliveryProofs {
+    pub fn new(renames: AtomicRenames) -> DeliveryProofs {
+        DeliveryProofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
     }
 
     /// A name for a file that is no image, and is renamed or removed at once.
@@ -44,7 +44,7 @@ impl Proofs {
 
     /// From now on, proofs hold only for this very file of the record. A backup may have a whiteout and miss its image,
     /// by reading one too late and the other too early.
-    pub fn bind(&mut self, record: &Record) {
+    pub fn bind(&mut self, record: &ReceiveRecord) {
         let period = match &self.renames {
             AtomicRenames::Always => "",
             AtomicRenames::While(period) => period,
@@ -54,7 +54,11 @@ impl Proofs {
     }
 
     /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of these.
-    pub fn inherit(&mut self, directory: &Directory, record: Option<&Record>) -> io::Result<Option<InboxSeq>> {
+    pub fn inherit(
+        &mut self,
+        directory: &LockedDirectory,
+        record: Option<&ReceiveRecord>,
+    ) -> io::Result<Option<InboxSeq>> {
         let mut left = directory.names_matching(is_partial)?;
         if let Some(record) = record {
             self.bind(record);
@@ -69,14 +73,14 @@ impl Proofs {
     }
 
     /// The name of a new draft, and its line for the record if a whiteout proves anything here.
-    pub fn next_draft(&mut self) -> (String, Option<Draft>) {
-        let draft = Draft { run: self.run, number: self.number, stamp: self.stamp.unwrap_or_default() };
+    pub fn next_draft(&mut self) -> (String, Option<DraftId>) {
+        let draft = DraftId { run: self.run, number: self.number, stamp: self.stamp.unwrap_or_default() };
         self.number += 1;
         (name_of(&draft), self.stamp.map(|_| draft))
     }
 
     /// This draft is about to be renamed.
-    pub fn expect(&mut self, directory: &Directory, seq: InboxSeq, draft: Draft) {
+    pub fn expect(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
         // The record has moved past the oldest one.
         if self.whiteouts.len() as u64 >= INBOX_RECORD_PLACES
             && let Some((_, oldest)) = self.whiteouts.pop_front()
@@ -87,19 +91,19 @@ impl Proofs {
     }
 
     /// Whether this draft of the record was renamed.
-    pub fn is_delivered(&self, directory: &Directory, draft: &Draft) -> bool {
+    pub fn is_delivered(&self, directory: &LockedDirectory, draft: &DraftId) -> bool {
         self.stamp == Some(draft.stamp) && directory.has_whiteout(&name_of(draft))
     }
 
     /// Removes the whiteouts up to a place. One that stays is removed after the next start.
-    pub fn release(&mut self, directory: &Directory, upto: InboxSeq) {
+    pub fn release(&mut self, directory: &LockedDirectory, upto: InboxSeq) {
         while let Some((_, draft)) = self.whiteouts.pop_front_if(|(seq, _)| *seq <= upto) {
             let _ = directory.remove(&name_of(&draft));
         }
     }
 }
 
-fn name_of(Draft { run, number, .. }: &Draft) -> String {
+fn name_of(DraftId { run, number, .. }: &DraftId) -> String {
     format!("{PARTIAL}-{run:016x}-n{number}")
 }
 

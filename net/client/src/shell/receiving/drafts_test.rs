@@ -8,11 +8,11 @@ use proto::ids::{InboxSeq, SessionId};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use tempfile::TempDir;
 
-use crate::shell::receiving::directory::Directory;
-use crate::shell::receiving::drafts::{PARTIAL, Proofs};
+use crate::shell::receiving::directory::LockedDirectory;
+use crate::shell::receiving::drafts::{DeliveryProofs, PARTIAL};
 use crate::shell::receiving::filesystem::AtomicRenames;
 use crate::shell::receiving::inbox::ImageSink;
-use crate::shell::receiving::record::{RECORD, Record};
+use crate::shell::receiving::record::{RECORD, ReceiveRecord};
 use crate::shell::receiving::store_test::{copy, head, names, open};
 
 const PLACES: [u64; 3] = [1, 2, 3];
@@ -38,7 +38,7 @@ fn killed_after(renames: usize) -> TempDir {
     }
     let drafts = partials(directory.path());
     let mut stored = Vec::new();
-    store.keep(&mut stored).unwrap();
+    store.commit(&mut stored).unwrap();
     for (position, (file, draft)) in stored.iter().zip(drafts).enumerate() {
         if position < renames { fs::remove_file(&file.path) } else { fs::rename(&file.path, draft) }.unwrap();
     }
@@ -129,10 +129,10 @@ fn whiteout_stays_until_its_image_is_confirmed() {
 #[test]
 fn whiteout_proves_nothing_where_a_rename_may_have_lost_the_file() {
     let folder = killed_after(0);
-    let directory = Directory::open(folder.path()).unwrap();
-    let record = Record::open(&directory).unwrap().unwrap();
+    let directory = LockedDirectory::open(folder.path()).unwrap();
+    let record = ReceiveRecord::open(&directory).unwrap().unwrap();
     let on = |renames| {
-        let mut proofs = Proofs::new(renames);
+        let mut proofs = DeliveryProofs::new(renames);
         proofs.bind(&record);
         proofs
     };

@@ -13,7 +13,7 @@ use rustix::fs::OFlags;
 
 use crate::error::ClientError;
 use crate::shell::receiving::acceptance;
-use crate::shell::receiving::directory::{Directory, may_be_of_name};
+use crate::shell::receiving::directory::{LockedDirectory, is_name_error};
 use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
@@ -23,7 +23,7 @@ use crate::shell::receiving::store::fingerprint_of;
 /// A directory for found images. It replaces no file, and follows no link.
 #[derive(Debug)]
 pub struct Export {
-    directory: Directory,
+    directory: LockedDirectory,
     layout: Option<Layout>,
     has_sidecars: bool,
 }
@@ -31,19 +31,19 @@ pub struct Export {
 impl Export {
     /// Opens or creates it. Without a layout, files are named by their places.
     pub fn open(path: &Path, layout: Option<Layout>, has_sidecars: bool) -> Result<Export, ClientError> {
-        let mut directory = Directory::open(path)?;
+        let mut directory = LockedDirectory::open(path)?;
         let probed = directory.probe(PARTIAL).and_then(|()| directory.remove(PARTIAL));
         probed.and_then(|()| directory.sync_path()).map_err(|error| directory.at("", error))?;
         Ok(Export { directory, layout, has_sidecars })
     }
 
-    /// Copies `picture`, and returns its durable file.
-    pub fn keep(&self, image: &FoundImage, picture: &mut File) -> Result<PathBuf, ClientError> {
+    /// Copies `source`, and returns its durable file.
+    pub fn keep(&self, image: &FoundImage, source: &mut File) -> Result<PathBuf, ClientError> {
         let head = head_of(image);
         let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), self.has_sidecars);
         let accepted = if is_wanted { acceptance::time_of(image.accepted_ms) } else { None };
         let kept = self
-            .draft(&head, accepted, picture)
+            .draft(&head, accepted, source)
             .and_then(|(content, sidecar)| self.name(image, accepted, content, sidecar.as_ref()));
         for partial in [PARTIAL, &format!("{PARTIAL}-0")] {
             let _ = self.directory.remove(partial);
@@ -56,15 +56,15 @@ impl Export {
         &self,
         head: &ImageHead,
         accepted: Option<DateTime>,
-        picture: &mut File,
+        source: &mut File,
     ) -> io::Result<(Fingerprint, Option<SidecarFile>)> {
         let mut file = self.directory.create(PARTIAL)?;
-        picture.rewind().and_then(|()| io::copy(picture, &mut file))?;
+        source.rewind().and_then(|()| io::copy(source, &mut file))?;
         if let Some(time) = head.details.modified() {
             let _ = file.set_modified(time); // Some shares refuse that, and the picture matters more.
         }
         self.directory.finish(&file).and_then(|()| file.sync_all())?;
-        let content = picture.rewind().and_then(|()| fingerprint_of(picture))?;
+        let content = source.rewind().and_then(|()| fingerprint_of(source))?;
         let sidecar = self.has_sidecars.then(|| SidecarFile::new(head, accepted, content, PARTIAL));
         sidecar.iter().try_for_each(|sidecar| sidecar.write(&self.directory)?.sync_all())?;
         Ok((content, sidecar))
@@ -125,7 +125,7 @@ impl Export {
             Some(sidecar) => sidecar.rename_with(&self.directory, PARTIAL, name, false),
             None => self.directory.rename_new(PARTIAL, name),
         };
-        renamed.or_else(|error| if may_be_of_name(&error) { Ok(false) } else { Err(error) })
+        renamed.or_else(|error| if is_name_error(&error) { Ok(false) } else { Err(error) })
     }
 }
 

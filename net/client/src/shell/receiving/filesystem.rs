@@ -26,16 +26,16 @@ pub(super) enum AtomicRenames {
 }
 
 impl AtomicRenames {
-    pub fn of(directory: &File) -> AtomicRenames {
+    pub fn detect(directory: &File) -> AtomicRenames {
         match kind_of(directory) {
             Some(XFS | BTRFS | ZFS) => AtomicRenames::Always,
-            Some(EXT4) => AtomicRenames::of_ext4(ext4_facts(directory).as_deref()),
+            Some(EXT4) => AtomicRenames::for_ext4(ext4_facts(directory).as_deref()),
             Some(F2FS | TMPFS) => AtomicRenames::until_restart(0),
             _ => AtomicRenames::Never,
         }
     }
 
-    fn of_ext4(facts: Option<&Path>) -> AtomicRenames {
+    fn for_ext4(facts: Option<&Path>) -> AtomicRenames {
         let Some(facts) = facts else { return AtomicRenames::until_restart(0) };
         let task = fs::read_to_string(facts.join("journal_task")).unwrap_or_default();
         if task.trim().parse::<u32>().is_ok() {
@@ -81,17 +81,17 @@ mod tests {
         let [first, second] = mounts.each_ref().map(|facts| facts.path());
         let with_task = |task| {
             fs::write(first.join("journal_task"), task).unwrap();
-            AtomicRenames::of_ext4(Some(first))
+            AtomicRenames::for_ext4(Some(first))
         };
         assert_eq!(with_task("214\n"), AtomicRenames::Always);
         let [bare, remounted, unknown] =
-            [with_task("<none>\n"), AtomicRenames::of_ext4(Some(second)), AtomicRenames::of_ext4(None)];
+            [with_task("<none>\n"), AtomicRenames::for_ext4(Some(second)), AtomicRenames::for_ext4(None)];
         assert_ne!(bare, remounted);
         assert!([bare, remounted, unknown].iter().all(|renames| matches!(renames, AtomicRenames::While(_))));
     }
 
     #[test]
     fn unknown_filesystem_is_not_trusted() {
-        assert_eq!(AtomicRenames::of(&File::open("/proc").unwrap()), AtomicRenames::Never);
+        assert_eq!(AtomicRenames::detect(&File::open("/proc").unwrap()), AtomicRenames::Never);
     }
 }

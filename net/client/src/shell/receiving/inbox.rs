@@ -18,12 +18,12 @@ use seal::{Inside, Keys, OpenError};
 use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
 use crate::limits::{FLUSH_REOPEN_AFTER, STASH_FRAMES_MAX};
-use crate::session::{Action, BodyFacts, LinkId, LinkInput, SessionFailure};
+use crate::session::{BodyFacts, ConnectionId, ConnectionInput, SessionAction, SessionFailure};
 use crate::shell::administration::choice::other_cluster;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::wire::{Told, Wire};
-use crate::troubles::Troubles;
+use crate::shell::transport::wire::{ConnectionDriver, DriverInput};
+use crate::troubles::AddressErrors;
 
 /// An image received whole into memory. Not yet acknowledged: see `Inbox::acknowledge`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ pub struct Inbox(pub(super) AsyncInbox);
 /// An [`Inbox`] for tokio. Its calls may be cancelled: the next one continues.
 #[derive(Debug)]
 pub struct AsyncInbox {
-    wire: Wire<()>,
+    io: ConnectionDriver<()>,
     session: InboxSession,
     name: String,
     opened: Option<InboxId>,
@@ -110,31 +110,31 @@ pub struct AsyncInbox {
     skipped: Option<RangeInclusive<InboxSeq>>,
     cluster: ClusterId,
     failure: Option<SessionFailure>,
-    actions: Vec<Action<InboxEvent>>,
-    stash: VecDeque<Frame>,   // deliveries that came while only acknowledgements were waited for
-    writing: Option<Writing>, // begun, neither finished nor aborted
+    actions: Vec<SessionAction<InboxEvent>>,
+    stash: VecDeque<StashedFrame>, // deliveries that came while only acknowledgements were waited for
+    writing: Option<CurrentImage>, // begun, neither finished nor aborted
     memory: MemorySink,
     is_slow: bool, // the last thing heard was a part of a frame
 }
 
 /// The image under way.
 #[derive(Debug)]
-struct Writing {
+struct CurrentImage {
     head: Box<ImageHead>,
     bytes: u64, // so far
-    mode: Mode,
+    mode: SinkMode,
 }
 
 /// Which call began it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum SinkMode {
     Memory,
-    Given,
+    Custom,
 }
 
 #[derive(Debug)]
-struct Frame {
-    link: LinkId,
+struct StashedFrame {
+    connection: ConnectionId,
     reply: ClientReply,
     body: Vec<u8>,
     facts: Option<BodyFacts>,
@@ -169,7 +169,9 @@ impl Inbox {
         sink: &mut dyn ImageSink,
         timeout: Duration,
     ) -> Result<Option<ImageHead>, ClientError> {
-        block_on(self.0.take_next(Mode::Given, timeout, |inbox, told| inbox.deliver(told, sink, Mode::Given)))
+        block_on(
+            self.0.take_next(SinkMode::Custom, timeout, |inbox, input| inbox.deliver(input, sink, SinkMode::Custom)),
+        )
     }
 }
 
@@ -190,7 +192,7 @@ impl AsyncInbox {
         let mut inbox = AsyncInbox::unopened(runtime, &options, name, expected)?;
         let opened = inbox.wait_opened(&options).await;
         if matches!(opened, Err(ClientError::Session(SessionFailure::UnknownReceiver { .. })))
-            && options.leaves_a_choice()
+            && options.is_cluster_ambiguous()
             && let Some(cluster) = Box::pin(other_cluster(runtime, &options, inbox.cluster, &[name.to_owned()])).await
         {
             let options = Options { cluster, ..options };
@@ -209,7 +211,7 @@ impl AsyncInbox {
         let session = InboxSession::new(options.session()?, name, expected)
             .map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
         Ok(AsyncInbox {
-            wire: Wire::new(runtime, options.key.clone()),
+            io: ConnectionDriver::new(runtime, options.key.clone()),
             session,
             name: name.to_owned(),
             opened: None,
@@ -230,8 +232,8 @@ impl AsyncInbox {
         self.run(InboxInput::Start)?;
         while self.opened.is_none() {
             if until.is_some_and(|until| Instant::now() >= until) {
-                let (seconds, troubles) = (options.deadline_seconds(), self.session.troubles());
-                return Err(ClientError::TimedOut { what: "opening the inbox", seconds, troubles });
+                let (seconds, last_errors) = (options.deadline_seconds(), self.session.last_errors());
+                return Err(ClientError::TimedOut { what: "opening the inbox", seconds, last_errors });
             }
             self.wait_aside(until).await?;
         }
@@ -294,9 +296,9 @@ impl AsyncInbox {
     /// this name unless it is acknowledged.
     pub async fn receive(&mut self, timeout: Duration) -> Result<Option<Delivery>, ClientError> {
         let finished = self
-            .take_next(Mode::Memory, timeout, |inbox, told| {
+            .take_next(SinkMode::Memory, timeout, |inbox, input| {
                 let mut memory = std::mem::take(&mut inbox.memory);
-                let finished = inbox.deliver(told, &mut memory, Mode::Memory);
+                let finished = inbox.deliver(input, &mut memory, SinkMode::Memory);
                 inbox.memory = memory;
                 finished
             })
@@ -352,7 +354,7 @@ impl AsyncInbox {
 
     /// Image bytes received so far, to show progress.
     pub fn received_bytes(&self) -> u64 {
-        self.wire.body_bytes()
+        self.io.body_bytes()
     }
 
     /// Whether the inbox is open at a node now. If not, receiving calls try to open it again.
@@ -361,16 +363,16 @@ impl AsyncInbox {
     }
 
     /// The last problem with each node.
-    pub fn troubles(&self) -> Troubles {
-        self.session.troubles()
+    pub fn last_errors(&self) -> AddressErrors {
+        self.session.last_errors()
     }
 
     /// Drives the session until one image is finished.
     async fn take_next(
         &mut self,
-        mode: Mode,
+        mode: SinkMode,
         timeout: Duration,
-        mut deliver: impl FnMut(&mut AsyncInbox, Option<Told<()>>) -> Result<Option<ImageHead>, ClientError>,
+        mut deliver: impl FnMut(&mut AsyncInbox, Option<DriverInput<()>>) -> Result<Option<ImageHead>, ClientError>,
     ) -> Result<Option<ImageHead>, ClientError> {
         if let Some(other) = self.writing.take_if(|writing| writing.mode != mode) {
             self.memory.abort();
@@ -379,10 +381,13 @@ impl AsyncInbox {
         let until = Instant::now().checked_add(timeout);
         loop {
             let frame = match self.stash.pop_front() {
-                Some(frame) => {
-                    Some(Told::Frame { link: frame.link, reply: frame.reply, body: frame.body, facts: frame.facts })
-                }
-                None => self.wire.listen(self.session.wake_at(), until).await,
+                Some(frame) => Some(DriverInput::Frame {
+                    id: frame.connection,
+                    reply: frame.reply,
+                    body: frame.body,
+                    facts: frame.facts,
+                }),
+                None => self.io.listen(self.session.wake_at(), until).await,
             };
             if let Some(finished) = deliver(self, frame)? {
                 return Ok(Some(finished));
@@ -396,52 +401,52 @@ impl AsyncInbox {
     /// Returns the image that this finishes, if any.
     fn deliver(
         &mut self,
-        told: Option<Told<()>>,
+        input: Option<DriverInput<()>>,
         sink: &mut dyn ImageSink,
-        mode: Mode,
+        mode: SinkMode,
     ) -> Result<Option<ImageHead>, ClientError> {
-        let mut place = Place { sink, mode, finished: None, had: None };
-        match told {
-            None => self.step(InboxInput::Tick, Vec::new(), Some(&mut place))?,
-            Some(Told::Frame { link, reply, body, facts }) => {
-                let input = InboxInput::Link(LinkInput::Reply { link, reply, body: facts });
-                self.step(input, body, Some(&mut place))?;
+        let mut target = DeliveryTarget { sink, mode, finished: None, had: None };
+        match input {
+            None => self.step(InboxInput::Tick, Vec::new(), Some(&mut target))?,
+            Some(DriverInput::Frame { id: connection, reply, body, facts }) => {
+                let input = InboxInput::Connection(ConnectionInput::Reply { connection, reply, body: facts });
+                self.step(input, body, Some(&mut target))?;
             }
-            Some(other) => self.on_told(other)?,
+            Some(other) => self.on_driver_input(other)?,
         }
-        if let Some(head) = &place.finished {
+        if let Some(head) = &target.finished {
             self.passed_upto = self.passed_upto.max(head.seq);
         }
-        Ok(place.finished)
+        Ok(target.finished)
     }
 
     /// Drives the session without taking deliveries: those are put aside, unless they only repeat what the user has.
     async fn wait_aside(&mut self, until: Option<Instant>) -> Result<(), ClientError> {
         let is_for_later = |inbox: &AsyncInbox, reply: &ClientReply| {
             let is_delivery = matches!(reply, ClientReply::Head(_) | ClientReply::Chunk { .. });
-            is_delivery && !(inbox.stash.is_empty() && inbox.session.gives_nothing(reply))
+            is_delivery && !(inbox.stash.is_empty() && inbox.session.is_redundant(reply))
         };
-        match self.wire.listen(self.session.wake_at(), until).await {
+        match self.io.listen(self.session.wake_at(), until).await {
             None => self.run(InboxInput::Tick),
-            Some(Told::Frame { link, reply, body, facts }) if is_for_later(self, &reply) => {
-                self.stash.push_back(Frame { link, reply, body, facts });
+            Some(DriverInput::Frame { id: connection, reply, body, facts }) if is_for_later(self, &reply) => {
+                self.stash.push_back(StashedFrame { connection, reply, body, facts });
                 Ok(())
             }
-            Some(Told::Frame { link, reply, facts, .. }) => {
-                self.run(InboxInput::Link(LinkInput::Reply { link, reply, body: facts }))
+            Some(DriverInput::Frame { id: connection, reply, facts, .. }) => {
+                self.run(InboxInput::Connection(ConnectionInput::Reply { connection, reply, body: facts }))
             }
-            Some(other) => self.on_told(other),
+            Some(other) => self.on_driver_input(other),
         }
     }
 
     /// Handles everything but frames.
-    fn on_told(&mut self, told: Told<()>) -> Result<(), ClientError> {
-        let Told::Link(input) = told else { return Ok(()) };
-        self.is_slow = self.session.is_open() && matches!(input, LinkInput::Progress { .. });
-        if let LinkInput::Connected { welcome, .. } = &input {
+    fn on_driver_input(&mut self, told: DriverInput<()>) -> Result<(), ClientError> {
+        let DriverInput::Connection(input) = told else { return Ok(()) };
+        self.is_slow = self.session.is_open() && matches!(input, ConnectionInput::Progress { .. });
+        if let ConnectionInput::Connected { welcome, .. } = &input {
             self.cluster = welcome.cluster;
         }
-        self.run(InboxInput::Link(input))
+        self.run(InboxInput::Connection(input))
     }
 
     /// A step without bytes of an image.
@@ -453,31 +458,31 @@ impl AsyncInbox {
         &mut self,
         input: InboxInput,
         mut body: Vec<u8>,
-        mut place: Option<&mut Place<'_>>,
+        mut target: Option<&mut DeliveryTarget<'_>>,
     ) -> Result<(), ClientError> {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.wire.now_us(), input, &mut actions);
+        self.session.step(self.io.now_us(), input, &mut actions);
         let mut problem = None;
         for action in actions.drain(..) {
             // After a problem the image is given up, so the rest of its events are ignored.
-            if let Some(event) = self.wire.carry_out(action)
+            if let Some(event) = self.io.execute(action)
                 && problem.is_none()
             {
-                problem = self.on_event(event, &mut body, place.as_deref_mut()).err();
+                problem = self.on_event(event, &mut body, target.as_deref_mut()).err();
             }
         }
         self.actions = actions;
-        self.wire.flush();
+        self.io.flush();
         if let Some((seq, error)) = problem {
             self.writing = None;
-            if let Some(place) = place {
-                place.sink.abort();
+            if let Some(target) = target {
+                target.sink.abort();
             }
             self.run(InboxInput::Lost(seq))?;
             return Err(error);
         }
-        if let Some(seq) = place.and_then(|place| place.had.take()) {
-            return self.run(InboxInput::Had(seq));
+        if let Some(seq) = target.and_then(|target| target.had.take()) {
+            return self.run(InboxInput::AlreadyStored(seq));
         }
         match &self.failure {
             Some(failure) => Err(ClientError::Session(failure.clone())),
@@ -489,16 +494,16 @@ impl AsyncInbox {
         &mut self,
         event: InboxEvent,
         body: &mut Vec<u8>,
-        mut place: Option<&mut Place<'_>>,
+        mut target: Option<&mut DeliveryTarget<'_>>,
     ) -> Result<(), (InboxSeq, ClientError)> {
-        if let (InboxEvent::Begin { head } | InboxEvent::Damaged { head }, Some(place)) = (&event, &mut place)
-            && place.sink.has(head).map_err(|error| (head.seq, error))?
+        if let (InboxEvent::Begin { head } | InboxEvent::Damaged { head }, Some(target)) = (&event, &mut target)
+            && target.sink.has(head).map_err(|error| (head.seq, error))?
         {
-            place.had = Some(head.seq);
+            target.had = Some(head.seq);
             self.passed_upto = self.passed_upto.max(head.seq);
             return Ok(());
         }
-        match (event, place) {
+        match (event, target) {
             (InboxEvent::Opened { inbox, acked_upto }, _) => {
                 if self.opened.is_some() {
                     self.report_gap(self.passed_upto, acked_upto);
@@ -507,29 +512,29 @@ impl AsyncInbox {
                 self.opened = Some(inbox);
                 self.stash.clear();
             }
-            (InboxEvent::Begin { head }, Some(place)) => {
-                place.sink.begin(&head).map_err(|error| (head.seq, error))?;
-                self.writing = Some(Writing { head, bytes: 0, mode: place.mode });
+            (InboxEvent::Begin { head }, Some(target)) => {
+                target.sink.begin(&head).map_err(|error| (head.seq, error))?;
+                self.writing = Some(CurrentImage { head, bytes: 0, mode: target.mode });
             }
-            (InboxEvent::Write { seq, .. }, Some(place)) => {
+            (InboxEvent::Write { seq, .. }, Some(target)) => {
                 self.writing.as_mut().expect("a write follows its begin").bytes += body.len() as u64;
-                place.sink.write_owned(std::mem::take(body)).map_err(|error| (seq, error))?;
+                target.sink.write_owned(std::mem::take(body)).map_err(|error| (seq, error))?;
             }
-            (InboxEvent::Finish { seq }, Some(place)) => {
+            (InboxEvent::Finish { seq }, Some(target)) => {
                 let writing = self.writing.take().expect("a finish follows its begin");
-                place.sink.finish().map_err(|error| (seq, error))?;
-                place.finished = Some(*writing.head);
+                target.sink.finish().map_err(|error| (seq, error))?;
+                target.finished = Some(*writing.head);
             }
-            (InboxEvent::Damaged { head }, Some(place)) => {
+            (InboxEvent::Damaged { head }, Some(target)) => {
                 tracing::warn!(image = %head.image, seq = %head.seq, "this image was erased, or no node has its bytes");
-                place.sink.damaged(&head).map_err(|error| (head.seq, error))?;
-                place.finished = Some(*head);
+                target.sink.damaged(&head).map_err(|error| (head.seq, error))?;
+                target.finished = Some(*head);
             }
-            (InboxEvent::Abort { .. }, place) => {
+            (InboxEvent::Abort { .. }, target) => {
                 self.writing = None;
                 self.memory.abort();
-                if let Some(place) = place {
-                    place.sink.abort();
+                if let Some(target) = target {
+                    target.sink.abort();
                 }
             }
             (InboxEvent::Corrupt { seq, expected, found }, _) => {
@@ -553,9 +558,9 @@ impl AsyncInbox {
 }
 
 /// Where the deliveries of a call go.
-struct Place<'s> {
+struct DeliveryTarget<'s> {
     sink: &'s mut dyn ImageSink,
-    mode: Mode,
+    mode: SinkMode,
     finished: Option<ImageHead>,
     had: Option<InboxSeq>, // `ImageSink::has`
 }
@@ -582,8 +587,8 @@ impl ImageSink for MemorySink {
         if bytes.is_empty() {
             *bytes = chunk;
             // A node's word about the length must not claim more memory than this at once.
-            let room = head.fingerprint.length.min(IMAGE_BYTES_MAX_DEFAULT) as usize;
-            bytes.reserve_exact(room.saturating_sub(bytes.len()));
+            let capacity = head.fingerprint.length.min(IMAGE_BYTES_MAX_DEFAULT) as usize;
+            bytes.reserve_exact(capacity.saturating_sub(bytes.len()));
         } else {
             bytes.extend_from_slice(&chunk);
         }

@@ -8,18 +8,18 @@ use proto::client::ImageHead;
 use proto::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::{check_file_name, check_name};
 
-use crate::file_name::{visible_name, with_mark};
+use crate::file_name::{visible_name, with_suffix};
 use crate::shell::receiving::naming::{own_path, unhidden};
 use crate::sidecar::modified_of;
 
 /// Stands for a value that is missing or empty.
 const UNKNOWN: &str = "unknown";
 
-type Value = fn(&ImageHead) -> Option<String>;
+type FieldValue = fn(&ImageHead) -> Option<String>;
 type TimeFormat = fn(DateTime) -> String;
 
 /// All fields but the path, times and labels.
-const FIELDS: [(&str, Value); 6] = [
+const FIELDS: [(&str, FieldValue); 6] = [
     ("sender", |head| Some(head.sender.clone())),
     ("origin", |head| Some(head.details.origin().unwrap_or(&head.sender).to_owned())),
     ("name", |head| Some(head.name.clone())),
@@ -44,7 +44,7 @@ const TIME_FIELDS: [(&str, TimeFormat); 5] = [
 /// # Ok::<(), client::LayoutError>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct Layout(Vec<Piece>);
+pub struct Layout(Vec<LayoutPart>);
 
 /// Why a text is not a layout. `Display` has the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,11 +52,11 @@ pub struct Layout(Vec<Piece>);
 pub struct LayoutError(String);
 
 #[derive(Clone, Debug)]
-enum Piece {
+enum LayoutPart {
     Text(String),
     Path,
     Label(String, Arc<Once>), // with the warning that an image lacks it
-    Field(Value),
+    Field(FieldValue),
     Modified(TimeFormat),
     Accepted(TimeFormat),
 }
@@ -77,10 +77,10 @@ impl FromStr for Layout {
             let field = rest[start..].strip_prefix('{').and_then(|field| field.split_once('}'));
             let (field, after) =
                 field.ok_or_else(|| LayoutError("a brace is unmatched; write a field as {name}".to_owned()))?;
-            pieces.extend([Piece::Text(rest[..start].to_owned()), Piece::of(field)?]);
+            pieces.extend([LayoutPart::Text(rest[..start].to_owned()), LayoutPart::parse(field)?]);
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
+        pieces.push(LayoutPart::Text(rest.to_owned()));
         if !["{path}", "{name}", "{stem}", "{place}", "{accepted}", "{label."].iter().any(|field| text.contains(field))
         {
             return Err(LayoutError("it does not name the files; end it with /{path} or /{name}".to_owned()));
@@ -92,7 +92,7 @@ impl FromStr for Layout {
 impl Layout {
     /// Whether it needs the time of acceptance.
     pub(super) fn has_acceptance(&self) -> bool {
-        self.0.iter().any(|piece| matches!(piece, Piece::Accepted(_)))
+        self.0.iter().any(|piece| matches!(piece, LayoutPart::Accepted(_)))
     }
 
     /// The path for an image. Each part is a valid file name.
@@ -101,7 +101,7 @@ impl Layout {
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
             visible_name(&value)
         });
-        path.split('/').map(|part| with_mark(part, "", FILE_NAME_BYTES_MAX)).collect::<Vec<_>>().join("/")
+        path.split('/').map(|part| with_suffix(part, "", FILE_NAME_BYTES_MAX)).collect::<Vec<_>>().join("/")
     }
 
     /// Whether a file's path has every value unchanged.
@@ -113,9 +113,9 @@ impl Layout {
         let or_unknown =
             |value: Option<String>| value.filter(|value| !value.is_empty()).map_or(UNKNOWN.to_owned(), clean);
         let texts = self.0.iter().map(|piece| match piece {
-            Piece::Text(text) => text.clone(),
-            Piece::Path => path.to_owned(),
-            Piece::Label(key, warning) => {
+            LayoutPart::Text(text) => text.clone(),
+            LayoutPart::Path => path.to_owned(),
+            LayoutPart::Label(key, warning) => {
                 let value = head.details.label(key);
                 if value.is_none() {
                     warning.call_once(|| {
@@ -124,30 +124,34 @@ impl Layout {
                 }
                 or_unknown(value.map(str::to_owned))
             }
-            Piece::Field(value) => or_unknown(value(head)),
-            Piece::Modified(format) => or_unknown(modified_of(&head.details).map(format)),
-            Piece::Accepted(format) => or_unknown(accepted.map(format)),
+            LayoutPart::Field(value) => or_unknown(value(head)),
+            LayoutPart::Modified(format) => or_unknown(modified_of(&head.details).map(format)),
+            LayoutPart::Accepted(format) => or_unknown(accepted.map(format)),
         });
         texts.collect()
     }
 }
 
-impl Piece {
-    fn of(field: &str) -> Result<Piece, LayoutError> {
+impl LayoutPart {
+    fn parse(field: &str) -> Result<LayoutPart, LayoutError> {
         if field == "path" {
-            return Ok(Piece::Path);
+            return Ok(LayoutPart::Path);
         }
         if let Some(key) = field.strip_prefix("label.").filter(|key| check_name(key).is_ok()) {
-            return Ok(Piece::Label(key.to_owned(), Arc::new(Once::new())));
+            return Ok(LayoutPart::Label(key.to_owned(), Arc::new(Once::new())));
         }
         if field == "accepted" {
-            return Ok(Piece::Accepted(to_the_second));
+            return Ok(LayoutPart::Accepted(to_the_second));
         }
         let of_acceptance = field.strip_prefix("accepted.");
         if let Some(&(_, format)) = TIME_FIELDS.iter().find(|(name, _)| *name == of_acceptance.unwrap_or(field)) {
-            return Ok(if of_acceptance.is_some() { Piece::Accepted(format) } else { Piece::Modified(format) });
+            return Ok(if of_acceptance.is_some() {
+                LayoutPart::Accepted(format)
+            } else {
+                LayoutPart::Modified(format)
+            });
         }
-        FIELDS.iter().find(|(name, _)| *name == field).map(|(_, value)| Piece::Field(*value)).ok_or_else(|| {
+        FIELDS.iter().find(|(name, _)| *name == field).map(|(_, value)| LayoutPart::Field(*value)).ok_or_else(|| {
             let known = FIELDS.map(|(name, _)| name).join(", ");
             let times = TIME_FIELDS.map(|(name, _)| name).join(", ");
             LayoutError(format!(

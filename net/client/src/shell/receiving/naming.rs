@@ -15,7 +15,7 @@ use proto::client::ImageHead;
 use proto::limits::FILE_NAME_BYTES_MAX;
 use proto::name::check_file_name;
 
-use crate::file_name::{portable_name, safe_name, visible_name, with_mark};
+use crate::file_name::{portable_name, safe_name, visible_name, with_suffix};
 use crate::limits::FILE_NAMES_TRIED_MAX;
 
 /// The names of the receiver's own files begin with this.
@@ -60,7 +60,7 @@ pub(super) fn folder_names(name: &str) -> impl Iterator<Item = String> {
 /// The names for the file of an image, in its folder. Images of several inboxes may share both name and place.
 pub(super) fn file_names(name: &str, head: &ImageHead) -> impl Iterator<Item = String> {
     forms_of(name).into_iter().flat_map(move |form| {
-        let by_place = with_mark(&form, &format!("~{}", head.seq.0), FILE_NAME_BYTES_MAX);
+        let by_place = with_suffix(&form, &format!("~{}", head.seq.0), FILE_NAME_BYTES_MAX);
         let by_id = with_id(&form, head);
         [form, by_place, by_id]
     })
@@ -68,7 +68,7 @@ pub(super) fn file_names(name: &str, head: &ImageHead) -> impl Iterator<Item = S
 
 /// A form of the name that no other image of the cluster gets.
 pub(super) fn with_id(name: &str, head: &ImageHead) -> String {
-    with_mark(name, &format!("~{}-{}", head.image.session.0, head.image.sequence.0), FILE_NAME_BYTES_MAX)
+    with_suffix(name, &format!("~{}-{}", head.image.session.0, head.image.sequence.0), FILE_NAME_BYTES_MAX)
 }
 
 /// The names that begin with the image's place.

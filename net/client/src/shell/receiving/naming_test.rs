@@ -14,12 +14,12 @@ use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::inbox::ImageSink;
 use crate::shell::receiving::naming::Naming;
 use crate::shell::receiving::record::RECORD;
-use crate::shell::receiving::store::{Store, StoredFile};
+use crate::shell::receiving::store::{FileStore, StoredFile};
 use crate::shell::receiving::store_test;
 
 const MODIFIED_NS: u64 = 1_700_000_000_123_456_789;
 
-fn open(path: &Path) -> Store {
+fn open(path: &Path) -> FileStore {
     let mut store = store_test::open(path);
     store.naming = Naming::Paths;
     store
@@ -34,7 +34,7 @@ fn head(seq: u64, path: &str, bytes: &[u8]) -> ImageHead {
     }
 }
 
-fn receive(store: &mut Store, head: &ImageHead, bytes: &[u8]) -> StoredFile {
+fn receive(store: &mut FileStore, head: &ImageHead, bytes: &[u8]) -> StoredFile {
     assert!(!store.has(head).unwrap(), "{head:?}");
     store.begin(head).unwrap();
     store.write(bytes).unwrap();

@@ -8,7 +8,7 @@
 //! line 1 + N % 1024  N IMAGE CRC-64 BYTES CRC-64 FILE                the image at place N of the inbox, as it came, and as it is in the file
 //!                    N skipped                                       or: the user was told of a gap up to N
 //! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come next
-//! draft line N % 1024 N CRC-64 RUN NUMBER STAMP                      the image's `Draft`; these have 128 bytes and come last
+//! draft line N % 1024 N CRC-64 RUN NUMBER STAMP                      the image's `DraftId`; these have 128 bytes and come last
 //! ```
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
 //! The CRC-64 in a draft line ties it to its image's line. Records of 0.5.0 and before have no draft lines.
@@ -29,7 +29,7 @@ use proto::limits::{FILE_NAME_BYTES_MAX, NAME_BYTES_MAX};
 use rustix::fs::OFlags;
 
 use crate::limits::INBOX_RECORD_PLACES;
-use crate::shell::receiving::directory::Directory;
+use crate::shell::receiving::directory::LockedDirectory;
 
 /// The name of the record in its directory.
 pub(super) const RECORD: &str = ".heliograph-inbox";
@@ -50,7 +50,7 @@ const _: () = assert!(NAME_BYTES_MAX + LINE_REST_BYTES_MAX < LINE_BYTES);
 
 /// The inbox whose images a directory has. Inbox ids are unique only within a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::shell) struct Owner {
+pub(in crate::shell) struct DirectoryOwner {
     pub cluster: ClusterId,
     pub inbox: InboxId,
     pub receiver: String,
@@ -58,7 +58,7 @@ pub(in crate::shell) struct Owner {
 
 /// What was stored for one place of the inbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct RecordEntry {
     pub seq: InboxSeq,
     pub image: ImageId,
     pub checksum: u64,        // of the image as it came: a sealed one is another file once it is opened
@@ -66,17 +66,17 @@ pub(super) struct Entry {
     pub file: String,
 }
 
-impl Entry {
+impl RecordEntry {
     /// Covers all but the file's name, which may change while the draft stays the same.
     fn digest(&self) -> u64 {
-        let Entry { image, checksum, content, .. } = self;
+        let RecordEntry { image, checksum, content, .. } = self;
         crc64(format!("{image} {checksum} {} {}", content.length, content.checksum).as_bytes())
     }
 }
 
 /// The synced file that is about to get an entry's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Draft {
+pub(super) struct DraftId {
     pub run: u64,
     pub number: u64,
     pub stamp: u64, // of the record's file, and of the time in which renames are atomic
@@ -85,30 +85,30 @@ pub(super) struct Draft {
 struct DraftLine {
     seq: InboxSeq,
     digest: u64, // of the entry
-    draft: Draft,
+    draft: DraftId,
 }
 
 #[derive(Debug)]
-pub(super) struct Record {
+pub(super) struct ReceiveRecord {
     file: File,
-    pub owner: Owner,
+    pub owner: DirectoryOwner,
 }
 
-impl Record {
+impl ReceiveRecord {
     /// The record of this directory, if it has one.
-    pub fn open(directory: &Directory) -> io::Result<Option<Record>> {
+    pub fn open(directory: &LockedDirectory) -> io::Result<Option<ReceiveRecord>> {
         let Some(file) = directory.open_file(RECORD, OFlags::RDWR)? else { return Ok(None) };
         let owner = read_line::<LINE_BYTES>(&file, 0)?.and_then(|text| parse_owner(&text)).ok_or_else(|| {
             let text = "damaged, or of another version of Heliograph: receive into a new directory, or remove this file: then \
                         images come again whose receipt is not confirmed";
             io::Error::new(ErrorKind::InvalidData, text)
         })?;
-        Ok(Some(Record { file, owner }))
+        Ok(Some(ReceiveRecord { file, owner }))
     }
 
     /// Creates the record of a directory that has none, first under the name `partial`. On return it is durable.
-    pub fn create(directory: &Directory, partial: &str, owner: Owner) -> io::Result<Record> {
-        let Owner { cluster, inbox, receiver } = owner;
+    pub fn create(directory: &LockedDirectory, partial: &str, owner: DirectoryOwner) -> io::Result<ReceiveRecord> {
+        let DirectoryOwner { cluster, inbox, receiver } = owner;
         let mut file = directory.create(partial)?;
         file.write_all(&line(&format!("{VERSION}{cluster} {} {receiver}", inbox.0), LINE_BYTES))?;
         directory.finish(&file)?;
@@ -118,7 +118,7 @@ impl Record {
         }
         directory.sync(RECORD)?;
         directory.sync_path()?;
-        Record::open(directory)?.ok_or_else(|| ErrorKind::NotFound.into())
+        ReceiveRecord::open(directory)?.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Tells this file from its copies.
@@ -129,7 +129,7 @@ impl Record {
     }
 
     /// What was stored for this place, if it is one of the last `INBOX_RECORD_PLACES`.
-    pub fn entry(&self, seq: InboxSeq) -> io::Result<Option<Entry>> {
+    pub fn entry(&self, seq: InboxSeq) -> io::Result<Option<RecordEntry>> {
         let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
         let Some(entry) = text.and_then(|text| parse_entry(&text)).filter(|entry| entry.seq == seq) else {
             return Ok(None);
@@ -139,12 +139,12 @@ impl Record {
         }
         let text = read_line::<LONG_LINE_BYTES>(&self.file, long_line_offset(seq))?.unwrap_or_default();
         let file = text.strip_prefix(&format!("{} {} ", seq.0, entry.image)).and_then(|rest| rest.strip_suffix('/'));
-        Ok(file.map(|file| Entry { file: file.to_owned(), ..entry }))
+        Ok(file.map(|file| RecordEntry { file: file.to_owned(), ..entry }))
     }
 
     /// Writes the entry in place of an older one. It is durable after `sync`.
-    pub fn write(&self, entry: &Entry) -> io::Result<()> {
-        let Entry { seq, image, checksum, content, file } = entry;
+    pub fn write(&self, entry: &RecordEntry) -> io::Result<()> {
+        let RecordEntry { seq, image, checksum, content, file } = entry;
         let is_long = file.len() > FILE_NAME_BYTES_MAX || file.ends_with(PADDING);
         if is_long {
             let text = format!("{} {image} {file}/", seq.0);
@@ -156,20 +156,20 @@ impl Record {
     }
 
     /// Notes the entry's draft, whose bytes must be durable. The line is durable after `sync`.
-    pub fn write_draft(&self, entry: &Entry, draft: &Draft) -> io::Result<()> {
-        let Draft { run, number, stamp } = draft;
+    pub fn write_draft(&self, entry: &RecordEntry, draft: &DraftId) -> io::Result<()> {
+        let DraftId { run, number, stamp } = draft;
         let text = format!("{} {:016x} {run:016x} {number} {stamp:016x}", entry.seq.0, entry.digest());
         self.file.write_all_at(&line(&text, DRAFT_LINE_BYTES), draft_line_offset(entry.seq))
     }
 
     /// The entry's draft, unless none was noted or it was struck.
-    pub fn draft_of(&self, entry: &Entry) -> io::Result<Option<Draft>> {
+    pub fn draft_of(&self, entry: &RecordEntry) -> io::Result<Option<DraftId>> {
         let line = self.draft_line_of(entry.seq)?;
         Ok(line.filter(|line| line.seq == entry.seq && line.digest == entry.digest()).map(|line| line.draft))
     }
 
     /// All drafts, with their places.
-    pub fn drafts(&self) -> io::Result<Vec<(InboxSeq, Draft)>> {
+    pub fn drafts(&self) -> io::Result<Vec<(InboxSeq, DraftId)>> {
         let mut drafts = Vec::new();
         for line in 0..INBOX_RECORD_PLACES {
             drafts.extend(self.draft_line_of(InboxSeq(line))?.map(|line| (line.seq, line.draft)));
@@ -178,7 +178,7 @@ impl Record {
     }
 
     /// Removes the draft of this place, and leaves its entry. That is durable after `sync`.
-    pub fn strike(&self, seq: InboxSeq) -> io::Result<()> {
+    pub fn clear_draft(&self, seq: InboxSeq) -> io::Result<()> {
         self.file.write_all_at(&line("", DRAFT_LINE_BYTES), draft_line_offset(seq))
     }
 
@@ -258,10 +258,10 @@ fn read_line<const BYTES: usize>(file: &File, offset: u64) -> io::Result<Option<
     Ok(parse(&bytes[..]))
 }
 
-fn parse_owner(text: &str) -> Option<Owner> {
+fn parse_owner(text: &str) -> Option<DirectoryOwner> {
     let mut words = text.strip_prefix(VERSION)?.split(' ');
     let cluster = ClusterId(u128::from_str_radix(words.next()?, 16).ok()?);
-    Some(Owner { cluster, inbox: InboxId(words.next()?.parse().ok()?), receiver: words.next()?.to_owned() })
+    Some(DirectoryOwner { cluster, inbox: InboxId(words.next()?.parse().ok()?), receiver: words.next()?.to_owned() })
 }
 
 fn parse_draft(text: &str) -> Option<DraftLine> {
@@ -269,14 +269,14 @@ fn parse_draft(text: &str) -> Option<DraftLine> {
     let mut next = |radix| u64::from_str_radix(words.next()?, radix).ok();
     let seq = InboxSeq(next(10)?);
     let digest = next(16)?;
-    Some(DraftLine { seq, digest, draft: Draft { run: next(16)?, number: next(10)?, stamp: next(16)? } })
+    Some(DraftLine { seq, digest, draft: DraftId { run: next(16)?, number: next(10)?, stamp: next(16)? } })
 }
 
-fn parse_entry(text: &str) -> Option<Entry> {
+fn parse_entry(text: &str) -> Option<RecordEntry> {
     let mut words = text.splitn(6, ' ');
     let (seq, image) = (InboxSeq(words.next()?.parse().ok()?), words.next()?.parse().ok()?);
     let checksum = u64::from_str_radix(words.next()?, 16).ok()?;
     let length = words.next()?.parse().ok()?;
     let content = Fingerprint { length, checksum: u64::from_str_radix(words.next()?, 16).ok()? };
-    Some(Entry { seq, image, checksum, content, file: words.next()?.to_owned() })
+    Some(RecordEntry { seq, image, checksum, content, file: words.next()?.to_owned() })
 }

@@ -10,7 +10,7 @@ use proto::client::ImageHead;
 use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
 
-use crate::shell::receiving::directory::Directory;
+use crate::shell::receiving::directory::LockedDirectory;
 use crate::sidecar::{self, Sidecar};
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl SidecarFile {
     }
 
     /// Writes it under its partial name, without a sync.
-    pub fn write(&self, directory: &Directory) -> io::Result<File> {
+    pub fn write(&self, directory: &LockedDirectory) -> io::Result<File> {
         let mut file = directory.create(&self.partial)?;
         file.write_all(self.text.as_bytes())?;
         directory.finish(&file)?;
@@ -34,26 +34,26 @@ impl SidecarFile {
     }
 
     /// Whether it can be beside a picture of this name.
-    pub fn fits(&self, directory: &Directory, picture: &str) -> io::Result<bool> {
-        Ok(!directory.has(&name_for(picture))? || self.is_beside(directory, picture))
+    pub fn fits(&self, directory: &LockedDirectory, image_name: &str) -> io::Result<bool> {
+        Ok(!directory.has(&name_for(image_name))? || self.is_beside(directory, image_name))
     }
 
     /// As `Destination::deliver`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
     pub fn rename_with(
         &self,
-        directory: &Directory,
+        directory: &LockedDirectory,
         partial: &str,
-        picture: &str,
+        image_name: &str,
         leaves_whiteout: bool,
     ) -> io::Result<bool> {
-        let own = name_for(picture);
+        let own = name_for(image_name);
         // The two stay together, even if their folder is moved away meanwhile.
-        let folder = directory.destination_of(picture)?;
+        let folder = directory.destination_of(image_name)?;
         let is_new = folder.rename_in(&self.partial, &own)?;
-        if !is_new && !self.is_beside(directory, picture) {
+        if !is_new && !self.is_beside(directory, image_name) {
             return Ok(false);
         }
-        let renamed = folder.deliver(partial, picture, leaves_whiteout);
+        let renamed = folder.deliver(partial, image_name, leaves_whiteout);
         if matches!(renamed, Ok(true)) {
             // If it stays, the next start removes it.
             let _ = directory.remove(&self.partial);
@@ -63,21 +63,21 @@ impl SidecarFile {
         renamed
     }
 
-    pub fn is_beside(&self, directory: &Directory, picture: &str) -> bool {
-        let text = open(directory, picture).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
+    pub fn is_beside(&self, directory: &LockedDirectory, image_name: &str) -> bool {
+        let text = open(directory, image_name).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
         text.is_some_and(|text| sidecar::is_same_image(&text, &self.text))
     }
 }
 
-pub(super) fn name_for(picture: &str) -> String {
-    format!("{picture}.json")
+pub(super) fn name_for(image_name: &str) -> String {
+    format!("{image_name}.json")
 }
 
 /// Whether a picture has a sidecar for this content. Its bytes were synced before it got its name.
-pub(super) fn exists(directory: &Directory, picture: &str, content: Fingerprint) -> bool {
-    open(directory, picture).and_then(|file| Sidecar::read(file).ok()?.content()) == Some(content)
+pub(super) fn exists(directory: &LockedDirectory, image_name: &str, content: Fingerprint) -> bool {
+    open(directory, image_name).and_then(|file| Sidecar::read(file).ok()?.content()) == Some(content)
 }
 
-fn open(directory: &Directory, picture: &str) -> Option<File> {
-    directory.open_file(&name_for(picture), OFlags::RDONLY).ok()?
+fn open(directory: &LockedDirectory, image_name: &str) -> Option<File> {
+    directory.open_file(&name_for(image_name), OFlags::RDONLY).ok()?
 }

@@ -20,7 +20,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use proto::checksum::{Sums, crc64};
+use proto::checksum::{ChunkChecksums, crc64};
 use proto::client::ImageHead;
 use proto::history::ERASED_TYPE;
 use proto::ids::{Fingerprint, InboxSeq};
@@ -31,48 +31,48 @@ use crate::credentials::warn_if_public;
 use crate::error::ClientError;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_IMAGES_MAX, READ_BUFFER_BYTES};
 use crate::session::SessionFailure;
-use crate::shell::receiving::acceptance::{self, Acceptances};
+use crate::shell::receiving::acceptance::{self, AcceptanceTimes};
 pub use crate::shell::receiving::batch::StoredFile;
-use crate::shell::receiving::batch::{Batch, Whole};
-use crate::shell::receiving::directory::Directory;
-use crate::shell::receiving::drafts::Proofs;
+use crate::shell::receiving::batch::{CompleteDraft, FileBatch};
+use crate::shell::receiving::directory::LockedDirectory;
+use crate::shell::receiving::drafts::DeliveryProofs;
 use crate::shell::receiving::filesystem::AtomicRenames;
 use crate::shell::receiving::inbox::{ImageSink, opened_head};
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
-use crate::shell::receiving::record::{Draft, Entry, Owner, RECORD, Record};
+use crate::shell::receiving::record::{DirectoryOwner, DraftId, RECORD, ReceiveRecord, RecordEntry};
 use crate::shell::receiving::sidecar_file::{self, SidecarFile};
 use crate::shell::transport::options::SealOptions;
 
 /// The directory of one receiver.
 #[derive(Debug)]
-pub(in crate::shell) struct Store {
-    directory: Arc<Directory>,
+pub(in crate::shell) struct FileStore {
+    directory: Arc<LockedDirectory>,
     pub naming: Naming,
     pub layout: Option<Layout>, // only with `Naming::Paths`
     pub has_sidecars: bool,
-    pub acceptances: Acceptances,
-    record: Option<Arc<Record>>, // none before `bind`
+    pub acceptances: AcceptanceTimes,
+    record: Option<Arc<ReceiveRecord>>, // none before `bind`
     current: Option<(ImageHead, File)>,
-    partial: String,      // the name of the current file, if there is one
-    draft: Option<Draft>, // of the current file, if a whiteout proves anything here
-    proofs: Proofs,
+    partial: String,        // the name of the current file, if there is one
+    draft: Option<DraftId>, // of the current file, if a whiteout proves anything here
+    proofs: DeliveryProofs,
     inherited_upto: Option<InboxSeq>,
-    whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
+    whole: Vec<(CompleteDraft, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
     keys: Option<Keys>, // to open sealed images
 }
 
-impl Store {
+impl FileStore {
     /// Opens (or creates) the directory for this receiver, and makes sure that it can be written to.
-    pub fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<Store, ClientError> {
+    pub fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<FileStore, ClientError> {
         let keys = seals.own.as_deref().map(load_keys).transpose()?.flatten();
-        let mut directory = Directory::open(path)?;
-        let record = Record::open(&directory).map_err(|error| directory.at(RECORD, error))?;
+        let mut directory = LockedDirectory::open(path)?;
+        let record = ReceiveRecord::open(&directory).map_err(|error| directory.at(RECORD, error))?;
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
-        let mut proofs = Proofs::new(AtomicRenames::of(directory.handle()));
+        let mut proofs = DeliveryProofs::new(AtomicRenames::detect(directory.handle()));
         let scratch = proofs.scratch_name();
         let probed = directory.probe(&scratch).and_then(|()| directory.remove(&scratch));
         let inherited = probed.and_then(|()| proofs.inherit(&directory, record.as_ref()));
@@ -81,12 +81,12 @@ impl Store {
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
             _ => directory.at("", error),
         })?;
-        Ok(Store {
+        Ok(FileStore {
             directory: Arc::new(directory),
             naming: Naming::Places,
             layout: None,
             has_sidecars: false,
-            acceptances: Acceptances::default(),
+            acceptances: AcceptanceTimes::default(),
             record: record.map(Arc::new),
             current: None,
             partial: String::new(),
@@ -100,16 +100,16 @@ impl Store {
     }
 
     /// The inbox whose images are here, if there ever were any.
-    pub fn owner(&self) -> Option<&Owner> {
+    pub fn owner(&self) -> Option<&DirectoryOwner> {
         self.record.as_ref().map(|record| &record.owner)
     }
 
     /// Makes this the directory of `owner`, for ever.
-    pub fn bind(&mut self, owner: Owner) -> Result<(), ClientError> {
+    pub fn bind(&mut self, owner: DirectoryOwner) -> Result<(), ClientError> {
         match &self.record {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
-                let made = Record::create(&self.directory, &self.proofs.scratch_name(), owner);
+                let made = ReceiveRecord::create(&self.directory, &self.proofs.scratch_name(), owner);
                 let record = made.map_err(|error| self.directory.at(RECORD, error))?;
                 self.proofs.bind(&record);
                 self.record = Some(Arc::new(record));
@@ -162,8 +162,8 @@ impl Store {
         self.directory.check_path()
     }
 
-    /// Whether another image may be received before `keep`.
-    pub fn has_room(&self) -> bool {
+    /// Whether another image may be received before `commit`.
+    pub fn has_capacity(&self) -> bool {
         let bytes: u64 = self.whole.iter().map(|(image, _)| image.content.length).sum();
         self.whole.len() < BATCH_IMAGES_MAX && bytes < BATCH_BYTES_MAX
     }
@@ -174,7 +174,7 @@ impl Store {
     }
 
     /// The whole images. They must be kept before the next batch is taken.
-    pub fn take_batch(&mut self) -> Batch {
+    pub fn take_batch(&mut self) -> FileBatch {
         for (image, _) in &self.whole {
             if let Some(draft) = image.draft {
                 self.proofs.expect(&self.directory, image.head.seq, draft);
@@ -182,7 +182,7 @@ impl Store {
         }
         let (images, files) = self.whole.drain(..).unzip();
         let record = self.record.clone().expect("`bind` was before any image");
-        Batch {
+        FileBatch {
             directory: self.directory.clone(),
             record,
             naming: self.naming,
@@ -192,9 +192,9 @@ impl Store {
         }
     }
 
-    /// Keeps the whole images at once: see `Batch::keep`.
-    pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
-        self.take_batch().keep(stored)
+    /// Keeps the whole images at once: see `Batch::commit`.
+    pub fn commit(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        self.take_batch().commit(stored)
     }
 
     /// Throws away the images that are whole.
@@ -203,14 +203,14 @@ impl Store {
     }
 
     /// The current image is whole. `content` is the fingerprint of its file.
-    fn set_aside(&mut self, content: Fingerprint, ending: &'static str) -> Result<(), ClientError> {
+    fn finish_draft(&mut self, content: Fingerprint, ending: &'static str) -> Result<(), ClientError> {
         let (head, file) = self.current.take().expect("`begin` was first");
         let has_sidecar = self.has_sidecars && ending.is_empty();
         let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), has_sidecar);
         let accepted = if is_wanted { self.acceptances.look_up(&head)? } else { None };
         let partial = std::mem::take(&mut self.partial);
         let sidecar = has_sidecar.then(|| SidecarFile::new(&head, accepted, content, &partial));
-        self.whole.push((Whole { head, accepted, partial, draft: self.draft, content, ending, sidecar }, file));
+        self.whole.push((CompleteDraft { head, accepted, partial, draft: self.draft, content, ending, sidecar }, file));
         Ok(())
     }
 
@@ -233,9 +233,9 @@ impl Store {
             opened = self.open_sealed(&mut sealed)?;
         }
         let error = match opened.transpose() {
-            Ok(Some((name, picture))) => {
-                self.current = Some((opened_head(head, name), picture.file));
-                return Ok(Fingerprint { length: picture.length, checksum: picture.sums.finish().1 });
+            Ok(Some((name, plaintext))) => {
+                self.current = Some((opened_head(head, name), plaintext.file));
+                return Ok(Fingerprint { length: plaintext.length, checksum: plaintext.sums.finish().1 });
             }
             Ok(None) => None,
             Err(error) => Some(error),
@@ -253,16 +253,16 @@ impl Store {
     }
 
     /// Writes the picture in a sealed image to a new partial file; `None` without keys.
-    fn open_sealed(&self, sealed: &mut File) -> Result<Option<Opened>, ClientError> {
+    fn open_sealed(&self, sealed: &mut File) -> Result<Option<Unsealed>, ClientError> {
         let Some(keys) = &self.keys else { return Ok(None) };
         let failed = |error| self.directory.at(&self.partial, error);
         sealed.rewind().map_err(failed)?;
         // The file that was there loses its name, and stays readable.
         let file = self.directory.create(&self.partial).map_err(failed)?;
-        let mut picture = Summing { file, sums: Sums::new(), length: 0 };
-        match seal::open_with(keys, BufReader::new(&*sealed), &mut picture) {
+        let mut plaintext = ChecksumWriter { file, sums: ChunkChecksums::new(), length: 0 };
+        match seal::open_with(keys, BufReader::new(&*sealed), &mut plaintext) {
             Err(OpenError::Io(error)) => Err(failed(error)),
-            opened => Ok(Some(opened.map(|name| (name, picture)))),
+            opened => Ok(Some(opened.map(|name| (name, plaintext)))),
         }
     }
 
@@ -274,7 +274,7 @@ impl Store {
     }
 
     /// Whether the file of `entry` exists with the right content. If so, it is durable on return.
-    fn holds(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
+    fn holds(&self, record: &ReceiveRecord, entry: &RecordEntry) -> Result<bool, ClientError> {
         // A file that cannot be read counts as missing: the image comes again, under another name.
         let Ok(Some(mut file)) = self.directory.open_file(&entry.file, OFlags::RDONLY) else { return Ok(false) };
         if !fingerprint_of(&mut file).is_ok_and(|found| found == entry.content) {
@@ -284,7 +284,7 @@ impl Store {
     }
 
     /// Whether the draft of `entry` was renamed, whatever became of the file. If so, the rename is durable on return.
-    fn has_delivered(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
+    fn has_delivered(&self, record: &ReceiveRecord, entry: &RecordEntry) -> Result<bool, ClientError> {
         let draft = record.draft_of(entry).map_err(|error| self.directory.at(RECORD, error))?;
         if !draft.is_some_and(|draft| self.proofs.is_delivered(&self.directory, &draft)) {
             return Ok(false);
@@ -293,7 +293,7 @@ impl Store {
     }
 
     /// Syncs what an earlier receiver may have left unsynced.
-    fn sync_entry(&self, record: &Record, entry: &Entry, file: Option<&File>) -> Result<(), ClientError> {
+    fn sync_entry(&self, record: &ReceiveRecord, entry: &RecordEntry, file: Option<&File>) -> Result<(), ClientError> {
         let directory = &self.directory;
         let synced = file.map_or(Ok(()), File::sync_all).and_then(|()| record.sync());
         if let Err(error) = synced.and_then(|()| directory.sync_all(std::slice::from_ref(&entry.file))) {
@@ -306,12 +306,12 @@ impl Store {
     }
 }
 
-/// Unlike other sinks, it has an image durably only after `keep`.
-impl ImageSink for Store {
+/// Unlike other sinks, it has an image durably only after `commit`.
+impl ImageSink for FileStore {
     fn has(&mut self, head: &ImageHead) -> Result<bool, ClientError> {
         let record = self.record.as_ref().expect("`bind` was before any image");
         let entry = record.entry(head.seq).map_err(|error| self.directory.at(RECORD, error))?;
-        let is_this = |entry: &Entry| (entry.image, entry.checksum) == (head.image, head.fingerprint.checksum);
+        let is_this = |entry: &RecordEntry| (entry.image, entry.checksum) == (head.image, head.fingerprint.checksum);
         let entry = entry.filter(is_this);
         // A withdrawn verdict needs no notice, unless its picture was stored before.
         if head.is_damaged && head.details.is_withdrawn() && entry.is_none() {
@@ -341,14 +341,14 @@ impl ImageSink for Store {
 
     fn finish(&mut self) -> Result<(), ClientError> {
         let content = self.unseal()?;
-        self.set_aside(content, "")
+        self.finish_draft(content, "")
     }
 
     fn damaged(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         let text = notice(head);
         self.begin(head)?;
         self.write(text.as_bytes())?;
-        self.set_aside(fingerprint_of_text(&text), ".damaged")
+        self.finish_draft(fingerprint_of_text(&text), ".damaged")
     }
 
     fn abort(&mut self) {
@@ -361,16 +361,16 @@ impl ImageSink for Store {
 }
 
 /// The name and the file of a picture, or why it stays sealed.
-type Opened = Result<(Option<seal::Inside>, Summing), OpenError>;
+type Unsealed = Result<(Option<seal::Inside>, ChecksumWriter), OpenError>;
 
 /// A file that is written, and its checksum.
-struct Summing {
+struct ChecksumWriter {
     file: File,
-    sums: Sums,
+    sums: ChunkChecksums,
     length: u64,
 }
 
-impl Write for Summing {
+impl Write for ChecksumWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.file.write(bytes)?;
         self.sums.update(&bytes[..count]);
@@ -416,7 +416,7 @@ fn fingerprint_of_text(text: &str) -> Fingerprint {
 }
 
 pub(super) fn fingerprint_of(source: &mut impl Read) -> io::Result<Fingerprint> {
-    let (mut sums, mut length, mut buffer) = (Sums::new(), 0, vec![0; READ_BUFFER_BYTES]);
+    let (mut sums, mut length, mut buffer) = (ChunkChecksums::new(), 0, vec![0; READ_BUFFER_BYTES]);
     loop {
         match source.read(&mut buffer) {
             Ok(0) => return Ok(Fingerprint { length, checksum: sums.finish().1 }),

@@ -13,14 +13,14 @@ use crate::error::ClientError;
 use crate::limits::{FILE_NAMES_TRIED_MAX, INBOX_RECORD_PLACES};
 use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::inbox::ImageSink;
-use crate::shell::receiving::record::{Owner, RECORD};
-use crate::shell::receiving::store::{Store, StoredFile};
+use crate::shell::receiving::record::{DirectoryOwner, RECORD};
+use crate::shell::receiving::store::{FileStore, StoredFile};
 use crate::shell::transport::options::SealOptions;
 
 const NAME: &str = "gallery";
 
-fn owner() -> Owner {
-    Owner { cluster: ClusterId(5), inbox: InboxId(7), receiver: NAME.to_owned() }
+fn owner() -> DirectoryOwner {
+    DirectoryOwner { cluster: ClusterId(5), inbox: InboxId(7), receiver: NAME.to_owned() }
 }
 
 pub(super) fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
@@ -38,14 +38,14 @@ pub(super) fn head(seq: u64, name: &str, bytes: &[u8]) -> ImageHead {
     }
 }
 
-pub(super) fn open(path: &Path) -> Store {
-    let mut store = Store::open(path, NAME, &SealOptions::default()).unwrap();
+pub(super) fn open(path: &Path) -> FileStore {
+    let mut store = FileStore::open(path, NAME, &SealOptions::default()).unwrap();
     store.bind(owner()).unwrap();
     store
 }
 
 /// As the session does: an image that is already stored is not received again.
-fn receive(store: &mut Store, head: &ImageHead, bytes: &[u8]) -> Option<PathBuf> {
+fn receive(store: &mut FileStore, head: &ImageHead, bytes: &[u8]) -> Option<PathBuf> {
     if store.has(head).unwrap() {
         return None;
     }
@@ -55,15 +55,15 @@ fn receive(store: &mut Store, head: &ImageHead, bytes: &[u8]) -> Option<PathBuf>
 }
 
 /// Finishes the current image, and keeps it.
-pub(super) fn finish(store: &mut Store) -> Result<StoredFile, ClientError> {
+pub(super) fn finish(store: &mut FileStore) -> Result<StoredFile, ClientError> {
     store.finish()?;
     keep(store).map(|mut stored| stored.remove(0))
 }
 
 /// Keeps the whole images, and has the cluster confirm them.
-pub(super) fn keep(store: &mut Store) -> Result<Vec<StoredFile>, ClientError> {
+pub(super) fn keep(store: &mut FileStore) -> Result<Vec<StoredFile>, ClientError> {
     let mut stored = Vec::new();
-    let kept = store.keep(&mut stored);
+    let kept = store.commit(&mut stored);
     store.on_all_confirmed();
     kept.map(|()| stored)
 }
@@ -176,7 +176,7 @@ fn images_of_a_batch_have_no_names_until_it_is_kept_and_leave_nothing_after_a_ki
     let mut seq = 1;
     for _ in 0..3 {
         // The next image has always begun when a batch is kept.
-        while store.has_room() {
+        while store.has_capacity() {
             store.write(&u64::to_le_bytes(seq)).and_then(|()| store.finish()).unwrap();
             seq += 1;
             store.begin(&image(seq)).unwrap();
@@ -223,11 +223,11 @@ fn directory_belongs_to_one_receiver_at_a_time_and_to_one_for_ever() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let store = open(path);
-    let error = Store::open(path, NAME, &SealOptions::default()).unwrap_err().to_string();
+    let error = FileStore::open(path, NAME, &SealOptions::default()).unwrap_err().to_string();
     assert!(error.contains("another receiver writes to this directory"), "{error}");
     drop(store);
-    assert_eq!(Store::open(path, NAME, &SealOptions::default()).unwrap().owner(), Some(&owner()));
-    let error = Store::open(path, "archive", &SealOptions::default()).unwrap_err();
+    assert_eq!(FileStore::open(path, NAME, &SealOptions::default()).unwrap().owner(), Some(&owner()));
+    let error = FileStore::open(path, "archive", &SealOptions::default()).unwrap_err();
     assert!(matches!(&error, ClientError::DirectoryOfOtherReceiver { found, .. } if found == NAME), "{error}");
     assert_eq!(names(path), [RECORD]);
 }
@@ -281,7 +281,7 @@ fn record_of_another_kind_is_refused_with_a_remedy() {
         let mut bytes = fs::read(&record).unwrap();
         change(&mut bytes);
         fs::write(&record, bytes).unwrap();
-        let error = Store::open(directory.path(), NAME, &SealOptions::default()).unwrap_err().to_string();
+        let error = FileStore::open(directory.path(), NAME, &SealOptions::default()).unwrap_err().to_string();
         (directory, error)
     };
     for change in [
@@ -306,7 +306,7 @@ fn file_in_place_of_the_directory_is_reported() {
     for (path, expected) in
         [(file.clone(), "is a file: name a directory"), (file.join("in"), "a part of this path is a file")]
     {
-        let text = Store::open(&path, NAME, &SealOptions::default()).unwrap_err().to_string();
+        let text = FileStore::open(&path, NAME, &SealOptions::default()).unwrap_err().to_string();
         assert!(text.starts_with(&format!("{}: {expected}", path.display())), "{text}");
     }
 }
@@ -321,11 +321,11 @@ fn sealed_image_becomes_a_file_only_with_its_key() {
     let image = head(1, seal::OUTER_NAME, &sealed);
     let open = |keeps_unopened| {
         let seals = SealOptions { own: Some(own.clone()), keeps_unopened, ..SealOptions::default() };
-        let mut store = Store::open(&path, NAME, &seals).unwrap();
+        let mut store = FileStore::open(&path, NAME, &seals).unwrap();
         store.bind(owner()).unwrap();
         store
     };
-    let refused = |store: &mut Store, bytes: &[u8]| {
+    let refused = |store: &mut FileStore, bytes: &[u8]| {
         store.begin(&image).unwrap();
         store.write(bytes).unwrap();
         let error = finish(store).unwrap_err().to_string();

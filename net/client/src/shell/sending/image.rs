@@ -7,11 +7,11 @@ use std::sync::Arc;
 use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId};
 use proto::pools::PoolPlace;
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 
 use crate::error::SendError;
 use crate::file_name::file_hint;
-use crate::sender::Input;
+use crate::sender::PoolInput;
 use crate::shell::sending::identity::{OpenKey, Track};
 use crate::shell::sending::source::{FileSource, ImageSource, MemorySource};
 
@@ -31,7 +31,7 @@ pub struct Image {
     pub(in crate::shell) if_plain: Option<Description>, // replaces that unless the image is sealed
     pub(super) receivers: Vec<String>,
     pub(super) fingerprint: Option<Fingerprint>,
-    pub(super) identities: Vec<Identity>, // more than one is refused
+    pub(super) identities: Vec<ImageIdentity>, // more than one is refused
     pub(super) previous: Option<ImageId>,
     pub(super) seal_rule: SealRule,
 }
@@ -49,11 +49,11 @@ pub(in crate::shell) enum SealRule {
 
 /// By what the cluster recognises an image that another process sends again.
 #[derive(Clone, Debug)]
-pub(super) enum Identity {
+pub(super) enum ImageIdentity {
     Key(String),
     OpenKey(OpenKey),
     Track(Track),
-    Result(Input),
+    Result(PoolInput),
 }
 
 impl Image {
@@ -92,8 +92,8 @@ impl Image {
     /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
     /// public key, if any. A `Worker` does that for a program.
     pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        let input = Input { place: input.into(), is_passed: true, output: 0, witness: 0 };
-        Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(Identity::Result(input))
+        let input = PoolInput { place: input.into(), is_passed: true, output: 0, proof: 0 };
+        Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(ImageIdentity::Result(input))
     }
 
     /// Adds receivers.
@@ -121,7 +121,7 @@ impl Image {
     /// If this image was accepted under the key before, the outcome is the old receipt: see `Options::idempotency_key`. That takes a
     /// further commit.
     pub fn idempotency_key(self, key: impl Into<String>) -> Image {
-        self.known_by(Identity::Key(key.into()))
+        self.known_by(ImageIdentity::Key(key.into()))
     }
 
     /// It is a further image under its `idempotency_key`; `previous` is the last one that was accepted under that. This takes no
@@ -135,17 +135,17 @@ impl Image {
 
     /// As `idempotency_key`, for a key that was opened ahead with `Sender::open_key`.
     pub fn under(self, key: OpenKey) -> Image {
-        self.known_by(Identity::OpenKey(key))
+        self.known_by(ImageIdentity::OpenKey(key))
     }
 
     /// It gets the id of this track.
     pub fn on_track(self, track: Track) -> Image {
-        self.known_by(Identity::Track(track))
+        self.known_by(ImageIdentity::Track(track))
     }
 
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     pub fn result_of(self, input: PoolPlace) -> Image {
-        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: 0, witness: 0 }))
+        self.known_by(ImageIdentity::Result(PoolInput { place: input.into(), is_passed: false, output: 0, proof: 0 }))
     }
 
     pub(in crate::shell) fn seal_rule(self, seal_rule: SealRule) -> Image {
@@ -155,20 +155,20 @@ impl Image {
     /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that equals the
     /// last accepted output of its number, from any sender, gets `Refusal::Repeated`.
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
-        self.known_by(Identity::Result(Input {
+        self.known_by(ImageIdentity::Result(PoolInput {
             place: input.into(),
             is_passed: false,
             output: number.get(),
-            witness: 0,
+            proof: 0,
         }))
     }
 
     /// After `result_of`, `output_of` or `passed_on`: which image the input was. If its place has another one, because
     /// the cluster was restored since, this is refused with `Refusal::NotWaiting`.
-    pub fn input_seen(mut self, witness: Witness) -> Image {
+    pub fn input_seen(mut self, proof: ImageProof) -> Image {
         for identity in &mut self.identities {
-            if let Identity::Result(input) = identity {
-                input.witness = witness.digest;
+            if let ImageIdentity::Result(input) = identity {
+                input.proof = proof.digest;
             }
         }
         self
@@ -176,10 +176,11 @@ impl Image {
 
     /// Whether a second try after a refusal would have other bytes and another id.
     pub(super) fn may_be_sealed_anew(&self) -> bool {
-        self.fingerprint.is_none() && !matches!(self.identities[..], [Identity::OpenKey(_) | Identity::Track(_)])
+        self.fingerprint.is_none()
+            && !matches!(self.identities[..], [ImageIdentity::OpenKey(_) | ImageIdentity::Track(_)])
     }
 
-    fn known_by(mut self, identity: Identity) -> Image {
+    fn known_by(mut self, identity: ImageIdentity) -> Image {
         self.identities.push(identity);
         self
     }

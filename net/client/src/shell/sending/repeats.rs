@@ -19,8 +19,8 @@ use proto::description::{Description, Details};
 use proto::ids::Fingerprint;
 use tempfile::NamedTempFile;
 
-use crate::limits::REPEAT_KEPT;
-use crate::shell::sending::source::{FileSource, ImageSource, read_through};
+use crate::limits::SEALED_CACHE_TTL;
+use crate::shell::sending::source::{FileSource, ImageSource, compute_checksums};
 use crate::shell::transport::options::SealOptions;
 
 /// Begins the name of a file that is being written.
@@ -28,36 +28,36 @@ const PARTIAL: &str = ".heliograph-sealing-";
 
 /// An on-disk cache of sealed images, so that a retry under an idempotency key sends the same bytes.
 #[derive(Debug)]
-pub(super) struct Repeats {
+pub(super) struct SealedCache {
     folder: Option<PathBuf>,
-    tidied: Once,
+    cleaned: Once,
 }
 
 /// What is kept of one image.
 #[derive(Debug)]
-pub(super) struct Repeat {
+pub(super) struct CacheFiles {
     note: PathBuf,
     bytes: PathBuf,
 }
 
 /// A sealed image that is kept.
-pub(super) struct Kept {
+pub(super) struct CachedImage {
     pub source: Arc<dyn ImageSource>,
     pub fingerprint: Fingerprint,
     pub seals: u64,
-    pub repeat: Repeat,
+    pub repeat: CacheFiles,
 }
 
 /// The text of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Note {
+struct CacheIndex {
     fingerprint: Fingerprint,
     seals: u64,
 }
 
-impl Repeats {
-    pub fn new(options: &SealOptions) -> Repeats {
-        Repeats { folder: options.kept.clone(), tidied: Once::new() }
+impl SealedCache {
+    pub fn new(options: &SealOptions) -> SealedCache {
+        SealedCache { folder: options.kept.clone(), cleaned: Once::new() }
     }
 
     /// The sealed image: the one that was made before, or one that `seal` writes.
@@ -67,7 +67,7 @@ impl Repeats {
         source: &dyn ImageSource,
         (description, receivers, seals): (&Description, &[String], u64),
         seal: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<Kept> {
+    ) -> io::Result<CachedImage> {
         let no_folder = || {
             io::Error::new(
                 ErrorKind::NotFound,
@@ -76,8 +76,8 @@ impl Repeats {
         };
         let folder = self.folder.as_deref().ok_or_else(no_folder)?;
         fs::create_dir_all(folder)?;
-        self.tidied.call_once(|| remove_old(folder));
-        let plain = read_through(source)?.fingerprint;
+        self.cleaned.call_once(|| remove_old(folder));
+        let plain = compute_checksums(source)?.fingerprint;
         let (name, details) = (description.name(), description.details());
         let content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
         let note_of = |details: &Details| {
@@ -89,15 +89,15 @@ impl Repeats {
         let earlier: Vec<PathBuf> = details.other_spellings().map(|details| note_of(&details)).collect();
         let note = note_of(details);
         for note in [&note].into_iter().chain(&earlier) {
-            if let Some(known) = Note::read(note)? {
+            if let Some(known) = CacheIndex::read(note)? {
                 return known.open(note.clone());
             }
         }
         let mut sealed = NamedTempFile::with_prefix_in(PARTIAL, folder)?;
         seal(&mut sealed)?;
         sealed.as_file().sync_all()?;
-        let fingerprint = read_through(&FileSource::of(sealed.reopen()?)?)?.fingerprint;
-        let made = Note { fingerprint, seals };
+        let fingerprint = compute_checksums(&FileSource::of(sealed.reopen()?)?)?.fingerprint;
+        let made = CacheIndex { fingerprint, seals };
         sealed.persist(made.path_of_bytes(&note))?;
         let mut text = NamedTempFile::with_prefix_in(PARTIAL, folder)?;
         write!(text, "{} {:016x} {seals:016x}", fingerprint.length, fingerprint.checksum)?;
@@ -108,13 +108,13 @@ impl Repeats {
             Err(error) if error.error.kind() == ErrorKind::AlreadyExists => fs::remove_file(made.path_of_bytes(&note))?,
             Err(error) => return Err(error.error),
         }
-        let known = Note::read(&note)?.ok_or(ErrorKind::NotFound)?;
+        let known = CacheIndex::read(&note)?.ok_or(ErrorKind::NotFound)?;
         known.open(note)
     }
 }
 
-impl Note {
-    fn read(path: &Path) -> io::Result<Option<Note>> {
+impl CacheIndex {
+    fn read(path: &Path) -> io::Result<Option<CacheIndex>> {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -124,7 +124,7 @@ impl Note {
         let note = match words[..] {
             [length, checksum, seals] => length.parse().ok().and_then(|length| {
                 let checksum = u64::from_str_radix(checksum, 16).ok()?;
-                Some(Note {
+                Some(CacheIndex {
                     fingerprint: Fingerprint { length, checksum },
                     seals: u64::from_str_radix(seals, 16).ok()?,
                 })
@@ -139,19 +139,19 @@ impl Note {
         note.with_extension(format!("{:016x}.age", self.fingerprint.checksum))
     }
 
-    fn open(self, note: PathBuf) -> io::Result<Kept> {
+    fn open(self, note: PathBuf) -> io::Result<CachedImage> {
         let bytes = self.path_of_bytes(&note);
         let source: Arc<dyn ImageSource> = match File::open(&bytes) {
             Ok(file) => Arc::new(FileSource::of(file)?),
             // The image was accepted: the cluster says so again, without asking for bytes.
-            Err(error) if error.kind() == ErrorKind::NotFound => Arc::new(Gone(self.fingerprint.length)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Arc::new(EvictedSource(self.fingerprint.length)),
             Err(error) => return Err(error),
         };
-        Ok(Kept { source, fingerprint: self.fingerprint, seals: self.seals, repeat: Repeat { note, bytes } })
+        Ok(CachedImage { source, fingerprint: self.fingerprint, seals: self.seals, repeat: CacheFiles { note, bytes } })
     }
 }
 
-impl Repeat {
+impl CacheFiles {
     /// The image is decided. What was refused gets a new answer next time. Files that cannot be removed now are removed when they are old.
     pub fn settle(&self, is_accepted: bool) {
         if !is_accepted {
@@ -162,9 +162,9 @@ impl Repeat {
 }
 
 /// Bytes that are not kept any more.
-struct Gone(u64);
+struct EvictedSource(u64);
 
-impl ImageSource for Gone {
+impl ImageSource for EvictedSource {
     fn length(&self) -> u64 {
         self.0
     }
@@ -183,7 +183,7 @@ fn remove_old(folder: &Path) {
     for entry in entries.filter_map(Result::ok).filter(|entry| entry.file_name().to_str().is_some_and(is_own)) {
         let changed = entry.metadata().and_then(|metadata| metadata.modified());
         let age = changed.map(|changed| SystemTime::now().duration_since(changed).unwrap_or_default());
-        if age.is_ok_and(|age| age > REPEAT_KEPT) {
+        if age.is_ok_and(|age| age > SEALED_CACHE_TTL) {
             let _ = fs::remove_file(entry.path());
         }
     }

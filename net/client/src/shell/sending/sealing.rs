@@ -14,16 +14,16 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint};
 use proto::reasons::Reason;
-use proto::seals::number_of;
+use proto::seals::digest;
 use tempfile::{SpooledData, SpooledTempFile};
 
 use crate::error::{ClientError, SendError};
-use crate::limits::{SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX, SUM_INLINE_BYTES_MAX};
+use crate::limits::{CHECKSUM_INLINE_BYTES_MAX, SEALED_MEMORY_BYTES_MAX, SEALS_KNOWN_MAX};
 use crate::shell::administration::client::AsyncClient;
 use crate::shell::sending::image::{Image, SealRule};
 use crate::shell::sending::known_receivers;
-use crate::shell::sending::repeats::{Kept, Repeat, Repeats};
-use crate::shell::sending::source::{FileSource, ImageSource, MemorySource, read_through};
+use crate::shell::sending::repeats::{CacheFiles, CachedImage, SealedCache};
+use crate::shell::sending::source::{FileSource, ImageSource, MemorySource, compute_checksums};
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
 
@@ -38,33 +38,33 @@ pub(super) struct Outgoing {
     pub description: Description,
     pub receivers: Vec<String>,
     pub seals: u64,
-    pub repeat: Option<Box<Repeat>>,
+    pub cache_files: Option<Box<CacheFiles>>,
 }
 
 /// A sender's end-to-end encryption, with the receivers' public keys.
 #[derive(Debug)]
-pub(super) struct Sealing {
+pub(super) struct Sealer {
     options: Options,
     cluster: Mutex<ClusterId>, // of the sender
     secret: Option<u128>,      // of the sender's session, if another process may send its images again
-    repeats: Repeats,
+    cache: SealedCache,
     runtime: Runtime,
     client: async_lock::Mutex<Option<AsyncClient>>,
     known: Mutex<BTreeMap<Vec<String>, Seals>>,
 }
 
-impl Sealing {
-    pub fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealing {
+impl Sealer {
+    pub fn new(runtime: Runtime, options: &Options, sender: &str) -> Sealer {
         let secret = options.idempotency_key.as_ref().map(|key| session_key(sender, key));
-        let repeats = Repeats::new(&options.seals);
+        let cache = SealedCache::new(&options.seals);
         // A question gets its answer from any node, so it needs no session of its own kind.
         let options = Options { idempotency_key: None, ..options.clone() };
         let cluster = Mutex::new(options.cluster);
-        Sealing {
+        Sealer {
             options,
             cluster,
             secret,
-            repeats,
+            cache,
             runtime,
             client: async_lock::Mutex::default(),
             known: Mutex::default(),
@@ -72,7 +72,7 @@ impl Sealing {
     }
 
     /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
-    pub async fn prepare(self: &Arc<Sealing>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
+    pub async fn prepare(self: &Arc<Sealer>, image: Image, secret: Option<u128>) -> Result<Outgoing, SendError> {
         if image.seal_rule == SealRule::Never && !self.seals_of(&image.receivers).await?.is_empty() {
             let text = "the receivers take only sealed images".to_owned();
             return Err(SendError::Refused { refusal: Refusal::WrongSeal, text });
@@ -80,7 +80,15 @@ impl Sealing {
         if let Some(fingerprint) = image.fingerprint {
             let Image { source, description, receivers, .. } = image;
             let seals = self.number_for(source.clone(), &receivers).await?;
-            return Ok(Outgoing { source, fingerprint, chunks: None, description, receivers, seals, repeat: None });
+            return Ok(Outgoing {
+                source,
+                fingerprint,
+                chunks: None,
+                description,
+                receivers,
+                seals,
+                cache_files: None,
+            });
         }
         let seals = self.seals_of(&image.receivers).await?;
         if image.seal_rule == SealRule::Always && seals.is_empty() {
@@ -92,8 +100,9 @@ impl Sealing {
             );
             return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         }
-        let is_light =
-            seals.is_empty() && image.source.in_memory().is_some() && image.source.length() <= SUM_INLINE_BYTES_MAX;
+        let is_light = seals.is_empty()
+            && image.source.in_memory().is_some()
+            && image.source.length() <= CHECKSUM_INLINE_BYTES_MAX;
         let own = self.clone();
         self.runtime.offload(!is_light, move || own.read(image, &seals, secret)).await
     }
@@ -102,7 +111,7 @@ impl Sealing {
         let Image { source, description, if_plain, receivers, .. } = image;
         let failed = |error| SendError::source(description.shown(), error);
         if seals.is_empty() {
-            let reading = read_through(&*source).map_err(failed)?;
+            let reading = compute_checksums(&*source).map_err(failed)?;
             return Ok(Outgoing {
                 source,
                 fingerprint: reading.fingerprint,
@@ -110,12 +119,12 @@ impl Sealing {
                 description: if_plain.unwrap_or(description),
                 receivers,
                 seals: 0,
-                repeat: None,
+                cache_files: None,
             });
         }
-        let number = number_of(seals.iter().map(String::as_str));
+        let number = digest(seals.iter().map(String::as_str));
         let seal = |out: &mut dyn io::Write| {
-            let reader = Reader { source: &*source, offset: 0 };
+            let reader = SourceReader { source: &*source, offset: 0 };
             seal::seal_with(
                 seals,
                 description.name(),
@@ -127,8 +136,8 @@ impl Sealing {
         let outer = Description::named(seal::OUTER_NAME);
         if let Some(secret) = secret.or(self.secret) {
             let kept =
-                self.repeats.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
-            let Kept { source, fingerprint, seals, repeat } = kept;
+                self.cache.prepare(secret, &*source, (&description, &receivers, number), seal).map_err(failed)?;
+            let CachedImage { source, fingerprint, seals, repeat: cache_files } = kept;
             return Ok(Outgoing {
                 source,
                 fingerprint,
@@ -136,15 +145,15 @@ impl Sealing {
                 description: outer,
                 receivers,
                 seals,
-                repeat: Some(Box::new(repeat)),
+                cache_files: Some(Box::new(cache_files)),
             });
         }
         let mut sealed = tempfile::spooled_tempfile_in(SEALED_MEMORY_BYTES_MAX, spool_folder());
         seal(&mut sealed).map_err(failed)?;
         let source = source_of(sealed).map_err(failed)?;
-        let reading = read_through(&*source).map_err(failed)?;
+        let reading = compute_checksums(&*source).map_err(failed)?;
         let (fingerprint, chunks) = (reading.fingerprint, Some(reading.chunks));
-        Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, repeat: None })
+        Ok(Outgoing { source, fingerprint, chunks, description: outer, receivers, seals: number, cache_files: None })
     }
 
     /// The number of the seals for an image that is sent as it is. Only what somebody else has sealed is for receivers with keys.
@@ -156,7 +165,7 @@ impl Sealing {
         if !is_sealed.await {
             return Ok(0);
         }
-        Ok(number_of(self.ask(receivers).await?.iter().map(String::as_str)))
+        Ok(digest(self.ask(receivers).await?.iter().map(String::as_str)))
     }
 
     /// The cluster said that an image was not sealed for the present keys: they are asked for again.
@@ -248,12 +257,12 @@ fn source_of(sealed: SpooledTempFile) -> io::Result<Arc<dyn ImageSource>> {
 }
 
 /// Reads a source from its beginning.
-struct Reader<'a> {
+struct SourceReader<'a> {
     source: &'a dyn ImageSource,
     offset: u64,
 }
 
-impl Read for Reader<'_> {
+impl Read for SourceReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let left = self.source.length() - self.offset;
         let count = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));

@@ -20,22 +20,22 @@ use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::SEQUENCE_MAX;
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 use proto::tracks::track_secret;
 
-use self::driver::{Command, Driver, Upload};
+use self::driver::{SenderCommand, SenderDriver, SubmittedImage};
 pub use self::pending::{PendingImage, Receipt};
-use self::shared::Shared;
+use self::shared::SenderShared;
 use crate::error::{ClientError, SendError};
-use crate::sender::{ImageJob, Input, Keyed, SenderSession, too_large};
-use crate::session::Key;
+use crate::sender::{ImageJob, KeyedId, PoolInput, SenderSession, too_large};
+use crate::session::RequestKey;
 pub use crate::shell::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
-use crate::shell::sending::image::{Identity, Image};
-use crate::shell::sending::sealing::{Outgoing, Sealing};
-use crate::shell::transport::affinity::Affinity;
+use crate::shell::sending::image::{Image, ImageIdentity};
+use crate::shell::sending::sealing::{Outgoing, Sealer};
+use crate::shell::transport::affinity::ClusterAffinity;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::wire::{Commander, Wire};
+use crate::shell::transport::wire::{CommandSender, ConnectionDriver};
 
 /// What an idempotency key stands for: see `Sender::recall`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,10 +60,10 @@ pub struct AsyncSender {
     name: String,
     options: Options,
     looked_at: async_lock::Mutex<Option<Instant>>, // when it last looked for its receivers in vain
-    commander: Commander<Command>,
-    shared: Arc<Shared>,
+    commander: CommandSender<SenderCommand>,
+    shared: Arc<SenderShared>,
     key_last: AtomicU64,
-    sealing: Arc<Sealing>,
+    sealer: Arc<Sealer>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -87,18 +87,18 @@ impl AsyncSender {
         mut options: Options,
         sender: &str,
     ) -> Result<AsyncSender, ClientError> {
-        options.spread();
+        options.rotate_nodes();
         let mut of_session = options.session()?;
         if let Some(key) = &options.idempotency_key {
             (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);
         }
         let session = SenderSession::new(of_session, sender)
             .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
-        let mut wire = Wire::new(runtime, options.key.clone());
-        let commander = wire.commander().map_err(ClientError::Resources)?;
-        let shared = Arc::new(Shared::default());
-        shared.lock().is_bound = !options.leaves_a_choice();
-        let driver = Driver::new(wire, session, shared.clone(), options.deadline_seconds());
+        let mut io = ConnectionDriver::new(runtime, options.key.clone());
+        let commander = io.command_sender().map_err(ClientError::Resources)?;
+        let shared = Arc::new(SenderShared::default());
+        shared.lock().is_bound = !options.is_cluster_ambiguous();
+        let driver = SenderDriver::new(io, session, shared.clone(), options.deadline_seconds());
         let sender = AsyncSender {
             runtime,
             name: sender.to_owned(),
@@ -107,12 +107,12 @@ impl AsyncSender {
             commander,
             shared,
             key_last: AtomicU64::new(0),
-            sealing: Arc::new(Sealing::new(runtime, &options, sender)),
+            sealer: Arc::new(Sealer::new(runtime, &options, sender)),
             thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
         };
         let opened = sender.shared.wait_opened(runtime, options.deadline).await;
         if let Err(ClientError::Session(failure)) = &opened {
-            Affinity::of(&options).inspect(|affinity| affinity.on_failure(options.cluster, failure));
+            ClusterAffinity::find(&options).inspect(|affinity| affinity.on_failure(options.cluster, failure));
         }
         opened.map(|()| sender)
     }
@@ -129,7 +129,7 @@ impl AsyncSender {
     }
 
     /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
-    pub fn pasts(&self) -> Vec<Past> {
+    pub fn pasts(&self) -> Vec<TimelinePosition> {
         self.shared.lock().pasts.clone()
     }
 
@@ -155,7 +155,7 @@ impl AsyncSender {
     }
 
     /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
-    /// order of these calls. It waits while `SHELL_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
+    /// order of these calls. It waits while `PENDING_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
     pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
         let identity = image.identities.pop();
         if !image.identities.is_empty() {
@@ -163,26 +163,26 @@ impl AsyncSender {
         }
         let _choosing = self.choose_for(&image.receivers).await?;
         let key = match (identity, image.previous) {
-            (Some(Identity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
+            (Some(ImageIdentity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
                 let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
                 if id.session.0 == 0 || id.sequence.0 > SEQUENCE_MAX {
                     return Err(invalid(format!("no image follows {previous}")));
                 }
-                let keyed = Keyed { image: id, secret: session_key(&self.name, &key), is_recall: false };
-                return self.hand_over(image, Numbering::Key(keyed)).await;
+                let keyed = KeyedId { image: id, secret: session_key(&self.name, &key), is_recall: false };
+                return self.submit(image, Numbering::Key(keyed)).await;
             }
             (_, Some(_)) => return Err(invalid("`Image::after` needs `idempotency_key` and `fingerprint`")),
-            (None, None) => return self.hand_over(image, Numbering::Session(None)).await,
-            (Some(Identity::Result(input)), None) => {
-                return self.hand_over(image, Numbering::Session(Some(input))).await;
+            (None, None) => return self.submit(image, Numbering::Session(None)).await,
+            (Some(ImageIdentity::Result(input)), None) => {
+                return self.submit(image, Numbering::Session(Some(input))).await;
             }
-            (Some(Identity::Track(track)), None) => {
+            (Some(ImageIdentity::Track(track)), None) => {
                 let keyed =
-                    Keyed { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
-                return self.hand_over(image, Numbering::Track(keyed)).await;
+                    KeyedId { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
+                return self.submit(image, Numbering::Track(keyed)).await;
             }
-            (Some(Identity::Key(key)), None) => self.open(session_key(&self.name, &key)).await?.await?,
-            (Some(Identity::OpenKey(key)), None) => key,
+            (Some(ImageIdentity::Key(key)), None) => self.open(session_key(&self.name, &key)).await?.await?,
+            (Some(ImageIdentity::OpenKey(key)), None) => key,
         };
         match self.recall(key, &image).await? {
             Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
@@ -191,7 +191,7 @@ impl AsyncSender {
                 Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
             }
             Recalled::Nothing => {
-                self.hand_over(image, Numbering::Key(Keyed { image: key.next, secret: key.secret, is_recall: false }))
+                self.submit(image, Numbering::Key(KeyedId { image: key.next, secret: key.secret, is_recall: false }))
                     .await
             }
         }
@@ -203,8 +203,8 @@ impl AsyncSender {
             return Ok(Recalled::Nothing);
         }
         let id = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
-        let keyed = Keyed { image: id, secret: key.secret, is_recall: true };
-        let pending = self.hand_over(image.clone(), Numbering::Key(keyed)).await?;
+        let keyed = KeyedId { image: id, secret: key.secret, is_recall: true };
+        let pending = self.submit(image.clone(), Numbering::Key(keyed)).await?;
         // The cluster would not be asked about an image that sealing has made too large.
         self.check_length(pending.length)?;
         match pending.await {
@@ -229,12 +229,12 @@ impl AsyncSender {
 
     /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
     pub fn close_track(&self, track: Track) {
-        self.commander.send(Command::EndSession(track.image.session, track_secret(&self.name, track.name)));
+        self.commander.send(SenderCommand::EndSession(track.image.session, track_secret(&self.name, track.name)));
     }
 
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
     /// and only whole chunks count as progress of an image.
-    pub fn watch_line(&self) -> impl FnMut() -> bool + Send + 'static {
+    pub fn watch_transfer(&self) -> impl FnMut() -> bool + Send + 'static {
         let (shared, mut known) = (self.shared.clone(), 0);
         move || {
             let moved_at = shared.moved_at.load(Ordering::Relaxed);
@@ -244,13 +244,13 @@ impl AsyncSender {
 
     /// From now on it sends at most so many bytes a second, evenly. Less than `limits::RATE_MIN` counts as that.
     pub fn limit_rate(&self, bytes_per_second: u64) {
-        self.commander.send(Command::LimitRate(bytes_per_second));
+        self.commander.send(SenderCommand::LimitRate(bytes_per_second));
     }
 
     /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
     /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
     pub fn halt_at_passing_refusal(&self) {
-        self.commander.send(Command::MakeStrict);
+        self.commander.send(SenderCommand::MakeStrict);
     }
 
     /// Largest image that the cluster accepts.
@@ -268,60 +268,60 @@ impl AsyncSender {
     }
 
     /// No node is offered an image that is empty or too large, but operators must hear of it.
-    fn count_misfit(&self, length: u64) {
+    fn count_invalid_length(&self, length: u64) {
         if length == 0 {
-            self.commander.send(Command::CountRefusal(Refusal::ImageEmpty));
+            self.commander.send(SenderCommand::CountRefusal(Refusal::ImageEmpty));
         } else if length > self.image_bytes_max() {
-            self.commander.send(Command::CountRefusal(Refusal::ImageTooLarge));
+            self.commander.send(SenderCommand::CountRefusal(Refusal::ImageTooLarge));
         }
     }
 
-    fn next_key(&self) -> Key {
-        Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
+    fn next_key(&self) -> RequestKey {
+        RequestKey(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     /// It asks for the receivers' keys again once an image was refused for them.
-    fn sealing(&self) -> &Arc<Sealing> {
+    fn sealer(&self) -> &Arc<Sealer> {
         let mut state = self.shared.lock();
-        self.sealing.follow(state.cluster);
+        self.sealer.follow(state.cluster);
         if std::mem::take(&mut state.was_wrong_seal) {
-            self.sealing.forget();
+            self.sealer.forget();
         }
-        &self.sealing
+        &self.sealer
     }
 
     async fn open(&self, secret: u128) -> Result<PendingKey, SendError> {
-        let (tell, answer) = oneshot::channel();
-        self.shared.take_room().await?;
-        self.command(Command::OpenKey(self.next_key(), secret, tell))?;
+        let (reply_to, answer) = oneshot::channel();
+        self.shared.acquire_slot().await?;
+        self.command(SenderCommand::OpenKey(self.next_key(), secret, reply_to))?;
         Ok(PendingKey { secret, answer })
     }
 
-    async fn hand_over(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
+    async fn submit(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
         let (keyed, secret, input) = match numbering {
             Numbering::Session(input) => (None, None, input),
             Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
             Numbering::Track(keyed) => (Some(keyed), None, None),
         };
         if input.is_none() {
-            self.count_misfit(image.source.length());
+            self.count_invalid_length(image.source.length());
         }
         if image.fingerprint.is_none() {
             self.check_length(image.source.length())?;
         }
-        let mut image = self.sealing().prepare(image, secret).await?;
-        self.shared.take_room().await?;
+        let mut image = self.sealer().prepare(image, secret).await?;
+        self.shared.acquire_slot().await?;
         let Outgoing { fingerprint, seals, .. } = image;
         let receivers = std::mem::take(&mut image.receivers);
         let job =
             ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
         let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
-        let upload = Upload { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
-        self.command(Command::Submit(job, Box::new(upload)))?;
+        let upload = SubmittedImage { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
+        self.command(SenderCommand::Submit(job, Box::new(upload)))?;
         Ok(pending)
     }
 
-    fn command(&self, command: Command) -> Result<(), ClientError> {
+    fn command(&self, command: SenderCommand) -> Result<(), ClientError> {
         self.commander.send(command).then_some(()).ok_or_else(|| self.shared.end_error())
     }
 }
@@ -329,16 +329,16 @@ impl AsyncSender {
 /// Where an image's id comes from.
 enum Numbering {
     /// With the input whose result it is.
-    Session(Option<Input>),
-    Key(Keyed),
-    Track(Keyed),
+    Session(Option<PoolInput>),
+    Key(KeyedId),
+    Track(KeyedId),
 }
 
 impl Drop for AsyncSender {
     fn drop(&mut self) {
-        self.commander.send(Command::Stop);
+        self.commander.send(SenderCommand::Stop);
         if let Some(thread) = self.thread.take() {
-            // If the driver panicked, `Driver::drop` has told every image.
+            // If the driver panicked, `SenderDriver::drop` has told every image.
             let _ = thread.join();
         }
     }

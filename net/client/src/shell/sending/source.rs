@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use proto::checksum::{CRC64_EMPTY, Sums, crc64_combine};
+use proto::checksum::{CRC64_EMPTY, ChunkChecksums, crc64_combine};
 use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::limits::SUM_PIECE_BYTES;
+use crate::limits::CHECKSUM_PIECE_BYTES;
 use crate::writers;
 
 /// Bytes of an image: may be read more than once, in pieces, and must stay the same.
@@ -116,26 +116,26 @@ impl ImageSource for MemorySource {
 
 /// The result of reading a source once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Reading {
+pub(crate) struct SourceChecksums {
     pub(crate) fingerprint: Fingerprint,
     /// CRC-32 of each chunk: the second reading must give the same.
     pub(crate) chunks: Vec<u32>,
 }
 
 /// Reads a source once, in pieces that stay in the processor's cache for both checksums.
-pub(crate) fn read_through(source: &dyn ImageSource) -> io::Result<Reading> {
+pub(crate) fn compute_checksums(source: &dyn ImageSource) -> io::Result<SourceChecksums> {
     let length = source.length();
     let (mut checksum, mut chunks, mut buffer) = (CRC64_EMPTY, Vec::new(), Vec::new());
     for start in (0..length).step_by(CHUNK_BYTES_MAX) {
-        let (end, mut sums) = (length.min(start + CHUNK_BYTES_MAX as u64), Sums::new());
-        for offset in (start..end).step_by(SUM_PIECE_BYTES) {
-            sums.update(bytes_of(source, offset, SUM_PIECE_BYTES.min((end - offset) as usize), &mut buffer)?);
+        let (end, mut sums) = (length.min(start + CHUNK_BYTES_MAX as u64), ChunkChecksums::new());
+        for offset in (start..end).step_by(CHECKSUM_PIECE_BYTES) {
+            sums.update(bytes_of(source, offset, CHECKSUM_PIECE_BYTES.min((end - offset) as usize), &mut buffer)?);
         }
         let (crc32, crc64) = sums.finish();
         checksum = crc64_combine(checksum, crc64, end - start);
         chunks.push(crc32);
     }
-    Ok(Reading { fingerprint: Fingerprint { length, checksum }, chunks })
+    Ok(SourceChecksums { fingerprint: Fingerprint { length, checksum }, chunks })
 }
 
 #[cfg(test)]
@@ -147,13 +147,13 @@ mod tests {
     use proto::checksum::{crc32, crc64};
     use proto::limits::CHUNK_BYTES_MAX;
 
-    use super::{FileSource, ImageSource, MemorySource, read_through};
+    use super::{FileSource, ImageSource, MemorySource, compute_checksums};
 
     #[test]
     fn reading_in_chunks_gives_the_checksum_of_the_whole() {
         for length in [1, CHUNK_BYTES_MAX - 1, CHUNK_BYTES_MAX, 2 * CHUNK_BYTES_MAX + 77] {
             let bytes: Vec<u8> = (0..length).map(|i| (i * 7 % 253) as u8).collect();
-            let reading = read_through(&MemorySource(Arc::new(bytes.clone()))).unwrap();
+            let reading = compute_checksums(&MemorySource(Arc::new(bytes.clone()))).unwrap();
             assert_eq!((reading.fingerprint.length, reading.fingerprint.checksum), (length as u64, crc64(&bytes)));
             assert_eq!(reading.chunks, bytes.chunks(CHUNK_BYTES_MAX).map(crc32).collect::<Vec<_>>());
         }
@@ -175,7 +175,7 @@ mod tests {
         let path = directory.path().join("image");
         std::fs::write(&path, [7; 1000]).unwrap();
         let source = FileSource::open(&path).unwrap();
-        assert_eq!(read_through(&source).unwrap().fingerprint.length, 1000);
+        assert_eq!(compute_checksums(&source).unwrap().fingerprint.length, 1000);
         std::fs::OpenOptions::new().append(true).open(&path).unwrap().write_all(b"x").unwrap();
         assert_eq!(source.read_at(0, &mut [0; 1000]).unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
         std::fs::write(&path, [7; 10]).unwrap();

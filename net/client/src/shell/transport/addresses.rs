@@ -18,19 +18,19 @@ use crate::shell::transport::runtime::Runtime;
 
 /// Why one address gave no connection.
 #[derive(Debug)]
-pub(in crate::shell) struct Miss {
+pub(in crate::shell) struct AttemptError {
     pub failure: ConnectFailure,
     /// Something answered there that may be a node of another cluster.
-    pub is_stranger: bool,
+    pub is_foreign: bool,
 }
 
-impl Miss {
-    pub fn unreachable(why: impl ToString) -> Miss {
-        Miss { failure: ConnectFailure::Unreachable { text: why.to_string() }, is_stranger: false }
+impl AttemptError {
+    pub fn unreachable(why: impl ToString) -> AttemptError {
+        AttemptError { failure: ConnectFailure::Unreachable { text: why.to_string() }, is_foreign: false }
     }
 
-    pub fn refused(refusal: Refusal, text: String) -> Miss {
-        Miss { is_stranger: may_be_foreign(refusal, &text), failure: ConnectFailure::Refused { refusal, text } }
+    pub fn refused(refusal: Refusal, text: String) -> AttemptError {
+        AttemptError { is_foreign: may_be_foreign(refusal, &text), failure: ConnectFailure::Refused { refusal, text } }
     }
 
     pub fn text(&self) -> &str {
@@ -43,76 +43,76 @@ impl Miss {
     }
 }
 
-/// The addresses in the order of their attempts. The resolver chooses the family, and `turn` where to begin in it.
-pub(in crate::shell) fn in_order(mut addresses: Vec<SocketAddr>, turn: u64) -> Vec<SocketAddr> {
+/// The addresses in the order of their attempts. The resolver chooses the family, and `rotation` where to begin in it.
+pub(in crate::shell) fn in_order(mut addresses: Vec<SocketAddr>, rotation: u64) -> Vec<SocketAddr> {
     let Some(is_ipv4) = addresses.first().map(SocketAddr::is_ipv4) else { return addresses };
     addresses.sort_by_key(|address| (address.is_ipv4() != is_ipv4, *address));
     addresses.dedup();
     let preferred = addresses.partition_point(|address| address.is_ipv4() == is_ipv4);
     for family in <[_; 2]>::from(addresses.split_at_mut(preferred)) {
-        family.rotate_left(turn.checked_rem(family.len() as u64).unwrap_or(0) as usize);
+        family.rotate_left(rotation.checked_rem(family.len() as u64).unwrap_or(0) as usize);
     }
     addresses.truncate(ADDRESSES_AT_ONCE_MAX);
     addresses
 }
 
 /// Attempts that run side by side. Those that outlast this value end by their own timeouts.
-pub(in crate::shell) struct Attempts<T> {
+pub(in crate::shell) struct DialRace<T> {
     runtime: Runtime,
-    reporter: Reporter<T>,
-    reports: Receiver<Report<T>>,
+    reporter: DialReporter<T>,
+    reports: Receiver<DialReport<T>>,
 }
 
 /// What an attempt tells.
-pub(in crate::shell) enum Report<T> {
+pub(in crate::shell) enum DialReport<T> {
     /// It has completed so many round trips.
     Step(u32),
-    Ended(SocketAddr, Result<T, Miss>),
+    Ended(SocketAddr, Result<T, AttemptError>),
 }
 
 /// How an attempt tells it.
-pub(in crate::shell) struct Reporter<T> {
-    reports: Sender<Report<T>>,
+pub(in crate::shell) struct DialReporter<T> {
+    reports: Sender<DialReport<T>>,
     arrived: Arc<Event>,
 }
 
-impl<T> Reporter<T> {
-    pub fn tell(&self, report: Report<T>) {
+impl<T> DialReporter<T> {
+    pub fn send(&self, report: DialReport<T>) {
         // Fails only if nobody waits any more.
         let _ = self.reports.send(report);
         self.arrived.notify(1);
     }
 
-    fn another(&self) -> Reporter<T> {
-        Reporter { reports: self.reports.clone(), arrived: self.arrived.clone() }
+    fn another(&self) -> DialReporter<T> {
+        DialReporter { reports: self.reports.clone(), arrived: self.arrived.clone() }
     }
 }
 
-impl<T: Send + 'static> Attempts<T> {
-    pub fn new(runtime: Runtime) -> Attempts<T> {
+impl<T: Send + 'static> DialRace<T> {
+    pub fn new(runtime: Runtime) -> DialRace<T> {
         let (sender, reports) = channel();
-        Attempts { runtime, reporter: Reporter { reports: sender, arrived: Arc::default() }, reports }
+        DialRace { runtime, reporter: DialReporter { reports: sender, arrived: Arc::default() }, reports }
     }
 
-    /// Each attempt ends with one `Report::Ended`.
-    pub fn begin<F>(&mut self, address: SocketAddr, attempt: impl FnOnce(Reporter<T>) -> F)
+    /// Each attempt ends with one `DialReport::Ended`.
+    pub fn begin<F>(&mut self, address: SocketAddr, attempt: impl FnOnce(DialReporter<T>) -> F)
     where
-        F: Future<Output = Result<T, Miss>> + Send + 'static,
+        F: Future<Output = Result<T, AttemptError>> + Send + 'static,
     {
         let attempt = attempt(self.reporter.another());
         let reporter = self.reporter.another();
         let work = async move {
             let outcome = attempt.await;
-            reporter.tell(Report::Ended(address, outcome));
+            reporter.send(DialReport::Ended(address, outcome));
         };
         if let Err(error) = self.runtime.spawn("heliograph-dial", work) {
-            let miss = Miss::unreachable(format!("cannot start a thread: {error}"));
-            self.reporter.tell(Report::Ended(address, Err(miss)));
+            let miss = AttemptError::unreachable(format!("cannot start a thread: {error}"));
+            self.reporter.send(DialReport::Ended(address, Err(miss)));
         }
     }
 
     /// `None` if there is no report until then.
-    pub async fn next(&mut self, until: Instant) -> Option<Report<T>> {
+    pub async fn next(&mut self, until: Instant) -> Option<DialReport<T>> {
         loop {
             let arrived = self.reporter.arrived.listen();
             if let Ok(report) = self.reports.try_recv() {
@@ -122,17 +122,17 @@ impl<T: Send + 'static> Attempts<T> {
         }
     }
 
-    /// Tries the addresses until one succeeds, and adds the failures to `misses`. Each attempt must end by itself.
+    /// Tries the addresses until one succeeds, and adds the failures to `errors`. Each attempt must end by itself.
     /// `on_step` is called when one has come further than all others.
     pub async fn first<F>(
         mut self,
         addresses: &[SocketAddr],
-        attempt: impl Fn(SocketAddr, Reporter<T>) -> F,
+        attempt: impl Fn(SocketAddr, DialReporter<T>) -> F,
         on_step: impl Fn(),
-        misses: &mut Vec<(SocketAddr, Miss)>,
+        errors: &mut Vec<(SocketAddr, AttemptError)>,
     ) -> Option<T>
     where
-        F: Future<Output = Result<T, Miss>> + Send + 'static,
+        F: Future<Output = Result<T, AttemptError>> + Send + 'static,
     {
         let began = Instant::now();
         let mut untried = addresses.iter();
@@ -140,24 +140,24 @@ impl<T: Send + 'static> Attempts<T> {
         let mut steps = 0;
         // A silent address must not hide a refusal for long.
         let mut give_up_at: Option<Instant> = None;
-        while misses.len() < addresses.len() {
+        while errors.len() < addresses.len() {
             let has_untried = untried.len() > 0;
             let until = if has_untried { due } else { give_up_at.unwrap_or(Instant::now() + Duration::from_secs(1)) };
             match self.next(until).await {
-                Some(Report::Ended(_, Ok(opened))) => return Some(opened),
-                Some(Report::Ended(address, Err(miss))) => {
+                Some(DialReport::Ended(_, Ok(opened))) => return Some(opened),
+                Some(DialReport::Ended(address, Err(error))) => {
                     due = Instant::now();
-                    if miss.refusal().is_some() {
+                    if error.refusal().is_some() {
                         let staggering = NEXT_ADDRESS_AFTER * untried.len() as u32;
                         give_up_at.get_or_insert(due + staggering + OTHER_ADDRESSES_WAIT.max(2 * (due - began)));
                     }
-                    misses.push((address, miss));
+                    errors.push((address, error));
                 }
-                Some(Report::Step(step)) if step > steps => {
+                Some(DialReport::Step(step)) if step > steps => {
                     steps = step;
                     on_step();
                 }
-                Some(Report::Step(_)) => {}
+                Some(DialReport::Step(_)) => {}
                 None => match untried.next() {
                     Some(&address) => {
                         self.begin(address, |reporter| attempt(address, reporter));
@@ -176,30 +176,31 @@ impl<T: Send + 'static> Attempts<T> {
 ///
 /// For a client that `has_cluster`, strangers speak for the name only if they have all its addresses. One family is
 /// enough: nodes often listen only at the IPv4 address of a name that has both.
-pub(in crate::shell) fn verdict(
+pub(in crate::shell) fn combine_failures(
     addresses: &[SocketAddr],
-    misses: &[(SocketAddr, Miss)],
+    errors: &[(SocketAddr, AttemptError)],
     has_cluster: bool,
 ) -> ConnectFailure {
-    let has_refused = |address: &SocketAddr| misses.iter().any(|(at, miss)| at == address && miss.refusal().is_some());
+    let has_refused =
+        |address: &SocketAddr| errors.iter().any(|(at, error)| at == address && error.refusal().is_some());
     let is_taken_over =
         |address: &SocketAddr| addresses.iter().filter(|other| other.is_ipv4() == address.is_ipv4()).all(has_refused);
-    let refusals = misses.iter().map(|(_, miss)| miss).filter(|miss| miss.refusal().is_some());
-    let clearest = refusals.min_by_key(|miss| (miss.is_stranger, miss.refusal() == Some(Refusal::WrongCluster)));
-    if let Some(miss) = clearest
-        && (!miss.is_stranger || !has_cluster || addresses.iter().any(is_taken_over))
+    let refusals = errors.iter().map(|(_, error)| error).filter(|error| error.refusal().is_some());
+    let clearest = refusals.min_by_key(|error| (error.is_foreign, error.refusal() == Some(Refusal::WrongCluster)));
+    if let Some(error) = clearest
+        && (!error.is_foreign || !has_cluster || addresses.iter().any(is_taken_over))
     {
-        return miss.failure.clone();
+        return error.failure.clone();
     }
-    let text = match misses {
+    let text = match errors {
         [] => "the host has no address".to_owned(),
-        [(_, first), rest @ ..] if clearest.is_none() && rest.iter().all(|(_, miss)| miss.text() == first.text()) => {
+        [(_, first), rest @ ..] if clearest.is_none() && rest.iter().all(|(_, error)| error.text() == first.text()) => {
             first.text().to_owned()
         }
         _ => {
             let text_of = |address: &SocketAddr| {
-                let miss = misses.iter().find(|(at, _)| at == address);
-                format!("{address}: {}", miss.map_or("no answer", |(_, miss)| miss.text()))
+                let error = errors.iter().find(|(at, _)| at == address);
+                format!("{address}: {}", error.map_or("no answer", |(_, error)| error.text()))
             };
             addresses.iter().map(text_of).collect::<Vec<_>>().join("; ")
         }
@@ -221,20 +222,20 @@ mod tests {
     /// Each answer is `down`, `silent`, `revoked`, or a refusal.
     fn check_verdict(hosts: &str, answers: &str, has_cluster: bool, expected: Option<Refusal>) {
         let addresses = parse(hosts);
-        let miss = |answer| match answer {
+        let error = |answer| match answer {
             "silent" => None,
-            "down" => Some(Miss::unreachable("refused")),
-            "revoked" => Some(Miss::refused(Refusal::NotPermitted, "this key was revoked".to_owned())),
-            refusal => Some(Miss::refused(crate::scripted::refusal(refusal), "no".to_owned())),
+            "down" => Some(AttemptError::unreachable("refused")),
+            "revoked" => Some(AttemptError::refused(Refusal::NotPermitted, "this key was revoked".to_owned())),
+            refusal => Some(AttemptError::refused(crate::scripted::refusal(refusal), "no".to_owned())),
         };
         let answers = addresses.iter().zip(answers.split(' '));
-        let misses: Vec<_> = answers.filter_map(|(address, answer)| Some((*address, miss(answer)?))).collect();
-        let failure = verdict(&addresses, &misses, has_cluster);
-        assert_eq!(Miss { failure, is_stranger: false }.refusal(), expected, "{misses:?}");
+        let errors: Vec<_> = answers.filter_map(|(address, answer)| Some((*address, error(answer)?))).collect();
+        let failure = combine_failures(&addresses, &errors, has_cluster);
+        assert_eq!(AttemptError { failure, is_foreign: false }.refusal(), expected, "{errors:?}");
     }
 
     #[test]
-    fn strangers_speak_for_a_name_only_if_they_have_all_its_addresses() {
+    fn foreign_nodes_speak_for_a_name_only_if_they_have_all_its_addresses() {
         let two = "127.0.0.1 127.0.0.2";
         check_verdict(two, "WrongCluster WrongCluster", true, Some(Refusal::WrongCluster));
         check_verdict(two, "WrongCluster down", true, None);
@@ -256,22 +257,26 @@ mod tests {
     #[test]
     fn address_that_never_answers_keeps_no_other_from_its_attempt() {
         let addresses = parse("127.0.0.1 127.0.0.2 127.0.0.3");
-        let [silent, stranger, _] = addresses[..] else { unreachable!() };
+        let [silent, foreign, _] = addresses[..] else { unreachable!() };
         let (release, released) = futures_channel::oneshot::channel::<()>();
         let released = std::sync::Mutex::new(Some(released));
         let attempt = |address, _| {
             let held = released.lock().unwrap().take_if(|_| address == silent);
             async move {
                 if let Some(held) = held {
-                    return Err(Miss::unreachable(held.await.unwrap_err()));
+                    return Err(AttemptError::unreachable(held.await.unwrap_err()));
                 }
-                if address == stranger { Err(Miss::refused(Refusal::WrongCluster, String::new())) } else { Ok(address) }
+                if address == foreign {
+                    Err(AttemptError::refused(Refusal::WrongCluster, String::new()))
+                } else {
+                    Ok(address)
+                }
             }
         };
-        let mut misses = Vec::new();
-        let opened = block_on(Attempts::new(Runtime::Threads).first(&addresses, attempt, || {}, &mut misses));
+        let mut errors = Vec::new();
+        let opened = block_on(DialRace::new(Runtime::Threads).first(&addresses, attempt, || {}, &mut errors));
         drop(release);
         assert_eq!(opened, Some(addresses[2]));
-        assert_eq!(Vec::from_iter(misses.iter().map(|(address, _)| *address)), [stranger]);
+        assert_eq!(Vec::from_iter(errors.iter().map(|(address, _)| *address)), [foreign]);
     }
 }

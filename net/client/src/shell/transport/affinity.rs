@@ -1,6 +1,6 @@
 //! The cluster of a gateway without a node. That opens connections all its life, and each would choose for itself.
 //!
-//! `Options` cannot carry this, so connections find it by their addresses, as they find an `OwnNode`.
+//! `Options` cannot carry this, so connections find it by their addresses, as they find an `InProcessNode`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -10,25 +10,25 @@ use proto::ids::ClusterId;
 use crate::session::SessionFailure;
 use crate::shell::transport::options::Options;
 
-static ALL: Mutex<Vec<Weak<Affinity>>> = Mutex::new(Vec::new());
+static ALL: Mutex<Vec<Weak<ClusterAffinity>>> = Mutex::new(Vec::new());
 
 /// The first cluster that knew a receiver, until another one has all its addresses. Only for Heliograph's own crates.
 #[doc(hidden)]
 #[derive(Debug)]
-pub struct Affinity {
+pub struct ClusterAffinity {
     nodes: BTreeSet<String>,
     cluster: Mutex<ClusterId>,
 }
 
-impl Affinity {
+impl ClusterAffinity {
     /// Until it is dropped, it hears of all connections to these addresses. `None` if they leave no choice.
-    pub fn begin(options: &Options) -> Option<Arc<Affinity>> {
-        if !options.leaves_a_choice() {
+    pub fn begin(options: &Options) -> Option<Arc<ClusterAffinity>> {
+        if !options.is_cluster_ambiguous() {
             return None;
         }
-        Affinity::of(options).or_else(|| {
+        ClusterAffinity::find(options).or_else(|| {
             let nodes = options.nodes.iter().cloned().collect();
-            let affinity = Arc::new(Affinity { nodes, cluster: Mutex::new(ClusterId::UNKNOWN) });
+            let affinity = Arc::new(ClusterAffinity { nodes, cluster: Mutex::new(ClusterId::UNKNOWN) });
             let mut all = lock(&ALL);
             all.retain(|other| other.strong_count() > 0);
             all.push(Arc::downgrade(&affinity));
@@ -41,8 +41,8 @@ impl Affinity {
         *lock(&self.cluster)
     }
 
-    pub(in crate::shell) fn of(options: &Options) -> Option<Arc<Affinity>> {
-        let is_same = |affinity: &Arc<Affinity>| affinity.nodes.iter().eq(BTreeSet::from_iter(&options.nodes));
+    pub(in crate::shell) fn find(options: &Options) -> Option<Arc<ClusterAffinity>> {
+        let is_same = |affinity: &Arc<ClusterAffinity>| affinity.nodes.iter().eq(BTreeSet::from_iter(&options.nodes));
         lock(&ALL).iter().filter_map(Weak::upgrade).find(is_same)
     }
 

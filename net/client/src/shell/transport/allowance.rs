@@ -8,15 +8,15 @@ const STEP: Duration = Duration::from_micros(1_000_000 / RATE_STEPS);
 
 /// Gives out bytes step by step. An idle socket saves up two steps at most.
 #[derive(Debug)]
-pub(in crate::shell) struct Allowance {
+pub(in crate::shell) struct RateLimiter {
     step_bytes: u64,
     left: u64,
     next_step: Instant,
 }
 
-impl Allowance {
-    pub fn new(bytes_per_second: u64, now: Instant) -> Allowance {
-        Allowance { step_bytes: bytes_per_second.max(RATE_MIN) / RATE_STEPS, left: 0, next_step: now }
+impl RateLimiter {
+    pub fn new(bytes_per_second: u64, now: Instant) -> RateLimiter {
+        RateLimiter { step_bytes: bytes_per_second.max(RATE_MIN) / RATE_STEPS, left: 0, next_step: now }
     }
 
     /// The bytes that may be sent.
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn rate_is_kept_by_a_writer_that_is_late_and_after_a_long_pause() {
         let start = Instant::now();
-        let mut allowance = Allowance::new(100_000, start);
+        let mut allowance = RateLimiter::new(100_000, start);
         for second in [0, 3600] {
             let mut sent = 0;
             for ms in (0..1000).step_by(7) {

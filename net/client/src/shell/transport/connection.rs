@@ -4,7 +4,7 @@
 //! write, or one to a few reads straight into the buffer that the caller gets; each byte is read once for its CRC-32.
 //!
 //! A session must keep listening while a slow line takes its bytes. So `queue` and `push` wait only briefly, and keep the rest as a
-//! backlog. What has arrived of a body when the connection ends can be continued on the next one (`Cut`).
+//! backlog. What has arrived of a body when the connection ends can be continued on the next one (`PartialBody`).
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -13,9 +13,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
-use proto::client::{ClientReply, ClientRequest, Target};
-use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request, encode_kept};
-use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept, Kind};
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::codec::{Encoder, decode_body_prefix, decode_client_reply, encode_body_prefix, encode_client_request};
+use proto::frame::{BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, FrameKind, FrameLimits};
 use proto::ids::ClusterId;
 use proto::versions::Version;
 use rustix::event::PollFlags;
@@ -26,54 +26,56 @@ use crate::limits::{
     WRITE_WAIT_US_MAX,
 };
 use crate::session::{ConnectFailure, Welcome};
-use crate::shell::transport::addresses::{Attempts, Miss, Report, Reporter, in_order, verdict};
+use crate::shell::transport::addresses::{
+    AttemptError, DialRace, DialReport, DialReporter, combine_failures, in_order,
+};
 use crate::shell::transport::options::random_u64;
-use crate::shell::transport::own_node::OwnNode;
+use crate::shell::transport::own_node::InProcessNode;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::socket::Socket;
+use crate::shell::transport::socket::NodeSocket;
 
 /// A connection after its handshake. After an error it cannot be used any more.
 pub struct Connection {
     pub(super) restored: u64, // as its welcome said
-    socket: Socket,
+    socket: NodeSocket,
     encoder: Encoder,
-    out: Vec<u8>,         // at most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit
-    out_sent: usize,      // of `out`
-    has_backlog: bool,    // the socket had no room for the rest of `out`
-    omit: Option<Kept>,   // the node has the beginning of a body that is still to be sent
-    cut: Option<Cut>,     // the node was told of it
-    is_moving: bool,      // see `has_moved`
-    body_bytes: u64,      // received since `take_body_bytes`
-    ahead: Vec<u8>,       // received; at most READ_BUFFER_BYTES more than one header and meta
-    used: usize,          // of `ahead`
-    begun: Option<Begun>, // the frame whose body is arriving
+    out: Vec<u8>,             // at most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit
+    out_sent: usize,          // of `out`
+    has_backlog: bool,        // the socket had no room for the rest of `out`
+    omit: Option<BodyPrefix>, // the node has the beginning of a body that is still to be sent
+    cut: Option<PartialBody>, // the node was told of it
+    is_moving: bool,          // see `has_moved`
+    body_bytes: u64,          // received since `take_body_bytes`
+    ahead: Vec<u8>,           // received; at most READ_BUFFER_BYTES more than one header and meta
+    used: usize,              // of `ahead`
+    begun: Option<IncomingFrame>, // the frame whose body is arriving
 }
 
 /// The beginning of a body that was cut off.
 #[derive(Debug)]
-pub(in crate::shell) struct Cut {
-    kept: Kept,
-    body: Vec<u8>, // as in `Begun`
+pub(in crate::shell) struct PartialBody {
+    kept: BodyPrefix,
+    body: Vec<u8>, // as in `IncomingFrame`
 }
 
-struct Begun {
+struct IncomingFrame {
     header: FrameHeader,
     reply: ClientReply,
     body: Vec<u8>, // its capacity is its full length, so that a read ends with the frame
 }
 
-type Opened = (Connection, Welcome);
+type OpenedConnection = (Connection, Welcome);
 
 /// How to open a connection.
 #[derive(Clone, Debug)]
-pub(in crate::shell) struct Dial {
+pub(in crate::shell) struct Dialer {
     runtime: Runtime,
     key: Option<KeySource>,
-    target: Target,
+    target: CoreSelector,
     cluster: ClusterId,
     timeout: Duration, // of each step
     /// Which address of a name is tried first. By default, all connections of a process begin at the same one.
-    pub turn: u64,
+    pub rotation: u64,
 }
 
 /// What happens while a connection is opened.
@@ -81,59 +83,65 @@ pub(in crate::shell) enum DialEvent {
     /// A round trip is done, and it was not the last.
     Step,
     /// This address has refused the client for this reason, as another cluster would.
-    Stranger(String, String),
+    ForeignNode(String, String),
 }
 
-impl Dial {
+impl Dialer {
     pub fn new(
         runtime: Runtime,
         key: Option<KeySource>,
-        target: Target,
+        target: CoreSelector,
         cluster: ClusterId,
         timeout: Duration,
-    ) -> Dial {
-        static TURN: LazyLock<u64> = LazyLock::new(random_u64);
-        Dial { runtime, key, target, cluster, timeout, turn: *TURN }
+    ) -> Dialer {
+        static ROTATION: LazyLock<u64> = LazyLock::new(random_u64);
+        Dialer { runtime, key, target, cluster, timeout, rotation: *ROTATION }
     }
 
     /// Opens a connection to "host:port", at any address of that host.
-    pub async fn open(&self, address: &str, tell: impl Fn(DialEvent) + Sync) -> Result<Opened, ConnectFailure> {
-        let credentials = self.credentials().await.map_err(|miss| miss.failure)?;
-        let alone = |miss: Miss| {
-            if miss.is_stranger {
-                tell(DialEvent::Stranger(address.to_owned(), miss.text().to_owned()));
+    pub async fn open(
+        &self,
+        address: &str,
+        on_event: impl Fn(DialEvent) + Sync,
+    ) -> Result<OpenedConnection, ConnectFailure> {
+        let credentials = self.credentials().await.map_err(|error| error.failure)?;
+        let alone = |error: AttemptError| {
+            if error.is_foreign {
+                on_event(DialEvent::ForeignNode(address.to_owned(), error.text().to_owned()));
             }
-            miss.failure
+            error.failure
         };
         let needs_tls = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_some());
-        if !needs_tls && let Some(stream) = OwnNode::dial(address) {
-            let stream = self.runtime.adopt(stream.into()).map_err(|error| Miss::unreachable(error).failure)?;
-            return Connection::greet(Socket::as_it_is(stream), self, credentials.as_deref()).await.map_err(alone);
+        if !needs_tls && let Some(stream) = InProcessNode::dial(address) {
+            let stream = self.runtime.adopt(stream.into()).map_err(|error| AttemptError::unreachable(error).failure)?;
+            return Connection::handshake(NodeSocket::from_nonblocking(stream), self, credentials.as_deref())
+                .await
+                .map_err(alone);
         }
-        let found = self.runtime.resolve(address).await.map_err(|error| Miss::unreachable(error).failure)?;
-        let addresses = in_order(found, self.turn);
+        let found = self.runtime.resolve(address).await.map_err(|error| AttemptError::unreachable(error).failure)?;
+        let addresses = in_order(found, self.rotation);
         if let [only] = addresses[..] {
-            return self.open_at(only, credentials.as_deref(), |_| tell(DialEvent::Step)).await.map_err(alone);
+            return self.open_at(only, credentials.as_deref(), |_| on_event(DialEvent::Step)).await.map_err(alone);
         }
-        let attempt = |address, reporter: Reporter<Opened>| {
+        let attempt = |address, reporter: DialReporter<OpenedConnection>| {
             let dial = self.clone();
             let credentials = credentials.clone();
-            async move { dial.open_at(address, credentials.as_deref(), |step| reporter.tell(Report::Step(step))).await }
+            async move { dial.open_at(address, credentials.as_deref(), |step| reporter.send(DialReport::Step(step))).await }
         };
-        let mut misses = Vec::new();
-        let attempts = Attempts::new(self.runtime);
-        let opened = Box::pin(attempts.first(&addresses, attempt, || tell(DialEvent::Step), &mut misses)).await;
-        for (address, miss) in misses.iter().filter(|(_, miss)| miss.is_stranger) {
-            tell(DialEvent::Stranger(address.to_string(), miss.text().to_owned()));
+        let mut errors = Vec::new();
+        let attempts = DialRace::new(self.runtime);
+        let opened = Box::pin(attempts.first(&addresses, attempt, || on_event(DialEvent::Step), &mut errors)).await;
+        for (address, error) in errors.iter().filter(|(_, error)| error.is_foreign) {
+            on_event(DialEvent::ForeignNode(address.to_string(), error.text().to_owned()));
         }
-        opened.ok_or_else(|| verdict(&addresses, &misses, self.cluster != ClusterId::UNKNOWN))
+        opened.ok_or_else(|| combine_failures(&addresses, &errors, self.cluster != ClusterId::UNKNOWN))
     }
 
     /// Reads the key file, which may have been replaced since the last connection.
-    pub async fn credentials(&self) -> Result<Option<Arc<Credentials>>, Miss> {
+    pub async fn credentials(&self) -> Result<Option<Arc<Credentials>>, AttemptError> {
         let Some(key) = self.key.clone() else { return Ok(None) };
         let is_file = matches!(key, KeySource::File(_));
-        let load = move || key.load().map_err(|error| Miss::unreachable(format!("{key}: {error}")));
+        let load = move || key.load().map_err(|error| AttemptError::unreachable(format!("{key}: {error}")));
         Ok(Some(self.runtime.offload(is_file, load).await?.into()))
     }
 
@@ -143,19 +151,19 @@ impl Dial {
         address: SocketAddr,
         credentials: Option<&Credentials>,
         on_step: impl Fn(u32),
-    ) -> Result<Opened, Miss> {
-        let stream = self.runtime.dial(address, self.timeout).await.map_err(Miss::unreachable)?;
+    ) -> Result<OpenedConnection, AttemptError> {
+        let stream = self.runtime.dial(address, self.timeout).await.map_err(AttemptError::unreachable)?;
         on_step(1);
-        let mut socket = Socket::new(stream).map_err(Miss::unreachable)?;
+        let mut socket = NodeSocket::new(stream).map_err(AttemptError::unreachable)?;
         if let Some(credentials) = credentials {
-            let failed = |error: io::Error| Miss {
-                is_stranger: error.kind() == ErrorKind::InvalidData,
-                ..Miss::unreachable(error)
+            let failed = |error: io::Error| AttemptError {
+                is_foreign: error.kind() == ErrorKind::InvalidData,
+                ..AttemptError::unreachable(error)
             };
             socket.encrypt(credentials, self.timeout).await.map_err(failed)?;
             on_step(2);
         }
-        Connection::greet(socket, self, credentials).await
+        Connection::handshake(socket, self, credentials).await
     }
 }
 
@@ -171,39 +179,43 @@ impl Connection {
     pub fn open(
         address: &str,
         key: Option<&KeySource>,
-        target: Target,
+        target: CoreSelector,
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<(Connection, Welcome), ConnectFailure> {
-        block_on(Dial::new(Runtime::Threads, key.cloned(), target, cluster, timeout).open(address, |_| {}))
+        block_on(Dialer::new(Runtime::Threads, key.cloned(), target, cluster, timeout).open(address, |_| {}))
     }
 
     /// Says hello, and reads the answer.
-    async fn greet(socket: Socket, dial: &Dial, credentials: Option<&Credentials>) -> Result<Opened, Miss> {
+    async fn handshake(
+        socket: NodeSocket,
+        dial: &Dialer,
+        credentials: Option<&Credentials>,
+    ) -> Result<OpenedConnection, AttemptError> {
         let mut connection = Connection::over(socket);
         let hello = ClientRequest::Hello {
             version_min: Version::BASE.0,
-            version_max: Version::OWN.0,
+            version_max: Version::CURRENT.0,
             cluster: dial.cluster,
             target: dial.target.clone(),
             credentials: credentials.map_or_else(Vec::new, |credentials| credentials.token().to_vec()),
         };
-        connection.queue(&hello, &[]).and_then(|()| connection.push()).map_err(Miss::unreachable)?;
-        let reply = connection.next(&mut Vec::new(), Some(dial.timeout)).await.map_err(Miss::unreachable)?;
+        connection.queue(&hello, &[]).and_then(|()| connection.push()).map_err(AttemptError::unreachable)?;
+        let reply = connection.next(&mut Vec::new(), Some(dial.timeout)).await.map_err(AttemptError::unreachable)?;
         let Some(reply) = reply else {
-            return Err(Miss::unreachable("connected, but no answer to the handshake"));
+            return Err(AttemptError::unreachable("connected, but no answer to the handshake"));
         };
         if let ClientReply::Welcome { restored, .. } = reply {
             connection.restored = restored;
         }
         match Welcome::from_reply(reply).map_err(|other| *other) {
             Ok(welcome) => Ok((connection, welcome)),
-            Err(ClientReply::Failure { refusal, text, .. }) => Err(Miss::refused(refusal, text)),
-            Err(_) => Err(Miss::unreachable("unexpected answer to the handshake")),
+            Err(ClientReply::Failure { refusal, text, .. }) => Err(AttemptError::refused(refusal, text)),
+            Err(_) => Err(AttemptError::unreachable("unexpected answer to the handshake")),
         }
     }
 
-    fn over(socket: Socket) -> Connection {
+    fn over(socket: NodeSocket) -> Connection {
         Connection {
             socket,
             encoder: Encoder::new(),
@@ -287,18 +299,19 @@ impl Connection {
     }
 
     /// Tells the node what it need not send again.
-    pub(in crate::shell) fn offer(&mut self, cut: Cut) {
-        encode_kept(&mut self.encoder, cut.kept, &mut self.out);
+    pub(in crate::shell) fn offer(&mut self, cut: PartialBody) {
+        encode_body_prefix(&mut self.encoder, cut.kept, &mut self.out);
         self.cut = Some(cut);
     }
 
     /// Ends the connection. Returns what the next one can continue.
-    pub(in crate::shell) fn close(self) -> Option<Cut> {
+    pub(in crate::shell) fn close(self) -> Option<PartialBody> {
         if self.has_backlog {
             self.socket.discard_unsent();
         }
-        let begun =
-            self.begun.and_then(|Begun { header, body, .. }| Some(Cut { kept: header.kept(body.len())?, body }));
+        let begun = self.begun.and_then(|IncomingFrame { header, body, .. }| {
+            Some(PartialBody { kept: header.body_prefix(body.len())?, body })
+        });
         begun.or(self.cut)
     }
 
@@ -354,7 +367,7 @@ impl Connection {
                 return Ok(None);
             }
         }
-        let Begun { header, body, .. } = self.begun.as_mut().expect("the loop ends with one");
+        let IncomingFrame { header, body, .. } = self.begun.as_mut().expect("the loop ends with one");
         while body.len() < header.body_bytes() {
             let filled = body.len();
             if !self.socket.read_now(body)? {
@@ -362,7 +375,7 @@ impl Connection {
             }
             self.body_bytes += (body.len() - filled) as u64;
         }
-        let Begun { header, reply, body } = self.begun.take().expect("it was there above");
+        let IncomingFrame { header, reply, body } = self.begun.take().expect("it was there above");
         if !body.is_empty() {
             header.check_body(&body).map_err(invalid)?;
         }
@@ -403,15 +416,15 @@ impl Connection {
         let header = FrameHeader::parse(header, FrameLimits::CLIENT_REPLY).map_err(invalid)?;
         let Some((meta, rest)) = rest.split_at_checked(header.meta_bytes()) else { return Ok(false) };
         self.used += FRAME_HEADER_BYTES + meta.len();
-        if header.kind() == Kind::LinkKept {
-            self.omit = Some(decode_kept(&header, meta).map_err(invalid)?);
+        if header.kind() == FrameKind::LinkKept {
+            self.omit = Some(decode_body_prefix(&header, meta).map_err(invalid)?);
             return Ok(true);
         }
         let reply = decode_client_reply(&header, meta).map_err(invalid)?;
         let mut body = match header.omitted() {
             None => Vec::with_capacity(header.body_bytes()),
             Some(kept) => {
-                self.cut.take_if(|cut| cut.kept == kept).ok_or_else(|| invalid(header.omits_too_much()))?.body
+                self.cut.take_if(|cut| cut.kept == kept).ok_or_else(|| invalid(header.omission_error()))?.body
             }
         };
         assert_eq!(body.capacity(), header.body_bytes(), "a read must end with the frame");
@@ -419,7 +432,7 @@ impl Connection {
         body.extend_from_slice(&rest[..ahead]);
         self.used += ahead;
         self.body_bytes += ahead as u64;
-        self.begun = Some(Begun { header, reply, body });
+        self.begun = Some(IncomingFrame { header, reply, body });
         Ok(true)
     }
 
@@ -457,7 +470,7 @@ impl Connection {
             let now = Instant::now();
             match until.get_or_insert(now + wait).saturating_duration_since(now) {
                 Duration::ZERO => break false,
-                left => self.socket.wait_for_room(left)?,
+                left => self.socket.wait_writable(left)?,
             }
         };
         // A socket with room takes bytes even if the node is dead.
@@ -496,7 +509,7 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (node, _) = listener.accept().unwrap();
         node.set_nodelay(true).unwrap();
-        (Connection::over(Socket::new(crate::shell::transport::runtime::Tcp::Std(stream)).unwrap()), node)
+        (Connection::over(NodeSocket::new(crate::shell::transport::runtime::Tcp::Std(stream)).unwrap()), node)
     }
 
     fn frame(body: &[u8]) -> Vec<u8> {

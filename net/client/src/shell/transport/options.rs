@@ -81,7 +81,7 @@ impl Options {
     }
 
     /// Puts a random node first, so that clients with the same list do not all move their images through one node.
-    pub(crate) fn spread(&mut self) {
+    pub(crate) fn rotate_nodes(&mut self) {
         if self.routing != Routing::Home || self.nodes.len() < 2 {
             return;
         }
@@ -94,7 +94,7 @@ impl Options {
     }
 
     /// Whether its addresses may lead to several clusters, of which it has not named one.
-    pub(crate) fn leaves_a_choice(&self) -> bool {
+    pub(crate) fn is_cluster_ambiguous(&self) -> bool {
         let is_one_node = matches!(&self.nodes[..], [only] if only.parse::<SocketAddr>().is_ok());
         self.cluster == ClusterId::UNKNOWN && !is_one_node
     }
@@ -145,7 +145,7 @@ mod tests {
     fn check_first(nodes: &[&str], routing: Routing, expected: &[&str]) {
         let first = |_| {
             let mut options = Options { routing, ..Options::new(nodes.to_vec()) };
-            options.spread();
+            options.rotate_nodes();
             options.nodes.remove(0)
         };
         assert_eq!(Vec::from_iter((0..200).map(first).collect::<BTreeSet<_>>()), expected);

@@ -6,26 +6,26 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use proto::counts::Counts;
+use proto::counts::NodeCounters;
 use proto::error::Refusal;
 
-static OWN: Mutex<Weak<OwnNode>> = Mutex::new(Weak::new());
+static OWN: Mutex<Weak<InProcessNode>> = Mutex::new(Weak::new());
 
 /// A node in this process. Only for Heliograph's own crates: no part of the library's interface.
 #[doc(hidden)]
-pub struct OwnNode {
+pub struct InProcessNode {
     addresses: Vec<String>,
     dial: Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
-    counts: Mutex<Counts>, // only of refusals
+    counts: Mutex<NodeCounters>, // only of refusals
 }
 
-impl OwnNode {
+impl InProcessNode {
     /// Until the result is dropped, `dial` makes the non-blocking sockets for connections to these addresses.
     pub fn announce(
         addresses: Vec<String>,
         dial: impl Fn() -> io::Result<UnixStream> + Send + Sync + 'static,
-    ) -> Arc<OwnNode> {
-        let node = Arc::new(OwnNode { addresses, dial: Box::new(dial), counts: Mutex::default() });
+    ) -> Arc<InProcessNode> {
+        let node = Arc::new(InProcessNode { addresses, dial: Box::new(dial), counts: Mutex::default() });
         *OWN.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&node);
         node
     }
@@ -33,7 +33,7 @@ impl OwnNode {
     /// The gateway has refused a sender. The node in this process, if there is one, reports that with its own refusals.
     pub fn count_refusal(refusal: Refusal) {
         let Some(node) = OWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return };
-        node.counts.lock().unwrap_or_else(PoisonError::into_inner).refuse(refusal, 1);
+        node.counts.lock().unwrap_or_else(PoisonError::into_inner).count_refusals(refusal, 1);
     }
 
     /// Those since the last call.

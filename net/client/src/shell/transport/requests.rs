@@ -10,16 +10,16 @@ use proto::inboxes::{InboxRequest, PlacedImage};
 use proto::limits::RECEIVERS_MAX;
 
 use crate::error::ClientError;
-use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
-use crate::session::{Action, Key, LinkInput, SessionFailure};
-use crate::shell::transport::affinity::Affinity;
+use crate::request::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
+use crate::session::{ConnectionInput, RequestKey, SessionAction, SessionFailure};
+use crate::shell::transport::affinity::ClusterAffinity;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::wire::{Told, Wire};
+use crate::shell::transport::wire::{ConnectionDriver, DriverInput};
 
 /// How a request ended, and what its connection knows.
 #[derive(Debug)]
-pub(in crate::shell) struct Reply {
+pub(in crate::shell) struct RpcCompletion {
     event: RequestEvent,
     pub body: Vec<u8>,
     pub placed: Option<Box<PlacedImage>>, // whose bytes those are
@@ -28,7 +28,7 @@ pub(in crate::shell) struct Reply {
     pub connections: u64, // that were made so far
 }
 
-impl Reply {
+impl RpcCompletion {
     pub fn is_unknown_receiver(&self) -> bool {
         matches!(self.event, RequestEvent::Refused { refusal: Refusal::UnknownReceiver, .. })
     }
@@ -41,12 +41,12 @@ impl Reply {
         matches!(self.event, RequestEvent::Answered { .. })
     }
 
-    pub fn into_answer(self, what: &'static str, deadline: Option<Duration>) -> Result<Answer, ClientError> {
+    pub fn into_answer(self, what: &'static str, deadline: Option<Duration>) -> Result<RpcReply, ClientError> {
         match self.event {
             RequestEvent::Answered { answer, .. } => Ok(answer),
             RequestEvent::Refused { refusal, text, .. } => Err(ClientError::Refused { refusal, text }),
-            RequestEvent::GaveUp { troubles, .. } => {
-                Err(ClientError::TimedOut { what, seconds: deadline.unwrap_or_default().as_secs(), troubles })
+            RequestEvent::GaveUp { last_errors, .. } => {
+                Err(ClientError::TimedOut { what, seconds: deadline.unwrap_or_default().as_secs(), last_errors })
             }
             RequestEvent::Failed(failure) => Err(ClientError::Session(failure)),
         }
@@ -55,69 +55,69 @@ impl Reply {
 
 /// The I/O driver of a `RequestSession`. `C` is what other tasks tell it.
 #[derive(Debug)]
-pub(in crate::shell) struct Requests<C> {
-    pub wire: Wire<C>,
+pub(in crate::shell) struct RequestDriver<C> {
+    pub io: ConnectionDriver<C>,
     pub session: RequestSession,
-    pub replies: Vec<(Key, Reply)>,
+    pub replies: Vec<(RequestKey, RpcCompletion)>,
     pub failure: Option<SessionFailure>,
-    key_last: Key,
-    affinity: Option<Arc<Affinity>>,
-    naming: Option<Key>, // the last question that names a receiver
-    actions: Vec<Action<RequestEvent>>,
+    key_last: RequestKey,
+    affinity: Option<Arc<ClusterAffinity>>,
+    naming: Option<RequestKey>, // the last question that names a receiver
+    actions: Vec<SessionAction<RequestEvent>>,
     connections: u64,
 }
 
-impl<C: Send + 'static> Requests<C> {
-    pub fn new(runtime: Runtime, options: Options) -> Result<Requests<C>, ClientError> {
-        Ok(Requests {
+impl<C: Send + 'static> RequestDriver<C> {
+    pub fn new(runtime: Runtime, options: Options) -> Result<RequestDriver<C>, ClientError> {
+        Ok(RequestDriver {
             session: RequestSession::new(options.session()?),
-            affinity: Affinity::of(&options),
+            affinity: ClusterAffinity::find(&options),
             naming: None,
-            wire: Wire::new(runtime, options.key),
+            io: ConnectionDriver::new(runtime, options.key),
             replies: Vec::new(),
             failure: None,
-            key_last: Key(0),
+            key_last: RequestKey(0),
             actions: Vec::new(),
             connections: 0,
         })
     }
 
     /// For a client that has the connection for itself.
-    pub async fn ask(&mut self, question: Question) -> Reply {
-        self.ask_all([question]).await.pop().expect("each question has a reply")
+    pub async fn ask(&mut self, rpc: Rpc) -> RpcCompletion {
+        self.ask_all([rpc]).await.pop().expect("each question has a reply")
     }
 
     /// The same for several at once. The replies are in their order.
-    pub async fn ask_all(&mut self, questions: impl IntoIterator<Item = Question>) -> Vec<Reply> {
+    pub async fn ask_all(&mut self, rpcs: impl IntoIterator<Item = Rpc>) -> Vec<RpcCompletion> {
         // The last call may have been cancelled.
         self.session.forget(|_| true);
         self.replies.clear();
         // What happened to the connection since then comes first: a question must not go to a link that ended.
-        while let Some(told) = self.wire.listen_now() {
-            self.on_told(Some(told));
+        while let Some(driver_input) = self.io.listen_now() {
+            self.on_driver_input(Some(driver_input));
         }
         let mut count = 0;
-        for question in questions {
-            self.begin(question);
+        for rpc in rpcs {
+            self.begin(rpc);
             count += 1;
         }
         loop {
-            self.wire.flush();
+            self.io.flush();
             if self.replies.len() >= count {
                 self.replies.sort_by_key(|(key, _)| *key);
                 return self.replies.drain(..).map(|(_, reply)| reply).collect();
             }
-            let told = self.wire.listen(self.session.wake_at(), None).await;
-            self.on_told(told);
+            let driver_input = self.io.listen(self.session.wake_at(), None).await;
+            self.on_driver_input(driver_input);
         }
     }
 
     /// Whether the cluster knows all these receivers. Another refusal is an error, unless one of them is unknown.
     pub async fn knows_all(&mut self, receivers: &[String], deadline: Option<Duration>) -> Result<bool, ClientError> {
-        let question = |name: &String| Question::Drop(InboxRequest::LookUp(name).into());
-        let questions: Vec<Question> = receivers.iter().take(RECEIVERS_MAX).map(question).collect();
-        let replies = self.ask_all(questions).await;
-        if replies.iter().any(Reply::is_unknown_receiver) {
+        let rpc = |name: &String| Rpc::Drop(InboxRequest::LookUp(name).into());
+        let rpcs: Vec<Rpc> = receivers.iter().take(RECEIVERS_MAX).map(rpc).collect();
+        let replies = self.ask_all(rpcs).await;
+        if replies.iter().any(RpcCompletion::is_unknown_receiver) {
             return Ok(false);
         }
         for reply in replies {
@@ -127,13 +127,13 @@ impl<C: Send + 'static> Requests<C> {
     }
 
     /// Its reply appears in `replies` under the returned key.
-    pub fn begin(&mut self, question: Question) -> Key {
+    pub fn begin(&mut self, rpc: Rpc) -> RequestKey {
         self.key_last.0 += 1;
-        if question.receiver().is_some() {
+        if rpc.receiver().is_some() {
             self.naming = Some(self.key_last);
         }
-        self.step(RequestInput::Ask { key: self.key_last, question });
-        if self.key_last == Key(1) {
+        self.step(RequestInput::Ask { key: self.key_last, rpc });
+        if self.key_last == RequestKey(1) {
             self.step(RequestInput::Start);
         }
         self.key_last
@@ -142,24 +142,24 @@ impl<C: Send + 'static> Requests<C> {
     /// All requests go to this cluster from now on.
     pub fn move_to(&mut self, cluster: ClusterId) {
         if self.failure.is_none() {
-            self.session.move_to(self.wire.now_us(), cluster, &mut self.actions);
+            self.session.move_to(self.io.now_us(), cluster, &mut self.actions);
             self.step(RequestInput::Tick);
         }
     }
 
     /// Handles what `Wire::listen` returned, unless it is a command.
-    pub fn on_told(&mut self, told: Option<Told<C>>) -> Option<C> {
-        match told {
+    pub fn on_driver_input(&mut self, driver_input: Option<DriverInput<C>>) -> Option<C> {
+        match driver_input {
             None => self.step(RequestInput::Tick),
-            Some(Told::Command(command)) => return Some(command),
-            Some(Told::Link(input)) => {
-                self.connections += u64::from(matches!(input, LinkInput::Connected { .. }));
-                self.step(RequestInput::Link(input));
+            Some(DriverInput::Command(command)) => return Some(command),
+            Some(DriverInput::Connection(input)) => {
+                self.connections += u64::from(matches!(input, ConnectionInput::Connected { .. }));
+                self.step(RequestInput::Connection(input));
             }
-            Some(Told::Frame { link, mut reply, body, facts }) => {
+            Some(DriverInput::Frame { id: connection, mut reply, body, facts }) => {
                 let placed = if let ClientReply::Peeked { placed, .. } = &mut reply { placed.take() } else { None };
                 let first = self.replies.len();
-                self.step(RequestInput::Link(LinkInput::Reply { link, reply, body: facts }));
+                self.step(RequestInput::Connection(ConnectionInput::Reply { connection, reply, body: facts }));
                 // If the frame is an answer, that is the first event of its step.
                 if let Some((_, answer)) = self.replies.get_mut(first) {
                     answer.body = body;
@@ -171,18 +171,19 @@ impl<C: Send + 'static> Requests<C> {
     }
 
     fn step(&mut self, input: RequestInput) {
-        self.session.step(self.wire.now_us(), input, &mut self.actions);
+        self.session.step(self.io.now_us(), input, &mut self.actions);
         // `Failed` comes last, but the requests that end before it report its reason.
         for action in &self.actions {
-            if let Action::Event(RequestEvent::Failed(failure)) = action {
+            if let SessionAction::Event(RequestEvent::Failed(failure)) = action {
                 self.failure = Some(failure.clone());
                 self.affinity.iter().for_each(|affinity| affinity.on_failure(self.session.cluster(), failure));
-            } else if matches!(action, Action::Event(RequestEvent::Answered { key, .. }) if Some(*key) == self.naming) {
+            } else if matches!(action, SessionAction::Event(RequestEvent::Answered { key, .. }) if Some(*key) == self.naming)
+            {
                 self.affinity.iter().for_each(|affinity| affinity.on_known_receiver(self.session.cluster()));
             }
         }
-        let restored = self.wire.restored;
-        for event in self.actions.drain(..).filter_map(|action| self.wire.carry_out(action)) {
+        let restored = self.io.restored;
+        for event in self.actions.drain(..).filter_map(|action| self.io.execute(action)) {
             let (RequestEvent::Answered { key, .. }
             | RequestEvent::Refused { key, .. }
             | RequestEvent::GaveUp { key, .. }) = event
@@ -193,7 +194,14 @@ impl<C: Send + 'static> Requests<C> {
             let cluster = self.session.cluster();
             self.replies.push((
                 key,
-                Reply { event, body: Vec::new(), placed: None, cluster, restored, connections: self.connections },
+                RpcCompletion {
+                    event,
+                    body: Vec::new(),
+                    placed: None,
+                    cluster,
+                    restored,
+                    connections: self.connections,
+                },
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! A socket, encrypted if its client has a key. Only the handshake, `wait` and `wait_for_room` wait.
+//! A socket, encrypted if its client has a key. Only the handshake, `wait` and `wait_writable` wait.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -11,33 +11,33 @@ use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
 use rustix::net::{RecvFlags, SendFlags, Shutdown, recv, send, shutdown};
 use rustls::pki_types::ServerName;
 
-use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
+use proto::tunnel::{ANY_NODE, HandshakeState, TlsConnection};
 
 use crate::credentials::{Credentials, KeyError};
 use crate::limits::{ENCRYPTED_BYTES_MAX, SENT_PIECE_BYTES};
-use crate::shell::transport::allowance::Allowance;
+use crate::shell::transport::allowance::RateLimiter;
 use crate::shell::transport::runtime::Tcp;
 
 /// A non-blocking TCP connection to a node, with TLS if the client has a key.
-pub(crate) struct Socket {
+pub(crate) struct NodeSocket {
     tcp: Tcp,
-    tunnel: Option<Box<Tunnel>>,
+    tunnel: Option<Box<TlsConnection>>,
     received: u64,
     sent: u64,
-    allowance: Option<Allowance>,
+    limiter: Option<RateLimiter>,
 }
 
-impl Socket {
+impl NodeSocket {
     /// Without encryption.
-    pub(crate) fn new(tcp: Tcp) -> io::Result<Socket> {
+    pub(crate) fn new(tcp: Tcp) -> io::Result<NodeSocket> {
         ioctl_fionbio(&tcp, true)?;
         set_tcp_nodelay(&tcp, true)?;
-        Ok(Socket::as_it_is(tcp))
+        Ok(NodeSocket::from_nonblocking(tcp))
     }
 
     /// For a socket that is non-blocking, and needs no options.
-    pub(crate) fn as_it_is(tcp: Tcp) -> Socket {
-        Socket { tcp, tunnel: None, received: 0, sent: 0, allowance: None }
+    pub(crate) fn from_nonblocking(tcp: Tcp) -> NodeSocket {
+        NodeSocket { tcp, tunnel: None, received: 0, sent: 0, limiter: None }
     }
 
     /// Whether a thread drives it, and not a task.
@@ -47,30 +47,30 @@ impl Socket {
 
     /// From now on it has room for only so many bytes a second.
     pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
-        self.allowance = Some(Allowance::new(bytes_per_second, Instant::now()));
+        self.limiter = Some(RateLimiter::new(bytes_per_second, Instant::now()));
     }
 
     /// Whoever answers must be a node of the cluster that the key trusts. Each step may take `timeout`.
     pub(crate) async fn encrypt(&mut self, credentials: &Credentials, timeout: Duration) -> io::Result<()> {
         let refused = |error: KeyError| io::Error::new(ErrorKind::InvalidData, error);
         let name = ServerName::try_from(ANY_NODE).expect("a constant");
-        let mut tunnel = Tunnel::to(credentials.client_config().map_err(refused)?, name)?;
+        let mut tunnel = TlsConnection::client(credentials.client_config().map_err(refused)?, name)?;
         loop {
-            let awaits = tunnel.shake_hands();
+            let awaits = tunnel.handshake();
             // Also after an error: the node is told why.
             let sent = self.send_handshake(&mut tunnel, timeout).await;
             let awaits = awaits?;
             sent?;
             match awaits {
-                Awaits::Nothing => break,
-                Awaits::Sending => {}
-                Awaits::Receiving => {
-                    match self.when_ready(PollFlags::IN, timeout, |tcp| read(tcp, tunnel.room())).await? {
+                HandshakeState::Done => break,
+                HandshakeState::Sending => {}
+                HandshakeState::Receiving => {
+                    match self.when_ready(PollFlags::IN, timeout, |tcp| read(tcp, tunnel.receive_buffer())).await? {
                         0 => {
                             let text = "the node closed the connection instead of encrypting it: perhaps it has no keys. Then connect without yours";
                             return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
                         }
-                        received => tunnel.fill(received),
+                        received => tunnel.on_received(received),
                     }
                 }
             }
@@ -79,11 +79,11 @@ impl Socket {
         Ok(())
     }
 
-    async fn send_handshake(&self, tunnel: &mut Tunnel, timeout: Duration) -> io::Result<()> {
-        while !tunnel.to_send().is_empty() {
-            let bytes = tunnel.to_send();
+    async fn send_handshake(&self, tunnel: &mut TlsConnection, timeout: Duration) -> io::Result<()> {
+        while !tunnel.pending_output().is_empty() {
+            let bytes = tunnel.pending_output();
             let count = self.when_ready(PollFlags::OUT, timeout, |tcp| send(tcp, bytes, SendFlags::NOSIGNAL)).await?;
-            tunnel.sent(count);
+            tunnel.on_sent(count);
         }
         Ok(())
     }
@@ -118,11 +118,11 @@ impl Socket {
             if decrypt(tunnel, into)? {
                 return Ok(true);
             }
-            let count = received(recv(&self.tcp, tunnel.room(), RecvFlags::DONTWAIT))?;
+            let count = received(recv(&self.tcp, tunnel.receive_buffer(), RecvFlags::DONTWAIT))?;
             if count == 0 {
                 return Ok(false);
             }
-            tunnel.fill(count);
+            tunnel.on_received(count);
             self.received += count as u64;
         }
     }
@@ -139,7 +139,7 @@ impl Socket {
         if let Tcp::Tokio(stream) = &self.tcp {
             let (wanted, mut timeout) = self.within_rate(wanted, timeout);
             // If the rate stopped the last write, the socket has room already, and no event says so.
-            if self.allowance.is_some() && wanted.contains(PollFlags::OUT) {
+            if self.limiter.is_some() && wanted.contains(PollFlags::OUT) {
                 let step = Duration::from_millis(1000 / crate::limits::RATE_STEPS);
                 timeout = Some(timeout.map_or(step, |timeout| timeout.min(step)));
             }
@@ -153,14 +153,14 @@ impl Socket {
     }
 
     /// After `write_now` found no room: blocks until there is some, or `timeout` has passed. May return earlier.
-    pub(crate) fn wait_for_room(&self, timeout: Duration) -> io::Result<()> {
+    pub(crate) fn wait_writable(&self, timeout: Duration) -> io::Result<()> {
         self.poll(PollFlags::OUT, None, Some(timeout)).map(drop)
     }
 
     /// While the rate allows nothing, time makes room and the socket does not.
     fn within_rate(&self, wanted: PollFlags, timeout: Option<Duration>) -> (PollFlags, Option<Duration>) {
-        let allowance = self.allowance.as_ref().filter(|_| wanted.contains(PollFlags::OUT));
-        match allowance.and_then(|allowance| allowance.pause(Instant::now())) {
+        let limiter = self.limiter.as_ref().filter(|_| wanted.contains(PollFlags::OUT));
+        match limiter.and_then(|limiter| limiter.pause(Instant::now())) {
             Some(pause) => (wanted - PollFlags::OUT, Some(timeout.map_or(pause, |timeout| timeout.min(pause)))),
             None => (wanted, timeout),
         }
@@ -180,16 +180,16 @@ impl Socket {
 
     /// Takes some bytes of `head` and `tail`, or sends some that it took before. `None` if there is no room.
     pub(crate) fn write_now(&mut self, head: &[u8], tail: &[u8]) -> io::Result<Option<usize>> {
-        let room = self.allowance.as_mut().map_or(usize::MAX, |allowance| allowance.left(Instant::now()));
-        if room == 0 {
+        let budget = self.limiter.as_mut().map_or(usize::MAX, |limiter| limiter.left(Instant::now()));
+        if budget == 0 {
             return Ok(None);
         }
         let written = match &mut self.tunnel {
             None => {
-                let both = [first(head, room), first(tail, room.saturating_sub(head.len()))];
+                let both = [first(head, budget), first(tail, budget.saturating_sub(head.len()))];
                 writev(&self.tcp, &both.map(IoSlice::new)).map(|sent| (sent, sent))
             }
-            Some(tunnel) if tunnel.to_send().is_empty() => {
+            Some(tunnel) if tunnel.pending_output().is_empty() => {
                 let mut taken = 0;
                 for bytes in [head, tail] {
                     let now = bytes.len().min(SENT_PIECE_BYTES - taken);
@@ -198,15 +198,15 @@ impl Socket {
                 }
                 Ok((taken, 0))
             }
-            Some(tunnel) => send(&self.tcp, first(tunnel.to_send(), room), SendFlags::NOSIGNAL)
-                .inspect(|&sent| tunnel.sent(sent))
+            Some(tunnel) => send(&self.tcp, first(tunnel.pending_output(), budget), SendFlags::NOSIGNAL)
+                .inspect(|&sent| tunnel.on_sent(sent))
                 .map(|sent| (0, sent)),
         };
         match written {
             Ok((0, 0)) => Err(ErrorKind::WriteZero.into()),
             Ok((taken, sent)) => {
                 self.sent += sent as u64;
-                self.allowance.iter_mut().for_each(|allowance| allowance.spend(sent));
+                self.limiter.iter_mut().for_each(|limiter| limiter.spend(sent));
                 Ok(Some(taken))
             }
             Err(Errno::AGAIN | Errno::INTR) => Ok(None),
@@ -216,7 +216,7 @@ impl Socket {
 
     /// Whether it has taken bytes that are not sent yet.
     pub(crate) fn has_unsent(&self) -> bool {
-        self.tunnel.as_ref().is_some_and(|tunnel| !tunnel.to_send().is_empty())
+        self.tunnel.as_ref().is_some_and(|tunnel| !tunnel.pending_output().is_empty())
     }
 
     /// Bytes given to the kernel so far.
@@ -241,7 +241,7 @@ impl Socket {
     }
 }
 
-impl Drop for Socket {
+impl Drop for NodeSocket {
     /// Ends the connection even if a child process has a copy of the descriptor.
     fn drop(&mut self) {
         // Fails only if the other end was faster.
@@ -272,7 +272,7 @@ fn first(bytes: &[u8], count_max: usize) -> &[u8] {
 }
 
 /// Appends what the tunnel can decrypt to `into`, up to its capacity. False if that is nothing.
-fn decrypt(tunnel: &mut Tunnel, into: &mut Vec<u8>) -> io::Result<bool> {
+fn decrypt(tunnel: &mut TlsConnection, into: &mut Vec<u8>) -> io::Result<bool> {
     let filled = into.len();
     // Most replies are small, so zeroing all of the capacity would cost more than decrypting them.
     into.resize(into.capacity().min(filled + tunnel.readable_max().clamp(1, ENCRYPTED_BYTES_MAX)), 0);

@@ -10,14 +10,14 @@ use event_listener::{Event, EventListener};
 use proto::ids::{Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
 
-use super::shift::{EPOCH, Shift};
+use super::shift::{EPOCH, JobGuard};
 use crate::error::ClientError;
-use crate::limits::{RENEWAL_LOOK, WORKER_DEADLINE};
+use crate::limits::{RENEWAL_POLL_INTERVAL, WORKER_DEADLINE};
 use crate::shell::administration::client::AsyncClient;
 use crate::shell::administration::reading::read_small;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-use crate::worker::{Feed, Request, WorkerSession};
+use crate::worker::{PoolRequest, PrefetchAction, WorkerSession};
 
 /// Reads of this process besides the first of each feeder. A node lets a key wait for 16.
 static SPARE_READS: Semaphore = Semaphore::new(12);
@@ -25,18 +25,18 @@ static SPARE_READS: Semaphore = Semaphore::new(12);
 /// Dropping it ends the keeper and the feeder.
 #[derive(Debug)]
 pub(super) struct SharedSession {
-    shared: Arc<Shared>,
-    has_feeder: bool,
+    shared: Arc<WorkerShared>,
+    has_prefetcher: bool,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct WorkerShared {
     runtime: Runtime,
     options: Options,
     pool: InboxStatus,
-    state: Mutex<(WorkerSession, Option<Shift>)>,
+    state: Mutex<(WorkerSession, Option<JobGuard>)>,
     for_worker: Event,
-    for_feeder: Event,
+    for_prefetcher: Event,
     is_closed: AtomicBool,
 }
 
@@ -47,17 +47,17 @@ impl SharedSession {
         pool: &InboxStatus,
         session: WorkerSession,
     ) -> Result<SharedSession, ClientError> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WorkerShared {
             runtime,
             options: Options { deadline: Some(WORKER_DEADLINE), ..options.clone() },
             pool: pool.clone(),
             state: Mutex::new((session, None)),
             for_worker: Event::new(),
-            for_feeder: Event::new(),
+            for_prefetcher: Event::new(),
             is_closed: AtomicBool::new(false),
         });
-        runtime.spawn("heliograph-lease", shared.clone().keep()).map_err(ClientError::Resources)?;
-        Ok(SharedSession { shared, has_feeder: false })
+        runtime.spawn("heliograph-lease", shared.clone().renew_leases()).map_err(ClientError::Resources)?;
+        Ok(SharedSession { shared, has_prefetcher: false })
     }
 
     /// Calls the session with the time.
@@ -66,8 +66,8 @@ impl SharedSession {
     }
 
     /// The shift lasts while the session is busy.
-    pub fn keep_shift(&self, shift: Shift) {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(shift);
+    pub fn keep_guard(&self, guard: JobGuard) {
+        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner).1 = Some(guard);
     }
 
     /// For the feeder's next step.
@@ -75,15 +75,15 @@ impl SharedSession {
         self.shared.for_worker.listen()
     }
 
-    pub fn wake_feeder(&mut self) -> Result<(), ClientError> {
-        if !self.has_feeder {
+    pub fn wake_prefetcher(&mut self) -> Result<(), ClientError> {
+        if !self.has_prefetcher {
             self.shared
                 .runtime
-                .spawn("heliograph-ahead", self.shared.clone().feed())
+                .spawn("heliograph-ahead", self.shared.clone().prefetch())
                 .map_err(ClientError::Resources)?;
-            self.has_feeder = true;
+            self.has_prefetcher = true;
         }
-        self.shared.for_feeder.notify(usize::MAX);
+        self.shared.for_prefetcher.notify(usize::MAX);
         Ok(())
     }
 }
@@ -91,41 +91,41 @@ impl SharedSession {
 impl Drop for SharedSession {
     fn drop(&mut self) {
         self.shared.is_closed.store(true, Ordering::Release);
-        self.shared.for_feeder.notify(usize::MAX);
+        self.shared.for_prefetcher.notify(usize::MAX);
     }
 }
 
-impl Shared {
+impl WorkerShared {
     fn step<T>(&self, step: impl FnOnce(&mut WorkerSession, Duration) -> T) -> T {
-        let (session, shift) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (session, guard) = &mut *self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let outcome = step(session, EPOCH.elapsed());
         if !session.is_busy() {
-            *shift = None;
+            *guard = None;
         }
         outcome
     }
 
-    async fn keep(self: Arc<Self>) {
+    async fn renew_leases(self: Arc<Self>) {
         let mut client = None;
         while !self.is_closed.load(Ordering::Acquire) {
-            for request in self.step(WorkerSession::poll_keeper) {
+            for request in self.step(WorkerSession::poll_renewer) {
                 client = self.ask(client, &request).await;
                 if client.is_none() {
                     break;
                 }
             }
-            self.runtime.sleep(RENEWAL_LOOK).await;
+            self.runtime.sleep(RENEWAL_POLL_INTERVAL).await;
         }
     }
 
-    async fn feed(self: Arc<Self>) {
+    async fn prefetch(self: Arc<Self>) {
         let mut client = None;
         while !self.is_closed.load(Ordering::Acquire) {
-            let changed = self.for_feeder.listen();
-            match self.step(WorkerSession::poll_feeder) {
-                Feed::Ask(request) => client = self.ask(client, &request).await,
-                Feed::Fetch(images) => client = self.fetch(client, images).await,
-                Feed::Wait(time) => {
+            let changed = self.for_prefetcher.listen();
+            match self.step(WorkerSession::poll_prefetcher) {
+                PrefetchAction::Ask(request) => client = self.ask(client, &request).await,
+                PrefetchAction::Fetch(images) => client = self.fetch(client, images).await,
+                PrefetchAction::Wait(time) => {
                     self.runtime.wait(changed, time).await;
                     continue;
                 }
@@ -135,7 +135,7 @@ impl Shared {
     }
 
     /// Returns the client unless it has failed.
-    async fn ask(&self, client: Option<AsyncClient>, request: &Request) -> Option<AsyncClient> {
+    async fn ask(&self, client: Option<AsyncClient>, request: &PoolRequest) -> Option<AsyncClient> {
         let InboxStatus { name, inbox, .. } = &self.pool;
         let asked = async {
             let mut client = self.connected(client)?;
@@ -167,6 +167,6 @@ impl Shared {
 
     /// A new client reads the key file again.
     fn connected(&self, client: Option<AsyncClient>) -> Result<AsyncClient, ClientError> {
-        client.map_or_else(|| AsyncClient::of_worker(self.runtime, self.options.clone()), Ok)
+        client.map_or_else(|| AsyncClient::for_worker(self.runtime, self.options.clone()), Ok)
     }
 }

@@ -10,11 +10,11 @@ use crate::shell::administration::reading::read_small;
 pub const READ_AHEAD: usize = 8;
 
 /// The next bytes of an image; `None` at its end.
-pub type Piece = Result<Option<Vec<u8>>, ClientError>;
+pub type ChunkResult = Result<Option<Vec<u8>>, ClientError>;
 
 impl AsyncWorker {
     /// Reads the images in their order, up to an error, and while `give` returns true.
-    pub(in crate::shell) async fn read_all(&mut self, jobs: &[&Job], mut give: impl FnMut(Piece) -> bool) {
+    pub(in crate::shell) async fn read_all(&mut self, jobs: &[&Job], mut give: impl FnMut(ChunkResult) -> bool) {
         for some in jobs.chunks(READ_AHEAD) {
             let images = some.iter().filter(|_| some.len() > 1).map(|job| (job.head.seq, job.head.fingerprint));
             let mut small = read_small(&mut self.client, &self.pool.name, &Vec::from_iter(images)).await;

@@ -5,7 +5,7 @@ pub const TYPE_BYTES: usize = 16;
 
 /// The type that the first bytes show, or else the one that the name says.
 pub fn content_type_of(first_bytes: &[u8], name: Option<&str>) -> Option<&'static str> {
-    let has = |offset: usize, mark: &[u8]| first_bytes.get(offset..).is_some_and(|rest| rest.starts_with(mark));
+    let has = |offset: usize, magic: &[u8]| first_bytes.get(offset..).is_some_and(|rest| rest.starts_with(magic));
     Some(match first_bytes {
         _ if has(0, b"\xff\xd8\xff") => "image/jpeg",
         _ if has(0, b"\x89PNG\r\n\x1a\n") => "image/png",

@@ -28,7 +28,7 @@ const HIDDEN_NAME: &str = "result";
 /// What a worker's function says about a result or output. The rest is inherited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Changes {
+pub struct ResultChanges {
     /// The file name. The folder stays.
     pub name: Option<String>,
     /// Used without `name`. In it, `{name}`, `{stem}` and `{ext}` stand for those of the input.
@@ -81,7 +81,7 @@ impl Lineage {
         Lineage { image, name: name.to_owned(), origin, details: details.clone(), pools: pools.collect() }
     }
 
-    pub(super) fn of(head: &ImageHead) -> Lineage {
+    pub(super) fn from_head(head: &ImageHead) -> Lineage {
         Lineage::new(head.image, &head.sender, &head.name, &head.details)
     }
 
@@ -91,14 +91,14 @@ impl Lineage {
     }
 
     /// Describes a result that begins with these bytes. `TYPE_BYTES` of them are enough.
-    pub fn result(&self, changes: &Changes, first_bytes: &[u8]) -> Result<Description, DescribeError> {
+    pub fn result(&self, changes: &ResultChanges, first_bytes: &[u8]) -> Result<Description, DescribeError> {
         let name = self.new_name(changes)?;
         let content_type = content_type_of(first_bytes, name.as_deref().filter(|name| *name != self.name));
         Ok(self.describe(name.as_deref().unwrap_or(&self.name), changes, content_type)?)
     }
 
     /// Describes the image itself, passed on.
-    pub fn passed(&self, changes: &Changes) -> Result<Description, DescribeError> {
+    pub fn passed(&self, changes: &ResultChanges) -> Result<Description, DescribeError> {
         let name = self.new_name(changes)?;
         Ok(self.describe(name.as_deref().unwrap_or(&self.name), changes, self.details.content_type())?)
     }
@@ -108,7 +108,7 @@ impl Lineage {
         &self,
         pool: &str,
         number: usize,
-        changes: &Changes,
+        changes: &ResultChanges,
         first_bytes: &[u8],
     ) -> Result<Description, DescribeError> {
         if !(1..=OUTPUTS_MAX).contains(&number) {
@@ -128,7 +128,7 @@ impl Lineage {
         Ok(lineage.describe(&name.unwrap_or_else(|| numbered(&self.name, number)), &changes, content_type)?)
     }
 
-    fn new_name(&self, changes: &Changes) -> Result<Option<String>, DescribeError> {
+    fn new_name(&self, changes: &ResultChanges) -> Result<Option<String>, DescribeError> {
         match changes.name.clone().or_else(|| Some(filled(changes.name_template.as_ref()?, &self.name))) {
             Some(name) if name.is_empty() || check_file_name(&name).is_err() => {
                 Err(DescribeError::Name(name[..name.floor_char_boundary(FILE_NAME_BYTES_MAX)].to_owned()))
@@ -137,7 +137,12 @@ impl Lineage {
         }
     }
 
-    fn describe(&self, name: &str, changes: &Changes, content_type: Option<&str>) -> Result<Description, DetailsError> {
+    fn describe(
+        &self,
+        name: &str,
+        changes: &ResultChanges,
+        content_type: Option<&str>,
+    ) -> Result<Description, DetailsError> {
         let mut details = Details::default();
         if let Some(path) = self.details.path() {
             let folder = path.trim_end_matches(|letter| letter != '/');
@@ -169,7 +174,7 @@ impl Lineage {
     }
 }
 
-impl Changes {
+impl ResultChanges {
     /// Adds a label, or replaces the one of this key.
     pub fn set_label(&mut self, key: &str, value: impl Display) {
         self.labels.insert(key.to_owned(), value.to_string());
@@ -203,7 +208,7 @@ impl Changes {
 /// What the result of an image inherits from these details, with its id in `INPUT_LABEL`. `Lineage::result` also knows the image's
 /// sender and the result's type.
 pub fn description_of_result(input: ImageId, name: &str, inherited: &Details) -> Result<Description, DetailsError> {
-    Lineage::new(input, "", name, inherited).describe(name, &Changes::default(), None)
+    Lineage::new(input, "", name, inherited).describe(name, &ResultChanges::default(), None)
 }
 
 /// The stem, and the extension with its dot.

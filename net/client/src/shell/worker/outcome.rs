@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
-use super::describing::Changes;
+use super::describing::ResultChanges;
 use crate::shell::sending::source::{ImageSource, MemorySource};
 
 /// How a job succeeds: with a result, with the image passed on, or with neither; and with any further outputs.
@@ -18,18 +18,18 @@ use crate::shell::sending::source::{ImageSource, MemorySource};
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Outcome {
-    pub(super) body: Body,
-    pub(super) changes: Changes,
+    pub(super) body: ResultBody,
+    pub(super) changes: ResultChanges,
     pub(super) outputs: Vec<Output>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Body {
+pub(super) enum ResultBody {
     Nothing,
-    Result(Bytes),
+    Result(SharedSource),
     Passed,
     /// Passed on where the stored bytes cannot be shared.
-    Copied(Bytes),
+    Copied(SharedSource),
 }
 
 /// A further image that a job makes, such as a crop. It inherits like a result, and is accepted before that. It is skipped if an
@@ -37,34 +37,34 @@ pub(super) enum Body {
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Output {
-    pub(super) bytes: Bytes,
-    pub(super) changes: Changes,
+    pub(super) bytes: SharedSource,
+    pub(super) changes: ResultChanges,
     pub(super) receivers: Vec<String>,
 }
 
 #[derive(Clone)]
-pub(super) struct Bytes(pub Arc<dyn ImageSource>);
+pub(super) struct SharedSource(pub Arc<dyn ImageSource>);
 
 impl Outcome {
     /// The image is done, without a result.
     pub fn done() -> Outcome {
-        Outcome::of(Body::Nothing)
+        Outcome::new(ResultBody::Nothing)
     }
 
     /// These bytes are the result.
     pub fn result(bytes: Vec<u8>) -> Outcome {
-        Outcome::of(Body::Result(bytes.into()))
+        Outcome::new(ResultBody::Result(bytes.into()))
     }
 
     /// The bytes of this source are the result.
     pub fn result_from(source: Arc<dyn ImageSource>) -> Outcome {
-        Outcome::of(Body::Result(Bytes(source)))
+        Outcome::new(ResultBody::Result(SharedSource(source)))
     }
 
     /// The image is its own result. It is uploaded only if it or a receiver is sealed. A sealed one
     /// goes to plain receivers only `with_revealed_details`.
     pub fn pass_on() -> Outcome {
-        Outcome::of(Body::Passed)
+        Outcome::new(ResultBody::Passed)
     }
 
     /// The result's file name.
@@ -92,7 +92,7 @@ impl Outcome {
     }
 
     /// Name, labels and content type at once, instead of those given so far.
-    pub fn changes(self, changes: Changes) -> Outcome {
+    pub fn changes(self, changes: ResultChanges) -> Outcome {
         Outcome { changes, ..self }
     }
 
@@ -104,20 +104,20 @@ impl Outcome {
 
     /// Whether nothing is to be sent.
     pub(super) fn is_empty(&self) -> bool {
-        matches!(self.body, Body::Nothing) && self.outputs.is_empty()
+        matches!(self.body, ResultBody::Nothing) && self.outputs.is_empty()
     }
 
     pub(super) fn is_in_memory(&self) -> bool {
-        let result = if let Body::Result(bytes) = &self.body { Some(bytes) } else { None };
+        let result = if let ResultBody::Result(bytes) = &self.body { Some(bytes) } else { None };
         self.outputs.iter().map(|output| &output.bytes).chain(result).all(|bytes| bytes.0.in_memory().is_some())
     }
 
     pub(super) fn result_bytes(&self) -> u64 {
-        if let Body::Result(bytes) = &self.body { bytes.0.length() } else { 0 }
+        if let ResultBody::Result(bytes) = &self.body { bytes.0.length() } else { 0 }
     }
 
-    fn of(body: Body) -> Outcome {
-        Outcome { body, changes: Changes::default(), outputs: Vec::new() }
+    fn new(body: ResultBody) -> Outcome {
+        Outcome { body, changes: ResultChanges::default(), outputs: Vec::new() }
     }
 }
 
@@ -130,12 +130,12 @@ impl From<Option<Vec<u8>>> for Outcome {
 impl Output {
     /// These bytes.
     pub fn new(bytes: Vec<u8>) -> Output {
-        Output::from_source(Bytes::from(bytes).0)
+        Output::from_source(SharedSource::from(bytes).0)
     }
 
     /// The bytes of this source.
     pub fn from_source(source: Arc<dyn ImageSource>) -> Output {
-        Output { bytes: Bytes(source), changes: Changes::default(), receivers: Vec::new() }
+        Output { bytes: SharedSource(source), changes: ResultChanges::default(), receivers: Vec::new() }
     }
 
     /// Its file name, instead of `STEM-N.EXT`.
@@ -163,7 +163,7 @@ impl Output {
     }
 
     /// Name, labels and content type at once, instead of those given so far.
-    pub fn changes(self, changes: Changes) -> Output {
+    pub fn changes(self, changes: ResultChanges) -> Output {
         Output { changes, ..self }
     }
 
@@ -174,13 +174,13 @@ impl Output {
     }
 }
 
-impl From<Vec<u8>> for Bytes {
-    fn from(bytes: Vec<u8>) -> Bytes {
-        Bytes(Arc::new(MemorySource(Arc::new(bytes))))
+impl From<Vec<u8>> for SharedSource {
+    fn from(bytes: Vec<u8>) -> SharedSource {
+        SharedSource(Arc::new(MemorySource(Arc::new(bytes))))
     }
 }
 
-impl fmt::Debug for Bytes {
+impl fmt::Debug for SharedSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.0.length())
     }

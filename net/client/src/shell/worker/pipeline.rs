@@ -5,9 +5,9 @@ use std::time::Duration;
 use client_macros::blocking;
 use proto::pools::InboxAction;
 
-use super::{AsyncWorker, Behind, Ending, Job, Outcome, Shift, Worker};
+use super::{AsyncWorker, DeferredJob, Ending, Job, JobGuard, Outcome, Worker};
 use crate::error::{ClientError, SendError};
-use crate::worker::{Action, Goal, Signals};
+use crate::worker::{Goal, Signals, WorkerAction};
 
 /// Hears what has become of a job that was given to `finish_behind`.
 pub(super) type OnEnd<'a> = &'a (dyn Fn(&Job, &Ending) + Sync);
@@ -21,7 +21,7 @@ impl AsyncWorker {
         self
     }
 
-    /// As `take`, with the care of `run`: the job has a `Shift`, and there is none after a stop, or while this worker slows down.
+    /// As `take`, with the care of `run`: the job has a `JobGuard`, and there is none after a stop, or while this worker slows down.
     /// Further images are fetched meanwhile. End each job before the next call, and `settle` after the last.
     pub async fn next_ahead(&mut self, timeout: Duration, on_end: OnEnd<'_>) -> Result<Option<Job>, SendError> {
         self.runtime.yield_now().await;
@@ -36,7 +36,7 @@ impl AsyncWorker {
             if outcome.is_empty() || result.is_some() {
                 let result_bytes = result.is_some().then(|| outcome.result_bytes());
                 self.session.step(|session, now| session.defer(now, job, result_bytes));
-                self.behind.push_back(Behind { job: job.clone(), outcome, result });
+                self.deferred.push_back(DeferredJob { job: job.clone(), outcome, result });
                 return self.pursue_confirming(Goal::Space, on_end).await.map(drop);
             }
         }
@@ -48,7 +48,7 @@ impl AsyncWorker {
     /// Gives back the images that were leased ahead, and waits for the jobs of `finish_behind`.
     pub async fn settle(&mut self, on_end: OnEnd<'_>) -> Result<(), SendError> {
         let Err(error) = self.pursue_confirming(Goal::Settle, on_end).await else { return Ok(()) };
-        self.behind.clear();
+        self.deferred.clear();
         self.session.step(|session, _| session.abandon_deferred());
         _ = self.pursue(Goal::Settle).await;
         Err(error)
@@ -66,12 +66,12 @@ impl AsyncWorker {
             if let Some(jobs) = self.advance(goal).await? {
                 return Ok(jobs);
             }
-            let error = match &mut self.behind[0].result {
+            let error = match &mut self.deferred[0].result {
                 Some(result) => result.await.err(),
                 None => None,
             };
-            let Behind { job, outcome, .. } = self.behind.pop_front().expect("it was there a moment ago");
-            let is_stopped = self.retrying.is_stopped();
+            let DeferredJob { job, outcome, .. } = self.deferred.pop_front().expect("it was there a moment ago");
+            let is_stopped = self.retry.is_stopped();
             match self.session.step(|session, _| session.on_confirmed(error.as_ref(), is_stopped)) {
                 Some(ending) => on_end(&job, &ending),
                 None => on_end(&job, &Box::pin(self.finish(&job, outcome)).await?),
@@ -81,47 +81,47 @@ impl AsyncWorker {
 
     /// `None` at `Action::Confirm`.
     async fn advance(&mut self, goal: Goal) -> Result<Option<Vec<Job>>, ClientError> {
-        let mut shift = None;
+        let mut guard = None;
         loop {
             let changed = self.session.listen();
-            let result = self.behind.front().and_then(|behind| behind.result.as_ref());
+            let result = self.deferred.front().and_then(|behind| behind.result.as_ref());
             let has_result = result.is_some_and(|result| result.has_outcome());
             let signals =
-                Signals { is_stopped: self.retrying.is_stopped(), must_yield: Shift::must_wait(), has_result };
+                Signals { is_stopped: self.retry.is_stopped(), must_yield: JobGuard::must_wait(), has_result };
             match self.session.step(|session, now| session.poll(now, signals)) {
-                Action::Ask(requests) => {
-                    drop(shift.take());
+                WorkerAction::Ask(requests) => {
+                    drop(guard.take());
                     if matches!(requests[0].action, InboxAction::Lease { .. }) && !matches!(goal, Goal::Take(..)) {
-                        shift = Some(Shift::begin_on(self.runtime).await);
+                        guard = Some(JobGuard::begin_on(self.runtime).await);
                     }
                     Box::pin(self.ask_all(requests)).await?;
                 }
-                Action::Wait(time) => {
-                    drop(shift.take());
-                    self.session.wake_feeder()?;
+                WorkerAction::Wait(time) => {
+                    drop(guard.take());
+                    self.session.wake_prefetcher()?;
                     self.runtime.wait(changed, time).await;
                 }
-                Action::Admit(jobs) => {
-                    if self.admit(&jobs, shift.take()).await? {
+                WorkerAction::Admit(jobs) => {
+                    if self.admit(&jobs, guard.take()).await? {
                         return Ok(Some(jobs));
                     }
                 }
-                Action::Confirm => return Ok(None),
-                Action::Return(jobs) => return Ok(Some(jobs)),
+                WorkerAction::Confirm => return Ok(None),
+                WorkerAction::Return(jobs) => return Ok(Some(jobs)),
             }
         }
     }
 
-    /// False if the jobs were given back. Those that were leased ahead have no `shift` yet.
-    pub(super) async fn admit(&mut self, jobs: &[Job], shift: Option<Shift>) -> Result<bool, ClientError> {
+    /// False if the jobs were given back. Those that were leased ahead have no `guard` yet.
+    pub(super) async fn admit(&mut self, jobs: &[Job], guard: Option<JobGuard>) -> Result<bool, ClientError> {
         if jobs[0].is_shared {
-            self.session.wake_feeder()?;
+            self.session.wake_prefetcher()?;
         }
-        let mut shift = if let Some(shift) = shift { shift } else { Shift::begin_on(self.runtime).await };
-        let is_admitted = shift.admits_on(self.runtime, jobs[0].is_suspect).await && !self.retrying.is_stopped();
+        let mut guard = if let Some(guard) = guard { guard } else { JobGuard::begin_on(self.runtime).await };
+        let is_admitted = guard.admits_on(self.runtime, jobs[0].is_suspect).await && !self.retry.is_stopped();
         let requests = self.session.step(|session, now| session.on_admission(now, jobs, is_admitted));
         if requests.is_empty() {
-            self.session.keep_shift(shift);
+            self.session.keep_guard(guard);
             return Ok(true);
         }
         Box::pin(self.ask_all(requests)).await.map(|()| false)

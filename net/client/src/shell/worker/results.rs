@@ -4,19 +4,19 @@ use client_macros::blocking;
 use proto::error::Refusal;
 use proto::reasons::Reason;
 
-use super::outcome::{Body, Outcome};
-use super::shipment::{Shipment, Terms};
-use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
+use super::outcome::{Outcome, ResultBody};
+use super::shipment::{OutcomeUpload, UploadSettings};
+use super::{AsyncWorker, Ending, Fault, Job, ResultSender, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
-use crate::worker::{Activity, End};
+use crate::worker::{JobActivity, JobEnd};
 
 #[blocking(Worker)]
 impl AsyncWorker {
     /// Results go to these receivers or routes, from a sender of that name.
     pub async fn with_results_to(mut self, sender: &str, receivers: &[String]) -> Result<Self, ClientError> {
-        self.results = Some(Results {
+        self.results = Some(ResultSender {
             sender: AsyncSender::on(self.runtime, self.options.clone(), sender).await?,
             name: sender.to_owned(),
             receivers: receivers.to_vec(),
@@ -38,18 +38,18 @@ impl AsyncWorker {
             return Ok(self.done(job).await?);
         }
         if !self.needs_copy(job, &outcome) {
-            if let Some(ending) = self.ship(job, &outcome).await? {
+            if let Some(ending) = self.send_outcome(job, &outcome).await? {
                 return Ok(ending);
             }
             outcome.outputs.clear();
         }
         let mut job = job.clone();
-        let mut picture = Vec::new();
-        if let Some(ending) = self.read_to_memory(&mut job, &mut picture).await? {
+        let mut plaintext = Vec::new();
+        if let Some(ending) = self.read_to_memory(&mut job, &mut plaintext).await? {
             return Ok(ending);
         }
-        outcome.body = Body::Copied(picture.into());
-        Ok(self.ship(&job, &outcome).await?.expect("a copy shares no bytes"))
+        outcome.body = ResultBody::Copied(plaintext.into());
+        Ok(self.send_outcome(&job, &outcome).await?.expect("a copy shares no bytes"))
     }
 
     /// Begins to send a result, if that is all that `finish` would do. A file could change meanwhile, so it must be in memory.
@@ -57,20 +57,20 @@ impl AsyncWorker {
         if !outcome.is_in_memory() || self.needs_copy(job, outcome) {
             return None;
         }
-        let result = self.shipment_of(job, outcome).await.ok()?.into_result()?;
+        let result = self.upload_of(job, outcome).await.ok()?.into_result()?;
         self.results.as_ref()?.sender.start(result).await.ok()
     }
 
     /// The labels of a sealed image are inside its bytes.
     fn needs_copy(&self, job: &Job, outcome: &Outcome) -> bool {
-        matches!(outcome.body, Body::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty())
+        matches!(outcome.body, ResultBody::Passed) && (job.outer.is_some() || !self.pool.seal.is_empty())
     }
 
     /// `None` if the outputs are accepted, but the image cannot be passed on without an upload.
-    async fn ship(&mut self, job: &Job, outcome: &Outcome) -> Result<Option<Ending>, SendError> {
-        self.on_activity(Activity::Ending);
-        let mut shipment = match self.shipment_of(job, outcome).await {
-            Ok(shipment) => shipment,
+    async fn send_outcome(&mut self, job: &Job, outcome: &Outcome) -> Result<Option<Ending>, SendError> {
+        self.on_activity(JobActivity::Ending);
+        let mut upload = match self.upload_of(job, outcome).await {
+            Ok(upload) => upload,
             Err(fault) => {
                 return Ok(Some(
                     self.fail_with_summary(job, fault, "its result or an output is empty or invalid").await?,
@@ -78,13 +78,13 @@ impl AsyncWorker {
             }
         };
         let ending = loop {
-            let Err(error) = self.offer(&mut shipment).await else { break Ending::Done };
-            let output = shipment.next_output();
+            let Err(error) = self.offer(&mut upload).await else { break Ending::Done };
+            let output = upload.next_output();
             let what = if output.is_some() { "an output" } else { "a result" };
             let why = match error {
                 SendError::Refused { refusal: Refusal::NotWaiting, .. } => break Ending::Superseded,
                 SendError::Refused { refusal: Refusal::WrongSeal, .. }
-                    if output.is_none() && matches!(outcome.body, Body::Passed) =>
+                    if output.is_none() && matches!(outcome.body, ResultBody::Passed) =>
                 {
                     return Ok(None);
                 }
@@ -94,15 +94,15 @@ impl AsyncWorker {
                 error if self.may_offer_again(&error).await => format!("{what} waits: {error}"),
                 error => return self.on_refused(job, outcome, output, error).await.map(Some),
             };
-            if self.retrying.is_stopped() {
+            if self.retry.is_stopped() {
                 self.give_back(job).await?;
                 return Ok(Some(Ending::Superseded));
             }
-            self.retrying.wait(self.runtime, &self.pool.name, &why).await;
+            self.retry.wait(self.runtime, &self.pool.name, &why).await;
         };
-        self.retrying.on_success(&self.pool.name);
-        let has_only_outputs = ending == Ending::Done && matches!(outcome.body, Body::Nothing);
-        self.end(job, if has_only_outputs { End::Done } else { End::Sent }).await?;
+        self.retry.on_success(&self.pool.name);
+        let has_only_outputs = ending == Ending::Done && matches!(outcome.body, ResultBody::Nothing);
+        self.end(job, if has_only_outputs { JobEnd::Done } else { JobEnd::Sent }).await?;
         Ok(Some(ending))
     }
 
@@ -119,7 +119,7 @@ impl AsyncWorker {
         let has_own_receivers = output.is_some_and(|number| !outcome.outputs[number - 1].receivers.is_empty());
         let is_about_image = match &error {
             SendError::Refused { refusal, text }
-                if matches!(Reason::of(*refusal, text), Some(Reason::Unrouted | Reason::PlainReceivers)) =>
+                if matches!(Reason::from_refusal(*refusal, text), Some(Reason::Unrouted | Reason::PlainReceivers)) =>
             {
                 // These reasons quote nothing that is sealed.
                 return Ok(self.report(job, fault, None).await?);
@@ -152,23 +152,23 @@ impl AsyncWorker {
         );
     }
 
-    async fn shipment_of(&mut self, job: &Job, outcome: &Outcome) -> Result<Shipment, Fault> {
+    async fn upload_of(&mut self, job: &Job, outcome: &Outcome) -> Result<OutcomeUpload, Fault> {
         let receivers = self.results.as_ref().map(|results| results.receivers.clone()).unwrap_or_default();
-        let terms = Terms { pool: self.pool.name.clone(), receivers, reveals_details: self.reveals_details };
+        let terms = UploadSettings { pool: self.pool.name.clone(), receivers, reveals_details: self.reveals_details };
         let job = job.clone();
         let outcome = outcome.clone();
-        self.runtime.offload(!outcome.is_in_memory(), move || Shipment::new(&job, &outcome, &terms)).await
+        self.runtime.offload(!outcome.is_in_memory(), move || OutcomeUpload::new(&job, &outcome, &terms)).await
     }
 
-    async fn offer(&mut self, shipment: &mut Shipment) -> Result<(), SendError> {
-        let Some(Results { sender, name, .. }) = &mut self.results else {
+    async fn offer(&mut self, upload: &mut OutcomeUpload) -> Result<(), SendError> {
+        let Some(ResultSender { sender, name, .. }) = &mut self.results else {
             let text = "a result needs receivers: see `Worker::with_results_to`".to_owned();
             return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         };
         if sender.has_ended() {
             *sender = AsyncSender::on(self.runtime, self.options.clone(), name).await?;
         }
-        shipment.send(sender).await
+        upload.send(sender).await
     }
 
     async fn may_offer_again(&mut self, error: &SendError) -> bool {
@@ -176,12 +176,10 @@ impl AsyncWorker {
             SendError::Refused { refusal: Refusal::WrongSeal, .. }
             | SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. })) => true,
             // A full receiver can look like this, too.
-            SendError::Unconfirmed { .. } => {
-                self.retrying.is_endless || self.client.inbox(&self.pool.name).await.is_ok()
-            }
+            SendError::Unconfirmed { .. } => self.retry.is_endless || self.client.inbox(&self.pool.name).await.is_ok(),
             // Somebody may confirm the new key on this machine.
-            SendError::KeyChanged { .. } => self.retrying.is_endless,
-            SendError::Client(error) => self.retrying.bears(error),
+            SendError::KeyChanged { .. } => self.retry.is_endless,
+            SendError::Client(error) => self.retry.tolerates(error),
             _ => false,
         }
     }

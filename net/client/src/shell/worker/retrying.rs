@@ -5,35 +5,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use crate::error::ClientError;
-use crate::limits::{WORKER_PAUSE, WORKER_WARNS_AGAIN};
+use crate::limits::{WORKER_PAUSE, WORKER_WARNING_INTERVAL};
 use crate::shell::transport::runtime::Runtime;
-use crate::worker::Recovery;
+use crate::worker::RetryDecision;
 
 /// A worker's retries and warnings during an outage.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Retrying {
+pub(super) struct RetryState {
     pub is_endless: bool,
     pub stop: Arc<AtomicBool>,
     warned: Option<Instant>,
 }
 
-impl Retrying {
+impl RetryState {
     pub fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
-    pub fn recovery(&self, error: &ClientError) -> Recovery {
-        Recovery::of(error, self.is_endless, self.is_stopped())
+    pub fn recovery(&self, error: &ClientError) -> RetryDecision {
+        RetryDecision::for_error(error, self.is_endless, self.is_stopped())
     }
 
     /// Whether this error is no reason to end.
-    pub fn bears(&self, error: &ClientError) -> bool {
-        self.recovery(error) != Recovery::Fail
+    pub fn tolerates(&self, error: &ClientError) -> bool {
+        self.recovery(error) != RetryDecision::Fail
     }
 
     /// Pauses before another try.
     pub async fn wait(&mut self, runtime: Runtime, pool: &str, why: &str) {
-        if self.warned.is_none_or(|warned| warned.elapsed() >= WORKER_WARNS_AGAIN) {
+        if self.warned.is_none_or(|warned| warned.elapsed() >= WORKER_WARNING_INTERVAL) {
             self.warned = Some(Instant::now());
             tracing::warn!(pool, "{why}; trying again");
         }

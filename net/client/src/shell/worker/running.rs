@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_lite::FutureExt;
 use futures_lite::future::block_on;
-use proto::batches::BATCH_MAX;
+use proto::batches::LEASE_BATCH_IMAGES_MAX;
 use proto::error::Refusal;
 
 use super::pipeline::OnEnd;
 use super::{AsyncWorker, Batching, Ending, Fault, Job, Outcome, Worker};
 use crate::error::SendError;
-use crate::limits::RENEWAL_LOOK;
+use crate::limits::RENEWAL_POLL_INTERVAL;
 use crate::worker::Goal;
 
 impl Worker {
@@ -109,8 +109,8 @@ impl AsyncWorker {
         batching: Batching,
         work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
     ) -> Result<(), SendError> {
-        if !(1..=BATCH_MAX).contains(&batching.count) {
-            let text = format!("a batch has 1 to {BATCH_MAX} images");
+        if !(1..=LEASE_BATCH_IMAGES_MAX).contains(&batching.count) {
+            let text = format!("a batch has 1 to {LEASE_BATCH_IMAGES_MAX} images");
             return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         }
         let pool = self.pool.name.clone();
@@ -120,11 +120,11 @@ impl AsyncWorker {
                 tracing::warn!(pool, image = head.name, place = head.seq.0, attempt, ?fault, "the attempt has failed");
             }
         };
-        let was_endless = self.retrying.is_endless;
-        self.retrying.is_endless |= batching.idle.is_none();
+        let was_endless = self.retry.is_endless;
+        self.retry.is_endless |= batching.idle.is_none();
         let ended = self.work_on_all(batching, work, &warn).await;
         let settled = self.settle(&warn).await;
-        self.retrying.is_endless = was_endless;
+        self.retry.is_endless = was_endless;
         ended.and(settled)
     }
 
@@ -147,7 +147,7 @@ impl AsyncWorker {
         mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
         on_end: OnEnd<'_>,
     ) -> Result<(), SendError> {
-        while !self.retrying.is_stopped() {
+        while !self.retry.is_stopped() {
             self.runtime.yield_now().await;
             let jobs = Box::pin(self.pursue_confirming(Goal::Call(batching), on_end)).await?;
             if jobs.is_empty() {
@@ -210,7 +210,7 @@ impl AsyncWorker {
         let AsyncWorker { session, runtime, .. } = self;
         let hung = async {
             loop {
-                runtime.sleep(RENEWAL_LOOK).await;
+                runtime.sleep(RENEWAL_POLL_INTERVAL).await;
                 if let Some(time) = session.step(|session, now| session.overtime(now)) {
                     return Ok(Err(Fault::Failed(format!("cancelled after {time:?}, the pool's time for an attempt"))));
                 }

@@ -1,4 +1,4 @@
-//! Shares one `Floor` among the workers of this process, and waits as it says.
+//! Shares one `ExclusiveLock` among the workers of this process, and waits as it says.
 
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,23 +7,23 @@ use event_listener::Event;
 use futures_lite::future::block_on;
 
 use crate::shell::transport::runtime::Runtime;
-use crate::worker::{Floor, Permit};
+use crate::worker::{ExclusiveLock, JobPermit};
 
-static FLOOR: Mutex<Floor> = Mutex::new(Floor::EMPTY);
+static LOCK: Mutex<ExclusiveLock> = Mutex::new(ExclusiveLock::EMPTY);
 static CHANGED: Event = Event::new();
 /// The workers of a process need the same time.
 pub(super) static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at most one.
 #[derive(Debug)]
-pub struct Shift {
-    permit: Permit,
+pub struct JobGuard {
+    permit: JobPermit,
 }
 
-impl Shift {
+impl JobGuard {
     /// Waits while another worker has a suspect image, for some seconds at most.
-    pub fn begin() -> Shift {
-        block_on(Shift::begin_on(Runtime::Threads))
+    pub fn begin() -> JobGuard {
+        block_on(JobGuard::begin_on(Runtime::Threads))
     }
 
     /// Whether a job may run. For a suspect image it waits until all other shifts have ended, for some seconds at most. If another
@@ -32,12 +32,12 @@ impl Shift {
         block_on(self.admits_on(Runtime::Threads, is_suspect))
     }
 
-    pub(super) async fn begin_on(runtime: Runtime) -> Shift {
-        Shift { permit: wait_for(runtime, Floor::begin).await }
+    pub(super) async fn begin_on(runtime: Runtime) -> JobGuard {
+        JobGuard { permit: wait_for(runtime, ExclusiveLock::begin).await }
     }
 
     pub(super) async fn admits_on(&mut self, runtime: Runtime, is_suspect: bool) -> bool {
-        let is_admitted = wait_for(runtime, |floor, now| floor.admit(now, &mut self.permit, is_suspect)).await;
+        let is_admitted = wait_for(runtime, |lock, now| lock.admit(now, &mut self.permit, is_suspect)).await;
         if is_suspect {
             CHANGED.notify(usize::MAX);
         }
@@ -46,27 +46,27 @@ impl Shift {
 
     /// Whether a shift of this process has a suspect image.
     pub(super) fn any_has_suspect() -> bool {
-        floor().has_suspect()
+        lock().has_suspect()
     }
 
     /// Whether `begin` would wait.
     pub(super) fn must_wait() -> bool {
-        floor().closed_for(EPOCH.elapsed()).is_some()
+        lock().closed_for(EPOCH.elapsed()).is_some()
     }
 }
 
-impl Drop for Shift {
+impl Drop for JobGuard {
     fn drop(&mut self) {
-        floor().end(&self.permit);
+        lock().end(&self.permit);
         CHANGED.notify(usize::MAX);
     }
 }
 
-async fn wait_for<T>(runtime: Runtime, mut step: impl FnMut(&mut Floor, Duration) -> Result<T, Duration>) -> T {
+async fn wait_for<T>(runtime: Runtime, mut step: impl FnMut(&mut ExclusiveLock, Duration) -> Result<T, Duration>) -> T {
     loop {
         let (changed, left) = {
-            let mut floor = floor();
-            match step(&mut floor, EPOCH.elapsed()) {
+            let mut lock = lock();
+            match step(&mut lock, EPOCH.elapsed()) {
                 Ok(outcome) => return outcome,
                 Err(left) => (CHANGED.listen(), left),
             }
@@ -75,6 +75,6 @@ async fn wait_for<T>(runtime: Runtime, mut step: impl FnMut(&mut Floor, Duration
     }
 }
 
-fn floor() -> MutexGuard<'static, Floor> {
-    FLOOR.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock() -> MutexGuard<'static, ExclusiveLock> {
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }

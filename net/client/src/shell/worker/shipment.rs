@@ -8,8 +8,8 @@ use proto::error::Refusal;
 use proto::pools::PoolPlace;
 
 use super::content_type::TYPE_BYTES;
-use super::describing::{Changes, DescribeError, Lineage};
-use super::outcome::{Body, Bytes, Outcome};
+use super::describing::{DescribeError, Lineage, ResultChanges};
+use super::outcome::{Outcome, ResultBody, SharedSource};
 use super::{Fault, Job};
 use crate::error::SendError;
 use crate::shell::sending::image::{Image, SealRule};
@@ -20,60 +20,62 @@ const OUTPUTS_AT_ONCE: usize = 16;
 
 /// The result and outputs of one job that are not accepted yet.
 #[derive(Debug)]
-pub(super) struct Shipment {
+pub(super) struct OutcomeUpload {
     outputs: BTreeMap<usize, Image>, // by number
     result: Option<Image>,
 }
 
 /// What a shipment needs to know of its worker.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
+pub(super) struct UploadSettings {
     pub pool: String,
     pub receivers: Vec<String>,
     pub reveals_details: bool,
 }
 
-impl Shipment {
+impl OutcomeUpload {
     /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
-    pub fn new(job: &Job, outcome: &Outcome, terms: &Terms) -> Result<Shipment, Fault> {
-        let outer = job.outer.as_deref().filter(|_| !terms.reveals_details);
-        let whole = Lineage::of(&job.head);
-        let views = Views { plain: outer.map(|outer| Lineage::of(outer).hidden(&whole)), whole };
-        let place = PoolPlace { name: terms.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
+    pub fn new(job: &Job, outcome: &Outcome, settings: &UploadSettings) -> Result<OutcomeUpload, Fault> {
+        let outer = job.outer.as_deref().filter(|_| !settings.reveals_details);
+        let whole = Lineage::from_head(&job.head);
+        let views = LineageViews { plain: outer.map(|outer| Lineage::from_head(outer).hidden(&whole)), whole };
+        let place = PoolPlace { name: settings.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
         let mut outputs = BTreeMap::new();
         for (number, output) in (1..).zip(&outcome.outputs) {
             let what = format!("output {number}");
             let first = first_bytes(&output.bytes, &what)?;
-            let receivers = if output.receivers.is_empty() { &terms.receivers } else { &output.receivers };
+            let receivers = if output.receivers.is_empty() { &settings.receivers } else { &output.receivers };
             let image = Image::new(output.bytes.0.clone())
                 .to(receivers)
                 .output_of(place.clone(), NonZeroU32::new(number as u32).expect("they count from 1"));
             let image = views
-                .describe(image, |input| input.output(&terms.pool, number, &output.changes, &first))
+                .describe(image, |input| input.output(&settings.pool, number, &output.changes, &first))
                 .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
-            outputs.insert(number, image.input_seen(job.witness));
+            outputs.insert(number, image.input_seen(job.proof));
         }
         let changes = &outcome.changes;
         let result = match &outcome.body {
-            Body::Nothing => return Ok(Shipment { outputs, result: None }),
-            Body::Result(bytes) => {
+            ResultBody::Nothing => return Ok(OutcomeUpload { outputs, result: None }),
+            ResultBody::Result(bytes) => {
                 let first = first_bytes(bytes, "result")?;
                 views.describe(Image::new(bytes.0.clone()).result_of(place), |input| input.result(changes, &first))
             }
-            Body::Passed => {
+            ResultBody::Passed => {
                 let image = Image::passed_on(place, job.head.fingerprint).seal_rule(SealRule::Never);
                 views.describe(image, |input| input.passed(changes))
             }
-            Body::Copied(bytes) => {
+            ResultBody::Copied(bytes) => {
                 let rule = if outer.is_some() { SealRule::Always } else { SealRule::AsNeeded };
                 let image = Image::new(bytes.0.clone()).result_of(place).seal_rule(rule);
                 views.describe(image, |input| input.passed(changes))
             }
         };
         match result {
-            Ok(image) => Ok(Shipment { outputs, result: Some(image.input_seen(job.witness).to(&terms.receivers)) }),
+            Ok(image) => {
+                Ok(OutcomeUpload { outputs, result: Some(image.input_seen(job.proof).to(&settings.receivers)) })
+            }
             // The image's own labels leave no room, so another attempt cannot help.
-            Err(error) if *changes == Changes::default() => {
+            Err(error) if *changes == ResultChanges::default() => {
                 Err(Fault::Rejected(format!("its result has no room for the label `input`: {error}")))
             }
             Err(error) => Err(Fault::Failed(format!("its result cannot be sent: {error}"))),
@@ -120,12 +122,12 @@ impl Shipment {
 }
 
 /// The input, and what a plain image may show of it if that is less.
-struct Views {
+struct LineageViews {
     whole: Lineage,
     plain: Option<Lineage>,
 }
 
-impl Views {
+impl LineageViews {
     fn describe(
         &self,
         mut image: Image,
@@ -136,7 +138,7 @@ impl Views {
     }
 }
 
-fn first_bytes(Bytes(source): &Bytes, what: &str) -> Result<Vec<u8>, Fault> {
+fn first_bytes(SharedSource(source): &SharedSource, what: &str) -> Result<Vec<u8>, Fault> {
     // The cluster cannot see that a sealed image is empty.
     if source.length() == 0 {
         return Err(Fault::Failed(format!("its {what} is empty")));

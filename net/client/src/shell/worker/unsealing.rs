@@ -12,7 +12,7 @@ use super::{AsyncWorker, Ending, Job, Worker};
 use crate::error::ClientError;
 use crate::shell::receiving::inbox::opened_head;
 use crate::shell::receiving::store::load_keys;
-use crate::worker::Activity;
+use crate::worker::JobActivity;
 
 impl Worker {
     /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
@@ -36,7 +36,7 @@ impl AsyncWorker {
         self.end_reading(job, copied).await
     }
 
-    async fn fetch(&mut self, job: &Job, out: &mut Vec<u8>) -> Copied {
+    async fn fetch(&mut self, job: &Job, out: &mut Vec<u8>) -> InnerHead {
         let mut pieces = self.pieces(job);
         *out = pieces.next().await?.unwrap_or_default();
         while let Some(piece) = pieces.next().await? {
@@ -49,24 +49,24 @@ impl AsyncWorker {
         let own = self.options.seals.own.clone();
         let mut sealed = Some(std::mem::take(out));
         let open = move || {
-            let mut picture = Vec::new();
-            (copy(&head, own, &mut || Ok(sealed.take()), &mut picture), picture)
+            let mut plaintext = Vec::new();
+            (copy(&head, own, &mut || Ok(sealed.take()), &mut plaintext), plaintext)
         };
-        let (copied, picture) = self.runtime.offload(true, open).await;
-        *out = picture;
+        let (copied, plaintext) = self.runtime.offload(true, open).await;
+        *out = plaintext;
         copied
     }
 
     /// If the reading is cancelled, the job stays unread.
     fn begin_reading(&self, job: &mut Job) -> Result<(), ClientError> {
         self.check_own(job)?;
-        self.on_activity(Activity::Waiting);
+        self.on_activity(JobActivity::Waiting);
         job.unread = Some(Ending::Superseded);
         Ok(())
     }
 
-    async fn end_reading(&mut self, job: &mut Job, copied: Copied) -> Result<Option<Ending>, ClientError> {
-        self.on_activity(Activity::Working);
+    async fn end_reading(&mut self, job: &mut Job, copied: InnerHead) -> Result<Option<Ending>, ClientError> {
+        self.on_activity(JobActivity::Working);
         job.unread = match copied {
             Ok(None) => None,
             Ok(Some(opened)) => {
@@ -87,11 +87,11 @@ impl Job {
 }
 
 /// The head inside the image, if it was sealed.
-type Copied = Result<Option<ImageHead>, ClientError>;
+type InnerHead = Result<Option<ImageHead>, ClientError>;
 type NextPiece<'a> = &'a mut dyn FnMut() -> Result<Option<Vec<u8>>, ClientError>;
 
 /// `own` is the file with the private keys.
-fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: impl Write) -> Copied {
+fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: impl Write) -> InnerHead {
     let unwritten = |error| ClientError::File { path: head.name.as_str().into(), error };
     let first = next()?.unwrap_or_default();
     let is_sealed = first.starts_with(seal::MAGIC);
@@ -109,7 +109,7 @@ fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: im
         }
         return out.flush().map(|()| None).map_err(unwritten);
     };
-    let mut sealed = Stream { next, piece: Cursor::new(first), error: None };
+    let mut sealed = ChunkStream { next, piece: Cursor::new(first), error: None };
     let opened = seal::open_with(&keys, &mut sealed, &mut out);
     match (sealed.error, opened) {
         (Some(error), _) => Err(error),
@@ -123,13 +123,13 @@ fn copy(head: &ImageHead, own: Option<PathBuf>, next: NextPiece<'_>, mut out: im
 }
 
 /// The pieces as one stream. It keeps the cluster's error, which `io::Error` would blur.
-struct Stream<'a> {
+struct ChunkStream<'a> {
     next: NextPiece<'a>,
     piece: Cursor<Vec<u8>>,
     error: Option<ClientError>,
 }
 
-impl Read for Stream<'_> {
+impl Read for ChunkStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.piece.position() == self.piece.get_ref().len() as u64 {
             match (self.next)() {

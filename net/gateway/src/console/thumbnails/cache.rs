@@ -11,36 +11,36 @@ use super::decoder::Decoded;
 const ENTRY_BYTES: usize = 256;
 
 /// An image, its checksum, and the pixels of the longer side.
-pub type Key = (ImageId, u64, u32);
+pub type ThumbnailKey = (ImageId, u64, u32);
 
 /// A bounded FIFO cache of thumbnails, and of failures to make one.
-pub struct Cache {
+pub struct ThumbnailCache {
     bytes_max: usize,
-    kept: Mutex<Kept>,
+    kept: Mutex<CacheEntries>,
 }
 
 #[derive(Default)]
-struct Kept {
-    entries: BTreeMap<Key, Decoded>,
-    order: VecDeque<(Key, usize)>, // the same keys with their bytes, oldest first
-    bytes: usize,                  // sum over `order`
+struct CacheEntries {
+    entries: BTreeMap<ThumbnailKey, Decoded>,
+    order: VecDeque<(ThumbnailKey, usize)>, // the same keys with their bytes, oldest first
+    bytes: usize,                           // sum over `order`
 }
 
-impl Cache {
-    pub fn new(bytes_max: usize) -> Cache {
-        Cache { bytes_max, kept: Mutex::default() }
+impl ThumbnailCache {
+    pub fn new(bytes_max: usize) -> ThumbnailCache {
+        ThumbnailCache { bytes_max, kept: Mutex::default() }
     }
 
-    pub fn get(&self, key: &Key) -> Option<Decoded> {
+    pub fn get(&self, key: &ThumbnailKey) -> Option<Decoded> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner).entries.get(key).cloned()
     }
 
-    pub fn put(&self, key: Key, decoded: Decoded) {
+    pub fn put(&self, key: ThumbnailKey, decoded: Decoded) {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         if kept.entries.contains_key(&key) {
             return;
         }
-        let bytes = ENTRY_BYTES + decoded.as_ref().map_or_else(String::len, |picture| picture.len());
+        let bytes = ENTRY_BYTES + decoded.as_ref().map_or_else(String::len, |jpeg| jpeg.len());
         kept.entries.insert(key, decoded);
         kept.order.push_back((key, bytes));
         kept.bytes += bytes;
@@ -57,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oldest_entries_make_room() {
-        let (cache, key) = (Cache::new(2 * (ENTRY_BYTES + 100)), |side| (ImageId::default(), 0, side));
+    fn oldest_entries_are_evicted() {
+        let (cache, key) = (ThumbnailCache::new(2 * (ENTRY_BYTES + 100)), |side| (ImageId::default(), 0, side));
         [1, 2, 2, 3].into_iter().for_each(|side| cache.put(key(side), Ok(vec![0; 100].into())));
         assert_eq!([1, 2, 3].map(|side| cache.get(&key(side)).is_some()), [false, true, true]);
     }

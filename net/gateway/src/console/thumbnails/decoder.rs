@@ -12,9 +12,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
-use crate::shared::limits::{DECODING_PATIENCE, THUMBNAIL_BYTES_MAX};
+use crate::shared::limits::{DECODE_TIMEOUT, THUMBNAIL_BYTES_MAX};
 use crate::shared::problem::Problem;
-use crate::shared::reader::Reader;
+use crate::shared::reader::ImageReader;
 
 /// The exit code of a Rust program that has panicked.
 const PANIC: i32 = 101;
@@ -24,9 +24,9 @@ const TOO_HARD: &str = "decoding it takes too much memory or time, or it is dama
 pub type Decoded = Result<Bytes, String>;
 
 /// A program that makes thumbnails. It gets the pixels of the longer side as its last argument, and the image as its input. It writes
-/// a JPEG and succeeds, or writes a reason and ends with `Decoder::REFUSAL`. It must bound its own memory and processor time.
+/// a JPEG and succeeds, or writes a reason and ends with `ThumbnailDecoder::REFUSAL`. It must bound its own memory and processor time.
 #[derive(Clone, Debug)]
-pub struct Decoder {
+pub struct ThumbnailDecoder {
     /// Its file.
     pub program: PathBuf,
     /// Its first arguments.
@@ -35,14 +35,14 @@ pub struct Decoder {
     pub environment: Vec<(String, String)>,
 }
 
-impl Decoder {
+impl ThumbnailDecoder {
     /// The exit code for an image that can have no thumbnail.
     pub const REFUSAL: i32 = 65;
     /// Bytes that it may write.
     pub const OUTPUT_BYTES_MAX: u64 = THUMBNAIL_BYTES_MAX;
 
     /// An error may pass, so it must not be kept. Dropping the future ends the process.
-    pub(super) async fn run(&self, reader: Reader, side: u32) -> Result<Decoded, Problem> {
+    pub(super) async fn run(&self, reader: ImageReader, side: u32) -> Result<Decoded, Problem> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).arg(side.to_string()).env_clear().envs(self.environment.iter().cloned());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
@@ -50,10 +50,10 @@ impl Decoder {
         let input = child.stdin.take().expect("it is piped");
         let both = async { tokio::try_join!(feed(reader, input), collect(&mut child)) };
         let ((), (status, output)) =
-            timeout(DECODING_PATIENCE, both).await.map_err(|_| unavailable("it is too slow"))??;
+            timeout(DECODE_TIMEOUT, both).await.map_err(|_| unavailable("it is too slow"))??;
         match (status.code(), status.signal().and_then(Signal::from_named_raw)) {
             (Some(0), _) => Ok(Ok(output.into_boxed_slice().into())),
-            (Some(Decoder::REFUSAL), _) => Ok(Err(String::from_utf8_lossy(&output).trim().to_owned())),
+            (Some(ThumbnailDecoder::REFUSAL), _) => Ok(Err(String::from_utf8_lossy(&output).trim().to_owned())),
             (Some(PANIC), _) | (_, Some(Signal::XCPU | Signal::PIPE)) => Ok(Err(TOO_HARD.to_owned())),
             // The image is the likely cause, but the machine may have been short of memory.
             (_, Some(Signal::ABORT | Signal::SEGV)) => Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, TOO_HARD)),
@@ -62,7 +62,7 @@ impl Decoder {
     }
 }
 
-async fn feed(mut reader: Reader, mut input: ChildStdin) -> Result<(), Problem> {
+async fn feed(mut reader: ImageReader, mut input: ChildStdin) -> Result<(), Problem> {
     while let Some(piece) = reader.next().await? {
         // It has seen enough.
         if input.write_all(&piece).await.is_err() {

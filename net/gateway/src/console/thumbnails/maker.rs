@@ -5,29 +5,38 @@ use proto::inboxes::WaitingImage;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::cache::Cache;
-use super::decoder::{Decoded, Decoder};
-use crate::shared::limits::PATIENCE;
+use super::cache::ThumbnailCache;
+use super::decoder::{Decoded, ThumbnailDecoder};
+use crate::shared::limits::CLUSTER_TIMEOUT;
 use crate::shared::problem::Problem;
-use crate::shared::reader::Reader;
-use crate::shared::sizes::Sizes;
-use crate::shared::viewer::Viewer;
+use crate::shared::reader::ImageReader;
+use crate::shared::sizes::GatewaySizes;
+use crate::shared::viewer::InboxView;
 
 /// Makes and keeps the thumbnails of one gateway.
 pub struct Thumbnails {
-    decoder: Option<Decoder>,
-    turns: Semaphore, // a permit for each decoder that runs
-    cache: Cache,
+    decoder: Option<ThumbnailDecoder>,
+    decoder_permits: Semaphore, // a permit for each decoder that runs
+    cache: ThumbnailCache,
 }
 
 impl Thumbnails {
     /// Without a decoder, there are none.
-    pub fn new(decoder: Option<Decoder>, sizes: &Sizes) -> Thumbnails {
-        Thumbnails { decoder, turns: Semaphore::new(sizes.decoders()), cache: Cache::new(sizes.thumbnail_bytes()) }
+    pub fn new(decoder: Option<ThumbnailDecoder>, sizes: &GatewaySizes) -> Thumbnails {
+        Thumbnails {
+            decoder,
+            decoder_permits: Semaphore::new(sizes.decoders()),
+            cache: ThumbnailCache::new(sizes.thumbnail_bytes()),
+        }
     }
 
-    /// The thumbnail of an image that `viewer` has found.
-    pub(super) async fn of(&self, viewer: Viewer, image: WaitingImage, side: u32) -> Result<Decoded, Problem> {
+    /// The thumbnail of an image that `view` has found.
+    pub(super) async fn get_or_make(
+        &self,
+        view: InboxView,
+        image: WaitingImage,
+        side: u32,
+    ) -> Result<Decoded, Problem> {
         let Some(decoder) = &self.decoder else {
             return Err(Problem::new(StatusCode::NOT_FOUND, "this gateway makes no thumbnails: read the image itself"));
         };
@@ -38,11 +47,11 @@ impl Thumbnails {
         }
         let busy =
             |_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many thumbnails are being made here; try again");
-        let _turn = timeout(PATIENCE, self.turns.acquire()).await.map_err(busy)?;
+        let _permit = timeout(CLUSTER_TIMEOUT, self.decoder_permits.acquire()).await.map_err(busy)?;
         if let Some(known) = self.cache.get(&key) {
             return Ok(known);
         }
-        let decoded = decoder.run(Reader::new(viewer, image, (0, length)).with_history(), side).await?;
+        let decoded = decoder.run(ImageReader::new(view, image, (0, length)).with_history(), side).await?;
         self.cache.put(key, decoded.clone());
         Ok(decoded)
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::shared::proof::Seen;
+use crate::shared::proof::ProofParams;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -18,14 +18,14 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::NothingUnread;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::unread::NoIgnoredInput;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new()
         .routes(routes!(delete_waiting))
         .routes(routes!(delete_retained))
@@ -35,21 +35,21 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Known {
+struct InboxParams {
     /// The `inbox` of a list.
     inbox: String,
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct End {
+struct UptoParams {
     /// The last place.
     upto: u64,
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Proof {
+struct RecordParams {
     /// The image's `record`.
     record: u64,
     /// Its `checksum`. Another cluster may have another image with that id and record.
@@ -77,51 +77,51 @@ struct Erased {
 /// Delete the images that wait in an ordered inbox up to a place, without retaining them
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/drop", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Known, Seen, End),
+    params(("name" = Name, Path, description = "The receiver."), InboxParams, ProofParams, UptoParams),
     responses((status = 200, description = "They are gone.", body = Deleted)),
 )]
 async fn delete_waiting(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(known), Query(end)): (Query<Known>, Query<End>),
-    Query(seen): Query<Seen>,
+    (Query(params), Query(end)): (Query<InboxParams>, Query<UptoParams>),
+    Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Deleted>, Problem> {
-    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
-    let inbox = viewer.status().await?;
-    seen.check_covers(end.upto)?;
-    viewer.check_seen(&inbox, end.upto, &seen).await?;
+    let mut view = InboxView::open(&gateway, &headers, name, params.into())?;
+    let inbox = view.status().await?;
+    proofs.check_covers(end.upto)?;
+    view.check_proof(&inbox, end.upto, &proofs).await?;
     if inbox.pool.is_some() {
         let text = format!("'{0}' is a pool: delete each image with DELETE /v1/pools/{0}/images/PLACE", inbox.name);
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
-    let images = viewer.caller.client()?.delete_waiting(&inbox, InboxSeq(end.upto)).await?;
-    Ok(Json(Deleted::of(images, &notes)))
+    let images = view.caller.client()?.delete_waiting(&inbox, InboxSeq(end.upto)).await?;
+    Ok(Json(Deleted::new(images, &notes)))
 }
 
 /// Delete the images that an inbox retains up to a place
 #[utoipa::path(
     delete, path = "/v1/inboxes/{name}/history", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Known, Seen, End),
+    params(("name" = Name, Path, description = "The receiver."), InboxParams, ProofParams, UptoParams),
     responses((status = 200, description = "They are gone.", body = Deleted)),
 )]
 async fn delete_retained(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(known), Query(end)): (Query<Known>, Query<End>),
-    Query(seen): Query<Seen>,
+    (Query(params), Query(end)): (Query<InboxParams>, Query<UptoParams>),
+    Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Deleted>, Problem> {
-    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
-    let inbox = viewer.status().await?;
-    seen.check_covers(end.upto)?;
-    viewer.check_seen(&inbox, end.upto, &seen).await?;
-    let images = viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await?;
-    Ok(Json(Deleted::of(images, &notes)))
+    let mut view = InboxView::open(&gateway, &headers, name, params.into())?;
+    let inbox = view.status().await?;
+    proofs.check_covers(end.upto)?;
+    view.check_proof(&inbox, end.upto, &proofs).await?;
+    let images = view.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await?;
+    Ok(Json(Deleted::new(images, &notes)))
 }
 
 /// Remove one image from this inbox, whether it waits or is retained
@@ -133,33 +133,33 @@ async fn delete_retained(
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Known, Seen,
+        InboxParams, ProofParams,
     ),
     responses((status = 200, description = "The inbox has no image at that place.", body = Deleted)),
 )]
 async fn erase_in_inbox(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path((name, place)): Path<(String, u64)>,
-    Query(known): Query<Known>,
-    Query(seen): Query<Seen>,
+    Query(params): Query<InboxParams>,
+    Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Deleted>, Problem> {
-    let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
-    let inbox = viewer.status().await?;
-    seen.check_covers(place)?;
-    viewer.check_seen(&inbox, place, &seen).await?;
-    let was_there = match viewer.query_at(place, LogIndex(0)).await?.images.first() {
-        Some(image) => delete_one(&mut viewer, &inbox, image).await?,
+    let mut view = InboxView::open(&gateway, &headers, name, params.into())?;
+    let inbox = view.status().await?;
+    proofs.check_covers(place)?;
+    view.check_proof(&inbox, place, &proofs).await?;
+    let was_there = match view.query_at(place, LogIndex(0)).await?.images.first() {
+        Some(image) => delete_one(&mut view, &inbox, image).await?,
         None => false,
     };
-    Ok(Json(Deleted::of(was_there.into(), &notes)))
+    Ok(Json(Deleted::new(was_there.into(), &notes)))
 }
 
 /// Returns whether it was there. A key that may not erase still deletes a waiting image, as with `helio drop`.
-async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, Problem> {
-    let mut client = viewer.caller.client()?;
+async fn delete_one(view: &mut InboxView, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, Problem> {
+    let mut client = view.caller.client()?;
     let place = image.place();
     let is_retained = image.receivers.iter().any(|at| at.fate == Fate::Received);
     match client.erase_in(inbox, image).await {
@@ -173,7 +173,7 @@ async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage
         // Up to place 0, this deletes nothing, and only checks the key.
         None => client.delete_waiting(inbox, if is_first { place } else { InboxSeq(0) }).await?,
     };
-    if images > 0 || viewer.query_at(place.0, LogIndex(0)).await?.images.is_empty() {
+    if images > 0 || view.query_at(place.0, LogIndex(0)).await?.images.is_empty() {
         return Ok(images > 0);
     }
     if inbox.pool.is_none() && !is_first {
@@ -190,18 +190,18 @@ async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage
 /// 404 means that the key sees no such image, perhaps because an earlier try has erased it.
 #[utoipa::path(
     delete, path = "/v1/images/{id}", tag = "history",
-    params(("id" = String, Path, pattern = "^s?[0-9]+\\.[0-9]+$", description = "The image's id."), Proof),
+    params(("id" = String, Path, pattern = "^s?[0-9]+\\.[0-9]+$", description = "The image's id."), RecordParams),
     responses((status = 200, description = "Its bytes are freed.", body = Erased)),
 )]
 async fn erase(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(id): Path<String>,
-    Query(Proof { record, checksum }): Query<Proof>,
+    Query(RecordParams { record, checksum }): Query<RecordParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Erased>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     let id: ImageId = id.parse().map_err(Problem::bad)?;
     let found = client.find_first(&client::Query::everywhere().at(record), 1).await?;
     let Some(image) = found.first() else {
@@ -213,21 +213,21 @@ async fn erase(
         let text = format!("record {record} has another image, so nothing was erased: see /v1/where?id={id}");
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
-    let deleted = Deleted::of(client.erase(image).await?, &notes);
+    let deleted = Deleted::new(client.erase(image).await?, &notes);
     // A result that was forwarded has the same bytes, and is erased with them.
     let results =
         image.results.iter().filter(|record| !image.forwards.contains(record)).map(|record| record.0).collect();
     Ok(Json(Erased { deleted, results }))
 }
 
-impl From<Known> for Meant {
-    fn from(known: Known) -> Meant {
-        Meant { inbox: Some(known.inbox) }
+impl From<InboxParams> for ExpectedInbox {
+    fn from(params: InboxParams) -> ExpectedInbox {
+        ExpectedInbox { inbox: Some(params.inbox) }
     }
 }
 
 impl Deleted {
-    fn of(images: u64, notes: &Notes) -> Deleted {
+    fn new(images: u64, notes: &Notes) -> Deleted {
         Deleted { images, notes: notes.texts() }
     }
 }

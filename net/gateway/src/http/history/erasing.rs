@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::{AsyncClient, Erasure, Reach};
+use client::{AsyncClient, Erasure, ErasureScope};
 use proto::description::Description;
 use proto::finding::Findings;
 use proto::ids::LogIndex;
@@ -17,22 +17,22 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::selection::Selection;
+use super::selection::SelectionParams;
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::{ERASURE_MATCHES_MAX, SEARCH_STEPS_MAX};
-use crate::shared::openapi::{Filter, Name};
+use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Problem, Query, quoted};
-use crate::shared::unread::NothingUnread;
+use crate::shared::unread::NoIgnoredInput;
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(erase_all))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Extent {
+struct ErasureParams {
     /// Search only this inbox. The images also leave the history of others, but one that still waits in another is
     /// refused.
     #[param(nullable = false, value_type = Option<Name>)]
@@ -96,33 +96,33 @@ struct KeptPlace {
 /// Send it again with `past` and `before`, until `next_past` is null. After a failure, begin again.
 /// Copies in archives stay: `helio erase --archive` erases those.
 #[utoipa::path(
-    post, path = "/v1/erase", tag = "history", params(Selection, Filter, Extent),
+    post, path = "/v1/erase", tag = "history", params(SelectionParams, LabelParams, ErasureParams),
     responses((status = 200, description = "One step is done.", body = ErasureStep)),
 )]
 async fn erase_all(
-    State(door): Shared,
-    (Query(selection), Query(extent)): (Query<Selection>, Query<Extent>),
+    State(gateway): GatewayState,
+    (Query(selection), Query(params)): (Query<SelectionParams>, Query<ErasureParams>),
     uri: Uri,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<ErasureStep>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
-    if let Some(name) = extent.name.as_deref().filter(|name| proto::name::check_name(name).is_err()) {
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    if let Some(name) = params.name.as_deref().filter(|name| proto::name::check_name(name).is_err()) {
         return Err(Problem::bad(format!("{} is not the name of an inbox", quoted(name))));
     }
-    let mut query = selection.into_query(extent.name.as_deref().unwrap_or_default(), &uri)?;
-    client::order_of(&query)?; // Refuses an empty filter before the search.
-    let is_blind = extent.past == 0 && query.needs_details();
+    let mut query = selection.into_query(params.name.as_deref().unwrap_or_default(), &uri)?;
+    client::describe_query(&query)?; // Refuses an empty filter before the search.
+    let is_blind = params.past == 0 && query.needs_details();
     let sealed = if is_blind { client.sealed_inboxes(&query.name).await? } else { Vec::new() };
-    query.first = extent.past.saturating_add(1);
-    query.before = extent.before.map(LogIndex);
-    let reach = if extent.derived { Reach::Derived } else { Reach::Copies };
+    query.first = params.past.saturating_add(1);
+    query.before = params.before.map(LogIndex);
+    let reach = if params.derived { ErasureScope::Derived } else { ErasureScope::Copies };
     let mut page = first_matches(&mut client, query.clone()).await?;
-    if extent.past == 0 && page.images.is_empty() {
+    if params.past == 0 && page.images.is_empty() {
         client.check_path(&query).await?;
     }
     let before = query.before.get_or_insert(LogIndex(page.applied.0 + 1)).0;
-    if let Some(expected) = extent.at_most {
+    if let Some(expected) = params.at_most {
         let all = all_matches(&mut client, &query, page.clone()).await?;
         if all.next.is_some() {
             let text = format!(
@@ -137,8 +137,8 @@ async fn erase_all(
         }
     }
     let plan = client.plan_erasure_among(&query, &page.images, reach).await?;
-    let mut step = if extent.dry_run { ErasureStep::of(&plan) } else { carry_out(&mut client, plan).await? };
-    if extent.derived && !step.kept.is_empty() && page.next.is_some() {
+    let mut step = if params.dry_run { ErasureStep::from_erasure(&plan) } else { carry_out(&mut client, plan).await? };
+    if params.derived && !step.kept.is_empty() && page.next.is_some() {
         // What waits before the kept results may belong to later matches.
         page = all_matches(&mut client, &query, page).await?;
         let plan = client.plan_erasure_among(&query, &page.images, reach).await?;
@@ -188,11 +188,11 @@ async fn carry_out(client: &mut AsyncClient, mut erasure: Erasure) -> Result<Era
     while erasure.left() > 0 {
         client.continue_erasure(&mut erasure).await?;
     }
-    Ok(ErasureStep::of(&erasure))
+    Ok(ErasureStep::from_erasure(&erasure))
 }
 
 impl ErasureStep {
-    fn of(erasure: &Erasure) -> ErasureStep {
+    fn from_erasure(erasure: &Erasure) -> ErasureStep {
         let kept = erasure.kept().chain(erasure.waiting_elsewhere());
         ErasureStep {
             everywhere: erasure.is_everywhere(),

@@ -14,23 +14,23 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::locate::Located;
-use super::selection::Selection;
-use crate::http::search::{Order, limit_of};
+use super::selection::SelectionParams;
+use crate::http::search::{Order, checked_limit};
 use crate::shared::callers;
-use crate::shared::cluster_name::ClusterName;
-use crate::shared::door::{Door, Shared};
+use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::SEARCH_STEPS_MAX;
-use crate::shared::openapi::Filter;
+use crate::shared::openapi::LabelParams;
 use crate::shared::problem::{Notes, Problem, Query};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(find_everywhere))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Paging {
+struct RecordPaging {
     /// Which images come first; by default the oldest.
     #[serde(default)]
     #[param(inline)]
@@ -65,20 +65,20 @@ struct FoundEverywhere {
 
 /// Find images in all inboxes that the key may read; they stay
 #[utoipa::path(
-    get, path = "/v1/history", tag = "history", params(Selection, Filter, Paging),
+    get, path = "/v1/history", tag = "history", params(SelectionParams, LabelParams, RecordPaging),
     responses((status = 200, description = "Images in the order that was asked for.", body = FoundEverywhere)),
 )]
 async fn find_everywhere(
-    State(door): Shared,
-    (Query(selection), Query(paging)): (Query<Selection>, Query<Paging>),
+    State(gateway): GatewayState,
+    (Query(selection), Query(paging)): (Query<SelectionParams>, Query<RecordPaging>),
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<FoundEverywhere>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     let mut query = selection.into_query("", &uri)?;
     query.is_backwards = paging.order == Order::Newest;
-    query.limit = limit_of(paging.limit)?;
+    query.limit = checked_limit(paging.limit)?;
     query.seen = LogIndex(paging.seen);
     query.before = paging.before.map(LogIndex);
     let direction = if query.is_backwards { -1 } else { 1 };
@@ -93,7 +93,11 @@ async fn find_everywhere(
             Some(rest) => query = rest,
             None => {
                 return Ok(Json(FoundEverywhere {
-                    images: page.images.iter().map(|found| Located::of(found, ClusterName::of(&client))).collect(),
+                    images: page
+                        .images
+                        .iter()
+                        .map(|found| Located::from_found(found, ClusterIdentity::from_client(&client)))
+                        .collect(),
                     next_past: page.next.map(|record| record.saturating_add_signed(-direction)),
                     seen: page.applied.0,
                     notes: notes.texts(),

@@ -15,23 +15,23 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::retention::Retained;
-use super::selection::Selection;
-use crate::http::search::{Order, limit_of};
-use crate::shared::door::{Door, Shared};
+use super::selection::SelectionParams;
+use crate::http::search::{Order, checked_limit};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::{LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
-use crate::shared::openapi::{Filter, Name};
+use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::proof::Coverage;
-use crate::shared::viewer::{Image, Meant, Viewer, listed, text_bytes};
+use crate::shared::proof::AckCoverage;
+use crate::shared::viewer::{ExpectedInbox, Image, InboxView, text_bytes, to_waiting_image};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(find))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Paging {
+struct PlacePaging {
     /// Which images come first; by default the oldest.
     #[serde(default)]
     #[param(inline)]
@@ -108,21 +108,25 @@ pub struct Lineage {
 /// Find images that wait or are retained; they stay
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/history", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Selection, Filter, Paging, Meant),
+    params(("name" = Name, Path, description = "The receiver."), SelectionParams, LabelParams, PlacePaging, ExpectedInbox),
     responses((status = 200, description = "Images in the order that was asked for.", body = History)),
 )]
 async fn find(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    (Query(selection), Query(paging), Query(meant)): (Query<Selection>, Query<Paging>, Query<Meant>),
+    (Query(selection), Query(paging), Query(expected)): (
+        Query<SelectionParams>,
+        Query<PlacePaging>,
+        Query<ExpectedInbox>,
+    ),
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<History>, Problem> {
-    let mut viewer = Viewer::of(&door, &headers, name, meant)?;
-    let mut query = selection.into_query(&viewer.name, &uri)?;
+    let mut view = InboxView::open(&gateway, &headers, name, expected)?;
+    let mut query = selection.into_query(&view.name, &uri)?;
     query.is_backwards = paging.order == Order::Newest;
-    query.limit = limit_of(paging.limit)?;
+    query.limit = checked_limit(paging.limit)?;
     query.seen = LogIndex(paging.seen);
     query.before = paging.before.map(LogIndex);
     let direction = if query.is_backwards { -1 } else { 1 };
@@ -134,7 +138,7 @@ async fn find(
     let mut bytes = 0;
     let mut steps = 0;
     let (page, next) = 'search: loop {
-        let page = viewer.query(&query).await?;
+        let page = view.query(&query).await?;
         for found in &page.images {
             if bytes >= LIST_TEXT_BYTES_MAX {
                 let next = Some(found.place().0);
@@ -142,8 +146,8 @@ async fn find(
             }
             count += 1;
             if !paging.count {
-                bytes += text_bytes(&listed(found));
-                images.push(HistoryImage::of(&viewer, found));
+                bytes += text_bytes(&to_waiting_image(found));
+                images.push(HistoryImage::from_found(&view, found));
                 query.limit = query.limit.saturating_sub(1);
             }
         }
@@ -155,14 +159,14 @@ async fn find(
         }
     };
     if images.iter().any(HistoryImage::is_waiting) {
-        let status = viewer.page(InboxSeq(u64::MAX), false).await?.inbox;
+        let status = view.page(InboxSeq(u64::MAX), false).await?.inbox;
         let waiting = images.iter_mut().filter(|found| found.is_waiting()).map(|found| &mut found.image);
-        viewer.offer(waiting, Coverage::new(&status).as_mut());
+        view.add_ack_links(waiting, AckCoverage::new(&status).as_mut());
     }
-    let inbox = viewer.meant.inbox.expect("a page was read");
+    let inbox = view.expected.inbox.expect("a page was read");
     Ok(Json(History {
-        name: viewer.name,
-        retained: Retained::of(page.history.unwrap_or_default(), inbox.clone()),
+        name: view.name,
+        retained: Retained::new(page.history.unwrap_or_default(), inbox.clone()),
         inbox,
         images,
         count,
@@ -173,11 +177,11 @@ async fn find(
 }
 
 impl HistoryImage {
-    fn of(viewer: &Viewer, found: &FoundImage) -> HistoryImage {
+    fn from_found(view: &InboxView, found: &FoundImage) -> HistoryImage {
         let at = found.receivers.first().cloned().unwrap_or_default();
         HistoryImage {
-            image: viewer.describe_found(found),
-            lineage: Lineage::of(found),
+            image: view.describe_found(found),
+            lineage: Lineage::from_found(found),
             state: at.fate,
             since_ms: Some(at.since_ms).filter(|ms| *ms > 0),
             worker: at.worker,
@@ -195,7 +199,7 @@ fn as_text<S: Serializer>(fate: &Fate, serializer: S) -> Result<S::Ok, S::Error>
 }
 
 impl Lineage {
-    pub fn of(found: &FoundImage) -> Lineage {
+    pub fn from_found(found: &FoundImage) -> Lineage {
         Lineage {
             record: found.record.0,
             original: found.original.to_string(),

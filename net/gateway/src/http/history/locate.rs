@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::shared::cluster_name::{ClusterName, inbox_id};
+use crate::shared::cluster_name::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -19,19 +19,19 @@ use utoipa_axum::routes;
 use super::find::Lineage;
 use super::selection::checked_path;
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::SEARCH_STEPS_MAX;
 use crate::shared::problem::{Notes, Problem, Query};
-use crate::shared::viewer::{Facts, Meant, Viewer, history_href, listed};
+use crate::shared::viewer::{ExpectedInbox, Facts, InboxView, history_href, to_waiting_image};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(locate))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Sought {
+struct LocateParams {
     /// The `image` of a receipt.
     #[param(nullable = false, pattern = "^s?[0-9]+\\.[0-9]+$")]
     id: Option<String>,
@@ -115,18 +115,18 @@ struct Delivery {
 ///
 /// Name it by `id`, by `record`, by `path`, or by `name` and `place`.
 #[utoipa::path(
-    get, path = "/v1/where", tag = "history", params(Sought, Meant),
+    get, path = "/v1/where", tag = "history", params(LocateParams, ExpectedInbox),
     responses((status = 200, description = "The images that match; perhaps none.", body = Locations)),
 )]
 async fn locate(
-    State(door): Shared,
-    Query(sought): Query<Sought>,
-    Query(meant): Query<Meant>,
+    State(gateway): GatewayState,
+    Query(params): Query<LocateParams>,
+    Query(expected): Query<ExpectedInbox>,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<Locations>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
-    let mut query = sought.into_query(&door, &headers, meant).await?;
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
+    let mut query = params.into_query(&gateway, &headers, expected).await?;
     let mut images = Vec::new();
     let mut steps = 0;
     loop {
@@ -137,7 +137,10 @@ async fn locate(
                 found.input.iter().chain(&found.results).chain(&found.forwards).copied().collect();
             steps += records.len();
             let related = at_records(&mut client, records, page.applied).await?;
-            images.push(LocatedWithRelated { image: Located::of(found, ClusterName::of(&client)), related });
+            images.push(LocatedWithRelated {
+                image: Located::from_found(found, ClusterIdentity::from_client(&client)),
+                related,
+            });
         }
         match query.after(&page).filter(|_| steps < SEARCH_STEPS_MAX) {
             Some(rest) => query = rest,
@@ -159,13 +162,18 @@ async fn at_records(
         let mut query = client::Query::everywhere().at(record.0);
         query.seen = seen;
         let found = client.find_first(&query, 1).await?;
-        images.extend(found.iter().map(|found| Located::of(found, ClusterName::of(client))));
+        images.extend(found.iter().map(|found| Located::from_found(found, ClusterIdentity::from_client(client))));
     }
     Ok(images)
 }
 
-impl Sought {
-    async fn into_query(self, door: &Door, headers: &HeaderMap, meant: Meant) -> Result<client::Query, Problem> {
+impl LocateParams {
+    async fn into_query(
+        self,
+        gateway: &Gateway,
+        headers: &HeaderMap,
+        expected: ExpectedInbox,
+    ) -> Result<client::Query, Problem> {
         let mut query = client::Query::everywhere();
         query.is_backwards = true;
         query.limit = 1; // Each image may cost many further queries.
@@ -178,7 +186,7 @@ impl Sought {
                 query.is_exact = true;
             }
             (None, None, None, Some(name), Some(place)) => {
-                let page = Viewer::of(door, headers, name, meant)?.query_at(place, query.seen).await?;
+                let page = InboxView::open(gateway, headers, name, expected)?.query_at(place, query.seen).await?;
                 query.seen = page.applied;
                 // No image has the record 0.
                 query = query.at(page.images.first().map_or(0, |found| found.record.0));
@@ -193,14 +201,14 @@ impl Sought {
 }
 
 impl Located {
-    pub fn of(found: &FoundImage, cluster: ClusterName) -> Located {
-        let receivers = found.receivers.iter().map(|at| Delivery::of(at, cluster)).collect();
-        Located { lineage: Lineage::of(found), facts: Facts::of(&listed(found)), receivers }
+    pub fn from_found(found: &FoundImage, cluster: ClusterIdentity) -> Located {
+        let receivers = found.receivers.iter().map(|at| Delivery::new(at, cluster)).collect();
+        Located { lineage: Lineage::from_found(found), facts: Facts::from_image(&to_waiting_image(found)), receivers }
     }
 }
 
 impl Delivery {
-    fn of(at: &Whereabouts, cluster: ClusterName) -> Delivery {
+    fn new(at: &Whereabouts, cluster: ClusterIdentity) -> Delivery {
         let inbox = inbox_id(cluster, at.inbox);
         let place = Some(at.place.0).filter(|place| *place > 0);
         Delivery {

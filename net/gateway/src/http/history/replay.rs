@@ -29,27 +29,27 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::cursor::{Cursor, check_size};
-use super::selection::Selection;
-use crate::http::send::key_of;
+use self::cursor::{ReplayCursor, check_size};
+use super::selection::SelectionParams;
+use crate::http::send::idempotency_key;
 use crate::shared::body::content::Content;
 use crate::shared::description::labels_of;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::limits::{REPLAY_BODY_BYTES_MAX, REPLAY_PLACES_MAX, REPLAY_STEP};
-use crate::shared::openapi::{Filter, IdempotencyKey, Name, Receivers};
+use crate::shared::openapi::{IdempotencyKey, LabelParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::InMemory;
-use crate::shared::viewer::{Meant, Viewer};
-use crate::shared::way::{check_from, receivers_of};
+use crate::shared::viewer::{ExpectedInbox, InboxView};
+use crate::shared::way::{check_from, parse_receivers};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(replay))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Target {
+struct ReplayParams {
     /// Who sends. Each image keeps its first sender as `origin`.
     #[param(value_type = Name)]
     from: String,
@@ -107,7 +107,7 @@ struct ReplayProgress {
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/replay", tag = "history",
     params(
-        ("name" = Name, Path, description = "The receiver that has the images."), Target, Selection, Filter, Meant,
+        ("name" = Name, Path, description = "The receiver that has the images."), ReplayParams, SelectionParams, LabelParams, ExpectedInbox,
         ("Idempotency-Key" = Option<IdempotencyKey>, Header, nullable = false,
             description = "Required, except for a dry run. With the same key, selection, sender and receivers, no image is sent twice."),
     ),
@@ -115,54 +115,58 @@ struct ReplayProgress {
     responses((status = 200, description = "How far it has come.", body = ReplayProgress)),
 )]
 async fn replay(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    (Query(target), Query(selection), Query(meant)): (Query<Target>, Query<Selection>, Query<Meant>),
+    (Query(target), Query(selection), Query(expected)): (
+        Query<ReplayParams>,
+        Query<SelectionParams>,
+        Query<ExpectedInbox>,
+    ),
     uri: Uri,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ReplayProgress>, Problem> {
-    let names_inbox = meant.inbox.is_some();
-    let mut viewer = Viewer::of(&door, &headers, name, meant)?;
-    let mut query = selection.into_query(&viewer.name, &uri)?;
+    let names_inbox = expected.inbox.is_some();
+    let mut view = InboxView::open(&gateway, &headers, name, expected)?;
+    let mut query = selection.into_query(&view.name, &uri)?;
     let receivers = target.receivers()?;
     if let Some(route) = &target.before_route {
-        query = missed_by(&viewer, query, route, &receivers).await?;
+        query = missed_by(&view, query, route, &receivers).await?;
     }
-    let key = key_of(&headers)?.or(target.dry_run.then(String::new)).ok_or_else(|| {
+    let key = idempotency_key(&headers)?.or(target.dry_run.then(String::new)).ok_or_else(|| {
         Problem::bad("a replay needs the header Idempotency-Key: a new one, or an earlier one to continue that replay")
     })?;
-    let source = viewer.status().await?;
+    let source = view.status().await?;
     // It stays charged until the answer, which bounds the memory of all plans.
     let text = read_body(&headers, body, &notes).await?;
     let ReplayRequest { places, next } = ReplayRequest::parse(text.as_ref())?;
-    if places.is_some() && (!names_inbox || target.dry_run || query != client::Query::of(&viewer.name)) {
+    if places.is_some() && (!names_inbox || target.dry_run || query != client::Query::of(&view.name)) {
         return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
     }
-    let inboxes = inboxes_of(&viewer, &source, &receivers).await?;
+    let inboxes = inboxes_of(&view, &source, &receivers).await?;
     let key = json!([key_of_selection(&key, &query, places.as_ref()), inboxes]).to_string();
-    let request = json!([key, viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
+    let request = json!([key, view.expected.inbox, target.from, receivers, target.dry_run]).to_string();
     let forward = Forward::new(&source, &target.from, &receivers, &key);
     let mut cursor = match (next, &places) {
-        (Some(next), _) => Cursor::decode(&next, &request, query).ok_or_else(|| {
+        (Some(next), _) => ReplayCursor::decode(&next, &request, query).ok_or_else(|| {
             let text =
                 "`next` is from another request or another inbox: repeat the request unchanged, or leave `next` out";
             Problem::new(StatusCode::CONFLICT, text)
         })?,
-        (None, Some(places)) => cursor_of(places)?,
+        (None, Some(places)) => cursor_for_places(places)?,
         (None, None) if target.dry_run => {
-            Cursor::of_search(query, 1, viewer.query_at(0, LogIndex(0)).await?.applied.0 + 1)
+            ReplayCursor::from_search(query, 1, view.query_at(0, LogIndex(0)).await?.applied.0 + 1)
         }
         (None, None) => {
-            let progress = viewer.caller.client()?.forward(&forward, &[]).await?;
-            Cursor::of_search(query, 1, progress.session.0)
+            let progress = view.caller.client()?.forward(&forward, &[]).await?;
+            ReplayCursor::from_search(query, 1, progress.session.0)
         }
     };
     if cursor.plan.search.is_some() {
-        search(&mut viewer, &mut cursor.plan, target.dry_run).await?;
+        search(&mut view, &mut cursor.plan, target.dry_run).await?;
     } else if !target.dry_run {
-        send(&viewer, &mut cursor.plan, &forward).await?;
+        send(&view, &mut cursor.plan, &forward).await?;
     }
     let stage = match (&cursor.plan.search, cursor.plan.left.count()) {
         (Some(_), _) => "finding",
@@ -170,8 +174,8 @@ async fn replay(
         (None, 0) => "done",
     };
     Ok(Json(ReplayProgress {
-        name: viewer.name,
-        inbox: viewer.meant.inbox.expect("its status was read"),
+        name: view.name,
+        inbox: view.expected.inbox.expect("its status was read"),
         stage,
         found: cursor.found(),
         bytes: places.is_none().then_some(cursor.plan.bytes),
@@ -183,14 +187,14 @@ async fn replay(
     }))
 }
 
-async fn search(viewer: &mut Viewer, plan: &mut ReplayPlan, is_dry: bool) -> Result<(), Problem> {
-    let began = Instant::now();
-    while may_go_on(plan, began)
+async fn search(view: &mut InboxView, plan: &mut ReplayPlan, is_dry: bool) -> Result<(), Problem> {
+    let started = Instant::now();
+    while may_go_on(plan, started)
         && let Some(query) = &mut plan.search
     {
         query.inbox = InboxId(0); // The viewer compares the inbox, and answers 409.
-        let mut page = viewer.query(query).await?;
-        viewer.caller.client()?.leave_out_repeats(query, InboxSeq(1), &mut page).await?;
+        let mut page = view.query(query).await?;
+        view.caller.client()?.leave_out_repeats(query, InboxSeq(1), &mut page).await?;
         // Damaged images are reported now: a later run could not tell them from those that were forwarded.
         plan.on_page(&page, InboxSeq(u64::MAX));
         if is_dry {
@@ -201,11 +205,11 @@ async fn search(viewer: &mut Viewer, plan: &mut ReplayPlan, is_dry: bool) -> Res
     Ok(())
 }
 
-async fn send(viewer: &Viewer, plan: &mut ReplayPlan, forward: &Forward) -> Result<(), Problem> {
-    let began = Instant::now();
-    let mut client = viewer.caller.client()?;
+async fn send(view: &InboxView, plan: &mut ReplayPlan, forward: &Forward) -> Result<(), Problem> {
+    let started = Instant::now();
+    let mut client = view.caller.client()?;
     let passed = plan.passed;
-    while plan.left.count() > 0 && may_go_on(plan, began) {
+    while plan.left.count() > 0 && may_go_on(plan, started) {
         match client.forward(forward, &plan.batch()).await {
             Ok(forwarded) => plan.on_forwarded(&forwarded),
             // The client hears of the progress first. Its next request gets the error, if that lasts.
@@ -224,15 +228,15 @@ async fn send(viewer: &Viewer, plan: &mut ReplayPlan, forward: &Forward) -> Resu
     Ok(())
 }
 
-fn may_go_on(plan: &ReplayPlan, began: Instant) -> bool {
-    plan.missing.is_empty() && began.elapsed() < REPLAY_STEP
+fn may_go_on(plan: &ReplayPlan, started: Instant) -> bool {
+    plan.missing.is_empty() && started.elapsed() < REPLAY_STEP
 }
 
-impl Target {
+impl ReplayParams {
     /// Checks both ends.
     fn receivers(&self) -> Result<Vec<String>, Problem> {
         check_from(&self.from)?;
-        let receivers = receivers_of(&self.to)?;
+        let receivers = parse_receivers(&self.to)?;
         if receivers.len() > FORWARD_RECEIVERS_MAX {
             return Err(Problem::bad(format!("a replay has at most {FORWARD_RECEIVERS_MAX} receivers: make several")));
         }
@@ -264,7 +268,7 @@ fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u
 }
 
 async fn missed_by(
-    viewer: &Viewer,
+    view: &InboxView,
     query: client::Query,
     route: &str,
     receivers: &[String],
@@ -273,12 +277,12 @@ async fn missed_by(
         return Err(Problem::bad("with before_route, each receiver has missed other images: make a replay for each"));
     };
     let unknown = || Problem::new(StatusCode::NOT_FOUND, format!("before_route: {} is no route", quoted(route)));
-    Ok(query.missed_by(&viewer.caller.client()?.route(route).await?.ok_or_else(unknown)?, receiver))
+    Ok(query.missed_by(&view.caller.client()?.route(route).await?.ok_or_else(unknown)?, receiver))
 }
 
 /// Those of the receivers, as far as the key may know: one that is registered anew has got nothing yet. It also checks a dry run.
-async fn inboxes_of(viewer: &Viewer, source: &InboxStatus, receivers: &[String]) -> Result<BTreeSet<u64>, Problem> {
-    let mut client = viewer.caller.client()?;
+async fn inboxes_of(view: &InboxView, source: &InboxStatus, receivers: &[String]) -> Result<BTreeSet<u64>, Problem> {
+    let mut client = view.caller.client()?;
     let mut inboxes = BTreeSet::new();
     for name in receivers.iter().filter(|name| **name != source.name) {
         match client.inbox(name).await {
@@ -305,7 +309,7 @@ async fn is_only_route(client: &mut client::AsyncClient, found: &InboxStatus) ->
     Ok(is_unused && client.route(&found.name).await?.is_some_and(|route| !route.has_inbox))
 }
 
-fn cursor_of(places: &BTreeSet<u64>) -> Result<Cursor, Problem> {
+fn cursor_for_places(places: &BTreeSet<u64>) -> Result<ReplayCursor, Problem> {
     if places.len() > REPLAY_PLACES_MAX {
         return Err(Problem::bad(format!(
             "a replay takes at most {REPLAY_PLACES_MAX} places: make several, or use a filter"
@@ -314,7 +318,7 @@ fn cursor_of(places: &BTreeSet<u64>) -> Result<Cursor, Problem> {
     if let Some(place) = places.iter().find(|place| !(1..SEQUENCE_MAX).contains(place)) {
         return Err(Problem::bad(format!("no image can have the place {place}: take the places from a list")));
     }
-    let mut cursor = Cursor::default();
+    let mut cursor = ReplayCursor::default();
     places.iter().for_each(|place| cursor.plan.left.push(*place, *place));
     Ok(cursor)
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::shared::cluster_name::{ClusterName, inbox_id};
+use crate::shared::cluster_name::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -16,14 +16,14 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::NothingUnread;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::unread::NoIgnoredInput;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(cluster_retention, retain_by_default)).routes(routes!(
         inbox_retention,
         retain,
@@ -46,7 +46,7 @@ struct Retention {
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct DefaultTime {
+struct DefaultRetentionParams {
     /// For how long an image stays after it was received; 0 retains nothing.
     for_ms: u64,
 }
@@ -96,7 +96,7 @@ struct ClusterRetention {
 
 impl Retained {
     /// `inbox` is its id, as answers show it.
-    pub fn of(history: InboxHistory, inbox: String) -> Retained {
+    pub fn new(history: InboxHistory, inbox: String) -> Retained {
         Retained {
             name: history.name,
             inbox,
@@ -114,46 +114,46 @@ impl Retained {
     responses((status = 200, description = "The default, and each inbox.", body = ClusterRetention)),
 )]
 async fn cluster_retention(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<ClusterRetention>, Problem> {
-    of_cluster(door.callers.of(callers::token(&headers)?)?.client()?, &notes).await
+    cluster_response(gateway.callers.get(callers::token(&headers)?)?.client()?, &notes).await
 }
 
 /// Set the cluster's default, as an administrator; older images are deleted at once
 #[utoipa::path(
-    put, path = "/v1/retention", tag = "history", params(DefaultTime),
+    put, path = "/v1/retention", tag = "history", params(DefaultRetentionParams),
     responses((status = 200, description = "It is set.", body = ClusterRetention)),
 )]
 async fn retain_by_default(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
-    Query(DefaultTime { for_ms }): Query<DefaultTime>,
+    Query(DefaultRetentionParams { for_ms }): Query<DefaultRetentionParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<ClusterRetention>, Problem> {
-    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     client.retain_by_default(Duration::from_millis(for_ms)).await?;
     // A read barrier: this node may not have applied the change yet.
     client.find(&client::Query::everywhere().at(0)).await?;
-    of_cluster(client, &notes).await
+    cluster_response(client, &notes).await
 }
 
 /// Ask what an inbox retains
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}/retention", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Meant),
+    params(("name" = Name, Path, description = "The receiver."), ExpectedInbox),
     responses((status = 200, description = "Its setting, and how much it retains.", body = InboxRetention)),
 )]
 async fn inbox_retention(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path(name): Path<String>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     notes: Notes,
     headers: HeaderMap,
 ) -> Result<Json<InboxRetention>, Problem> {
-    of_inbox(Viewer::of(&door, &headers, name, meant)?, &notes).await
+    inbox_response(InboxView::open(&gateway, &headers, name, expected)?, &notes).await
 }
 
 /// Set both limits of an inbox's history; what exceeds them is deleted at once
@@ -161,63 +161,64 @@ async fn inbox_retention(
 /// Unlike the default, this history never gives way to new images.
 #[utoipa::path(
     put, path = "/v1/inboxes/{name}/retention", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Retention, Meant),
+    params(("name" = Name, Path, description = "The receiver."), Retention, ExpectedInbox),
     responses((status = 200, description = "It is set.", body = InboxRetention)),
 )]
 async fn retain(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
     Query(Retention { for_ms, bytes }): Query<Retention>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<InboxRetention>, Problem> {
     if for_ms.is_none() && bytes.is_none() {
         return Err(Problem::bad("give for_ms, bytes or both in the query; DELETE returns to the cluster's default"));
     }
-    change(Viewer::of(&door, &headers, name, meant)?, Some(client::Retention::new(for_ms, bytes)), &notes).await
+    change(InboxView::open(&gateway, &headers, name, expected)?, Some(client::Retention::new(for_ms, bytes)), &notes)
+        .await
 }
 
 /// Return an inbox to the cluster's default; what exceeds that is deleted at once
 #[utoipa::path(
     delete, path = "/v1/inboxes/{name}/retention", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Meant),
+    params(("name" = Name, Path, description = "The receiver."), ExpectedInbox),
     responses((status = 200, description = "It has the default.", body = InboxRetention)),
 )]
 async fn reset_retention(
-    State(door): Shared,
+    State(gateway): GatewayState,
     notes: Notes,
     Path(name): Path<String>,
-    Query(meant): Query<Meant>,
+    Query(expected): Query<ExpectedInbox>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<InboxRetention>, Problem> {
-    change(Viewer::of(&door, &headers, name, meant)?, None, &notes).await
+    change(InboxView::open(&gateway, &headers, name, expected)?, None, &notes).await
 }
 
 async fn change(
-    mut viewer: Viewer,
+    mut view: InboxView,
     retention: Option<client::Retention>,
     notes: &Notes,
 ) -> Result<Json<InboxRetention>, Problem> {
-    let inbox = viewer.status().await?;
-    viewer.caller.client()?.retain(&inbox, retention).await?;
-    of_inbox(viewer, notes).await
+    let inbox = view.status().await?;
+    view.caller.client()?.retain(&inbox, retention).await?;
+    inbox_response(view, notes).await
 }
 
-async fn of_inbox(mut viewer: Viewer, notes: &Notes) -> Result<Json<InboxRetention>, Problem> {
-    let page = viewer.query(&client::Query::of(&viewer.name).at(0)).await?;
-    let default_for_ms = viewer.caller.client()?.histories().await?.default_ms;
-    let retained = Retained::of(page.history.unwrap_or_default(), viewer.meant.inbox.expect("a page was read"));
+async fn inbox_response(mut view: InboxView, notes: &Notes) -> Result<Json<InboxRetention>, Problem> {
+    let page = view.query(&client::Query::of(&view.name).at(0)).await?;
+    let default_for_ms = view.caller.client()?.histories().await?.default_ms;
+    let retained = Retained::new(page.history.unwrap_or_default(), view.expected.inbox.expect("a page was read"));
     Ok(Json(InboxRetention { retained, default_for_ms, notes: notes.texts() }))
 }
 
-async fn of_cluster(mut client: AsyncClient, notes: &Notes) -> Result<Json<ClusterRetention>, Problem> {
+async fn cluster_response(mut client: AsyncClient, notes: &Notes) -> Result<Json<ClusterRetention>, Problem> {
     let histories = client.histories().await?;
     let retained = |history: InboxHistory| {
-        let inbox = inbox_id(ClusterName::of(&client), history.inbox);
-        Retained::of(history, inbox)
+        let inbox = inbox_id(ClusterIdentity::from_client(&client), history.inbox);
+        Retained::new(history, inbox)
     };
     Ok(Json(ClusterRetention {
         default_for_ms: histories.default_ms,

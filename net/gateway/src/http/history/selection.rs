@@ -6,11 +6,11 @@ use axum::http::Uri;
 use client::utc;
 use client::{Fate, Query};
 use proto::limits::{CONTENT_TYPE_BYTES_MAX, PATH_BYTES_MAX};
-use proto::name::check_inner_name;
+use proto::name::check_internal_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::shared::description::filter_of;
+use crate::shared::description::label_filter;
 use crate::shared::problem::{Problem, quoted};
 
 /// Those of an image that is in an inbox.
@@ -19,7 +19,7 @@ const STATES: [Fate; 4] = [Fate::Waiting, Fate::Leased, Fate::Failed, Fate::Rece
 /// The parameters beside `label`. An empty one is refused: an unset variable must not select everything.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Selection {
+pub struct SelectionParams {
     /// Only images that were accepted at this time or later: RFC 3339, with a zone. Times are compared by the second.
     #[param(nullable = false, format = DateTime)]
     since: Option<String>,
@@ -50,24 +50,24 @@ pub struct Selection {
     state: Option<String>,
 }
 
-impl Selection {
+impl SelectionParams {
     /// With the labels in `uri`.
     pub fn into_query(self, name: &str, uri: &Uri) -> Result<Query, Problem> {
         let mut query = Query::of(name);
-        query.since_ms = ms_of("since", self.since)?;
-        query.until_ms = ms_of("until", self.until)?;
-        query.modified_since_ms = ms_of("modified_since", self.modified_since)?;
-        query.modified_until_ms = ms_of("modified_until", self.modified_until)?;
+        query.since_ms = parse_time_ms("since", self.since)?;
+        query.until_ms = parse_time_ms("until", self.until)?;
+        query.modified_since_ms = parse_time_ms("modified_since", self.modified_since)?;
+        query.modified_until_ms = parse_time_ms("modified_until", self.modified_until)?;
         let ranges = [query.since_ms.zip(query.until_ms), query.modified_since_ms.zip(query.modified_until_ms)];
         if ranges.into_iter().flatten().any(|(since, until)| until < since) {
             return Err(Problem::bad("the range of time ends before it begins: swap its ends"));
         }
-        query.details = filter_of(uri)?;
+        query.details = label_filter(uri)?;
         if let Some(origin) = self.origin {
             query.details = query.details.with_origin(&origin).map_err(|_| no_sender(&origin))?;
         }
         if let Some(sender) = self.sender {
-            check_inner_name(&sender).map_err(|_| no_sender(&sender))?;
+            check_internal_name(&sender).map_err(|_| no_sender(&sender))?;
             query.sender = sender;
         }
         if let Some(path) = self.path {
@@ -102,7 +102,7 @@ fn no_sender(name: &str) -> Problem {
 }
 
 /// A time in milliseconds since 1970.
-pub fn ms_of(parameter: &str, text: Option<String>) -> Result<Option<i64>, Problem> {
+pub fn parse_time_ms(parameter: &str, text: Option<String>) -> Result<Option<i64>, Problem> {
     let Some(text) = text else { return Ok(None) };
     let expected = "expected a time with its zone, like 2026-03-01T12:30:00Z; a query writes + as %2B";
     let invalid = |_| Problem::bad(format!("{parameter} {}: {expected}", quoted(&text)));

@@ -10,27 +10,27 @@ use axum::http::{HeaderMap, StatusCode};
 use client::ClientError;
 use proto::error::Refusal;
 use proto::ids::{ImageId, InboxSeq};
-use proto::timelines::Witness;
+use proto::timelines::ImageProof;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::{Door, Shared};
+use crate::shared::door::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem, Query};
-use crate::shared::proof::Seen;
-use crate::shared::unread::NothingUnread;
-use crate::shared::viewer::{Meant, Viewer};
+use crate::shared::proof::ProofParams;
+use crate::shared::unread::NoIgnoredInput;
+use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// The routes of this file.
-pub fn routes() -> OpenApiRouter<Arc<Door>> {
+pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
     OpenApiRouter::new().routes(routes!(undo))
 }
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Decision {
+struct UndoParams {
     /// The `inbox` of the lease.
     inbox: String,
     /// Who has decided: the image's `worker` in the history. The key must have this name, or may send under it.
@@ -56,25 +56,25 @@ struct Undone {
     params(
         ("name" = Name, Path, description = "The pool."),
         ("place" = u64, Path, minimum = 1, description = "The place at which the image was decided."),
-        Decision, Seen,
+        UndoParams, ProofParams,
     ),
     responses((status = 200, description = "The image has returned.", body = Undone)),
 )]
 async fn undo(
-    State(door): Shared,
+    State(gateway): GatewayState,
     Path((name, place)): Path<(String, u64)>,
-    Query(Decision { inbox, reviewer, result }): Query<Decision>,
-    Query(seen): Query<Seen>,
+    Query(UndoParams { inbox, reviewer, result }): Query<UndoParams>,
+    Query(proofs): Query<ProofParams>,
     headers: HeaderMap,
-    _: NothingUnread,
+    _: NoIgnoredInput,
 ) -> Result<Json<Undone>, Problem> {
-    let mut viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(inbox) })?;
+    let mut view = InboxView::open(&gateway, &headers, name, ExpectedInbox { inbox: Some(inbox) })?;
     let result = result.map(|id| id.parse::<ImageId>()).transpose();
-    let result = result.map_err(|error| Problem::bad(error).within("result"))?;
-    seen.check_covers(place)?;
-    let image = seen.at(place)?.unwrap_or(Witness { place: InboxSeq(place), digest: 0 });
-    let pool = viewer.status().await?;
-    let is_news = viewer.caller.client()?.undo(&pool, image, &reviewer, result).await.map_err(problem_of)?;
+    let result = result.map_err(|error| Problem::bad(error).context("result"))?;
+    proofs.check_covers(place)?;
+    let image = proofs.at(place)?.unwrap_or(ImageProof { place: InboxSeq(place), digest: 0 });
+    let pool = view.status().await?;
+    let is_news = view.caller.client()?.undo(&pool, image, &reviewer, result).await.map_err(problem_of)?;
     Ok(Json(Undone { images: is_news.into() }))
 }
 

@@ -4,16 +4,16 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use client::Details;
-use client::shell::worker::Changes;
+use client::shell::worker::ResultChanges;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::shared::description::{Offered, label_pairs};
+use crate::shared::description::{FileHints, label_pairs};
 use crate::shared::problem::{Notes, Problem};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub struct Naming {
+pub struct NameParams {
     /// A new file name; the folder stays. Sealed bytes should be `sealed.tar.age`.
     #[param(nullable = false)]
     file_name: Option<String>,
@@ -25,35 +25,35 @@ pub struct Naming {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.
-pub struct Labelling {
+pub struct ResultLabelParams {
     /// `KEY=VALUE`, once for each label. It replaces an inherited label with that key, and `@remove=KEY` leaves one
     /// out.
     #[param(nullable = false)]
     label: Option<Vec<String>>,
 }
 
-/// The query of `Naming` and `Labelling`.
-pub struct Requested(pub Changes);
+/// The query of `NameParams` and `ResultLabelParams`.
+pub struct RequestedChanges(pub ResultChanges);
 
-impl<S: Send + Sync> FromRequestParts<S> for Requested {
+impl<S: Send + Sync> FromRequestParts<S> for RequestedChanges {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Requested, Problem> {
-        let mut changes = changes_of(&parts.uri)?;
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<RequestedChanges, Problem> {
+        let mut changes = parse_changes(&parts.uri)?;
         // Clients of 0.6.0 rely on this route to mend a name that the others refuse.
         if parts.uri.path().ends_with("/result") {
             let Ok(notes) = Notes::from_request_parts(parts, state).await;
             changes.name = changes.name.map(|given| notes.file_name(&given)).filter(|name| !name.is_empty());
         }
-        Ok(Requested(changes))
+        Ok(RequestedChanges(changes))
     }
 }
 
-impl Requested {
+impl RequestedChanges {
     /// With the type of the body, unless the query has one.
-    pub fn of_body(self, headers: &HeaderMap, notes: &Notes) -> Changes {
-        let Requested(mut changes) = self;
-        let offered = Offered::default().with_headers(headers, notes).content_type;
+    pub fn with_body_type(self, headers: &HeaderMap, notes: &Notes) -> ResultChanges {
+        let RequestedChanges(mut changes) = self;
+        let offered = FileHints::default().with_headers(headers, notes).content_type;
         let valid = offered.filter(|text| Details::default().with_content_type(text).is_ok());
         changes.content_type = changes.content_type.or(valid);
         changes
@@ -61,19 +61,19 @@ impl Requested {
 }
 
 /// What a query says.
-pub fn changes_of(uri: &Uri) -> Result<Changes, Problem> {
-    let Query(naming) = Query::<Naming>::try_from_uri(uri)?;
-    let mut changes = Changes::default();
+pub fn parse_changes(uri: &Uri) -> Result<ResultChanges, Problem> {
+    let Query(naming) = Query::<NameParams>::try_from_uri(uri)?;
+    let mut changes = ResultChanges::default();
     changes.name = naming.file_name;
     changes.content_type = naming.content_type;
-    let labels = label_pairs(uri).map_err(of_image)?;
+    let labels = label_pairs(uri).map_err(as_image_failure)?;
     let added = changes.add_labels(labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-    added.map_err(|error| of_image(Problem::bad(format!("label: {error}"))))?;
+    added.map_err(|error| as_image_failure(Problem::bad(format!("label: {error}"))))?;
     Ok(changes)
 }
 
 /// Turns "bad request", after which a worker ends, into the failure of one image.
-pub fn of_image(mut problem: Problem) -> Problem {
+pub fn as_image_failure(mut problem: Problem) -> Problem {
     if problem.status == StatusCode::BAD_REQUEST {
         problem.status = StatusCode::UNPROCESSABLE_ENTITY;
     }

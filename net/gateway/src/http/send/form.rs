@@ -5,11 +5,11 @@ use proto::ids::ImageId;
 use proto::limits::IMAGE_BYTES_MAX;
 use serde::Deserialize;
 
-use crate::shared::body::digests::{self, Claims};
+use crate::shared::body::digests::{self, BodyChecks};
 use crate::shared::body::head;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::parts::{Parts, with_controls};
-use crate::shared::description::{Asked, LABEL_PREFIX, Offered};
+use crate::shared::description::{ExplicitDetails, FileHints, LABEL_PREFIX};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool::Spool;
 
@@ -39,7 +39,7 @@ pub fn too_large(bytes_max: u64) -> Problem {
 
 /// The query of a request that sends. A form may have `from` and `to` as fields instead.
 #[derive(Deserialize)]
-pub struct Address {
+pub struct SendParams {
     pub from: Option<String>,
     pub to: Option<String>,
     pub name: Option<String>,
@@ -49,18 +49,18 @@ pub struct Address {
 }
 
 /// A form that is being read.
-pub struct Form<'a> {
+pub struct ImageForm<'a> {
     pub parts: Parts,
     pub spool: &'a mut Spool,
-    pub address: &'a mut Address,
-    pub asked: &'a mut Asked,
+    pub address: &'a mut SendParams,
+    pub explicit: &'a mut ExplicitDetails,
     pub image_bytes_max: u64,
     pub notes: &'a Notes,
 }
 
-impl Form<'_> {
+impl ImageForm<'_> {
     /// Puts all files into the spool, and returns what came with each.
-    pub async fn read(mut self) -> Result<Vec<Offered>, Problem> {
+    pub async fn read(mut self) -> Result<Vec<FileHints>, Problem> {
         if !self.read_text(&HeaderMap::new(), "the start of the form", false).await?.is_empty() {
             self.notes.add("the text before the first boundary of the form was ignored");
         }
@@ -80,7 +80,7 @@ impl Form<'_> {
     }
 
     /// Returns what came with the image, if the part is one.
-    async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<Offered>, Problem> {
+    async fn read_part(&mut self, headers: &HeaderMap) -> Result<Option<FileHints>, Problem> {
         head::check_transfer_encoding(headers)?;
         head::check_not_encoded(headers)?;
         if headers.contains_key("transfer-encoding") {
@@ -109,15 +109,15 @@ impl Form<'_> {
         }
     }
 
-    async fn read_file(&mut self, headers: &HeaderMap, field: &str, name: &str) -> Result<Option<Offered>, Problem> {
-        let mut claims = Claims::of(headers, self.notes)?;
+    async fn read_file(&mut self, headers: &HeaderMap, field: &str, name: &str) -> Result<Option<FileHints>, Problem> {
+        let mut checks = BodyChecks::from_headers(headers, self.notes)?;
         while let Some(piece) = self.parts.next_piece().await? {
-            claims.update(&piece);
+            checks.update(&piece);
             self.spool.push(piece, self.image_bytes_max).await?;
         }
-        claims.verify()?;
+        checks.verify()?;
         if self.spool.end_image() {
-            return Ok(Some(Offered::named(name, self.notes).with_headers(headers, self.notes)));
+            return Ok(Some(FileHints::from_name(name, self.notes).with_headers(headers, self.notes)));
         }
         if !name.is_empty() {
             return Err(Problem::bad(format!("the file {} is empty: an image has at least one byte", quoted(name))));
@@ -129,16 +129,16 @@ impl Form<'_> {
 
     async fn read_field(&mut self, headers: &HeaderMap, field: &str) -> Result<(), Problem> {
         let is_count = PIECE_COUNTS.contains(&field);
-        let is_kept = is_count || matches!(field, "from" | "to") || Asked::knows(field);
+        let is_kept = is_count || matches!(field, "from" | "to") || ExplicitDetails::knows(field);
         let text = self.read_text(headers, &format!("the field {}", quoted(field)), is_kept).await?;
-        if Asked::knows(field) {
+        if ExplicitDetails::knows(field) {
             // So a browser sends a field that was not filled in. Only a label's value may be empty.
             let is_blank = text.is_empty() && !field.starts_with(LABEL_PREFIX);
-            return if is_blank { Ok(()) } else { self.asked.add(field, &text, self.notes) };
+            return if is_blank { Ok(()) } else { self.explicit.add(field, &text, self.notes) };
         }
         let text = String::from_utf8_lossy(&text);
         if is_count && text.parse().is_ok_and(|count: u64| count > 1) {
-            return Err(digests::only_a_part(field, &text));
+            return Err(digests::partial_body(field, &text));
         }
         let known = match field {
             "from" => &mut self.address.from,
@@ -157,10 +157,10 @@ impl Form<'_> {
     /// Refuses what may be a picture: it must not be dropped as if it were a remark. Unless `is_kept`, returns only the first
     /// byte that is not blank.
     async fn read_text(&mut self, headers: &HeaderMap, what: &str, is_kept: bool) -> Result<Vec<u8>, Problem> {
-        let (mut claims, mut text) = (Claims::of(headers, self.notes)?, Vec::new());
+        let (mut checks, mut text) = (BodyChecks::from_headers(headers, self.notes)?, Vec::new());
         while let Some(piece) = self.parts.next_piece().await? {
-            claims.update(&piece);
-            if claims.length() > TEXT_BYTES_MAX || piece.iter().any(|byte| *byte < b'\t') {
+            checks.update(&piece);
+            if checks.length() > TEXT_BYTES_MAX || piece.iter().any(|byte| *byte < b'\t') {
                 return Err(Problem::bad(format!(
                     "{what} is neither a file nor a text of at most {TEXT_BYTES_MAX} bytes: a picture needs a part with a filename"
                 )));
@@ -171,6 +171,6 @@ impl Form<'_> {
                 text.extend(piece.trim_ascii().first());
             }
         }
-        claims.verify().map(|()| text)
+        checks.verify().map(|()| text)
     }
 }

@@ -7,16 +7,16 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 /// A turn, until it is given up or dropped.
-pub struct Turn<'a>(Option<SemaphorePermit<'a>>);
+pub struct AdmissionPermit<'a>(Option<SemaphorePermit<'a>>);
 
-impl<'a> Turn<'a> {
-    /// Waits for so many permits, and goes on without them after `patience`.
-    pub async fn within(patience: Duration, turns: &'a Semaphore, permits: u32) -> Turn<'a> {
-        Turn(timeout(patience, turns.acquire_many(permits)).await.ok().and_then(Result::ok))
+impl<'a> AdmissionPermit<'a> {
+    /// Waits for so many permits, and goes on without them after `wait_max`.
+    pub async fn acquire(wait_max: Duration, budget: &'a Semaphore, permits: u32) -> AdmissionPermit<'a> {
+        AdmissionPermit(timeout(wait_max, budget.acquire_many(permits)).await.ok().and_then(Result::ok))
     }
 
     /// Does `work`, and gives up the turn once that has taken longer than `time`.
-    pub async fn keep_for<T>(&mut self, time: Duration, work: impl Future<Output = T>) -> T {
+    pub async fn hold_for<T>(&mut self, time: Duration, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         if let Ok(done) = timeout(time, &mut work).await {
             return done;

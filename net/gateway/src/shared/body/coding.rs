@@ -13,16 +13,16 @@ const PIECE_BYTES: usize = 16 << 10;
 const WINDOW_BITS: u8 = 15;
 
 /// Decompresses one body.
-pub struct Decoder {
+pub struct Decompressor {
     is_gzip: bool,
     stream: Option<Decompress>, // from the first byte of a compressed stream to its end
     has_ended: bool,            // a stream has
     input: Bytes,
 }
 
-impl Decoder {
+impl Decompressor {
     /// The one that the headers ask for, if any.
-    pub fn of(headers: &HeaderMap) -> Result<Option<Decoder>, Problem> {
+    pub fn from_headers(headers: &HeaderMap) -> Result<Option<Decompressor>, Problem> {
         let is_gzip = match head::content_codings(headers).join(", ").as_str() {
             "" => return Ok(None),
             "gzip" | "x-gzip" => true,
@@ -33,7 +33,7 @@ impl Decoder {
                 return Err(problem.with_header(header::ACCEPT_ENCODING, "gzip, deflate"));
             }
         };
-        Ok(Some(Decoder { is_gzip, stream: None, has_ended: false, input: Bytes::new() }))
+        Ok(Some(Decompressor { is_gzip, stream: None, has_ended: false, input: Bytes::new() }))
     }
 
     /// Takes more compressed bytes, after `next` has returned `None`.

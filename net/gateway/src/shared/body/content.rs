@@ -5,8 +5,8 @@ use std::pin::Pin;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::HeaderMap;
 
-use crate::shared::body::coding::Decoder;
-use crate::shared::body::digests::Claims;
+use crate::shared::body::coding::Decompressor;
+use crate::shared::body::digests::BodyChecks;
 use crate::shared::body::head;
 use crate::shared::problem::{Notes, Problem};
 
@@ -17,8 +17,8 @@ const GROWTH_PER: u64 = 8;
 /// A body that is being read. Its bytes may be used only after `next` has returned `None`.
 pub struct Content {
     body: Body,
-    claims: Claims,
-    decoder: Option<Decoder>,
+    checks: BodyChecks,
+    decompressor: Option<Decompressor>,
     notes: Notes,
     length: u64, // of what `next` has returned
     bytes_max: u64,
@@ -33,32 +33,32 @@ impl Content {
         notes: &Notes,
     ) -> Result<Content, Problem> {
         head::check_request(headers)?;
-        let (decoder, claims) = (Decoder::of(headers)?, Claims::of(headers, notes)?);
-        let content = Content { body, claims, decoder, notes: notes.clone(), length: 0, bytes_max, too_large };
-        content.check_sent(content.claims.announced().unwrap_or(0))?;
+        let (decompressor, checks) = (Decompressor::from_headers(headers)?, BodyChecks::from_headers(headers, notes)?);
+        let content = Content { body, checks, decompressor, notes: notes.clone(), length: 0, bytes_max, too_large };
+        content.check_sent(content.checks.announced().unwrap_or(0))?;
         Ok(content)
     }
 
     /// How many bytes are coming; 0 if that is not known.
     pub fn expected(&self) -> u64 {
-        self.claims.announced().filter(|_| self.decoder.is_none()).unwrap_or(0)
+        self.checks.announced().filter(|_| self.decompressor.is_none()).unwrap_or(0)
     }
 
     /// The next bytes; `None` after the last ones, if all was as the request says.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Problem> {
         let piece = loop {
-            if let Some(piece) = self.decoder.as_mut().map(Decoder::next).transpose()?.flatten() {
+            if let Some(piece) = self.decompressor.as_mut().map(Decompressor::next).transpose()?.flatten() {
                 // Bytes that expand a thousandfold must not keep the thread.
                 tokio::task::coop::consume_budget().await;
                 break piece;
             }
-            match (self.next_sent().await?, &mut self.decoder) {
-                (Some(piece), Some(decoder)) => decoder.feed(piece),
+            match (self.next_sent().await?, &mut self.decompressor) {
+                (Some(piece), Some(decompressor)) => decompressor.feed(piece),
                 (Some(piece), None) => break piece,
-                (None, decoder) => {
-                    self.claims.verify()?;
-                    self.claims.note_missing(&self.notes);
-                    return decoder.as_ref().map_or(Ok(()), Decoder::finish).map(|()| None);
+                (None, decompressor) => {
+                    self.checks.verify()?;
+                    self.checks.note_missing(&self.notes);
+                    return decompressor.as_ref().map_or(Ok(()), Decompressor::finish).map(|()| None);
                 }
             }
         };
@@ -69,24 +69,24 @@ impl Content {
     /// The next bytes as they were sent.
     async fn next_sent(&mut self) -> Result<Option<Bytes>, Problem> {
         while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
-            let frame = frame.map_err(not_whole)?;
+            let frame = frame.map_err(incomplete_body)?;
             if let Some(trailers) = frame.trailers_ref() {
-                self.claims.add_trailers(trailers, &self.notes)?;
+                self.checks.add_trailers(trailers, &self.notes)?;
             }
             if let Ok(piece) = frame.into_data() {
-                self.claims.update(&piece);
-                return self.check_sent(self.claims.length()).map(|()| Some(piece));
+                self.checks.update(&piece);
+                return self.check_sent(self.checks.length()).map(|()| Some(piece));
             }
         }
         Ok(None)
     }
 
     fn check_sent(&self, length: u64) -> Result<(), Problem> {
-        let growth = if self.decoder.is_some() { GROWTH_BYTES + self.bytes_max / GROWTH_PER } else { 0 };
+        let growth = if self.decompressor.is_some() { GROWTH_BYTES + self.bytes_max / GROWTH_PER } else { 0 };
         if length > self.bytes_max + growth { Err((self.too_large)(self.bytes_max)) } else { Ok(()) }
     }
 }
 
-fn not_whole(error: axum::Error) -> Problem {
+fn incomplete_body(error: axum::Error) -> Problem {
     Problem::bad(format!("the body did not arrive whole, and nothing was stored: {error}"))
 }

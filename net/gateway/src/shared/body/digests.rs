@@ -7,11 +7,11 @@ use base64::prelude::BASE64_STANDARD_NO_PAD;
 use headers::{ContentRange, HeaderMapExt};
 
 use crate::shared::body::head;
-use crate::shared::checksums::{Algorithm, Sum};
+use crate::shared::checksums::{Algorithm, RunningChecksum};
 use crate::shared::problem::{Notes, Problem, quoted};
 
 /// How a field gives its digests.
-enum Layout {
+enum DigestSyntax {
     /// Pairs of an algorithm and a value.
     Pairs,
     /// Only a value. The field's name tells the algorithm.
@@ -19,65 +19,65 @@ enum Layout {
     Unsupported,
 }
 
-fn layout_of(field: &str) -> Option<Layout> {
+fn digest_syntax(field: &str) -> Option<DigestSyntax> {
     Some(match field {
-        "content-digest" | "repr-digest" | "digest" | "upload-checksum" | "x-goog-hash" => Layout::Pairs,
-        "content-md5" => Layout::Value("md5"),
-        "x-amz-checksum-crc64nvme" => Layout::Value("crc64nvme"),
-        "x-amz-checksum-sha1" => Layout::Value("sha-1"),
-        "x-amz-checksum-sha256" | "x-amz-content-sha256" => Layout::Value("sha-256"),
-        "unencoded-digest" | "x-amz-decoded-content-length" | "x-amz-trailer" => Layout::Unsupported,
-        _ if field.starts_with("x-amz-checksum-") => Layout::Unsupported,
+        "content-digest" | "repr-digest" | "digest" | "upload-checksum" | "x-goog-hash" => DigestSyntax::Pairs,
+        "content-md5" => DigestSyntax::Value("md5"),
+        "x-amz-checksum-crc64nvme" => DigestSyntax::Value("crc64nvme"),
+        "x-amz-checksum-sha1" => DigestSyntax::Value("sha-1"),
+        "x-amz-checksum-sha256" | "x-amz-content-sha256" => DigestSyntax::Value("sha-256"),
+        "unencoded-digest" | "x-amz-decoded-content-length" | "x-amz-trailer" => DigestSyntax::Unsupported,
+        _ if field.starts_with("x-amz-checksum-") => DigestSyntax::Unsupported,
         _ => return None,
     })
 }
 
 /// Whether a field of that name, in lower case, has a digest of the body.
 pub fn is_digest(field: &str) -> bool {
-    layout_of(field).is_some()
+    digest_syntax(field).is_some()
 }
 
 /// What was said about a body, and what its bytes have been so far.
 #[derive(Default)]
-pub struct Claims {
+pub struct BodyChecks {
     digests: Vec<(String, Algorithm, Vec<u8>)>, // each with the name of its field
     lengths: Vec<(&'static str, u64)>,          // the same
     awaited: Vec<String>,                       // fields with digests that are announced as trailers
-    hashers: Vec<(Algorithm, Sum)>,
+    hashers: Vec<(Algorithm, RunningChecksum)>,
     length: u64,
 }
 
-impl Claims {
+impl BodyChecks {
     /// Those of the headers. Refuses what cannot be checked, and a body that is only a part of something.
-    pub fn of(headers: &HeaderMap, notes: &Notes) -> Result<Claims, Problem> {
-        let mut claims = Claims::default();
+    pub fn from_headers(headers: &HeaderMap, notes: &Notes) -> Result<BodyChecks, Problem> {
+        let mut checks = BodyChecks::default();
         for (field, value) in headers {
-            claims.add(field.as_str(), value, notes)?;
+            checks.add(field.as_str(), value, notes)?;
         }
         for field in ["Content-Length", "Upload-Length"] {
             let Some(text) = head::single(headers, field)? else { continue };
             let malformed = |_| Problem::bad(format!("{field} {} is not a number", quoted(&text)));
-            claims.lengths.push((field, text.parse().map_err(malformed)?));
+            checks.lengths.push((field, text.parse().map_err(malformed)?));
         }
         // Those of resumable uploads, each with the value that it has for a whole body.
         for (field, whole) in [("Upload-Offset", "0"), ("Upload-Complete", "?1"), ("Upload-Incomplete", "?0")] {
             if let Some(text) = head::single(headers, field)?.filter(|text| text != whole) {
-                return Err(only_a_part(field, &text));
+                return Err(partial_body(field, &text));
             }
         }
         if let Some(text) = head::single(headers, "content-range")? {
-            claims
+            checks
                 .lengths
-                .push(("Content-Range", whole_length(headers).ok_or_else(|| only_a_part("Content-Range", &text))?));
+                .push(("Content-Range", whole_length(headers).ok_or_else(|| partial_body("Content-Range", &text))?));
         }
         // Which algorithm a trailer uses is known only at the end.
-        claims.awaited = head::list(headers, "trailer").into_iter().filter(|field| is_digest(field)).collect();
+        checks.awaited = head::list(headers, "trailer").into_iter().filter(|field| is_digest(field)).collect();
         for algorithm in [Algorithm::Crc64, Algorithm::Md5, Algorithm::Sha1, Algorithm::Sha256, Algorithm::Sha512] {
-            if !claims.awaited.is_empty() || claims.digests.iter().any(|(_, used, _)| *used == algorithm) {
-                claims.hashers.push((algorithm, Sum::new(algorithm)));
+            if !checks.awaited.is_empty() || checks.digests.iter().any(|(_, used, _)| *used == algorithm) {
+                checks.hashers.push((algorithm, RunningChecksum::new(algorithm)));
             }
         }
-        Ok(claims)
+        Ok(checks)
     }
 
     /// The length that the headers announce.
@@ -139,14 +139,14 @@ impl Claims {
 
     fn add(&mut self, field: &str, value: &HeaderValue, notes: &Notes) -> Result<(), Problem> {
         let text = String::from_utf8_lossy(value.as_bytes());
-        let pairs: Vec<(&str, &str)> = match layout_of(field) {
-            Some(Layout::Pairs) => {
+        let pairs: Vec<(&str, &str)> = match digest_syntax(field) {
+            Some(DigestSyntax::Pairs) => {
                 let members = text.split(',').map(str::trim).filter(|member| !member.is_empty());
                 members.map(|member| member.split_once(['=', ' ']).unwrap_or((member, ""))).collect()
             }
-            Some(Layout::Value(_)) if text == "UNSIGNED-PAYLOAD" => return Ok(()),
-            Some(Layout::Value(algorithm)) => vec![(algorithm, &text)],
-            Some(Layout::Unsupported) => Vec::new(),
+            Some(DigestSyntax::Value(_)) if text == "UNSIGNED-PAYLOAD" => return Ok(()),
+            Some(DigestSyntax::Value(algorithm)) => vec![(algorithm, &text)],
+            Some(DigestSyntax::Unsupported) => Vec::new(),
             None => {
                 let sounds_like_one =
                     ["checksum", "digest", "md5", "sha1", "sha256"].iter().any(|word| field.contains(word));
@@ -158,12 +158,12 @@ impl Claims {
         };
         let count = self.digests.len();
         for (name, value) in pairs {
-            let Some((algorithm, length)) = algorithm_of(name) else {
+            let Some((algorithm, length)) = parse_algorithm(name) else {
                 notes.add(format!("the algorithm {} in {field} was ignored", quoted(name)));
                 continue;
             };
             let malformed = || Problem::bad(format!("{field}: {} is not a digest of {name} in base64", quoted(value)));
-            self.digests.push((field.to_owned(), algorithm, bytes_of(value, length).ok_or_else(malformed)?));
+            self.digests.push((field.to_owned(), algorithm, decode_digest(value, length).ok_or_else(malformed)?));
         }
         if self.digests.len() == count {
             let text = format!("{} cannot be checked: use Content-Digest with sha-256 or sha-512", quoted(field));
@@ -174,7 +174,7 @@ impl Claims {
 }
 
 /// With the bytes of its digests.
-fn algorithm_of(name: &str) -> Option<(Algorithm, usize)> {
+fn parse_algorithm(name: &str) -> Option<(Algorithm, usize)> {
     match name.to_lowercase().as_str() {
         "crc64nvme" => Some((Algorithm::Crc64, 8)),
         "md5" => Some((Algorithm::Md5, 16)),
@@ -186,7 +186,7 @@ fn algorithm_of(name: &str) -> Option<(Algorithm, usize)> {
 }
 
 /// A digest of `length` bytes in base64, or in hex as many clients write it.
-fn bytes_of(value: &str, length: usize) -> Option<Vec<u8>> {
+fn decode_digest(value: &str, length: usize) -> Option<Vec<u8>> {
     let value = value.split(';').next()?.trim().trim_matches(':');
     if value.len() == 2 * length {
         return hex::decode(value).ok();
@@ -202,7 +202,7 @@ fn whole_length(headers: &HeaderMap) -> Option<u64> {
 }
 
 /// A field with that value says that the bytes are a part of something.
-pub fn only_a_part(field: &str, value: &str) -> Problem {
+pub fn partial_body(field: &str, value: &str) -> Problem {
     let value = quoted(value);
     Problem::bad(format!("{field} {value} is not the whole: send all bytes at once, or in parts by tus at /v1/uploads"))
 }

@@ -11,7 +11,7 @@ pub fn check_request(headers: &HeaderMap) -> Result<(), Problem> {
         let text = "the only Transfer-Encoding here is chunked; to compress a body, use Content-Encoding";
         return Err(Problem::new(StatusCode::NOT_IMPLEMENTED, text));
     }
-    if list(headers, "expect").iter().any(|wish| wish != "100-continue") {
+    if list(headers, "expect").iter().any(|expectation| expectation != "100-continue") {
         return Err(Problem::new(StatusCode::EXPECTATION_FAILED, "the only Expect here is 100-continue"));
     }
     check_transfer_encoding(headers)

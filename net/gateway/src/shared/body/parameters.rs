@@ -37,7 +37,7 @@ impl Parameters {
             let name = rest[..at].trim();
             rest = &rest[at..];
             let Some(text) = rest.strip_prefix('=') else { continue };
-            let (value, after) = value_of(text.trim_start()).ok_or_else(|| self.malformed("has a stray quote"))?;
+            let (value, after) = split_value(text.trim_start()).ok_or_else(|| self.malformed("has a stray quote"))?;
             rest = after;
             if name.eq_ignore_ascii_case(wanted) {
                 if found.as_ref().is_some_and(|known| *known != value) {
@@ -71,7 +71,7 @@ impl Parameters {
 /// The value at the start of a text, and what follows it.
 ///
 /// Browsers do not escape backslashes, and other clients do. So one counts as an escape only before a quote or another backslash.
-fn value_of(text: &str) -> Option<(String, &str)> {
+fn split_value(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('"') else {
         let (value, rest) = text.split_once(';').unwrap_or((text, ""));
         return Some((value.trim_end().to_owned(), rest));

@@ -71,7 +71,7 @@ impl Parts {
                 None => return Err(malformed(&format!("the headers of a part have more than {HEAD_BYTES_MAX} bytes"))),
             }
         };
-        let headers = headers_of(&self.buffer[..end])?;
+        let headers = parse_headers(&self.buffer[..end])?;
         // In a part without bytes, the empty line may be the start of the delimiter.
         self.skip(end - 2);
         self.need(self.delimiter.needle().len()).await?;
@@ -112,17 +112,17 @@ impl Parts {
 }
 
 /// `head` goes from the end of a boundary to the end of the empty line.
-fn headers_of(head: &[u8]) -> Result<HeaderMap, Problem> {
+fn parse_headers(head: &[u8]) -> Result<HeaderMap, Problem> {
     let padding = head.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
     let Some(lines) = head[padding..].strip_prefix(b"\r\n") else {
         return Err(malformed("no line break (CR LF) follows a boundary; perhaps a file contains the boundary"));
     };
     let lines = &without_controls(lines);
-    let mut room = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut slots = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let header = |line: &httparse::Header<'_>| {
         Some((HeaderName::try_from(line.name).ok()?, HeaderValue::from_bytes(line.value).ok()?))
     };
-    let headers = match httparse::parse_headers(lines, &mut room) {
+    let headers = match httparse::parse_headers(lines, &mut slots) {
         Ok(httparse::Status::Complete((length, found))) if length == lines.len() => found.iter().map(header).collect(),
         _ => None,
     };

@@ -17,12 +17,12 @@ impl<S: Send + Sync> FromRequest<S> for UnusedBody {
     async fn from_request(request: Request, state: &S) -> Result<UnusedBody, Problem> {
         let (mut parts, body) = request.into_parts();
         let Ok(notes) = Notes::from_request_parts(&mut parts, state).await;
-        text_of(body, &notes).await.map(|_| UnusedBody)
+        read_text(body, &notes).await.map(|_| UnusedBody)
     }
 }
 
 /// Judges a body as `UnusedBody` does, and returns it.
-pub async fn text_of(body: Body, notes: &Notes) -> Result<String, Problem> {
+pub async fn read_text(body: Body, notes: &Notes) -> Result<String, Problem> {
     match to_bytes(body, JSON_BYTES_MAX).await {
         Ok(bytes) if bytes.is_empty() => Ok(String::new()),
         Ok(bytes) if is_text(&bytes) => {

@@ -8,16 +8,16 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// One key's pool of idle connections to the cluster.
-pub struct Kept<T> {
+pub struct IdlePool<T> {
     items: Vec<T>,                      // the one kept last at the end
     permits: Vec<OwnedSemaphorePermit>, // one for each item but the first
     spare: Arc<Semaphore>,
     items_max: usize,
 }
 
-impl<T> Kept<T> {
-    pub fn new(spare: &Arc<Semaphore>, items_max: usize) -> Kept<T> {
-        Kept { items: Vec::new(), permits: Vec::new(), spare: spare.clone(), items_max }
+impl<T> IdlePool<T> {
+    pub fn new(spare: &Arc<Semaphore>, items_max: usize) -> IdlePool<T> {
+        IdlePool { items: Vec::new(), permits: Vec::new(), spare: spare.clone(), items_max }
     }
 
     /// Returns the oldest one if there is no room for it any more.
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn every_key_keeps_one_and_more_while_permits_last() {
         let spare = Arc::new(Semaphore::new(3));
-        let [mut first, mut second, mut third] = [(); 3].map(|()| Kept::new(&spare, 3));
+        let [mut first, mut second, mut third] = [(); 3].map(|()| IdlePool::new(&spare, 3));
         assert_eq!([1, 2, 3, 4].map(|item| first.keep(item)), [None, None, None, Some(1)]);
         assert_eq!([1, 2, 3].map(|item| second.keep(item)), [None, None, Some(1)]);
         assert_eq!([1, 2].map(|item| third.keep(item)), [None, Some(1)]);

@@ -7,7 +7,7 @@ use client::{AsyncClient, ClientError, KeySource, Options, SharedConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each key may have one. Further ones need a permit, and all keys share those.
-pub struct Queries {
+pub struct QueryConnections {
     connections: Vec<(SharedConnection, Option<OwnedSemaphorePermit>)>,
     key: Option<KeySource>, // with which they connect
     spare: Arc<Semaphore>,
@@ -15,9 +15,9 @@ pub struct Queries {
     load: usize, // a further one is opened when each has so many clients
 }
 
-impl Queries {
-    pub fn new(spare: &Arc<Semaphore>, connections_max: usize, load: usize) -> Queries {
-        Queries { connections: Vec::new(), key: None, spare: spare.clone(), connections_max, load }
+impl QueryConnections {
+    pub fn new(spare: &Arc<Semaphore>, connections_max: usize, load: usize) -> QueryConnections {
+        QueryConnections { connections: Vec::new(), key: None, spare: spare.clone(), connections_max, load }
     }
 
     /// A client on the least busy connection. A new one gets the `options` for that key.

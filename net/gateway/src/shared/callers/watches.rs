@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use crate::shared::cluster_name::ClusterName;
+use crate::shared::cluster_name::ClusterIdentity;
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingPage;
 use tokio::sync::OnceCell;
@@ -11,44 +11,49 @@ use tokio::sync::OnceCell;
 use crate::shared::problem::Problem;
 
 /// A page, and the cluster that it is from.
-pub type Seen = Result<(Arc<WaitingPage>, ClusterName), Problem>;
-type Open = BTreeMap<(String, InboxSeq), Weak<OnceCell<Seen>>>;
+pub type WatchResult = Result<(Arc<WaitingPage>, ClusterIdentity), Problem>;
+type OpenWatches = BTreeMap<(String, InboxSeq), Weak<OnceCell<WatchResult>>>;
 
 /// Coalesces the requests of clients that wait for the same image.
 #[derive(Default)]
-pub struct Watches(Mutex<Open>);
+pub struct SharedWatches(Mutex<OpenWatches>);
 
 /// One who waits.
-struct Watcher<'a> {
-    watches: &'a Watches,
+struct WatchGuard<'a> {
+    watches: &'a SharedWatches,
     key: (String, InboxSeq),
-    seen: Option<Arc<OnceCell<Seen>>>,
+    result: Option<Arc<OnceCell<WatchResult>>>,
 }
 
-impl Watches {
+impl SharedWatches {
     /// Calls `ask` unless somebody does so already. If that one leaves, the next takes over.
-    pub async fn join<F: Future<Output = Seen>>(&self, name: &str, after: InboxSeq, ask: impl FnOnce() -> F) -> Seen {
-        let mut watcher = Watcher { watches: self, key: (name.to_owned(), after), seen: None };
-        let seen = {
+    pub async fn join<F: Future<Output = WatchResult>>(
+        &self,
+        name: &str,
+        after: InboxSeq,
+        ask: impl FnOnce() -> F,
+    ) -> WatchResult {
+        let mut watcher = WatchGuard { watches: self, key: (name.to_owned(), after), result: None };
+        let result = {
             let mut open = self.lock();
             let entry = open.entry(watcher.key.clone()).or_default();
-            let seen = entry.upgrade().filter(|seen| !seen.initialized()).unwrap_or_default();
-            *entry = Arc::downgrade(&seen);
-            seen
+            let result = entry.upgrade().filter(|result| !result.initialized()).unwrap_or_default();
+            *entry = Arc::downgrade(&result);
+            result
         };
-        watcher.seen.insert(seen).get_or_init(|| Box::pin(ask())).await.clone()
+        watcher.result.insert(result).get_or_init(|| Box::pin(ask())).await.clone()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, OpenWatches> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Watcher<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
-        self.seen = None;
+        self.result = None;
         let mut open = self.watches.lock();
-        if open.get(&self.key).is_some_and(|seen| seen.strong_count() == 0) {
+        if open.get(&self.key).is_some_and(|result| result.strong_count() == 0) {
             open.remove(&self.key);
         }
     }

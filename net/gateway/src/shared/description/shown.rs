@@ -37,7 +37,7 @@ pub struct Shown {
 }
 
 impl Shown {
-    pub fn of(details: &Details) -> Shown {
+    pub fn from_details(details: &Details) -> Shown {
         let (path, content_type) = (details.path().map(str::to_owned), details.content_type().map(str::to_owned));
         Shown {
             path,
@@ -65,14 +65,14 @@ pub fn write_headers(details: &Details, headers: &mut HeaderMap, notes: &Notes) 
         ("heliograph-path", details.path().map(escaped)),
         ("heliograph-labels", (!labels.is_empty()).then(|| labels.join("&"))),
     ];
-    let mut room = HEAD_BYTES_MAX;
+    let mut bytes_left = HEAD_BYTES_MAX;
     for (name, value) in lines {
         let Some(value) = value else { continue };
-        if value.len() > room {
+        if value.len() > bytes_left {
             notes.add(format!("{name} is left out, since it is too long for proxies: the list of the inbox has it"));
             continue;
         }
-        room -= value.len();
+        bytes_left -= value.len();
         headers.insert(name, HeaderValue::try_from(value).expect("it is printable ASCII"));
     }
     // HTTP allows no time in the future, and `httpdate` none before 1970.

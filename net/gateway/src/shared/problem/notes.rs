@@ -22,10 +22,10 @@ const HEADER: HeaderName = HeaderName::from_static("heliograph-note");
 
 /// The notes of one request. Clones share them.
 #[derive(Clone, Default)]
-pub struct Notes(Arc<Mutex<Written>>);
+pub struct Notes(Arc<Mutex<NoteList>>);
 
 #[derive(Default)]
-struct Written {
+struct NoteList {
     texts: Vec<String>,
     left_out: usize,
 }
@@ -84,7 +84,7 @@ impl Notes {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Written> {
+    fn lock(&self) -> MutexGuard<'_, NoteList> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

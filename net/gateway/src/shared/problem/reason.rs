@@ -13,7 +13,7 @@ const TEXT_OF_UNKNOWN_KEY: &str = "this cluster does not know the key";
 /// A code for some problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Reason {
+pub enum ProblemReason {
     Unrouted,
     NoSuchRoute,
     Forgotten,
@@ -23,27 +23,27 @@ pub enum Reason {
     WrongCluster,
 }
 
-impl Reason {
-    pub fn from_error(error: &ClientError) -> Option<Reason> {
+impl ProblemReason {
+    pub fn from_error(error: &ClientError) -> Option<ProblemReason> {
         match error {
             ClientError::Refused { refusal, text }
             | ClientError::Session(SessionFailure::Refused { refusal, text, .. }) => {
-                Reason::from_refusal(*refusal, text)
+                ProblemReason::from_refusal(*refusal, text)
             }
-            ClientError::Session(SessionFailure::UnknownReceiver { .. }) => Some(Reason::UnknownReceiver),
-            ClientError::TimedOut { troubles, .. } => {
-                let cause = troubles.cause()?;
-                let mut said = troubles.list().iter().filter(|trouble| trouble.refusal == Some(cause));
-                said.find_map(|trouble| Reason::from_refusal(cause, &trouble.text))
+            ClientError::Session(SessionFailure::UnknownReceiver { .. }) => Some(ProblemReason::UnknownReceiver),
+            ClientError::TimedOut { last_errors: failures, .. } => {
+                let cause = failures.cause()?;
+                let mut said = failures.list().iter().filter(|failure| failure.refusal == Some(cause));
+                said.find_map(|failure| ProblemReason::from_refusal(cause, &failure.text))
             }
             _ => None,
         }
     }
 
-    pub fn from_refusal(refusal: Refusal, text: &str) -> Option<Reason> {
+    pub fn from_refusal(refusal: Refusal, text: &str) -> Option<ProblemReason> {
         match refusal {
-            Refusal::UnknownReceiver => Some(Reason::UnknownReceiver),
-            Refusal::NotPermitted if text.starts_with(TEXT_OF_UNKNOWN_KEY) => Some(Reason::UnknownKey),
+            Refusal::UnknownReceiver => Some(ProblemReason::UnknownReceiver),
+            Refusal::NotPermitted if text.starts_with(TEXT_OF_UNKNOWN_KEY) => Some(ProblemReason::UnknownKey),
             _ => None,
         }
     }

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::{Archive, Family, Row};
+use archive::{Archive, Family, IndexRow};
 use proto::ids::{ClusterId, LogIndex};
 use proto::timelines::{Timeline, Timelines};
 
-use super::model::{Clock, Dice, Erasure, Identity, Step, Story};
+use super::model::{CameraClock, Dice, ModelErasure, ModelScenario, ModelStep, TrueIdentity};
 use crate::images::*;
-use crate::place::Place;
+use crate::place::TestLocation;
 
 const SEEDS: u64 = 120;
 const STEPS: usize = 60;
@@ -17,16 +17,16 @@ const ERASURES: usize = 4;
 
 /// What a backup has.
 #[derive(Clone)]
-struct Cluster {
+struct ModelCluster {
     id: u128,
     sequence: u64,
     applied: u64,
     timelines: Vec<Timeline>,
 }
 
-impl Cluster {
-    fn new(id: u128) -> Cluster {
-        Cluster { id, sequence: 0, applied: 0, timelines: Vec::new() }
+impl ModelCluster {
+    fn new(id: u128) -> ModelCluster {
+        ModelCluster { id, sequence: 0, applied: 0, timelines: Vec::new() }
     }
 
     fn start(&mut self, timeline: u64) {
@@ -37,8 +37,8 @@ impl Cluster {
 }
 
 /// The place of a row is its step.
-fn rows_of_story(story: &Story, dice: &mut Dice) -> BTreeMap<usize, Row> {
-    let mut cluster = Cluster::new(1);
+fn rows_of_story(story: &ModelScenario, dice: &mut Dice) -> BTreeMap<usize, IndexRow> {
+    let mut cluster = ModelCluster::new(1);
     cluster.start(u64::MAX);
     let mut backup = cluster.clone();
     let mut now_ms = START_MS;
@@ -46,9 +46,9 @@ fn rows_of_story(story: &Story, dice: &mut Dice) -> BTreeMap<usize, Row> {
     let mut rows = BTreeMap::new();
     for (at, step) in story.steps.iter().enumerate() {
         match step {
-            Step::Backup => backup = cluster.clone(),
-            Step::Restore => cluster = backup.clone(),
-            Step::Rebuild => cluster = Cluster::new(cluster.id + 1),
+            ModelStep::Backup => backup = cluster.clone(),
+            ModelStep::Restore => cluster = backup.clone(),
+            ModelStep::Rebuild => cluster = ModelCluster::new(cluster.id + 1),
             _ => {}
         }
         let Some(image) = &story.images[at] else {
@@ -61,17 +61,17 @@ fn rows_of_story(story: &Story, dice: &mut Dice) -> BTreeMap<usize, Row> {
         now_ms += dice.one(&[0, 1000]);
         let id = format!("s1.{}", cluster.sequence).parse().unwrap();
         let record = LogIndex(cluster.applied);
-        identities[at] = Some(Identity { cluster: ClusterId(cluster.id), id, record, accepted_ms: now_ms });
+        identities[at] = Some(TrueIdentity { cluster: ClusterId(cluster.id), id, record, accepted_ms: now_ms });
         if image.is_archived {
-            let row = story.row(at, &identities).within(&Timelines::new(cluster.timelines.clone(), record));
-            rows.insert(at, Row { place: at as u64, ..row });
+            let row = story.row(at, &identities).with_timelines(&Timelines::new(cluster.timelines.clone(), record));
+            rows.insert(at, IndexRow { place: at as u64, ..row });
         }
     }
     rows
 }
 
 /// Drops what 0.5.0 and 0.4.0 drop. Returns the rows that it has changed.
-fn age(rows: &mut BTreeMap<usize, Row>, dice: &mut Dice) -> BTreeSet<usize> {
+fn age(rows: &mut BTreeMap<usize, IndexRow>, dice: &mut Dice) -> BTreeSet<usize> {
     let share = dice.one(&[1, 2, 4]);
     let old = BTreeSet::from_iter(rows.keys().copied().filter(|_| dice.below(share) == 0));
     for (_, row) in rows.iter_mut().filter(|(at, _)| old.contains(at)) {
@@ -82,12 +82,12 @@ fn age(rows: &mut BTreeMap<usize, Row>, dice: &mut Dice) -> BTreeSet<usize> {
 }
 
 /// As `helio erase --archive-only --image`.
-fn erase_one(archives: &[Archive], dice: &mut Dice) -> Option<Erasure> {
+fn erase_one(archives: &[Archive], dice: &mut Dice) -> Option<ModelErasure> {
     let found = archives.iter().enumerate().flat_map(|(at, it)| find(it, &query(&[])).into_iter().zip([at; STEPS]));
     let found = Vec::from_iter(found);
     let step_of = BTreeMap::from_iter(found.iter().map(|(row, _)| (row.object, row.place as usize)));
     let (row, archive) = found.get(dice.below(found.len().max(1)))?;
-    let mut erasure = Erasure {
+    let mut erasure = ModelErasure {
         matches: [row.place as usize].into(),
         takes_results: dice.below(3) > 0,
         rows: step_of.values().copied().collect(),
@@ -111,15 +111,17 @@ fn erase_one(archives: &[Archive], dice: &mut Dice) -> Option<Erasure> {
 
 /// How often the stories have met what they are for.
 #[derive(Debug, Default)]
-struct Coverage {
+struct CaseCoverage {
     timeless_crops_erased: usize,
     old_crops_erased: usize,
     misleading_labels: usize,
 }
 
-impl Coverage {
-    fn add(&mut self, story: &Story, rows: &BTreeMap<usize, Row>, erasure: &Erasure) {
-        for at in erasure.erased.difference(&erasure.matches).filter(|at| matches!(story.steps[**at], Step::Crop(_))) {
+impl CaseCoverage {
+    fn add(&mut self, story: &ModelScenario, rows: &BTreeMap<usize, IndexRow>, erasure: &ModelErasure) {
+        for at in
+            erasure.erased.difference(&erasure.matches).filter(|at| matches!(story.steps[**at], ModelStep::Crop(_)))
+        {
             self.timeless_crops_erased += usize::from(story.image(*at).modified_s.is_none());
             self.old_crops_erased += usize::from(rows[at].records.is_none());
         }
@@ -128,25 +130,25 @@ impl Coverage {
             let is_named = |gone: &usize| {
                 input == Some(&rows[gone].object.image().to_string())
                     && rows[gone].object.cluster() == rows[&kept].object.cluster()
-                    && story.steps[kept] != Step::Crop(*gone)
+                    && story.steps[kept] != ModelStep::Crop(*gone)
             };
             self.misleading_labels += usize::from(erasure.erased.iter().any(is_named));
         }
     }
 }
 
-fn play(seed: u64, coverage: &mut Coverage) {
+fn play(seed: u64, coverage: &mut CaseCoverage) {
     let dice = &mut Dice(seed);
     let has_old = dice.below(3) == 0;
     // Only the cluster's records tell equal file times apart, or equal bytes without any.
-    let clocks = [Clock::Missing, Clock::Running, Clock::Sometimes, Clock::Stopped];
+    let clocks = [CameraClock::Missing, CameraClock::Running, CameraClock::Sometimes, CameraClock::Stopped];
     let clock = dice.one(&clocks[..if has_old { 3 } else { 4 }]);
-    let is_still = dice.below(3) == 0 && (!has_old || clock == Clock::Running);
-    let story = Story::draw(dice, STEPS, clock, is_still);
+    let is_still = dice.below(3) == 0 && (!has_old || clock == CameraClock::Running);
+    let story = ModelScenario::draw(dice, STEPS, clock, is_still);
     let mut rows = rows_of_story(&story, dice);
     let old = if has_old { age(&mut rows, dice) } else { BTreeSet::new() };
-    let places = Vec::from_iter((0..dice.one(&[1, 2])).map(|_| Place::with(&[])));
-    let archives = Vec::from_iter(places.iter().map(Place::archive));
+    let places = Vec::from_iter((0..dice.one(&[1, 2])).map(|_| TestLocation::with(&[])));
+    let archives = Vec::from_iter(places.iter().map(TestLocation::archive));
     let images = Vec::from_iter(rows.iter().map(|(at, row)| (row.clone(), story.image(*at).bytes.clone().into())));
     for batch in images.chunks(16) {
         archives[dice.below(archives.len())].write(batch.to_vec()).unwrap();
@@ -162,10 +164,10 @@ fn play(seed: u64, coverage: &mut Coverage) {
 }
 
 #[test]
-fn erasure_takes_no_stranger_and_erases_or_names_every_relative() {
+fn erasure_takes_no_unrelated_image_and_erases_or_names_every_relative() {
     let first = std::env::var("HELIO_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let mut coverage = Coverage::default();
+    let mut coverage = CaseCoverage::default();
     (first..first + SEEDS).for_each(|seed| play(seed, &mut coverage));
-    let Coverage { timeless_crops_erased, old_crops_erased, misleading_labels } = coverage;
+    let CaseCoverage { timeless_crops_erased, old_crops_erased, misleading_labels } = coverage;
     assert!(timeless_crops_erased > 0 && old_crops_erased > 0 && misleading_labels > 0, "{coverage:?}");
 }

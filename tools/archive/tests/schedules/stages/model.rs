@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use archive::Row;
+use archive::IndexRow;
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
 use proto::finding::FoundImage;
@@ -27,7 +27,7 @@ impl Dice {
 
 /// An image is known by the position of the step that makes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum ModelStep {
     Shoot,
     /// A worker passes that image on.
     Pass(usize),
@@ -44,7 +44,7 @@ pub enum Step {
 
 /// The file times that the camera gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Clock {
+pub enum CameraClock {
     Missing,
     Running,
     Sometimes,
@@ -52,7 +52,7 @@ pub enum Clock {
 }
 
 #[derive(Clone, Debug)]
-pub struct Image {
+pub struct ModelImage {
     pub bytes: String,
     pub modified_s: Option<i64>,
     /// The label `step`. A replay keeps that of its source.
@@ -66,7 +66,7 @@ pub struct Image {
 
 /// What the cluster gives an image.
 #[derive(Clone, Copy, Debug)]
-pub struct Identity {
+pub struct TrueIdentity {
     pub cluster: ClusterId,
     pub id: ImageId,
     pub record: LogIndex,
@@ -74,16 +74,16 @@ pub struct Identity {
 }
 
 #[derive(Debug)]
-pub struct Story {
-    pub steps: Vec<Step>,
-    pub images: Vec<Option<Image>>,
+pub struct ModelScenario {
+    pub steps: Vec<ModelStep>,
+    pub images: Vec<Option<ModelImage>>,
     /// Those that the last cluster has.
     pub live: Vec<usize>,
 }
 
 /// What an erasure was asked, and what it did.
 #[derive(Debug)]
-pub struct Erasure {
+pub struct ModelErasure {
     pub matches: BTreeSet<usize>,
     pub takes_results: bool,
     /// The rows before it.
@@ -92,21 +92,23 @@ pub struct Erasure {
     pub named: BTreeSet<usize>,
 }
 
-impl Story {
+impl ModelScenario {
     /// In a still scene, all shots have the same bytes.
-    pub fn draw(dice: &mut Dice, length: usize, clock: Clock, is_still: bool) -> Story {
-        let mut story = Story { steps: Vec::new(), images: Vec::new(), live: Vec::new() };
+    pub fn draw(dice: &mut Dice, length: usize, clock: CameraClock, is_still: bool) -> ModelScenario {
+        let mut story = ModelScenario { steps: Vec::new(), images: Vec::new(), live: Vec::new() };
         let mut backup = None;
         for at in 0..length {
             let step = story.draw_step(dice, backup.is_some());
             let is_archived = dice.below(5) > 0;
-            let has_time = if clock == Clock::Sometimes { dice.below(2) == 0 } else { clock != Clock::Missing };
-            let from = |source| Image { is_archived, input: None, ..story.image(source).clone() };
-            let worked = |source| Image { label: at, named: Some(source), input: Some(source), ..from(source) };
+            let has_time =
+                if clock == CameraClock::Sometimes { dice.below(2) == 0 } else { clock != CameraClock::Missing };
+            let from = |source| ModelImage { is_archived, input: None, ..story.image(source).clone() };
+            let worked = |source| ModelImage { label: at, named: Some(source), input: Some(source), ..from(source) };
             let image = match step {
-                Step::Shoot => Some(Image {
+                ModelStep::Shoot => Some(ModelImage {
                     bytes: if is_still { "still".to_owned() } else { format!("shot-{at}") },
-                    modified_s: has_time.then_some(1_700_000_000 + if clock == Clock::Stopped { 0 } else { at as i64 }),
+                    modified_s: has_time
+                        .then_some(1_700_000_000 + if clock == CameraClock::Stopped { 0 } else { at as i64 }),
                     label: at,
                     is_archived,
                     named: None,
@@ -114,16 +116,18 @@ impl Story {
                     picture: at,
                     shot: at,
                 }),
-                Step::Pass(source) => Some(worked(source)),
-                Step::Crop(source) => Some(Image { bytes: format!("crop-{at}"), picture: at, ..worked(source) }),
-                Step::Forward(source) => Some(from(source)),
-                Step::Replay(source) => Some(Image { picture: at, ..from(source) }),
-                Step::Backup | Step::Restore | Step::Rebuild => None,
+                ModelStep::Pass(source) => Some(worked(source)),
+                ModelStep::Crop(source) => {
+                    Some(ModelImage { bytes: format!("crop-{at}"), picture: at, ..worked(source) })
+                }
+                ModelStep::Forward(source) => Some(from(source)),
+                ModelStep::Replay(source) => Some(ModelImage { picture: at, ..from(source) }),
+                ModelStep::Backup | ModelStep::Restore | ModelStep::Rebuild => None,
             };
             match step {
-                Step::Backup => backup = Some(story.live.clone()),
-                Step::Restore => story.live = backup.clone().unwrap(),
-                Step::Rebuild => {
+                ModelStep::Backup => backup = Some(story.live.clone()),
+                ModelStep::Restore => story.live = backup.clone().unwrap(),
+                ModelStep::Rebuild => {
                     story.live.clear();
                     backup = None;
                 }
@@ -135,7 +139,7 @@ impl Story {
         story
     }
 
-    pub fn image(&self, at: usize) -> &Image {
+    pub fn image(&self, at: usize) -> &ModelImage {
         self.images[at].as_ref().unwrap()
     }
 
@@ -144,7 +148,7 @@ impl Story {
     }
 
     /// As an archiver writes it, but without timelines, sender, pool and place.
-    pub fn row(&self, at: usize, identities: &[Option<Identity>]) -> Row {
+    pub fn row(&self, at: usize, identities: &[Option<TrueIdentity>]) -> IndexRow {
         let image = self.image(at);
         let identity = |at: usize| identities[at].unwrap();
         let mut details = Details::default().with_label("step", &image.label.to_string()).unwrap();
@@ -153,7 +157,7 @@ impl Story {
             details = details.with_worked_label("input", &identity(named).id.to_string()).unwrap();
         }
         let mut found = FoundImage::default();
-        if self.steps[at] == Step::Shoot {
+        if self.steps[at] == ModelStep::Shoot {
             found.sender = "camera".to_owned();
         } else {
             details = details.with_origin("camera").unwrap();
@@ -166,11 +170,11 @@ impl Story {
         found.fingerprint = Fingerprint { length: image.bytes.len() as u64, checksum: crc64(image.bytes.as_bytes()) };
         found.description = Description::new("", details).unwrap();
         found.accepted_ms = identity(at).accepted_ms;
-        Row::of_found(identity(at).cluster, &found)
+        IndexRow::from_found(identity(at).cluster, &found)
     }
 
     /// Fails if a stranger is erased, or a relative is missed. An older archiver has written or merged the `old` rows.
-    pub fn judge(&self, erasure: &Erasure, old: &BTreeSet<usize>) -> Result<(), String> {
+    pub fn judge(&self, erasure: &ModelErasure, old: &BTreeSet<usize>) -> Result<(), String> {
         let family = self.family_of(erasure);
         if let Some(at) = erasure.matches.iter().find(|at| !erasure.erased.contains(at)) {
             return Err(format!("the match {at} stays"));
@@ -201,7 +205,7 @@ impl Story {
     }
 
     /// The pictures that may go.
-    fn family_of(&self, erasure: &Erasure) -> BTreeSet<usize> {
+    fn family_of(&self, erasure: &ModelErasure) -> BTreeSet<usize> {
         let mut family = BTreeSet::from_iter(erasure.matches.iter().map(|at| self.image(*at).picture));
         for image in self.images.iter().flatten().filter(|_| erasure.takes_results) {
             if image.input.is_some_and(|input| family.contains(&self.image(input).picture)) {
@@ -211,18 +215,18 @@ impl Story {
         family
     }
 
-    fn draw_step(&self, dice: &mut Dice, has_backup: bool) -> Step {
+    fn draw_step(&self, dice: &mut Dice, has_backup: bool) -> ModelStep {
         let archived = self.archived();
         match dice.below(20) {
-            _ if self.live.is_empty() => Step::Shoot,
-            0..3 => Step::Pass(dice.one(&self.live)),
-            3..8 => Step::Crop(dice.one(&self.live)),
-            8 => Step::Forward(dice.one(&self.live)),
-            9..13 if !archived.is_empty() => Step::Replay(dice.one(&archived)),
-            13..15 if has_backup => Step::Restore,
-            13..15 => Step::Backup,
-            15 => Step::Rebuild,
-            _ => Step::Shoot,
+            _ if self.live.is_empty() => ModelStep::Shoot,
+            0..3 => ModelStep::Pass(dice.one(&self.live)),
+            3..8 => ModelStep::Crop(dice.one(&self.live)),
+            8 => ModelStep::Forward(dice.one(&self.live)),
+            9..13 if !archived.is_empty() => ModelStep::Replay(dice.one(&archived)),
+            13..15 if has_backup => ModelStep::Restore,
+            13..15 => ModelStep::Backup,
+            15 => ModelStep::Rebuild,
+            _ => ModelStep::Shoot,
         }
     }
 }

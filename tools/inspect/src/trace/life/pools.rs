@@ -1,29 +1,29 @@
 //! What workers and limits do to the image. Their records do not name it, so its standing is compared before and after each.
 
-use proto::pools::{InboxAction, InboxChange, Work};
+use proto::pools::{InboxAction, InboxChange, WorkStatus};
 use proto::record::{Record, RecordBody};
 
-use super::{At, Life, Receiver, What};
+use super::{EventKind, ImageTrace, LogLocation, TracedReceiver};
 
 /// For each receiver that waits: what workers have done with the image.
-pub(super) type Standings = Vec<(Receiver, Option<Work>)>;
+pub(super) type WorkStates = Vec<(TracedReceiver, Option<WorkStatus>)>;
 
-impl Life {
+impl ImageTrace {
     /// The standings that this record may change.
-    pub(super) fn standings(&self, record: Option<&Record>) -> Standings {
+    pub(super) fn work_states(&self, record: Option<&Record>) -> WorkStates {
         let may_change = match record.map(|record| &record.body) {
             Some(RecordBody::ChangeInbox(..)) => true,
             Some(RecordBody::Ready(ready)) => ready.input.is_some(),
             _ => false,
         };
         let waiting = self.open.iter().filter(|_| may_change).flat_map(|open| &open.waiting);
-        waiting.filter_map(|receiver| Some((receiver.clone(), self.standing(receiver)?))).collect()
+        waiting.filter_map(|receiver| Some((receiver.clone(), self.work_state(receiver)?))).collect()
     }
 
-    pub(super) fn tell_changes(&mut self, at: &At, record: &RecordBody, before: Standings) {
+    pub(super) fn emit_changes(&mut self, at: &LogLocation, record: &RecordBody, before: WorkStates) {
         for (receiver, was) in before {
-            match self.standing(&receiver) {
-                Some(Some(work)) if Some(&work) != was.as_ref() => self.tell(at, What::Worked { receiver, work }),
+            match self.work_state(&receiver) {
+                Some(Some(work)) if Some(&work) != was.as_ref() => self.emit(at, EventKind::Worked { receiver, work }),
                 Some(_) => {}
                 None => self.on_gone(at, record, receiver),
             }
@@ -31,23 +31,24 @@ impl Life {
     }
 
     /// `None` if the image is gone, or that is not known.
-    fn standing(&self, receiver: &Receiver) -> Option<Option<Work>> {
+    fn work_state(&self, receiver: &TracedReceiver) -> Option<Option<WorkStatus>> {
         let (state, place) = (self.state.as_ref()?, receiver.seq?);
         state.inboxes().is_waiting(receiver.inbox, place).then(|| state.leases().work_at((receiver.inbox, place)))
     }
 
-    fn on_gone(&mut self, at: &At, record: &RecordBody, receiver: Receiver) {
+    fn on_gone(&mut self, at: &LogLocation, record: &RecordBody, receiver: TracedReceiver) {
         self.open.iter_mut().for_each(|open| open.waiting.retain(|waiting| *waiting != receiver));
-        let what = match record {
-            RecordBody::Ready(ready) => What::Done { receiver, result: Some(ready.image) },
+        let kind = match record {
+            RecordBody::Ready(ready) => EventKind::Done { receiver, result: Some(ready.image) },
             RecordBody::ChangeInbox(
                 InboxChange {
-                    body: InboxAction::Tidy { .. } | InboxAction::Discard { is_received: false, .. }, ..
+                    body: InboxAction::EnforceLimits { .. } | InboxAction::Discard { is_received: false, .. },
+                    ..
                 },
                 _,
-            ) => What::Deleted { receiver },
-            _ => What::Done { receiver, result: None },
+            ) => EventKind::Deleted { receiver },
+            _ => EventKind::Done { receiver, result: None },
         };
-        self.tell(at, what);
+        self.emit(at, kind);
     }
 }

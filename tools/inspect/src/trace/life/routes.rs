@@ -2,10 +2,10 @@
 
 use proto::routes::Routed;
 
-use super::{At, Life, What};
+use super::{EventKind, ImageTrace, LogLocation};
 
-impl Life {
-    pub(super) fn tell_routes(&mut self, at: &At, routed: &Routed) {
+impl ImageTrace {
+    pub(super) fn emit_routes(&mut self, at: &LogLocation, routed: &Routed) {
         for (position, name) in routed.names.iter().enumerate() {
             let rules = match self.state.as_ref().map(|state| state.routes().rules().get(name)) {
                 Some(Some(route)) => {
@@ -15,7 +15,7 @@ impl Life {
                 Some(None) => continue,
                 None => None,
             };
-            self.tell(at, What::Routed { name: name.clone(), revision: routed.revision.0, rules });
+            self.emit(at, EventKind::Routed { name: name.clone(), revision: routed.revision.0, rules });
         }
     }
 }

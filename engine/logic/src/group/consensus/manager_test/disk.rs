@@ -5,42 +5,49 @@ use std::collections::BTreeMap;
 use proto::ids::{LogIndex, NodeId, Term};
 
 use super::world::{CLUSTER, SECTOR};
-use crate::group::log::layout::{EntryKind, Reader};
-use crate::group::log::vote::{Healing, Vote};
-use crate::group::log::{Log, LogConfig, ROUNDS_BYTES, RecoverInput, StoreId};
+use crate::group::log::layout::{EntryKind, SegmentReader};
+use crate::group::log::vote::{LogLoss, Vote};
+use crate::group::log::{LogConfig, LogStore, ROUNDS_BYTES, RecoverInput, StoreId};
 use crate::seam::io::{LogFile, LogWrite, SegmentId};
 
 /// The files that survive a crash.
 #[derive(Clone)]
-pub struct Disk {
+pub struct RaftTestDisk {
     pub segment_bytes: u32,
     pub segments: BTreeMap<SegmentId, Vec<u8>>,
     pub rounds: Vec<u8>,
     pub votes: [Box<[u8; 512]>; 2],
 }
 
-impl Disk {
-    pub fn empty(segment_bytes: u32) -> Disk {
+impl RaftTestDisk {
+    pub fn empty(segment_bytes: u32) -> RaftTestDisk {
         let votes = [Box::new([0; 512]), Box::new([0; 512])];
-        Disk { segment_bytes, segments: BTreeMap::new(), rounds: Vec::new(), votes }
+        RaftTestDisk { segment_bytes, segments: BTreeMap::new(), rounds: Vec::new(), votes }
     }
 
-    pub fn recover(&self, node: NodeId, committed: impl FnMut(LogIndex, Term, &[u8])) -> (Log, Vote) {
+    pub fn recover(&self, node: NodeId, committed: impl FnMut(LogIndex, Term, &[u8])) -> (LogStore, Vote) {
         let nobody = Vote { cluster: CLUSTER, node, ..Vote::default() };
         let vote = Vote::choose([&self.votes[0], &self.votes[1]]).unwrap().unwrap_or(nobody);
         let segments: Vec<(SegmentId, &[u8])> = self.segments.iter().map(|(id, bytes)| (*id, &bytes[..])).collect();
         let store = StoreId { cluster: CLUSTER, nonce: node.0.into() };
         let config = LogConfig { store, segment_bytes: self.segment_bytes };
-        let (rounds, vote_term, heals, snapshots) = (&self.rounds[..], vote.term, Healing::Whole, &[]);
-        let input =
-            RecoverInput { segments: &segments, rounds, vote_term, config, snapshots, covered: LogIndex(0), heals };
-        (Log::recover(input, committed).unwrap(), vote)
+        let (rounds, vote_term, accepted_loss, snapshots) = (&self.rounds[..], vote.term, LogLoss::Nothing, &[]);
+        let input = RecoverInput {
+            segments: &segments,
+            rounds,
+            vote_term,
+            config,
+            snapshots,
+            covered: LogIndex(0),
+            accepted_loss,
+        };
+        (LogStore::recover(input, committed).unwrap(), vote)
     }
 
     /// Terms of the entries on the disk, read directly from the segments.
     pub fn terms(&self) -> Vec<u64> {
         let mut terms = Vec::new();
-        let readers = self.segments.values().map(|bytes| Reader::new(bytes).unwrap());
+        let readers = self.segments.values().map(|bytes| SegmentReader::new(bytes).unwrap());
         for found in readers.flat_map(|reader| reader.entries()).map_while(Result::ok) {
             if found.header.kind == EntryKind::Record {
                 terms.truncate(found.header.index.0 as usize - 1);
@@ -63,7 +70,7 @@ impl Disk {
     }
 
     /// Restores the log of `old`; the votes stay.
-    pub fn put_log_back(&mut self, old: Disk) {
+    pub fn put_log_back(&mut self, old: RaftTestDisk) {
         (self.segments, self.rounds) = (old.segments, old.rounds);
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use proto::ids::NodeId;
 
-use super::world::{OpKind, SEGMENT_BYTES, World};
-use crate::group::consensus::random::Random;
+use super::world::{OpKind, RaftTestCluster, SEGMENT_BYTES};
+use crate::group::consensus::random::SplitMix64;
 use crate::seam::profile::scaled;
 
 const SEEDS: u64 = scaled(300);
@@ -14,7 +14,7 @@ const STEPS: usize = 2000;
 
 /// How often each fault occurred in all runs, to notice one that never does.
 #[derive(Debug, Default)]
-pub struct Drawn {
+pub struct DrawnFaults {
     crashes: u64,
     torn: u64,
     lost: u64,
@@ -26,14 +26,14 @@ pub struct Drawn {
     changed: u64,
 }
 
-struct Run {
-    world: World,
-    random: Random,
+struct FaultRun {
+    world: RaftTestCluster,
+    random: SplitMix64,
     proposed: u64,
-    drawn: Drawn,
+    drawn: DrawnFaults,
 }
 
-impl Run {
+impl FaultRun {
     fn step(&mut self) {
         let ids = self.world.ids();
         let node = ids[self.random.within(0, ids.len() as u64) as usize];
@@ -59,15 +59,15 @@ impl Run {
         // Mostly the oldest message, otherwise any.
         let at = if self.random.within(0, 4) > 0 { 0 } else { self.random.within(0, waiting) };
         self.drawn.reordered += u64::from(at > 0);
-        let parcel = self.world.wire.remove(at as usize).unwrap();
+        let envelope = self.world.wire.remove(at as usize).unwrap();
         match self.random.within(0, 20) {
             0 => self.drawn.lost += 1,
             1 => {
-                self.world.wire.push_back(parcel.clone());
+                self.world.wire.push_back(envelope.clone());
                 self.drawn.repeated += 1;
-                self.world.deliver(parcel);
+                self.world.deliver(envelope);
             }
-            _ => self.world.deliver(parcel),
+            _ => self.world.deliver(envelope),
         }
     }
 
@@ -118,22 +118,22 @@ impl Run {
 }
 
 /// Runs one seed, then lets the group recover: the nodes must agree and continue.
-pub fn run(seed: u64) -> Drawn {
+pub fn run(seed: u64) -> DrawnFaults {
     run_for(seed, STEPS)
 }
 
-fn run_for(seed: u64, steps: usize) -> Drawn {
+fn run_for(seed: u64, steps: usize) -> DrawnFaults {
     let voters = [3, 3, 5][(seed % 3) as usize];
-    let mut world = World::with_segments(voters, seed % 3, seed, SEGMENT_BYTES);
-    world.turns = Some(Random::new(!seed));
-    let mut run = Run { world, random: Random::new(seed), proposed: 0, drawn: Drawn::default() };
+    let mut world = RaftTestCluster::with_segments(voters, seed % 3, seed, SEGMENT_BYTES);
+    world.turns = Some(SplitMix64::new(!seed));
+    let mut run = FaultRun { world, random: SplitMix64::new(seed), proposed: 0, drawn: DrawnFaults::default() };
     for step in 0..steps {
         run.step();
         if step % 50 == 0 {
             run.world.check_logs_match();
         }
     }
-    let Run { mut world, mut drawn, .. } = run;
+    let FaultRun { mut world, mut drawn, .. } = run;
     world.cut.clear();
     world.turns = None;
     for node in world.ids() {
@@ -162,7 +162,7 @@ fn run_for(seed: u64, steps: usize) -> Drawn {
 /// Raft paper, figure 3: all five properties, in every run.
 #[test]
 fn no_fault_breaks_a_property_of_the_paper() {
-    let mut sum = Drawn::default();
+    let mut sum = DrawnFaults::default();
     for seed in 0..SEEDS {
         let drawn = std::panic::catch_unwind(|| run_for(seed, STEPS * 3 / 2)).unwrap_or_else(|_| panic!("seed {seed}"));
         sum.crashes += drawn.crashes;

@@ -1,21 +1,21 @@
 //! The safeguards around raft: bounds, links, disks that are torn, full, slow or corrupt, and requests for the leader.
 
-use proto::ids::{Address, CoreId, NodeId, RequestId, Term};
+use proto::ids::{CoreAddress, CoreId, NodeId, RequestId, Term};
 use proto::peer::{LeaderRequest, RaftMessage};
 use raft::eraftpb::MessageType;
 
-use super::world::{Notes, Op, OpKind, Parcel, World};
-use crate::group::consensus::manager::{Committed, Dropped, ProposeError};
+use super::world::{Envelope, Op, OpKind, RaftTestCluster, RecordingSink};
+use crate::group::consensus::manager::{CommittedEntry, DroppedMessages, ProposeError};
 use crate::group::consensus::settings::{
     APPEND_BYTES_MAX, APPENDS_INFLIGHT_MAX, COMMITTED_BYTES_MAX, UNCOMMITTED_BYTES_MAX, WAITING_MAX,
 };
-use crate::group::consensus::{Audience, Request, RoleKind, convert};
+use crate::group::consensus::{Audience, RaftRole, RoutedRequest, convert};
 use crate::group::log::tail::CACHE_BYTES_MAX;
 use crate::seam::io::{Effect, Now, Ticket};
 
-fn request(id: u64) -> Request {
-    Request {
-        origin: Address { node: NodeId(3), core: CoreId(1) },
+fn request(id: u64) -> RoutedRequest {
+    RoutedRequest {
+        origin: CoreAddress { node: NodeId(3), core: CoreId(1) },
         request: RequestId(id),
         hops: 2,
         is_repeat: false,
@@ -27,7 +27,7 @@ fn request(id: u64) -> Request {
 /// All proposals of one turn are one message to each follower, and one flush.
 #[test]
 fn batch_is_one_message_and_one_flush() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.sent.clear();
     world.held.insert((1, OpKind::Flush));
     let records: Vec<String> = (0..100).map(|i| format!("record {i}")).collect();
@@ -42,7 +42,7 @@ fn batch_is_one_message_and_one_flush() {
 /// A leader sends a commit notice at once to nodes that wait for it; the others learn it with the next append or tick.
 #[test]
 fn commit_notice_waits_for_its_audience_the_next_append_or_a_tick() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.audience = Audience::Some([NodeId(2)].into());
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -70,7 +70,7 @@ fn strings(texts: &[&str]) -> Vec<String> {
 /// durable.
 #[test]
 fn vote_that_comes_in_the_turn_in_which_its_term_began_does_not_count() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((2, OpKind::Flush));
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -84,22 +84,22 @@ fn vote_that_comes_in_the_turn_in_which_its_term_began_does_not_count() {
         term: Term(2),
         ..RaftMessage::default()
     };
-    let (now, link) = (world.now, world.nodes[&3].link);
-    world.node(2).up().on_message(now, NodeId(3), link, granted(MessageType::MsgRequestPreVoteResponse));
+    let (now, connection) = (world.now, world.nodes[&3].connection);
+    world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestPreVoteResponse));
     let flush = world.node(2).ops.iter().find_map(|op| match op {
         Op::Flush(ticket, _) => Some(*ticket),
         _ => None,
     });
     world.node(2).up().on_log_flushed(flush.unwrap());
-    world.node(2).up().on_message(now, NodeId(3), link, granted(MessageType::MsgRequestVoteResponse));
+    world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestVoteResponse));
     assert_eq!(world.node(2).up().dropped().stale, 1);
-    assert_eq!(world.node(2).up().state().role, RoleKind::Candidate);
+    assert_eq!(world.node(2).up().status().role, RaftRole::Candidate);
 }
 
 /// Entries for a lagging follower arrive in few messages, none larger than the bound.
 #[test]
 fn append_has_many_entries_and_no_more_bytes_than_its_bound() {
-    let mut world = World::with_segments(3, 0, 1, 1 << 20);
+    let mut world = RaftTestCluster::with_segments(3, 0, 1, 1 << 20);
     world.elect(1);
     world.cut.insert(3);
     for _ in 0..300 {
@@ -109,16 +109,16 @@ fn append_has_many_entries_and_no_more_bytes_than_its_bound() {
     world.cut.clear();
     world.pass(20);
     let appends = world.message(MessageType::MsgAppend);
-    let bytes = |parcel: &&Parcel| parcel.message.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
-    assert!(appends.iter().all(|parcel| bytes(parcel) as u64 <= APPEND_BYTES_MAX));
-    assert!(appends.iter().any(|parcel| parcel.to == 3 && parcel.message.entries.len() > 50));
+    let bytes = |envelope: &&Envelope| envelope.message.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
+    assert!(appends.iter().all(|envelope| bytes(envelope) as u64 <= APPEND_BYTES_MAX));
+    assert!(appends.iter().any(|envelope| envelope.to == 3 && envelope.message.entries.len() > 50));
 }
 
 /// If a flush makes many entries deliverable at once, they are handed out in portions, so that applying never takes
 /// long.
 #[test]
 fn committed_backlog_is_handed_out_in_portions_within_the_bound() {
-    let mut world = World::with_segments(3, 1, 1, 4 << 20);
+    let mut world = RaftTestCluster::with_segments(3, 1, 1, 4 << 20);
     world.elect(1);
     let disks = [(2, OpKind::Flush), (4, OpKind::Flush)];
     world.held.extend(disks);
@@ -143,7 +143,7 @@ fn committed_backlog_is_handed_out_in_portions_within_the_bound() {
         portions.push(manager.take_committed());
     }
     portions.retain(|portion| !portion.is_empty());
-    let bytes = |portion: &Vec<Committed>| portion.iter().map(|entry| entry.data().len() as u64).sum::<u64>();
+    let bytes = |portion: &Vec<CommittedEntry>| portion.iter().map(|entry| entry.data().len() as u64).sum::<u64>();
     let sizes: Vec<u64> = portions.iter().map(bytes).collect();
     let (_, full) = sizes.split_last().expect("there was a backlog");
     assert!(sizes.iter().all(|bytes| *bytes <= COMMITTED_BYTES_MAX), "{sizes:?}");
@@ -158,7 +158,7 @@ fn committed_backlog_is_handed_out_in_portions_within_the_bound() {
 /// A torn flush is repaired durably before the node sends or accepts anything.
 #[test]
 fn torn_end_is_repaired_before_the_node_takes_part() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((3, OpKind::Flush));
     let records: Vec<String> = (0..20).map(|i| format!("record {i} {}", "x".repeat(200))).collect();
     world.propose(1, &records.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
@@ -171,8 +171,8 @@ fn torn_end_is_repaired_before_the_node_takes_part() {
     assert!(world.node(3).ops.iter().any(|op| op.kind() == OpKind::Flush), "the repair is under way");
     world.sent.clear();
     world.pass(15);
-    assert!(world.sent.iter().all(|parcel| parcel.from != 3));
-    assert_eq!(world.node(3).up().state().role, RoleKind::Follower);
+    assert!(world.sent.iter().all(|envelope| envelope.from != 3));
+    assert_eq!(world.node(3).up().status().role, RaftRole::Follower);
     world.held.clear();
     world.settle();
     world.pass(6);
@@ -182,7 +182,7 @@ fn torn_end_is_repaired_before_the_node_takes_part() {
 /// A vote that a crash left in only one copy is written to both before anything depends on it.
 #[test]
 fn vote_in_one_copy_is_written_again_at_start() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     world.held.insert((2, OpKind::Vote));
     for _ in 0..20 {
@@ -191,10 +191,10 @@ fn vote_in_one_copy_is_written_again_at_start() {
     }
     world.crash(2, 0, 1);
     world.start(2);
-    assert_eq!(world.node(2).up().state().term, Term(1));
+    assert_eq!(world.node(2).up().status().term, Term(1));
     world.sent.clear();
     world.pass(5);
-    assert!(world.sent.iter().all(|parcel| parcel.from != 2), "its term is not sure yet");
+    assert!(world.sent.iter().all(|envelope| envelope.from != 2), "its term is not sure yet");
     world.held.clear();
     world.settle();
     world.pass(30);
@@ -204,7 +204,7 @@ fn vote_in_one_copy_is_written_again_at_start() {
 /// Promise P5: a full queue is reported, and nothing remains of what was refused.
 #[test]
 fn too_much_uncommitted_is_busy_and_nothing_of_the_batch_is_proposed() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.extend([2, 3]);
     let big = "x".repeat(4000);
     let (batch, batch_bytes) = ([&big[..]; 100], 400_000);
@@ -218,20 +218,20 @@ fn too_much_uncommitted_is_busy_and_nothing_of_the_batch_is_proposed() {
     }
     assert_eq!(taken, UNCOMMITTED_BYTES_MAX / batch_bytes);
     while world.propose(1, &[&big]).is_ok() {}
-    let last = world.node(1).up().state().last;
+    let last = world.node(1).up().status().last;
     assert_eq!(world.propose(1, &["small", &big]), Err(ProposeError::Busy));
-    assert_eq!(world.node(1).up().state().last, last);
+    assert_eq!(world.node(1).up().status().last, last);
     assert!(world.node(1).up().propose_bytes() < 4000);
     // A batch that fits is accepted.
     world.propose(1, &["small"]).unwrap();
-    assert_eq!(world.node(1).up().state().last.0, last.0 + 1);
+    assert_eq!(world.node(1).up().status().last.0, last.0 + 1);
 }
 
 /// Promise P5: without room for more log, proposals that do not fit are refused. Once there is room, everything
 /// continues.
 #[test]
-fn full_disk_makes_proposals_busy_until_there_is_room() {
-    let mut world = World::elected(1, 0);
+fn full_disk_makes_proposals_busy_until_there_is_space() {
+    let mut world = RaftTestCluster::elected(1, 0);
     let record = "x".repeat(1000);
     world.held.insert((1, OpKind::Prepare));
     let mut taken = 0;
@@ -258,11 +258,11 @@ fn full_disk_makes_proposals_busy_until_there_is_room() {
 
 /// A message that arrives over a replaced link is dropped.
 #[test]
-fn message_of_an_older_link_is_dropped() {
-    let mut world = World::elected(3, 0);
+fn message_of_an_older_connection_is_dropped() {
+    let mut world = RaftTestCluster::elected(3, 0);
     world.wire.clear();
     world.propose(1, &["a"]).unwrap();
-    let late = world.wire.iter().find(|parcel| parcel.to == 2).unwrap().clone();
+    let late = world.wire.iter().find(|envelope| envelope.to == 2).unwrap().clone();
     world.settle();
     let (now, dropped) = (world.now, world.node(2).up().dropped());
     let newer = RaftMessage {
@@ -270,19 +270,19 @@ fn message_of_an_older_link_is_dropped() {
         entries: Vec::new(),
         ..late.message.clone()
     };
-    world.node(2).up().on_message(now, NodeId(1), late.link + 1, newer);
+    world.node(2).up().on_message(now, NodeId(1), late.connection + 1, newer);
     world.turn(2);
     world.sent.clear();
     world.deliver(late);
-    assert_eq!(world.node(2).up().dropped(), Dropped { stale: dropped.stale + 1, ..dropped });
+    assert_eq!(world.node(2).up().dropped(), DroppedMessages { stale: dropped.stale + 1, ..dropped });
     assert!(world.sent.is_empty());
 }
 
 /// An invalid message does not reach raft, whoever sends it.
 #[test]
 fn message_from_nobody_or_the_node_itself_is_refused() {
-    let mut world = World::elected(3, 0);
-    let before = world.node(2).up().state();
+    let mut world = RaftTestCluster::elected(3, 0);
+    let before = world.node(2).up().status();
     let now = world.now;
     for from in [0, 2] {
         let message = RaftMessage {
@@ -295,20 +295,20 @@ fn message_from_nobody_or_the_node_itself_is_refused() {
         world.node(2).up().on_message(now, NodeId(from), 1000, message);
     }
     assert_eq!(world.node(2).up().dropped().invalid, 2);
-    assert_eq!(world.node(2).up().state(), before);
+    assert_eq!(world.node(2).up().status(), before);
 }
 
 /// Thesis, section 10.2.2 (pipelining): the appends under way to one follower are bounded.
 #[test]
 fn appends_under_way_to_one_follower_are_bounded() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(3);
     world.sent.clear();
     for i in 0..2 * APPENDS_INFLIGHT_MAX {
         world.propose(1, &[&format!("record {i}")]).unwrap();
         world.settle();
     }
-    let with_entries = |p: &&&Parcel| p.to == 3 && !p.message.entries.is_empty();
+    let with_entries = |p: &&&Envelope| p.to == 3 && !p.message.entries.is_empty();
     let sent = world.message(MessageType::MsgAppend).iter().filter(with_entries).count();
     assert!(sent <= APPENDS_INFLIGHT_MAX, "{sent}");
     world.cut.clear();
@@ -319,51 +319,51 @@ fn appends_under_way_to_one_follower_are_bounded() {
 /// Section 8, and the State pattern: requests find the leader, whichever node that is.
 #[test]
 fn request_that_waits_for_a_leader_finds_the_new_one() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     let now = world.now;
     for node in [1, 2] {
         let it = world.node(node);
-        it.manager.as_mut().unwrap().on_request(now, request(node), &mut it.desk);
-        assert!(it.desk.0.is_empty());
+        it.manager.as_mut().unwrap().on_request(now, request(node), &mut it.sink);
+        assert!(it.sink.0.is_empty());
     }
     world.elect(1);
-    assert_eq!(world.node(1).desk.0, ["admit q1"]);
-    assert_eq!(world.node(2).desk.0, ["forward q2 to n1"]);
+    assert_eq!(world.node(1).sink.0, ["admit q1"]);
+    assert_eq!(world.node(2).sink.0, ["forward q2 to n1"]);
     let it = world.node(2);
-    it.manager.as_mut().unwrap().on_request(now, request(3), &mut it.desk);
-    assert_eq!(it.desk.0.last().unwrap(), "forward q3 to n1");
+    it.manager.as_mut().unwrap().on_request(now, request(3), &mut it.sink);
+    assert_eq!(it.sink.0.last().unwrap(), "forward q3 to n1");
 }
 
 #[test]
 fn request_is_not_admitted_before_the_leader_serves_and_is_refused_in_time() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     world.held.extend([(2, OpKind::Flush), (3, OpKind::Flush)]);
     world.elect(1);
     let now = world.now;
     let it = world.node(1);
-    it.manager.as_mut().unwrap().on_request(now, request(1), &mut it.desk);
-    assert!(it.desk.0.is_empty());
+    it.manager.as_mut().unwrap().on_request(now, request(1), &mut it.sink);
+    assert!(it.sink.0.is_empty());
     world.held.clear();
     world.settle();
-    assert_eq!(world.node(1).desk.0, ["admit q1"]);
+    assert_eq!(world.node(1).sink.0, ["admit q1"]);
     // A leader lost its majority: the request is held by the follower or candidate that it becomes, then refused.
     world.cut.insert(1);
     world.pass(40);
     let now = world.now;
     let it = world.node(1);
-    it.manager.as_mut().unwrap().on_request(now, request(2), &mut it.desk);
-    assert_eq!(it.desk.0.len(), 1);
+    it.manager.as_mut().unwrap().on_request(now, request(2), &mut it.sink);
+    assert_eq!(it.sink.0.len(), 1);
     world.now.mono_us += 2_000_000;
     world.turn(1);
-    assert_eq!(world.node(1).desk.0.last().unwrap(), "refuse q2 NoLeader");
+    assert_eq!(world.node(1).sink.0.last().unwrap(), "refuse q2 NoLeader");
 }
 
 /// An unreachable follower is probed from its last known position, one message at a time.
 #[test]
 fn unreachable_node_is_probed_and_caught_up() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(2);
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -384,7 +384,7 @@ fn unreachable_node_is_probed_and_caught_up() {
 /// A disk hangs: the writes that wait for it are bounded, and the node continues where it was once the disk does.
 #[test]
 fn node_with_a_hanging_disk_accepts_a_bounded_number_of_messages() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((2, OpKind::Flush));
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -396,15 +396,15 @@ fn node_with_a_hanging_disk_accepts_a_bounded_number_of_messages() {
         term: Term(1),
         ..RaftMessage::default()
     };
-    let (now, link) = (world.now, world.nodes[&1].link);
+    let (now, connection) = (world.now, world.nodes[&1].connection);
     for _ in 0..WAITING_MAX + 100 {
-        world.node(2).up().on_message(now, NodeId(1), link, beat.clone());
+        world.node(2).up().on_message(now, NodeId(1), connection, beat.clone());
         world.turn(2);
     }
     assert!((100..=110).contains(&world.node(2).up().dropped().overloaded));
     (0..50).for_each(|_| world.tick(2));
-    assert_eq!(world.node(2).up().state().role, RoleKind::Follower, "time stands still for it");
-    assert!(world.sent.iter().all(|parcel| parcel.from != 2));
+    assert_eq!(world.node(2).up().status().role, RaftRole::Follower, "time stands still for it");
+    assert!(world.sent.iter().all(|envelope| envelope.from != 2));
     world.wire.clear();
     world.held.clear();
     world.pass(10);
@@ -414,7 +414,7 @@ fn node_with_a_hanging_disk_accepts_a_bounded_number_of_messages() {
 /// Messages of another node must not make the only voter of a group lead with a log that is not durable.
 #[test]
 fn only_voter_that_was_deposed_leads_again_when_its_log_is_durable() {
-    let mut world = World::elected(1, 1);
+    let mut world = RaftTestCluster::elected(1, 1);
     world.held.insert((1, OpKind::Flush));
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -425,29 +425,29 @@ fn only_voter_that_was_deposed_leads_again_when_its_log_is_durable() {
         term: Term(9),
         ..RaftMessage::default()
     };
-    let (now, link) = (world.now, world.nodes[&2].link);
-    world.node(1).up().on_message(now, NodeId(2), link, newer);
+    let (now, connection) = (world.now, world.nodes[&2].connection);
+    world.node(1).up().on_message(now, NodeId(2), connection, newer);
     world.turn(1);
-    assert_eq!(world.node(1).up().state().role, RoleKind::Follower);
+    assert_eq!(world.node(1).up().status().role, RaftRole::Follower);
     world.pass(40);
-    assert_eq!(world.node(1).up().state().role, RoleKind::Follower);
+    assert_eq!(world.node(1).up().status().role, RaftRole::Follower);
     world.held.clear();
     world.pass(40);
-    let state = world.node(1).up().state();
-    assert!(state.serving && state.term > Term(9));
+    let state = world.node(1).up().status();
+    assert!(state.is_serving && state.term > Term(9));
     assert_eq!(world.records(2), ["a"]);
 }
 
 /// Section 5.4.1: no node becomes leader by votes that it did not request. The request is sent once the log is durable.
 #[test]
 fn votes_that_come_before_the_request_has_left_do_not_count() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((2, OpKind::Flush));
     world.propose(1, &["a"]).unwrap();
     world.settle();
     world.cut.insert(1);
     (0..20).for_each(|_| world.tick(2));
-    assert_eq!(world.node(2).up().state().role, RoleKind::Candidate);
+    assert_eq!(world.node(2).up().status().role, RaftRole::Candidate);
     let granted = |kind| RaftMessage {
         kind: convert::number_of(kind),
         from: NodeId(3),
@@ -455,14 +455,14 @@ fn votes_that_come_before_the_request_has_left_do_not_count() {
         term: Term(2),
         ..RaftMessage::default()
     };
-    let (now, link) = (world.now, world.nodes[&3].link);
-    world.node(2).up().on_message(now, NodeId(3), link, granted(MessageType::MsgRequestPreVoteResponse));
+    let (now, connection) = (world.now, world.nodes[&3].connection);
+    world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestPreVoteResponse));
     world.turn(2);
     world.settle();
-    assert_eq!(world.node(2).up().state().term, Term(2));
-    world.node(2).up().on_message(now, NodeId(3), link, granted(MessageType::MsgRequestVoteResponse));
+    assert_eq!(world.node(2).up().status().term, Term(2));
+    world.node(2).up().on_message(now, NodeId(3), connection, granted(MessageType::MsgRequestVoteResponse));
     assert_eq!(world.node(2).up().dropped().stale, 1);
-    assert_eq!(world.node(2).up().state().role, RoleKind::Candidate);
+    assert_eq!(world.node(2).up().status().role, RaftRole::Candidate);
     world.held.clear();
     world.pass(60);
     assert!(world.leader().is_some_and(|leader| leader != 1));
@@ -471,8 +471,8 @@ fn votes_that_come_before_the_request_has_left_do_not_count() {
 
 /// A group in which node 3 lacks more entries than its leader has in memory. The leader's read is held back. Returns
 /// the ticket of that read and the number of records.
-fn far_behind() -> (World, Ticket, usize) {
-    let mut world = World::with_segments(3, 0, 1, 1 << 20);
+fn far_behind() -> (RaftTestCluster, Ticket, usize) {
+    let mut world = RaftTestCluster::with_segments(3, 0, 1, 1 << 20);
     world.elect(1);
     world.cut.insert(3);
     let big = "x".repeat(250_000);
@@ -509,11 +509,11 @@ fn lagging_follower_is_fed_from_the_leaders_disk() {
 #[test]
 fn leader_with_a_corrupt_log_hands_leadership_over() {
     let (mut world, ticket, count) = far_behind();
-    let (now, mut effects, mut desk) = (world.now, Vec::new(), Notes::default());
+    let (now, mut effects, mut sink) = (world.now, Vec::new(), RecordingSink::default());
     let manager = world.node(1).up();
     manager.on_log_read(ticket, Ok(vec![0xa5; 512]));
-    manager.turn(now, &mut desk, &mut effects);
-    assert!(manager.state().rotten && !effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })));
+    manager.turn(now, &mut sink, &mut effects);
+    assert!(manager.status().is_corrupt && !effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })));
     world.node(1).ops.retain(|op| op.kind() != OpKind::Read);
     world.held.clear();
     world.pass(30);
@@ -526,8 +526,8 @@ fn leader_with_a_corrupt_log_hands_leadership_over() {
 }
 
 #[test]
-fn heirs_that_split_the_vote_do_not_wait_for_the_election_timeout() {
-    let mut world = World::elected(3, 0);
+fn successors_that_split_the_vote_do_not_wait_for_the_election_timeout() {
+    let mut world = RaftTestCluster::elected(3, 0);
     world.crash(1, 0, 0);
     for node in [2, 3] {
         world.node(node).up().report_unreachable(Now::default(), NodeId(1));

@@ -3,13 +3,13 @@
 use proto::ids::NodeId;
 use proto::peer::PeerMessage;
 
-use super::world::{OpKind, World};
-use crate::group::consensus::{HealAnswer, LogRoom};
-use crate::group::log::vote::Healing;
+use super::world::{OpKind, RaftTestCluster};
+use crate::group::consensus::{LogSpace, RepairReply};
+use crate::group::log::vote::LogLoss;
 use crate::seam::io::Effect;
 
 /// Time passes, and the disks of those nodes refuse further segments.
-fn pass_without_room(world: &mut World, nodes: &[u64], ticks: usize) {
+fn pass_without_space(world: &mut RaftTestCluster, nodes: &[u64], ticks: usize) {
     for _ in 0..ticks {
         for &node in nodes {
             while world.node(node).ops.iter().any(|op| op.kind() == OpKind::Prepare) {
@@ -22,8 +22,8 @@ fn pass_without_room(world: &mut World, nodes: &[u64], ticks: usize) {
 
 /// A leader with a full disk must not block the group while others have room. If no node has room, that is reported.
 #[test]
-fn leader_without_room_for_its_log_hands_leadership_over_until_nobody_has_room() {
-    let mut world = World::elected(3, 0);
+fn leader_without_log_space_transfers_leadership_until_nobody_has_space() {
+    let mut world = RaftTestCluster::elected(3, 0);
     let record = "x".repeat(1000);
     let mut leader = 1;
     for full in [vec![1], vec![1, 2], vec![1, 2, 3]] {
@@ -32,7 +32,7 @@ fn leader_without_room_for_its_log_hands_leadership_over_until_nobody_has_room()
         }
         let mut taken = 0;
         for _ in 0..400 {
-            pass_without_room(&mut world, &full, 1);
+            pass_without_space(&mut world, &full, 1);
             if let Some(now) = world.leader() {
                 leader = now;
                 taken += usize::from(world.propose(leader, &[&record]).is_ok());
@@ -40,18 +40,18 @@ fn leader_without_room_for_its_log_hands_leadership_over_until_nobody_has_room()
             world.settle();
         }
         assert!(world.leads(leader), "somebody leads");
-        let is_out_of_room = world.node(leader).up().log_room() == LogRoom::ReserveForLong;
+        let is_out_of_space = world.node(leader).up().log_space() == LogSpace::ReserveForLong;
         match full.len() {
             1 => assert!(leader != 1 && taken > 350 && world.records(leader).len() == taken, "{leader} {taken}"),
-            2 => assert_eq!(is_out_of_room, full.contains(&leader)),
-            _ => assert!(is_out_of_room),
+            2 => assert_eq!(is_out_of_space, full.contains(&leader)),
+            _ => assert!(is_out_of_space),
         }
     }
     // Once there is room again, everything continues.
     world.held.clear();
     world.pass(60);
     leader = world.leader().unwrap();
-    assert_eq!(world.node(leader).up().log_room(), LogRoom::Enough);
+    assert_eq!(world.node(leader).up().log_space(), LogSpace::Enough);
     world.propose(leader, &["afterwards"]).unwrap();
     world.settle();
     assert_eq!(world.records(leader).last().unwrap(), "afterwards");
@@ -60,8 +60,8 @@ fn leader_without_room_for_its_log_hands_leadership_over_until_nobody_has_room()
 /// Promise P4: a disk does not show that an old copy of the log was restored. A leader that relies on missing entries
 /// does.
 #[test]
-fn log_that_was_put_back_to_an_old_copy_is_healed_as_soon_as_a_leader_counts_on_more() {
-    let mut world = World::elected(3, 0);
+fn log_that_was_put_back_to_an_old_copy_is_repaired_as_soon_as_a_leader_counts_on_more() {
+    let mut world = RaftTestCluster::elected(3, 0);
     world.propose(1, &["a", "b"]).unwrap();
     world.settle();
     let old = world.node(3).disk.clone();
@@ -72,31 +72,31 @@ fn log_that_was_put_back_to_an_old_copy_is_healed_as_soon_as_a_leader_counts_on_
     world.crash(3, 0, 0);
     world.node(3).disk.put_log_back(old);
     world.start(3);
-    assert!(!world.node(3).up().state().healing, "nothing shows it yet");
+    assert!(!world.node(3).up().status().is_repairing, "nothing shows it yet");
     world.pass(4);
-    assert!(world.node(3).up().state().healing && world.leads(1), "the leader's heartbeat shows it");
+    assert!(world.node(3).up().status().is_repairing && world.leads(1), "the leader's heartbeat shows it");
     // The healing is durable, and the node does not vote.
-    assert_eq!(world.node(3).disk.vote_surely(NodeId(3)).healing, Healing::Rot);
+    assert_eq!(world.node(3).disk.vote_surely(NodeId(3)).log_loss, LogLoss::Corruption);
     for _ in 0..40 {
         let mut asked = Vec::new();
-        world.node(3).up().heal(&mut asked);
+        world.node(3).up().tick_log_repair(&mut asked);
         for effect in asked {
-            let Effect::Send { to, message: PeerMessage::HealAsk { nonce, last }, .. } = effect else {
+            let Effect::Send { to, message: PeerMessage::LogRepairQuery { nonce, last }, .. } = effect else {
                 panic!("{effect:?}")
             };
-            let told = world.node(to.node.0).up().on_heal_ask(NodeId(3), nonce, last);
-            let Some(PeerMessage::HealAnswer { nonce, term, last_term, last, leads, voters }) = told else {
+            let told = world.node(to.node.0).up().on_repair_query(NodeId(3), nonce, last);
+            let Some(PeerMessage::LogRepairReply { nonce, term, last_term, last, is_leader, voters }) = told else {
                 panic!("{told:?}")
             };
-            let answer = HealAnswer { term, extent: (last_term, last), leads, voters };
-            world.node(3).up().on_heal_answer(to.node, nonce, answer);
+            let answer = RepairReply { term, log_end: (last_term, last), leads: is_leader, voters };
+            world.node(3).up().on_repair_reply(to.node, nonce, answer);
         }
         world.pass(1);
     }
-    assert!(!world.node(3).up().state().healing);
+    assert!(!world.node(3).up().status().is_repairing);
     world.settle();
     assert_eq!(world.records(3), whole);
-    assert_eq!(world.node(3).disk.vote_surely(NodeId(3)).healing, Healing::Whole);
+    assert_eq!(world.node(3).disk.vote_surely(NodeId(3)).log_loss, LogLoss::Nothing);
     world.crash(2, 0, 0);
     world.propose(1, &["with it again"]).unwrap();
     world.settle();

@@ -36,7 +36,7 @@ fn batched_appends_are_detected() {
 }
 
 #[test]
-fn second_change_of_voters_before_the_first_is_committed_makes_two_histories() {
+fn second_change_of_voters_before_the_first_is_committed_makes_logs_diverge() {
     let caught = std::panic::catch_unwind(|| Mutant::VotersTwice.while_planted(two_changes_at_once));
     let error = caught.expect_err("nodes 1, 4 and 5 commit, and so do 2 and 3");
     let text = error.downcast_ref::<String>().cloned().unwrap_or_default();

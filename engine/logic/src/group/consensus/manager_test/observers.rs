@@ -5,12 +5,12 @@ use proto::ids::{NodeId, Term};
 use proto::peer::RaftMessage;
 use raft::eraftpb::MessageType;
 
-use super::world::World;
+use super::world::RaftTestCluster;
 use crate::group::consensus::convert;
 
 #[test]
 fn records_reach_every_node_over_others() {
-    let mut world = World::elected(3, 40);
+    let mut world = RaftTestCluster::elected(3, 40);
     world.pass(4);
     for record in ["a", "b", "c"] {
         world.propose(1, &[record]).unwrap();
@@ -24,7 +24,7 @@ fn records_reach_every_node_over_others() {
 /// O1: node 4 has an entry that was never committed when it loses its vote, and hears that the index is committed.
 #[test]
 fn entry_that_was_never_committed_gives_way_to_the_one_that_was() {
-    let mut world = World::elected(3, 2);
+    let mut world = RaftTestCluster::elected(3, 2);
     for voters in [&[1, 2, 3, 4][..], &[1, 2, 3, 4, 5]] {
         assert!(world.vote(1, voters));
         world.settle();
@@ -49,11 +49,11 @@ fn entry_that_was_never_committed_gives_way_to_the_one_that_was() {
 /// O2: node 2 passes the log on to others, and is cut off.
 #[test]
 fn nodes_whose_parent_is_silent_get_another() {
-    let mut world = World::elected(3, 12);
+    let mut world = RaftTestCluster::elected(3, 12);
     world.pass(4);
     world.propose(1, &["a"]).unwrap();
     world.settle();
-    let children = |world: &mut World, parent| {
+    let children = |world: &mut RaftTestCluster, parent| {
         (4..=15).filter(|node| world.node(*node).up().parent() == Some(NodeId(parent))).count()
     };
     assert!(children(&mut world, 2) > 2);
@@ -70,7 +70,7 @@ fn nodes_whose_parent_is_silent_get_another() {
 /// the others move on to a newer term.
 #[test]
 fn node_in_a_newer_term_follows_again() {
-    let mut world = World::elected(3, 1);
+    let mut world = RaftTestCluster::elected(3, 1);
     world.pass(4);
     let newer = RaftMessage {
         kind: convert::number_of(MessageType::MsgRequestVoteResponse),
@@ -80,23 +80,23 @@ fn node_in_a_newer_term_follows_again() {
         reject: true,
         ..RaftMessage::default()
     };
-    let (now, link) = (world.now, world.nodes[&3].link);
-    world.node(4).up().on_message(now, NodeId(3), link, newer);
+    let (now, connection) = (world.now, world.nodes[&3].connection);
+    world.node(4).up().on_message(now, NodeId(3), connection, newer);
     world.turn(4);
-    assert_eq!(world.node(4).up().state().term, Term(9));
+    assert_eq!(world.node(4).up().status().term, Term(9));
     world.propose(1, &["a"]).unwrap();
     world.settle();
     assert_eq!(world.records(4), ["a"]);
     world.pass(100);
     let leader = world.leader().unwrap();
-    assert_eq!(world.node(4).up().state().leader, Some(NodeId(leader)));
+    assert_eq!(world.node(4).up().status().leader, Some(NodeId(leader)));
 }
 
 /// O4: whoever passes the log on to the node that waits for a commit learns of it at once.
 #[test]
 fn commit_reaches_an_observer_without_a_tick() {
     use crate::group::consensus::Audience;
-    let mut world = World::elected(3, 6);
+    let mut world = RaftTestCluster::elected(3, 6);
     world.pass(4);
     let waiting = (4..=9).find(|node| world.node(*node).up().parent() == Some(NodeId(2))).unwrap();
     world.audience = Audience::Some([NodeId(waiting)].into());
@@ -107,7 +107,7 @@ fn commit_reaches_an_observer_without_a_tick() {
 
 #[test]
 fn node_that_was_away_gets_what_it_lacks() {
-    let mut world = World::elected(3, 3);
+    let mut world = RaftTestCluster::elected(3, 3);
     world.pass(4);
     world.crash(5, 0, 0);
     let records: Vec<String> = (0..300).map(|i| format!("{i} {}", "x".repeat(5000))).collect();

@@ -5,34 +5,34 @@ use std::collections::BTreeSet;
 use proto::ids::{LogIndex, NodeId, Term};
 use raft::eraftpb::MessageType;
 
-use super::world::{OpKind, World};
-use crate::group::consensus::RoleKind;
+use super::world::{OpKind, RaftTestCluster};
+use crate::group::consensus::RaftRole;
 use crate::group::consensus::manager::ProposeError;
-use crate::group::log::SnapshotMark;
+use crate::group::log::SnapshotId;
 
 /// Section 5.2: a candidate with the votes of a majority becomes leader, and all others follow it.
 #[test]
 fn node_that_hears_no_leader_is_elected_by_a_majority() {
-    let mut world = World::new(3, 1, 1);
+    let mut world = RaftTestCluster::new(3, 1, 1);
     world.cut.insert(3);
     world.elect(1);
     assert_eq!(world.leader(), Some(1));
-    let state = world.node(2).up().state();
-    assert_eq!((state.role, state.leader, state.serving), (RoleKind::Follower, Some(NodeId(1)), false));
-    let observer = world.node(4).up().state();
-    assert_eq!((observer.role, observer.leader), (RoleKind::Follower, Some(NodeId(1))));
-    assert_eq!(world.node(3).up().state().leader, None);
+    let state = world.node(2).up().status();
+    assert_eq!((state.role, state.leader, state.is_serving), (RaftRole::Follower, Some(NodeId(1)), false));
+    let observer = world.node(4).up().status();
+    assert_eq!((observer.role, observer.leader), (RaftRole::Follower, Some(NodeId(1))));
+    assert_eq!(world.node(3).up().status().leader, None);
 }
 
 /// Section 5.2: without a majority no node is elected. With pre-vote not even the term rises (thesis, section 9.6).
 #[test]
 fn minority_elects_nobody_and_keeps_its_term() {
-    let mut world = World::new(5, 0, 1);
+    let mut world = RaftTestCluster::new(5, 0, 1);
     world.cut.extend([3, 4, 5]);
     world.pass(100);
     assert_eq!(world.leader(), None);
-    assert_eq!(world.node(1).up().state().term, Term(0));
-    assert_eq!(world.node(1).up().state().role, RoleKind::Candidate);
+    assert_eq!(world.node(1).up().status().term, Term(0));
+    assert_eq!(world.node(1).up().status().role, RaftRole::Candidate);
     world.cut.clear();
     world.pass(40);
     assert!(world.leader().is_some());
@@ -42,7 +42,7 @@ fn minority_elects_nobody_and_keeps_its_term() {
 #[test]
 fn group_whose_clocks_run_alike_elects_a_leader() {
     for seed in 0..50 {
-        let mut world = World::new(5, 0, seed);
+        let mut world = RaftTestCluster::new(5, 0, seed);
         world.pass(60);
         assert!(world.leader().is_some(), "seed {seed}");
     }
@@ -51,7 +51,7 @@ fn group_whose_clocks_run_alike_elects_a_leader() {
 /// Section 5.2: each election has a new timeout, even if the last one failed.
 #[test]
 fn node_that_campaigns_in_vain_draws_a_new_timeout_each_time() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     world.cut.extend([2, 3]);
     let mut campaigns = Vec::new();
@@ -70,11 +70,11 @@ fn node_that_campaigns_in_vain_draws_a_new_timeout_each_time() {
 #[test]
 fn same_seed_gives_the_same_run_and_another_seed_another() {
     let run = |seed| {
-        let mut world = World::new(3, 0, seed);
+        let mut world = RaftTestCluster::new(3, 0, seed);
         world.pass(60);
         world.cut.insert(world.leader().unwrap());
         world.pass(60);
-        world.sent.iter().map(|parcel| format!("{:?}", parcel.message)).collect::<Vec<_>>()
+        world.sent.iter().map(|envelope| format!("{:?}", envelope.message)).collect::<Vec<_>>()
     };
     assert_eq!(run(5), run(5));
     assert_ne!(run(5), run(6));
@@ -83,7 +83,7 @@ fn same_seed_gives_the_same_run_and_another_seed_another() {
 /// Section 5.3: an entry is committed once the leader has replicated it on a majority, and all apply it in order.
 #[test]
 fn proposals_reach_every_node_in_order() {
-    let mut world = World::elected(3, 2);
+    let mut world = RaftTestCluster::elected(3, 2);
     let proposed = world.propose(1, &["a", "b"]).unwrap();
     assert_eq!((proposed.term, proposed.first), (Term(1), LogIndex(2)));
     world.settle();
@@ -98,7 +98,7 @@ fn proposals_reach_every_node_in_order() {
 /// Section 5.3: a majority is enough; nodes that were away catch up later.
 #[test]
 fn majority_commits_without_the_others_and_they_catch_up() {
-    let mut world = World::elected(5, 0);
+    let mut world = RaftTestCluster::elected(5, 0);
     world.cut.extend([4, 5]);
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -119,7 +119,7 @@ fn majority_commits_without_the_others_and_they_catch_up() {
 /// visible.
 #[test]
 fn vote_is_not_sent_before_it_is_written() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     world.held.extend([(1, OpKind::Vote), (2, OpKind::Vote), (3, OpKind::Vote)]);
     for _ in 0..20 {
@@ -140,12 +140,12 @@ fn vote_is_not_sent_before_it_is_written() {
 /// Figure 2: entries are on stable storage before they are acknowledged.
 #[test]
 fn acknowledgement_is_not_sent_before_the_flush() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((2, OpKind::Flush));
     world.sent.clear();
     world.propose(1, &["a"]).unwrap();
     world.settle();
-    let from_two = |world: &World| {
+    let from_two = |world: &RaftTestCluster| {
         world.message(MessageType::MsgAppendResponse).iter().filter(|p| p.from == 2 && p.message.index.0 >= 2).count()
     };
     assert_eq!(from_two(&world), 0);
@@ -156,7 +156,7 @@ fn acknowledgement_is_not_sent_before_the_flush() {
 /// An entry must never be on disk before its term: recovery would conclude that the vote file lost the term.
 #[test]
 fn flush_does_not_start_before_the_term_is_durable() {
-    let mut world = World::new(3, 0, 1);
+    let mut world = RaftTestCluster::new(3, 0, 1);
     world.settle();
     world.held.insert((2, OpKind::Vote));
     world.elect(1);
@@ -173,11 +173,11 @@ fn flush_does_not_start_before_the_term_is_durable() {
 /// once its own disk has it.
 #[test]
 fn slow_disk_of_the_leader_delays_only_the_leader() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((1, OpKind::Flush));
     world.propose(1, &["a"]).unwrap();
     world.settle();
-    let state = world.node(1).up().state();
+    let state = world.node(1).up().status();
     assert_eq!((state.committed, state.applied), (LogIndex(2), LogIndex(1)));
     assert_eq!(world.records(2), ["a"]);
     assert_eq!(world.records(3), ["a"]);
@@ -190,11 +190,11 @@ fn slow_disk_of_the_leader_delays_only_the_leader() {
 /// Section 5.3: commit needs a majority that has the entry durably, with or without the leader.
 #[test]
 fn slow_disks_of_both_followers_hold_up_the_commit() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.extend([(2, OpKind::Flush), (3, OpKind::Flush)]);
     world.propose(1, &["a"]).unwrap();
     world.settle();
-    assert_eq!(world.node(1).up().state().committed, LogIndex(1));
+    assert_eq!(world.node(1).up().status().committed, LogIndex(1));
     world.finish(3, OpKind::Flush);
     world.held.remove(&(3, OpKind::Flush));
     world.settle();
@@ -204,7 +204,7 @@ fn slow_disks_of_both_followers_hold_up_the_commit() {
 /// Only one flush runs at a time. Entries that gather meanwhile share the next one (group commit).
 #[test]
 fn entries_that_gather_during_a_flush_share_the_next_one() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.insert((1, OpKind::Flush));
     for record in ["a", "b", "c"] {
         world.propose(1, &[record]).unwrap();
@@ -223,7 +223,7 @@ fn entries_that_gather_during_a_flush_share_the_next_one() {
 /// Section 5.4.1: a node whose log lacks a committed entry is not elected.
 #[test]
 fn node_with_an_older_log_is_not_elected() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(3);
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -242,7 +242,7 @@ fn node_with_an_older_log_is_not_elected() {
 /// Section 5.3: entries that an old leader left uncommitted on few nodes are replaced by the new leader's.
 #[test]
 fn conflicting_suffix_is_replaced_by_the_new_leaders() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(1);
     world.propose(1, &["lost 1", "lost 2", "lost 3"]).unwrap();
     world.settle();
@@ -272,7 +272,7 @@ fn conflicting_suffix_is_replaced_by_the_new_leaders() {
 /// leader begins with an empty entry, and serves once that is applied.
 #[test]
 fn new_leader_commits_older_entries_with_its_own_first_one_and_serves_then() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.extend([(1, OpKind::Flush), (3, OpKind::Flush)]);
     world.propose(1, &["a"]).unwrap();
     world.settle();
@@ -284,13 +284,13 @@ fn new_leader_commits_older_entries_with_its_own_first_one_and_serves_then() {
     world.start(3);
     world.held.insert((2, OpKind::Flush));
     world.elect(2);
-    let state = world.node(2).up().state();
-    assert_eq!((state.role, state.serving, state.committed), (RoleKind::Leader, false, LogIndex(1)));
+    let state = world.node(2).up().status();
+    assert_eq!((state.role, state.is_serving, state.committed), (RaftRole::Leader, false, LogIndex(1)));
     assert_eq!(world.propose(2, &["too early"]), Err(ProposeError::NotLeader));
     world.held.clear();
     world.settle();
     assert_eq!(world.records(2), ["a"]);
-    assert!(world.node(2).up().state().serving);
+    assert!(world.node(2).up().status().is_serving);
     world.start(1);
     world.pass(6);
     assert_eq!(world.records(1), ["a"]);
@@ -299,10 +299,10 @@ fn new_leader_commits_older_entries_with_its_own_first_one_and_serves_then() {
 /// Thesis, section 6.2 (check quorum): a leader that a majority does not hear steps down.
 #[test]
 fn leader_without_majority_steps_down() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(1);
     world.pass(40);
-    assert_ne!(world.node(1).up().state().role, RoleKind::Leader);
+    assert_ne!(world.node(1).up().status().role, RaftRole::Leader);
     assert!(world.leader().is_some_and(|leader| leader != 1));
     assert_eq!(world.propose(1, &["a"]), Err(ProposeError::NotLeader));
 }
@@ -310,20 +310,20 @@ fn leader_without_majority_steps_down() {
 /// Thesis, section 9.6 (pre-vote): a node that was away does not depose the leader when it comes back.
 #[test]
 fn node_that_was_away_does_not_disturb_the_leader() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(3);
     world.pass(60);
-    let term = world.node(1).up().state().term;
+    let term = world.node(1).up().status().term;
     world.cut.clear();
     world.pass(20);
     assert_eq!(world.leader(), Some(1));
-    assert_eq!(world.node(3).up().state().term, term);
+    assert_eq!(world.node(3).up().status().term, term);
 }
 
 /// Figure 2, persistent state: a restarted follower continues with what its disk has.
 #[test]
 fn restarted_follower_has_what_it_acknowledged_and_gets_the_rest() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.propose(1, &["a", "b"]).unwrap();
     world.settle();
     world.crash(3, 0, 0);
@@ -333,30 +333,30 @@ fn restarted_follower_has_what_it_acknowledged_and_gets_the_rest() {
     assert_eq!(world.durable(3), [1, 1, 1]);
     world.pass(6);
     assert_eq!(world.records(3), ["a", "b", "c"]);
-    let state = world.node(3).up().state();
+    let state = world.node(3).up().status();
     assert_eq!((state.term, state.last), (Term(1), LogIndex(4)));
 }
 
 /// Figure 13: a follower whose log has the last entry of a snapshot keeps the entries after it.
 #[test]
 fn snapshot_does_not_replace_acknowledged_entries_that_follow_it() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.held.extend([(1, OpKind::Flush), (2, OpKind::Flush)]);
     world.propose(1, &["a", "b"]).unwrap();
     world.settle();
     assert_eq!(world.durable(3), [1, 1, 1]);
     let follower = world.node(3).up();
-    let mark = |index, term| SnapshotMark { index: LogIndex(index), term: Term(term) };
+    let mark = |index, term| SnapshotId { index: LogIndex(index), term: Term(term) };
     assert!(follower.must_install(mark(4, 1)) && follower.must_install(mark(2, 2)));
-    assert_eq!(follower.state().committed, LogIndex(1));
+    assert_eq!(follower.status().committed, LogIndex(1));
     assert!(!follower.must_install(mark(2, 1)));
-    assert_eq!((follower.state().committed, follower.state().last), (LogIndex(2), LogIndex(3)));
+    assert_eq!((follower.status().committed, follower.status().last), (LogIndex(2), LogIndex(3)));
 }
 
 /// Figure 2, persistent state: the whole group restarts and loses nothing.
 #[test]
 fn group_that_restarts_together_keeps_what_was_committed() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     for i in 0..300 {
         world.propose(1, &[&format!("record {i}, long enough to need more than one segment of the log")]).unwrap();
         world.settle();
@@ -375,7 +375,7 @@ fn group_that_restarts_together_keeps_what_was_committed() {
 /// A group of one is its own majority, but only once its disk has the entry.
 #[test]
 fn only_voter_commits_what_its_own_disk_has() {
-    let mut world = World::new(1, 1, 1);
+    let mut world = RaftTestCluster::new(1, 1, 1);
     world.settle();
     world.held.insert((1, OpKind::Vote));
     (0..30).for_each(|_| world.tick(1));

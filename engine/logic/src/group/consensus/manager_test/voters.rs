@@ -5,20 +5,20 @@ use std::collections::BTreeSet;
 
 use proto::ids::NodeId;
 
-use super::world::World;
+use super::world::RaftTestCluster;
 
-fn vote(world: &mut World, leader: u64, nodes: &[u64]) {
+fn vote(world: &mut RaftTestCluster, leader: u64, nodes: &[u64]) {
     assert!(world.vote(leader, nodes), "{leader} cannot propose now");
 }
 
-fn voters(world: &mut World, node: u64) -> Vec<u64> {
+fn voters(world: &mut RaftTestCluster, node: u64) -> Vec<u64> {
     world.node(node).up().voters().iter().map(|voter| voter.0).collect()
 }
 
 /// V1 and V5: a node does not know of every commit that it took part in. Its log says who votes all the same.
 #[test]
 fn restarted_node_counts_votes_as_its_log_says() {
-    let mut world = World::elected(1, 2);
+    let mut world = RaftTestCluster::elected(1, 2);
     vote(&mut world, 1, &[1, 2]);
     world.settle();
     vote(&mut world, 1, &[1, 2, 3]);
@@ -39,7 +39,7 @@ fn restarted_node_counts_votes_as_its_log_says() {
 /// V2: node 3 was away while node 4 began to vote, and only node 4 can lead.
 #[test]
 fn node_votes_for_one_that_it_does_not_know_as_a_voter() {
-    let mut world = World::elected(3, 1);
+    let mut world = RaftTestCluster::elected(3, 1);
     world.crash(3, 0, 0);
     vote(&mut world, 1, &[1, 2, 3, 4]);
     world.settle();
@@ -59,34 +59,34 @@ fn node_votes_for_one_that_it_does_not_know_as_a_voter() {
 /// V3: a leader never takes its own vote.
 #[test]
 fn leader_that_is_to_lose_its_vote_hands_over_first() {
-    let mut world = World::elected(3, 1);
+    let mut world = RaftTestCluster::elected(3, 1);
     vote(&mut world, 1, &[1, 2, 3, 4]);
     world.settle();
-    world.node(1).up().retire(true);
+    world.node(1).up().set_retiring(true);
     world.pass(10);
     let leader = world.leader().unwrap();
     assert_ne!(leader, 1);
     vote(&mut world, leader, &[2, 3, 4]);
     world.pass(5);
     world.crash(leader, 0, 0);
-    world.node(1).up().retire(false);
+    world.node(1).up().set_retiring(false);
     world.pass(60);
     assert!(!world.leads(1) && world.leader().is_some(), "node 1 has no vote any more");
 }
 
 #[test]
 fn leader_that_is_to_end_hands_over_and_leads_no_more() {
-    let mut world = World::elected(3, 1);
+    let mut world = RaftTestCluster::elected(3, 1);
     assert!(world.node(1).up().resign(), "it leads until another node does");
     world.pass(2);
     assert!(!world.node(1).up().resign() && world.leader().is_some_and(|leader| leader != 1));
     // The last voter has nobody to wait for.
-    assert!(!World::elected(1, 1).node(1).up().resign());
+    assert!(!RaftTestCluster::elected(1, 1).node(1).up().resign());
 }
 
 /// V6: nodes 4 and 5 are to vote, too, while 2 and 3 are cut off. Had both changes counted, each side would have a majority.
 pub fn two_changes_at_once() {
-    let mut world = World::elected(3, 2);
+    let mut world = RaftTestCluster::elected(3, 2);
     world.cut = [2, 3].into();
     vote(&mut world, 1, &[1, 2, 3, 4]);
     world.settle();
@@ -112,7 +112,7 @@ fn voters_change_one_at_a_time() {
 /// A change that was never committed is replaced together with its record.
 #[test]
 fn change_that_is_lost_does_not_count() {
-    let mut world = World::elected(3, 0);
+    let mut world = RaftTestCluster::elected(3, 0);
     world.cut.insert(1);
     vote(&mut world, 1, &[1, 2]);
     assert_eq!(voters(&mut world, 1), [1, 2], "it counts as soon as it is in the log");
@@ -130,7 +130,7 @@ fn change_that_is_lost_does_not_count() {
 #[test]
 fn group_moves_to_other_nodes_while_one_is_down() {
     for down in 1..=6 {
-        let mut world = World::elected(3, 3);
+        let mut world = RaftTestCluster::elected(3, 3);
         if down != 1 {
             world.crash(down, 0, 0);
         }
@@ -143,7 +143,7 @@ fn group_moves_to_other_nodes_while_one_is_down() {
             ] {
                 let leader = world.leader().unwrap();
                 if !next.contains(&leader) {
-                    world.node(leader).up().retire(true);
+                    world.node(leader).up().set_retiring(true);
                     world.pass(60);
                 }
                 let leader = world.leader().unwrap();

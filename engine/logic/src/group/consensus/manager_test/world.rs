@@ -10,10 +10,10 @@ use proto::record::{Record, RecordBody};
 use raft::eraftpb::MessageType;
 use raft::{GetEntriesContext, StateRole, Storage};
 
-use super::disk::Disk;
-use crate::group::consensus::manager::{ProposeError, Proposed, RaftManager, TICKET_SPACE};
-use crate::group::consensus::random::Random;
-use crate::group::consensus::{Audience, Desk, ManagerConfig, Request, convert};
+use super::disk::RaftTestDisk;
+use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager, TICKET_SPACE};
+use crate::group::consensus::random::SplitMix64;
+use crate::group::consensus::{Audience, ManagerConfig, RequestSink, RoutedRequest, convert};
 use crate::group::log::layout::SegmentHeader;
 use crate::seam::io::{DiskError, Effect, LogWrite, Now, SegmentId, Ticket};
 
@@ -51,53 +51,53 @@ impl Op {
 
 /// The decisions of the role, as text.
 #[derive(Default)]
-pub struct Notes(pub Vec<String>);
+pub struct RecordingSink(pub Vec<String>);
 
-impl Desk for Notes {
-    fn forward(&mut self, to: NodeId, request: Request) {
+impl RequestSink for RecordingSink {
+    fn forward(&mut self, to: NodeId, request: RoutedRequest) {
         self.0.push(format!("forward {} to {to}", request.request));
     }
 
-    fn refuse(&mut self, request: Request, refusal: Refusal, _text: &str) {
+    fn refuse(&mut self, request: RoutedRequest, refusal: Refusal, _text: &str) {
         self.0.push(format!("refuse {} {refusal:?}", request.request));
     }
 
-    fn admit(&mut self, request: Request) {
+    fn admit(&mut self, request: RoutedRequest) {
         self.0.push(format!("admit {}", request.request));
     }
 }
 
-pub struct Node {
+pub struct RaftTestNode {
     pub manager: Option<RaftManager>,
-    pub disk: Disk,
+    pub disk: RaftTestDisk,
     pub ops: VecDeque<Op>,
-    pub desk: Notes,
+    pub sink: RecordingSink,
     /// Highest index handed out since the last start.
     pub handed: u64,
     // Terms of the entries on its disk: the harness's own record, read back after every flush.
     durable: Vec<u64>,
     /// Number of its links to others: a new one after each restart.
-    pub link: u64,
+    pub connection: u64,
     lives: u64,
 }
 
-impl Node {
+impl RaftTestNode {
     pub fn up(&mut self) -> &mut RaftManager {
         self.manager.as_mut().unwrap()
     }
 }
 
 #[derive(Clone, Debug)]
-pub struct Parcel {
+pub struct Envelope {
     pub from: u64,
     pub to: u64,
-    pub link: u64,
+    pub connection: u64,
     pub message: RaftMessage,
 }
 
-pub struct World {
-    pub nodes: BTreeMap<u64, Node>,
-    pub wire: VecDeque<Parcel>,
+pub struct RaftTestCluster {
+    pub nodes: BTreeMap<u64, RaftTestNode>,
+    pub wire: VecDeque<Envelope>,
     /// Messages to and from observers.
     asides: VecDeque<(u64, u64, u64, PeerMessage)>,
     pub now: Now,
@@ -107,30 +107,30 @@ pub struct World {
     pub held: BTreeSet<(u64, OpKind)>,
     /// Draws whether a node has its turn after an input. Without it, a node has its turn after each input. A busy node
     /// takes several inputs per turn.
-    pub turns: Option<Random>,
+    pub turns: Option<SplitMix64>,
     /// The nodes whose commit notices are sent with each turn.
     pub audience: Audience,
     /// Every message that a node ever sent.
-    pub sent: Vec<Parcel>,
+    pub sent: Vec<Envelope>,
     /// Every entry that was ever handed out, by index.
     pub chosen: Vec<(u64, Vec<u8>)>,
     voters: Vec<NodeId>,          // at the beginning
     voted: Vec<BTreeSet<NodeId>>, // and since then
     seed: u64,
-    links: u64,
+    newest_connections: u64,
     // The leader of each term, and the terms of its log when last seen.
     leaders: BTreeMap<u64, (u64, Vec<u64>)>,
 }
 
-impl World {
+impl RaftTestCluster {
     /// Nodes 1 to `voters` vote; the `observers` after them do not.
-    pub fn new(voters: u64, observers: u64, seed: u64) -> World {
-        World::with_segments(voters, observers, seed, SEGMENT_BYTES)
+    pub fn new(voters: u64, observers: u64, seed: u64) -> RaftTestCluster {
+        RaftTestCluster::with_segments(voters, observers, seed, SEGMENT_BYTES)
     }
 
     /// The same with log segments of that size.
-    pub fn with_segments(voters: u64, observers: u64, seed: u64, segment_bytes: u32) -> World {
-        let mut world = World {
+    pub fn with_segments(voters: u64, observers: u64, seed: u64, segment_bytes: u32) -> RaftTestCluster {
+        let mut world = RaftTestCluster {
             nodes: BTreeMap::new(),
             wire: VecDeque::new(),
             asides: VecDeque::new(),
@@ -144,18 +144,18 @@ impl World {
             voters: (1..=voters).map(NodeId).collect(),
             voted: vec![(1..=voters).map(NodeId).collect()],
             seed,
-            links: 0,
+            newest_connections: 0,
             leaders: BTreeMap::new(),
         };
         for node in 1..=voters + observers {
-            let blank = Node {
+            let blank = RaftTestNode {
                 manager: None,
-                disk: Disk::empty(segment_bytes),
+                disk: RaftTestDisk::empty(segment_bytes),
                 ops: VecDeque::new(),
-                desk: Notes::default(),
+                sink: RecordingSink::default(),
                 handed: 0,
                 durable: Vec::new(),
-                link: 0,
+                connection: 0,
                 lives: 0,
             };
             world.nodes.insert(node, blank);
@@ -165,13 +165,13 @@ impl World {
     }
 
     /// The same, with node 1 as leader.
-    pub fn elected(voters: u64, observers: u64) -> World {
-        let mut world = World::new(voters, observers, 1);
+    pub fn elected(voters: u64, observers: u64) -> RaftTestCluster {
+        let mut world = RaftTestCluster::new(voters, observers, 1);
         world.elect(1);
         world
     }
 
-    pub fn node(&mut self, node: u64) -> &mut Node {
+    pub fn node(&mut self, node: u64) -> &mut RaftTestNode {
         self.nodes.get_mut(&node).unwrap()
     }
 
@@ -188,7 +188,7 @@ impl World {
         });
         assert!(self.chosen.starts_with(&replayed), "node {node} replays what was not chosen");
         let voters = replayed.iter().rev().find_map(|(_, data)| voters_in(data)).unwrap_or_else(|| self.voters.clone());
-        let seed = Random::new(self.seed ^ (node << 32) ^ self.nodes[&node].lives).draw();
+        let seed = SplitMix64::new(self.seed ^ (node << 32) ^ self.nodes[&node].lives).draw();
         let config = ManagerConfig {
             node: NodeId(node),
             observers: self.ids().into_iter().map(NodeId).filter(|other| !voters.contains(other)).collect(),
@@ -199,8 +199,8 @@ impl World {
             seed,
         };
         let applied = LogIndex(replayed.len() as u64);
-        self.links += 1;
-        let link = self.links;
+        self.newest_connections += 1;
+        let connection = self.newest_connections;
         let it = self.node(node);
         it.durable = it.disk.terms();
         assert_eq!(
@@ -209,8 +209,8 @@ impl World {
             "the log must recover exactly what the disk has"
         );
         it.manager = Some(RaftManager::new(config, log, vote, applied));
-        (it.handed, it.link, it.lives) = (applied.0, link, it.lives + 1);
-        it.desk = Notes::default();
+        (it.handed, it.connection, it.lives) = (applied.0, connection, it.lives + 1);
+        it.sink = RecordingSink::default();
         self.turn(node);
     }
 
@@ -235,7 +235,7 @@ impl World {
         loop {
             let it = self.node(node);
             let mut effects = Vec::new();
-            it.manager.as_mut().unwrap().turn(now, &mut it.desk, &mut effects);
+            it.manager.as_mut().unwrap().turn(now, &mut it.sink, &mut effects);
             effects.into_iter().for_each(|effect| self.carry_out(node, effect));
             let committed = self.node(node).up().take_committed();
             let Some(last) = committed.last().map(|entry| entry.index) else { break };
@@ -262,13 +262,14 @@ impl World {
             Effect::Send { to, message: PeerMessage::Raft(message), body: None, .. } => {
                 assert_eq!((message.from.0, message.to, to.core.0), (node, to.node, 0));
                 self.check_promise(node, &message);
-                let parcel = Parcel { from: node, to: to.node.0, link: self.nodes[&node].link, message };
-                self.sent.push(parcel.clone());
-                self.wire.push_back(parcel);
+                let envelope =
+                    Envelope { from: node, to: to.node.0, connection: self.nodes[&node].connection, message };
+                self.sent.push(envelope.clone());
+                self.wire.push_back(envelope);
             }
             Effect::Send { to, message, body: None, .. } => {
-                let link = self.nodes[&node].link;
-                self.asides.push_back((node, to.node.0, link, message));
+                let connection = self.nodes[&node].connection;
+                self.asides.push_back((node, to.node.0, connection, message));
             }
             Effect::LogFlush { ticket, writes, .. } => self.ask(node, Op::Flush(ticket, writes)),
             Effect::VoteWrite { ticket, sector } => self.ask(node, Op::Vote(ticket, sector)),
@@ -333,28 +334,28 @@ impl World {
     }
 
     /// Delivers a message, unless its target is down or either node is cut off.
-    pub fn deliver(&mut self, parcel: Parcel) {
-        let Parcel { from, to, link, message } = parcel;
+    pub fn deliver(&mut self, envelope: Envelope) {
+        let Envelope { from, to, connection, message } = envelope;
         if !self.is_up(to) || self.cut.contains(&from) || self.cut.contains(&to) {
             return;
         }
         let now = self.now;
-        self.node(to).up().on_message(now, NodeId(from), link, message);
+        self.node(to).up().on_message(now, NodeId(from), connection, message);
         self.maybe_turn(to);
     }
 
-    fn deliver_aside(&mut self, (from, to, link, message): (u64, u64, u64, PeerMessage)) {
+    fn deliver_aside(&mut self, (from, to, connection, message): (u64, u64, u64, PeerMessage)) {
         if !self.is_up(to) || self.cut.contains(&from) || self.cut.contains(&to) {
             return;
         }
         let (now, sender, mut effects) = (self.now, NodeId(from), Vec::new());
         let manager = self.node(to).up();
         match message {
-            PeerMessage::Beat { term, committed, parent } => {
-                manager.on_beat(now, (sender, link), (term, committed, parent), &mut effects);
+            PeerMessage::Heartbeat { term, committed, parent } => {
+                manager.on_beat(now, (sender, connection), (term, committed, parent), &mut effects);
             }
-            PeerMessage::Follow { after, anew } => manager.on_follow(sender, after, anew),
-            PeerMessage::Passed { entries } => manager.on_passed(sender, entries, &mut effects),
+            PeerMessage::FollowLog { after, restarts } => manager.on_follow(sender, after, restarts),
+            PeerMessage::LogEntries { entries } => manager.on_passed(sender, entries, &mut effects),
             other => panic!("unexpected {other:?}"),
         }
         effects.into_iter().for_each(|effect| self.carry_out(to, effect));
@@ -378,9 +379,9 @@ impl World {
     pub fn settle(&mut self) {
         for _ in 0..10_000 {
             let mut idle = true;
-            while let Some(parcel) = self.wire.pop_front() {
+            while let Some(envelope) = self.wire.pop_front() {
                 idle = false;
-                self.deliver(parcel);
+                self.deliver(envelope);
             }
             while let Some(aside) = self.asides.pop_front() {
                 idle = false;
@@ -430,17 +431,17 @@ impl World {
 
     /// The node that leads the newest term and serves.
     pub fn leader(&self) -> Option<u64> {
-        let standing = |node: &u64| self.nodes[node].manager.as_ref().map(RaftManager::state);
+        let raft_status = |node: &u64| self.nodes[node].manager.as_ref().map(RaftManager::status);
         self.ids()
             .into_iter()
-            .filter(|n| standing(n).is_some_and(|s| s.serving))
-            .max_by_key(|n| standing(n).unwrap().term)
+            .filter(|n| raft_status(n).is_some_and(|s| s.is_serving))
+            .max_by_key(|n| raft_status(n).unwrap().term)
     }
 
-    pub fn propose(&mut self, node: u64, records: &[&str]) -> Result<Proposed, ProposeError> {
+    pub fn propose(&mut self, node: u64, records: &[&str]) -> Result<ProposedBatch, ProposeError> {
         let batch = records.iter().map(|record| record.as_bytes().to_vec()).collect();
         let manager = self.node(node).up();
-        let room = manager.log_room();
+        let room = manager.log_space();
         let proposed = manager.propose(batch, room);
         self.maybe_turn(node);
         proposed
@@ -451,7 +452,7 @@ impl World {
         let body = RecordBody::Voters { nodes: nodes.iter().copied().map(NodeId).collect() };
         self.voted.push(nodes.iter().copied().map(NodeId).collect());
         let manager = self.node(leader).up();
-        let room = manager.log_room();
+        let room = manager.log_space();
         let proposed = manager.propose(vec![encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None })], room);
         self.maybe_turn(leader);
         proposed.is_ok()
@@ -475,8 +476,8 @@ impl World {
         (1..=log.last_index()).map(|index| log.term(index).unwrap()).collect()
     }
 
-    pub fn message(&self, kind: MessageType) -> Vec<&Parcel> {
-        self.sent.iter().filter(|parcel| parcel.message.kind == convert::number_of(kind)).collect()
+    pub fn message(&self, kind: MessageType) -> Vec<&Envelope> {
+        self.sent.iter().filter(|envelope| envelope.message.kind == convert::number_of(kind)).collect()
     }
 
     /// Raft paper, figure 2: whatever a message promises is on stable storage before the message is sent.

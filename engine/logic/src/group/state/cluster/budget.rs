@@ -3,7 +3,7 @@
 //!
 //! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
 
-use proto::capacity::{Capacity, ITEM_COST, Memory};
+use proto::capacity::{ITEM_COST_BYTES, MemoryUsage, NodeCapacity};
 use proto::limits::CHUNK_BYTES_MAX;
 
 /// An image, and its first chunk on a holder.
@@ -15,7 +15,7 @@ const SESSION_COST: u64 = 64;
 const DECISION_COST: u64 = 32;
 
 /// How many of each thing the state has.
-pub(crate) struct Usage {
+pub(crate) struct ItemCounts {
     pub sessions: u64,
     pub decisions: u64,
     pub senders: u64,
@@ -25,43 +25,44 @@ pub(crate) struct Usage {
     pub retained: u64,
     /// Images of pools that a worker has had.
     pub attempted: u64,
-    /// Further ones at `ITEM_COST`.
+    /// Further ones at `ITEM_COST_BYTES`.
     pub items: u64,
 }
 
-impl Usage {
-    pub fn memory(&self, smallest: Capacity) -> Memory {
-        let mut memory = Memory::default();
+impl ItemCounts {
+    pub fn memory(&self, smallest: NodeCapacity) -> MemoryUsage {
+        let mut memory = MemoryUsage::default();
         memory.node = smallest.node;
         memory.image_bytes_max = image_bytes_max(smallest);
         memory.key_bytes_max = smallest.memory_bytes - memory.image_bytes_max;
-        memory.key_bytes = self.sessions * SESSION_COST + self.decisions * DECISION_COST + self.senders * ITEM_COST;
+        memory.key_bytes =
+            self.sessions * SESSION_COST + self.decisions * DECISION_COST + self.senders * ITEM_COST_BYTES;
         memory.image_bytes = self.images * IMAGE_COST
             + self.places * PLACE_COST
             + self.retained * RETAINED_COST
             + self.image_bytes / CHUNK_BYTES_MAX as u64 * CHUNK_COST
-            + (self.attempted + self.items) * ITEM_COST;
+            + (self.attempted + self.items) * ITEM_COST_BYTES;
         memory
     }
 
     /// A failed image costs more than a fresh one. So beyond the budget, failures must not go on without an end.
-    pub fn allows_attempts(&self, smallest: Capacity) -> bool {
-        self.memory(smallest).image_percent() < 100 || self.attempted * ITEM_COST < image_bytes_max(smallest) / 4
+    pub fn allows_attempts(&self, smallest: NodeCapacity) -> bool {
+        self.memory(smallest).image_percent() < 100 || self.attempted * ITEM_COST_BYTES < image_bytes_max(smallest) / 4
     }
 }
 
 /// How many images could wait, if nothing else took memory.
-pub(super) fn waiting_images_max(smallest: Capacity) -> u64 {
+pub(super) fn waiting_images_max(smallest: NodeCapacity) -> u64 {
     image_bytes_max(smallest) / (IMAGE_COST + PLACE_COST)
 }
 
 /// How many are retained by default: those that take a tenth of the memory.
-pub(crate) fn retained_images_max(smallest: Capacity) -> u64 {
+pub(crate) fn retained_images_max(smallest: NodeCapacity) -> u64 {
     image_bytes_max(smallest) / 10 / (IMAGE_COST + RETAINED_COST)
 }
 
 /// A quarter is for sessions.
-fn image_bytes_max(smallest: Capacity) -> u64 {
+fn image_bytes_max(smallest: NodeCapacity) -> u64 {
     smallest.memory_bytes - smallest.memory_bytes / 4
 }
 

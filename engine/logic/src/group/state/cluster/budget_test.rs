@@ -1,26 +1,26 @@
-use proto::capacity::Capacity;
+use proto::capacity::NodeCapacity;
 use proto::error::Refusal;
 use proto::ids::{InboxSeq, NodeId};
-use proto::members::Settings;
-use proto::pools::{Back, InboxAction};
+use proto::members::ClusterSettings;
+use proto::pools::{GiveBackKind, InboxAction};
 use proto::record::RecordBody;
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use crate::group::state::PoolFeed as Feed;
+use crate::group::state::PoolFeed as PoolFixture;
 
-fn pool(is_new: bool, images: usize) -> Feed {
-    let mut feed = Feed::of(true, Rules::default());
+fn pool(is_new: bool, images: usize) -> PoolFixture {
+    let mut feed = PoolFixture::of(true, Rules::default());
     feed.apply(RecordBody::Enable { version: Version(9), is_new });
     feed.with(images)
 }
 
-fn tell(feed: &mut Feed, node: u64, memory_bytes: u64) {
-    feed.apply(RecordBody::Capacity(Capacity {
+fn tell(feed: &mut PoolFixture, node: u64, memory_bytes: u64) {
+    feed.apply(RecordBody::Capacity(NodeCapacity {
         node: NodeId(node),
         memory_bytes,
         disk_bytes: 4 << 40,
-        ..Capacity::default()
+        ..NodeCapacity::default()
     }));
 }
 
@@ -58,7 +58,7 @@ fn failures_beyond_the_budget_stop_fresh_leases_until_some_are_dropped() {
     tell(&mut feed, 1, 16_000);
     for lease in 1..=20 {
         assert_eq!(feed.lease_at(lease, 0).leased.is_some(), lease <= 8);
-        feed.back(lease, Back::Reject);
+        feed.back(lease, GiveBackKind::Reject);
     }
     assert_eq!(feed.state.available(feed.inbox, 0, 1, None), 0);
     feed.change(InboxAction::Discard { places: vec![InboxSeq(1)], is_received: false, lease: 0 });
@@ -67,7 +67,7 @@ fn failures_beyond_the_budget_stop_fresh_leases_until_some_are_dropped() {
 
 #[test]
 fn limits_follow_the_machines_only_upwards_in_a_new_cluster_and_until_they_are_set() {
-    let limits = |feed: &mut Feed, memory_bytes| {
+    let limits = |feed: &mut PoolFixture, memory_bytes| {
         (1..=3).for_each(|node| tell(feed, node, memory_bytes));
         feed.state = feed.snapshot(|_| {});
         let most = feed.state.cluster.config().inbox_max;
@@ -77,7 +77,7 @@ fn limits_follow_the_machines_only_upwards_in_a_new_cluster_and_until_they_are_s
     let mut feed = pool(true, 0);
     assert_eq!(limits(&mut feed, 1_920_000_000), (10_000_000, 3, true));
     assert_eq!(limits(&mut feed, 1 << 20), (10_000_000, 3, true));
-    feed.apply(RecordBody::Set(Settings { inbox_images_max: Some(7), ..Settings::default() }));
+    feed.apply(RecordBody::Set(ClusterSettings { inbox_images_max: Some(7), ..ClusterSettings::default() }));
     assert_eq!(limits(&mut feed, 1 << 40), (7, 3, false));
 }
 

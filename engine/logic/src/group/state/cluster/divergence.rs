@@ -1,4 +1,4 @@
-//! The checksum that is chained over all applied entries, from the one with which `ApplyRule::Chain` begins.
+//! The checksum that is chained over all applied entries, from the one with which `ApplyRule::ChecksumChain` begins.
 //!
 //! Two nodes can only compare it at an entry for which both still know it. So a node remembers it for its latest
 //! entries, and the state keeps checkpoints where histories part: at a term's first entry, and at the next, since first
@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use proto::chain::{CHECKPOINTS_MAX, Checkpoint, Comparison};
+use proto::chain::{CHECKPOINTS_MAX, Checkpoint, LogComparison};
 use proto::checksum::crc64;
 use proto::ids::LogIndex;
 
@@ -19,7 +19,7 @@ const SPACING_MAX: u64 = 1 << 24;
 
 /// A running checksum of all applied entries, with checkpoints at which nodes compare it.
 #[derive(Clone, Debug, Default)]
-pub struct Chain {
+pub struct ChecksumChain {
     upto: LogIndex,
     recent: VecDeque<u64>, // ends at `upto`; empty until the chain begins. Snapshots have only the last
     checkpoints: Vec<Checkpoint>, // ascending; all since the first, so a missing one is a difference, too
@@ -27,7 +27,7 @@ pub struct Chain {
 
 /// What comparing two histories shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Likeness {
+pub enum LogMatch {
     /// They are the same up to the entry.
     Same,
     /// They differ at the entry or before it.
@@ -36,10 +36,10 @@ pub enum Likeness {
     Unknown,
 }
 
-impl Chain {
+impl ChecksumChain {
     /// From a snapshot.
-    pub(crate) fn resume(upto: LogIndex, checksum: Option<u64>, checkpoints: Vec<Checkpoint>) -> Chain {
-        Chain { upto, recent: checksum.into_iter().collect(), checkpoints }
+    pub(crate) fn restore(upto: LogIndex, checksum: Option<u64>, checkpoints: Vec<Checkpoint>) -> ChecksumChain {
+        ChecksumChain { upto, recent: checksum.into_iter().collect(), checkpoints }
     }
 
     /// The checksum at the last applied entry; `None` until the chain begins.
@@ -69,25 +69,25 @@ impl Chain {
     }
 
     /// What this node can tell another one about an entry that it has applied.
-    pub fn tell(&self, index: LogIndex) -> Comparison {
+    pub fn comparison_at(&self, index: LogIndex) -> LogComparison {
         let checksum = self.at(index);
         let checkpoints = if checksum.is_some() { Vec::new() } else { self.checkpoints.clone() };
-        Comparison { index, checksum, checkpoints, is_question: false, has_entry: false }
+        LogComparison { index, checksum, checkpoints, is_query: false, has_entry: false }
     }
 
     /// Compares this history with what another node has told.
-    pub fn compare(&self, told: &Comparison) -> Likeness {
-        if let Some((own, other)) = self.at(told.index).zip(told.checksum) {
-            return if own == other { Likeness::Same } else { Likeness::Different };
+    pub fn compare(&self, remote: &LogComparison) -> LogMatch {
+        if let Some((own, other)) = self.at(remote.index).zip(remote.checksum) {
+            return if own == other { LogMatch::Same } else { LogMatch::Different };
         }
         let differs = |other: &Checkpoint| self.at(other.index).is_some_and(|own| own != other.checksum);
-        let Some((own, other)) = self.checkpoints.first().zip(told.checkpoints.first()) else {
-            return Likeness::Unknown;
+        let Some((own, other)) = self.checkpoints.first().zip(remote.checkpoints.first()) else {
+            return LogMatch::Unknown;
         };
-        let shared = own.index.max(other.index)..=self.upto.min(told.index);
+        let shared = own.index.max(other.index)..=self.upto.min(remote.index);
         let is_shared = |checkpoint: &&Checkpoint| shared.contains(&checkpoint.index);
-        let are_equal = self.checkpoints.iter().filter(is_shared).eq(told.checkpoints.iter().filter(is_shared));
-        if are_equal && !told.checkpoints.iter().any(differs) { Likeness::Unknown } else { Likeness::Different }
+        let are_equal = self.checkpoints.iter().filter(is_shared).eq(remote.checkpoints.iter().filter(is_shared));
+        if are_equal && !remote.checkpoints.iter().any(differs) { LogMatch::Unknown } else { LogMatch::Different }
     }
 
     fn at(&self, index: LogIndex) -> Option<u64> {

@@ -3,45 +3,45 @@
 
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
-use proto::members::{Leaving, Seat};
+use proto::members::{LeaveMode, SeatChange};
 use proto::record::RecordBody;
 use proto::ring::{Member, Ring};
-use proto::snapshot::Down;
+use proto::snapshot::DownNode;
 
-use crate::group::state::shared::{Holders, Outcome};
+use crate::group::state::shared::{ApplyOutcome, HolderList};
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
 
 /// Each incarnation of a node follows the one before it, and a data directory begins only one.
 #[derive(Clone, Debug, Default)]
-pub struct Members {
+pub struct MemberTable {
     ring: Ring,
-    down: SmallMap<NodeId, Down>,           // the members that are not up
+    down: SmallMap<NodeId, DownNode>,       // the members that are not up
     removed: SmallMap<NodeId, Incarnation>, // nodes that were members, with their last incarnation
     rejoined: SmallMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
 }
 
 /// How a node has come back.
-pub(super) enum Return {
+pub(super) enum Comeback {
     /// With a new data directory.
     Rejoined(NodeId),
     Restarted(NodeId),
 }
 
-impl Members {
+impl MemberTable {
     /// From a snapshot of this log time.
     pub(crate) fn restore(
         ring: Ring,
-        down: Vec<(NodeId, Down)>,
+        down: Vec<(NodeId, DownNode)>,
         removed: Vec<(NodeId, Incarnation)>,
         rejoined: Vec<(NodeId, u128)>,
         log_ms: u64,
-    ) -> Members {
+    ) -> MemberTable {
         // Older programs did not note since when a node is down.
-        let unknown = Down { since_ms: log_ms, is_gone: false };
+        let unknown = DownNode { since_ms: log_ms, is_gone: false };
         let is_down = ring.members().iter().filter(|member| !member.up).map(|member| (member.node, unknown));
         let down = is_down.chain(down).collect();
-        Members { ring, down, removed: removed.into_iter().collect(), rejoined: rejoined.into_iter().collect() }
+        MemberTable { ring, down, removed: removed.into_iter().collect(), rejoined: rejoined.into_iter().collect() }
     }
 
     /// Members and who is up.
@@ -50,12 +50,12 @@ impl Members {
     }
 
     /// How many do not leave.
-    pub fn staying(&self) -> usize {
-        self.all().filter(|member| member.leaving == Leaving::No).count()
+    pub fn staying_count(&self) -> usize {
+        self.all().filter(|member| member.leaving == LeaveMode::No).count()
     }
 
     /// The nodes that are down.
-    pub fn down(&self) -> impl Iterator<Item = (NodeId, Down)> {
+    pub fn down(&self) -> impl Iterator<Item = (NodeId, DownNode)> {
         self.down.iter().map(|(&node, &down)| (node, down))
     }
 
@@ -88,7 +88,8 @@ impl Members {
     /// Whether this core counts as one that has, or gets, the bytes of an image: its node lives with the same data
     /// directory and is expected back.
     pub fn is_living(&self, holder: &Holder) -> bool {
-        self.of(holder).is_some_and(|member| member.incarnation == holder.incarnation && !self.is_gone(member.node))
+        self.member_of(holder)
+            .is_some_and(|member| member.incarnation == holder.incarnation && !self.is_gone(member.node))
     }
 
     /// Those of the holders that live, one for each node.
@@ -96,7 +97,7 @@ impl Members {
         let mut living: Vec<Holder> = Vec::new();
         for holder in holders {
             let node = holder.address.node;
-            let is_member = self.is_living(holder) || Mutant::ReadyWithFormerLife.is_planted();
+            let is_member = self.is_living(holder) || Mutant::ReadyWithFormerIncarnation.is_planted();
             if is_member && !living.iter().any(|other| other.address.node == node) {
                 living.push(*holder);
             }
@@ -105,8 +106,8 @@ impl Members {
     }
 
     /// The nodes that have all bytes, ascending. One that is gone may still come back with them.
-    pub(crate) fn storing(&self, holders: &Holders) -> Vec<NodeId> {
-        let present = holders.whole.iter().filter(|holder| !self.is_over(holder));
+    pub(crate) fn storing_nodes(&self, holders: &HolderList) -> Vec<NodeId> {
+        let present = holders.complete.iter().filter(|holder| !self.is_obsolete(holder));
         let mut nodes: Vec<NodeId> = present.map(|holder| holder.address.node).collect();
         nodes.sort_unstable();
         nodes.dedup();
@@ -118,7 +119,7 @@ impl Members {
     }
 
     /// The member that has this core, in whichever incarnation.
-    pub(crate) fn of(&self, holder: &Holder) -> Option<&Member> {
+    pub(crate) fn member_of(&self, holder: &Holder) -> Option<&Member> {
         self.get(holder.address.node)
     }
 
@@ -140,32 +141,32 @@ impl Members {
 
     /// Only a living node that is up can supply bytes, or get them.
     pub(crate) fn is_up(&self, holder: &Holder) -> bool {
-        self.is_living(holder) && self.of(holder).is_some_and(|member| member.up)
+        self.is_living(holder) && self.member_of(holder).is_some_and(|member| member.up)
     }
 
     /// A living node of weight 0 is to be left: its copies go elsewhere.
     pub(crate) fn is_staying(&self, holder: &Holder) -> bool {
-        self.is_living(holder) && self.of(holder).is_some_and(|member| member.weight > 0)
+        self.is_living(holder) && self.member_of(holder).is_some_and(|member| member.weight > 0)
     }
 
     /// Whether the bytes on a core do not count any more: its incarnation is over, or what only its node has was given
     /// up.
-    pub(crate) fn is_over(&self, holder: &Holder) -> bool {
-        let Some(member) = self.of(holder) else { return true };
-        let is_given_up = member.leaving == Leaving::Anyway
-            || member.leaving == Leaving::Safely && Mutant::LastHolderRemoved.is_planted();
+    pub(crate) fn is_obsolete(&self, holder: &Holder) -> bool {
+        let Some(member) = self.member_of(holder) else { return true };
+        let is_given_up = member.leaving == LeaveMode::Anyway
+            || member.leaving == LeaveMode::Safely && Mutant::LastHolderRemoved.is_planted();
         holder.incarnation < member.incarnation || is_given_up && !member.up
     }
 
     /// Whether a core can stop being a holder. The last one stays while others may have got the bytes from it.
-    pub(crate) fn may_lose(&self, Holders { whole, coming }: &Holders, holder: &Holder) -> bool {
-        coming.contains(holder)
-            || whole.contains(holder) && (whole.len() > 1 || !coming.iter().any(|other| self.is_living(other)))
+    pub(crate) fn may_lose(&self, HolderList { complete, incoming }: &HolderList, holder: &Holder) -> bool {
+        incoming.contains(holder)
+            || complete.contains(holder) && (complete.len() > 1 || !incoming.iter().any(|other| self.is_living(other)))
     }
 
     /// Why a member cannot leave, whatever it stores.
-    pub(crate) fn fault_of_leaving(&self, node: NodeId) -> Option<String> {
-        if self.all().all(|other| other.node == node || other.leaving != Leaving::No) {
+    pub(crate) fn why_cannot_leave(&self, node: NodeId) -> Option<String> {
+        if self.all().all(|other| other.node == node || other.leaving != LeaveMode::No) {
             return Some("it is the last node of its cluster: stop it instead".to_owned());
         }
         (self.removed.len() >= NODES_REMOVED_MAX)
@@ -173,79 +174,86 @@ impl Members {
     }
 
     /// Applies `RecordBody::Slow`.
-    pub(crate) fn mark_slow(&mut self, index: LogIndex, node: NodeId, incarnation: Incarnation, slow: bool) -> Outcome {
+    pub(crate) fn mark_slow(
+        &mut self,
+        index: LogIndex,
+        node: NodeId,
+        incarnation: Incarnation,
+        slow: bool,
+    ) -> ApplyOutcome {
         let Some(known) = self.get(node).filter(|known| known.incarnation == incarnation && known.slow != slow) else {
-            return Outcome::Ignored;
+            return ApplyOutcome::Ignored;
         };
-        self.put(index, Member { slow, ..known.clone() });
-        Outcome::Changed
+        self.upsert(index, Member { slow, ..known.clone() });
+        ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Gone`.
-    pub(crate) fn give_up(&mut self, node: NodeId, incarnation: Incarnation) -> Outcome {
+    pub(crate) fn mark_gone(&mut self, node: NodeId, incarnation: Incarnation) -> ApplyOutcome {
         let is_known = self.get(node).is_some_and(|member| member.incarnation == incarnation);
         match self.down.get_mut(&node).filter(|_| is_known) {
             Some(down) => down.is_gone = true,
-            None => return Outcome::Ignored, // It came back.
+            None => return ApplyOutcome::Ignored, // It came back.
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Seat`.
-    pub(crate) fn take_seat(&mut self, index: LogIndex, seat: &Seat) -> Outcome {
-        let Some(mut member) = self.get(seat.node).cloned() else { return Outcome::Ignored };
+    pub(crate) fn set_seat(&mut self, index: LogIndex, seat: &SeatChange) -> ApplyOutcome {
+        let Some(mut member) = self.get(seat.node).cloned() else { return ApplyOutcome::Ignored };
         member.weight = seat.weight.unwrap_or(member.weight);
         member.zone = seat.zone.clone().unwrap_or(member.zone);
         if member.weight > 0 {
-            member.leaving = Leaving::No;
+            member.leaving = LeaveMode::No;
         }
-        self.put(index, member);
-        Outcome::Changed
+        self.upsert(index, member);
+        ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Voters`. It is not judged again: it has counted since it was in the log.
-    pub(crate) fn change_voters(&mut self, index: LogIndex, nodes: &[NodeId]) -> Outcome {
+    pub(crate) fn change_voters(&mut self, index: LogIndex, nodes: &[NodeId]) -> ApplyOutcome {
         let changed = self.all().filter(|member| member.voter != nodes.contains(&member.node));
         for member in changed.cloned().collect::<Vec<Member>>() {
-            self.put(index, Member { voter: !member.voter, ..member });
+            self.upsert(index, Member { voter: !member.voter, ..member });
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Leave`. A node that is down is not expected back then.
-    pub(crate) fn leave(&mut self, index: LogIndex, node: NodeId, leaving: Leaving) -> Outcome {
-        let Some(known) = self.get(node) else { return Outcome::Ignored };
-        self.put(index, Member { leaving, weight: 0, ..known.clone() });
+    pub(crate) fn leave(&mut self, index: LogIndex, node: NodeId, leaving: LeaveMode) -> ApplyOutcome {
+        let Some(known) = self.get(node) else { return ApplyOutcome::Ignored };
+        self.upsert(index, Member { leaving, weight: 0, ..known.clone() });
         if let Some(down) = self.down.get_mut(&node) {
             down.is_gone = true;
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
-    pub(super) fn found(&mut self, index: LogIndex, members: &[Member]) {
+    pub(super) fn init(&mut self, index: LogIndex, members: &[Member]) {
         self.ring = Ring::new(RingEpoch(index.0), members.to_vec());
     }
 
     /// A `RecordBody::RingChange` that was proposed for a former incarnation does nothing.
-    pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Option<Return> {
+    pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Option<Comeback> {
         let &RecordBody::RingChange { node, incarnation, cores, up, ref client_address, ref peer_address, rejoin } =
             body
         else {
             unreachable!("called for changes of the ring")
         };
         // Only a node that begins an incarnation can be new.
-        let last = if Mutant::RemovedLifeAgain.is_planted() { Incarnation(0) } else { self.incarnation_of(node) };
+        let last =
+            if Mutant::RemovedIncarnationAgain.is_planted() { Incarnation(0) } else { self.incarnation_of(node) };
         let new = || rejoin.map(|_| Member { incarnation: last, voter: false, ..Member::new(node) });
         let mut member =
-            self.get(node).cloned().or_else(new).filter(|member| self.is_due(member, incarnation, rejoin))?;
-        let mut how = (up && !member.up).then_some(Return::Restarted(node));
+            self.get(node).cloned().or_else(new).filter(|member| self.is_applicable(member, incarnation, rejoin))?;
+        let mut comeback = (up && !member.up).then_some(Comeback::Restarted(node));
         if let Some(nonce) = rejoin {
-            how = Some(Return::Rejoined(node));
+            comeback = Some(Comeback::Rejoined(node));
             member.slow = false;
             self.rejoined.insert(node, nonce);
             self.removed.remove(&node);
         }
-        if !Mutant::RejoinKeepsLife.is_planted() {
+        if !Mutant::RejoinKeepsIncarnation.is_planted() {
             member.incarnation = incarnation;
         }
         member.cores = cores;
@@ -253,7 +261,7 @@ impl Members {
         if up {
             self.down.remove(&node);
         } else {
-            self.down.entry(node).or_insert(Down { since_ms: log_ms, is_gone: false });
+            self.down.entry(node).or_insert(DownNode { since_ms: log_ms, is_gone: false });
         }
         if !client_address.is_empty() {
             member.client_address.clone_from(client_address);
@@ -261,8 +269,8 @@ impl Members {
         if !peer_address.is_empty() {
             member.peer_address.clone_from(peer_address);
         }
-        self.put(index, member);
-        how
+        self.upsert(index, member);
+        comeback
     }
 
     pub(super) fn remove(&mut self, index: LogIndex, node: NodeId) {
@@ -272,11 +280,11 @@ impl Members {
         self.rejoined.remove(&node);
     }
 
-    fn put(&mut self, index: LogIndex, member: Member) {
+    fn upsert(&mut self, index: LogIndex, member: Member) {
         self.ring = self.ring.with(RingEpoch(index.0), member);
     }
 
-    fn is_due(&self, member: &Member, incarnation: Incarnation, rejoin: Option<u128>) -> bool {
+    fn is_applicable(&self, member: &Member, incarnation: Incarnation, rejoin: Option<u128>) -> bool {
         match rejoin {
             None => incarnation == member.incarnation,
             Some(nonce) => {
@@ -292,10 +300,10 @@ impl Members {
 mod tests {
     use proto::description::Description;
     use proto::ids::{
-        Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
+        ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
         SessionId,
     };
-    use proto::record::{Copies, Ready, Record, RecordBody};
+    use proto::record::{HolderCopies, Ready, Record, RecordBody};
     use proto::ring::Member;
 
     use crate::group::state::State;
@@ -341,14 +349,14 @@ mod tests {
     }
 
     #[test]
-    fn holders_of_former_lives_are_found_until_they_are_removed() {
+    fn holders_of_former_incarnations_are_found_until_they_are_removed() {
         let mut state = founded();
         apply(&mut state, RecordBody::Register { name: "gallery".to_owned(), seal: String::new() });
         apply(&mut state, RecordBody::OpenSession { sender: "camera".to_owned(), key: 1 });
         let (inbox, session) = (InboxId(2), SessionId(3));
-        let holder = |node, life| Holder {
-            address: Address { node: NodeId(node), core: CoreId(0) },
-            incarnation: Incarnation(life),
+        let holder = |node, number| Holder {
+            address: CoreAddress { node: NodeId(node), core: CoreId(0) },
+            incarnation: Incarnation(number),
         };
         for sequence in 1..=4 {
             let holders =
@@ -370,27 +378,29 @@ mod tests {
                 }),
             );
         }
-        assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
+        assert_eq!(state.next_holder_removal(LogIndex(0), 10, |_| true), (None, None));
         let (client_address, peer_address) = (String::new(), String::new());
         let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
         apply(
             &mut state,
             RecordBody::RingChange { node, incarnation, cores: 1, up: true, client_address, peer_address, rejoin },
         );
-        let lost =
-            |records: &[u64]| Copies { holder: holder(2, 1), records: records.iter().map(|&i| LogIndex(i)).collect() };
+        let lost = |records: &[u64]| HolderCopies {
+            holder: holder(2, 1),
+            records: records.iter().map(|&i| LogIndex(i)).collect(),
+        };
         assert_eq!(
-            state.superfluous(LogIndex(0), 2, |_| true),
+            state.next_holder_removal(LogIndex(0), 2, |_| true),
             (Some(RecordBody::Lost(lost(&[4, 5]))), Some(LogIndex(6)))
         );
-        assert_eq!(state.superfluous(LogIndex(6), 2, |_| true), (Some(RecordBody::Lost(lost(&[7]))), None));
+        assert_eq!(state.next_holder_removal(LogIndex(6), 2, |_| true), (Some(RecordBody::Lost(lost(&[7]))), None));
         apply(&mut state, RecordBody::Lost(lost(&[4, 5, 7])));
-        assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
+        assert_eq!(state.next_holder_removal(LogIndex(0), 10, |_| true), (None, None));
         assert_eq!(state.images().holders_of(LogIndex(4)), Some(&[holder(1, 1)][..]));
     }
 
     #[test]
-    fn change_that_was_proposed_for_a_former_life_does_nothing() {
+    fn change_that_was_proposed_for_a_former_incarnation_does_nothing() {
         check(&[(2, false, Some(5)), (1, true, None)], (2, false, Some(5)));
         check(&[(2, false, Some(5)), (2, true, None)], (2, true, Some(5)));
         check(&[(2, true, None)], (1, true, None));

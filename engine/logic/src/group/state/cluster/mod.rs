@@ -19,31 +19,31 @@ mod versions;
 
 use std::sync::Arc;
 
-use proto::capacity::Capacity;
+use proto::capacity::NodeCapacity;
 use proto::ids::{ClusterId, LogIndex, NodeId};
 use proto::limits::OUTBOX_IMAGES_MAX;
 use proto::links::OUTBOXES;
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use proto::record::RecordBody;
 use proto::ring::Member;
-use proto::versions::{Report, Span, Version};
+use proto::versions::{Version, VersionRange, VersionReport};
 
-pub(crate) use self::budget::{Usage, retained_images_max};
-pub use self::divergence::{Chain, Likeness};
-pub use self::members::Members;
-use self::members::Return;
-pub(crate) use self::placement::{Lack, Placement};
-pub use self::timelines::Timelines;
+pub(crate) use self::budget::{ItemCounts, retained_images_max};
+pub use self::divergence::{ChecksumChain, LogMatch};
+use self::members::Comeback;
+pub use self::members::MemberTable;
+pub(crate) use self::placement::{CopyPlacement, Deficit};
+pub use self::timelines::TimelineList;
 pub(crate) use self::versions::Versions;
-use super::shared::{Amount, Outcome};
+use super::shared::{Amount, ApplyOutcome};
 use crate::group::state::shared::ApplyRule;
-use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+use crate::seam::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
-use crate::seam::view::{Capacities, Fill, fill_of};
+use crate::seam::view::{Capacities, FillLevel, fill_level};
 
 /// The settings as they are stored.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Config {
+pub(crate) struct ClusterConfig {
     /// 0 follows the number of voters.
     pub copies: u8,
     pub image_bytes_max: u64,
@@ -63,26 +63,26 @@ pub(crate) struct Config {
 
 /// Identity, settings and members. Only members have a capacity or a reported version.
 #[derive(Clone, Debug, Default)]
-pub struct Cluster {
+pub struct ClusterState {
     id: ClusterId,
-    config: Config,
-    members: Members,
+    config: ClusterConfig,
+    members: MemberTable,
     versions: Versions,
     capacities: Arc<Capacities>,
-    smallest: Option<Capacity>, // of them, by memory
+    smallest: Option<NodeCapacity>, // of them, by memory
 }
 
-impl Cluster {
+impl ClusterState {
     /// From a snapshot.
     pub(crate) fn restore(
         id: ClusterId,
-        config: Config,
-        members: Members,
+        config: ClusterConfig,
+        members: MemberTable,
         versions: Versions,
-        capacities: Vec<Capacity>,
-    ) -> Cluster {
+        capacities: Vec<NodeCapacity>,
+    ) -> ClusterState {
         let capacities = Arc::new(capacities.into_iter().map(|capacity| (capacity.node, capacity)).collect());
-        let mut cluster = Cluster { id, config, members, versions, capacities, smallest: None };
+        let mut cluster = ClusterState { id, config, members, versions, capacities, smallest: None };
         cluster.find_smallest();
         cluster
     }
@@ -93,13 +93,13 @@ impl Cluster {
     }
 
     /// Its nodes.
-    pub fn members(&self) -> &Members {
+    pub fn members(&self) -> &MemberTable {
         &self.members
     }
 
     /// The settings, all of them.
-    pub fn settings(&self) -> Settings {
-        Settings {
+    pub fn settings(&self) -> ClusterSettings {
+        ClusterSettings {
             copies: Some(self.copies()),
             image_bytes_max: Some(self.config.image_bytes_max),
             inbox_images_max: Some(self.config.inbox_max.images),
@@ -131,7 +131,7 @@ impl Cluster {
 
     /// How many nodes should vote: an odd number, at most as configured.
     pub fn voters_wanted(&self) -> usize {
-        self.voters_among(self.members.staying())
+        self.voters_among(self.members.staying_count())
     }
 
     /// Whether it was formed by a program with `ApplyRule::SizedDefaults`.
@@ -152,14 +152,15 @@ impl Cluster {
     }
 
     /// Whether a new image needs a copy on a node that is nearly full.
-    pub fn is_short_of_room(&self) -> bool {
-        let takers = self.members.all().filter(|member| member.up && member.weight > 0);
-        let full = takers.clone().filter(|member| fill_of(&self.capacities, member.node) == Fill::Full).count();
-        full > 0 && takers.count() - full < usize::from(self.copies())
+    pub fn is_short_of_space(&self) -> bool {
+        let copy_targets = self.members.all().filter(|member| member.up && member.weight > 0);
+        let full =
+            copy_targets.clone().filter(|member| fill_level(&self.capacities, member.node) == FillLevel::Full).count();
+        full > 0 && copy_targets.count() - full < usize::from(self.copies())
     }
 
     /// What is known of a member's versions at this log time. None is below the enabled one.
-    pub fn span_of(&self, member: &Member, log_ms: u64) -> Span {
+    pub fn span_of(&self, member: &Member, log_ms: u64) -> VersionRange {
         self.versions.span_of(member, log_ms, self.report_interval_ms())
     }
 
@@ -168,7 +169,7 @@ impl Cluster {
         versions::report_interval_ms(self.members.count())
     }
 
-    pub(crate) fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &ClusterConfig {
         &self.config
     }
 
@@ -177,13 +178,13 @@ impl Cluster {
     }
 
     /// The member with the least memory; `None` until one has told its own.
-    pub(crate) fn smallest(&self) -> Option<Capacity> {
+    pub(crate) fn smallest(&self) -> Option<NodeCapacity> {
         self.smallest
     }
 
     /// Judges lists of holders by the members as they are now.
-    pub(crate) fn placement(&self) -> Placement<'_> {
-        Placement::new(&self.members, &self.capacities, self.copies(), self.versions.enabled())
+    pub(crate) fn placement(&self) -> CopyPlacement<'_> {
+        CopyPlacement::new(&self.members, &self.capacities, self.copies(), self.versions.enabled())
     }
 
     /// Images that may wait in one outbox.
@@ -192,39 +193,39 @@ impl Cluster {
     }
 
     /// The images that all disks can take.
-    pub(crate) fn room_bytes(&self) -> u64 {
+    pub(crate) fn capacity_bytes(&self) -> u64 {
         self.capacities.values().fold(0, |sum: u64, capacity| sum.saturating_add(capacity.disk_bytes))
             / u64::from(self.copies())
     }
 
     /// For records that change a member and nothing else.
-    pub(crate) fn members_mut(&mut self) -> &mut Members {
+    pub(crate) fn members_mut(&mut self) -> &mut MemberTable {
         &mut self.members
     }
 
     /// Applies `RecordBody::Genesis`.
-    pub(crate) fn found(&mut self, index: LogIndex, body: &RecordBody) -> Outcome {
+    pub(crate) fn apply_genesis(&mut self, index: LogIndex, body: &RecordBody) -> ApplyOutcome {
         let &RecordBody::Genesis { cluster, ref members, copies, image_bytes_max, is_new } = body else {
             unreachable!("called for the first record")
         };
         if self.id != ClusterId::UNKNOWN {
-            return Outcome::Nothing; // Two leaders in a row may both have proposed it.
+            return ApplyOutcome::Nothing; // Two leaders in a row may both have proposed it.
         }
         self.id = cluster;
-        self.config = Config {
+        self.config = ClusterConfig {
             copies,
             image_bytes_max,
-            gone_s: GONE_S,
+            gone_s: GONE_AFTER_S,
             voters: VOTERS_MIN.max(members.iter().filter(|member| member.voter).count() as u8),
             inbox_max: Amount { images: INBOX_IMAGES_MAX, bytes: INBOX_BYTES_MAX },
             is_new: self.config.is_new || is_new,
             ..self.config
         };
-        self.members.found(index, members);
-        Outcome::Founded
+        self.members.init(index, members);
+        ApplyOutcome::Formed
     }
 
-    pub(crate) fn set(&mut self, settings: &Settings) {
+    pub(crate) fn set(&mut self, settings: &ClusterSettings) {
         let config = &mut self.config;
         config.copies = settings.copies.unwrap_or(config.copies);
         config.image_bytes_max = settings.image_bytes_max.unwrap_or(config.image_bytes_max);
@@ -237,15 +238,15 @@ impl Cluster {
     }
 
     /// Applies `RecordBody::RepairRate`.
-    pub(crate) fn set_repair_rate(&mut self, bytes_per_second: u64) -> Outcome {
+    pub(crate) fn set_repair_rate(&mut self, bytes_per_second: u64) -> ApplyOutcome {
         self.config.repair_rate_min = bytes_per_second;
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Returns whether `ApplyRule::SizedDefaults` begins with this.
     pub(crate) fn enable(&mut self, version: Version, is_new: bool) -> bool {
         let rule = ApplyRule::SizedDefaults;
-        let sets_defaults = !rule.holds_in(self.versions.enabled()) && rule.holds_in(version);
+        let sets_defaults = !rule.applies_in(self.versions.enabled()) && rule.applies_in(version);
         if sets_defaults {
             self.config.is_new = is_new;
             self.config.has_own_images_max = self.config.inbox_max.images != INBOX_IMAGES_MAX;
@@ -256,41 +257,41 @@ impl Cluster {
     }
 
     /// Applies `RecordBody::RingChange`.
-    pub(crate) fn change_ring(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Outcome {
+    pub(crate) fn change_ring(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> ApplyOutcome {
         match self.members.change(index, body, log_ms) {
-            Some(Return::Rejoined(node)) => self.versions.forget(node),
-            Some(Return::Restarted(node)) => self.versions.doubt(node),
+            Some(Comeback::Rejoined(node)) => self.versions.forget(node),
+            Some(Comeback::Restarted(node)) => self.versions.reset_to_min_version(node),
             None => {}
         }
-        Outcome::RingChanged
+        ApplyOutcome::RingChanged
     }
 
     /// Applies `RecordBody::Probe`.
-    pub(crate) fn note_report(&mut self, payload: &[u8], log_ms: u64) -> Outcome {
-        if let Some(Report { node, incarnation, span }) = Report::decode(payload)
+    pub(crate) fn record_version_report(&mut self, payload: &[u8], log_ms: u64) -> ApplyOutcome {
+        if let Some(VersionReport { node, incarnation, versions }) = VersionReport::decode(payload)
             && self.members.get(node).is_some_and(|member| member.incarnation == incarnation)
         {
-            self.versions.note(node, span, log_ms);
+            self.versions.record(node, versions, log_ms);
         }
-        Outcome::Nothing
+        ApplyOutcome::Nothing
     }
 
     /// Forgets the reports of versions.
-    pub(crate) fn forget_reports(&mut self) {
+    pub(crate) fn forget_version_reports(&mut self) {
         self.versions = Versions::restore(self.versions.enabled(), Vec::new());
     }
 
     /// Applies `RecordBody::Capacity`.
-    pub(crate) fn note_capacity(&mut self, capacity: Capacity) -> Outcome {
+    pub(crate) fn record_capacity(&mut self, capacity: NodeCapacity) -> ApplyOutcome {
         if self.members.get(capacity.node).is_none() {
-            return Outcome::Ignored;
+            return ApplyOutcome::Ignored;
         }
         Arc::make_mut(&mut self.capacities).insert(capacity.node, capacity);
         self.find_smallest();
         if self.config.is_new && self.capacities.len() == self.members.count() {
             self.raise_limits();
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Removes a member that no image names.
@@ -320,8 +321,8 @@ impl Cluster {
     /// themselves, since an inbox that drops its oldest images would lose some.
     fn raise_limits(&mut self) {
         let images = self.smallest.map_or(0, budget::waiting_images_max);
-        let bytes = self.room_bytes();
-        let Config { inbox_max, has_own_images_max, has_own_bytes_max, .. } = &mut self.config;
+        let bytes = self.capacity_bytes();
+        let ClusterConfig { inbox_max, has_own_images_max, has_own_bytes_max, .. } = &mut self.config;
         if !*has_own_images_max {
             inbox_max.images = inbox_max.images.max(images / 2);
         }

@@ -11,65 +11,72 @@
 //! Likewise, a copy on a full node moves to one that has much room. A holder that yields (`Replacing`, `Replaced`) also
 //! stays until the new copy is whole.
 
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::ids::{Holder, NodeId};
 use proto::limits::HOLDERS_MAX;
-use proto::members::Leaving;
+use proto::members::LeaveMode;
 use proto::ring::Member;
 use proto::versions::Version;
 
-use super::members::Members;
+use super::members::MemberTable;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::Holders;
+use crate::group::state::shared::HolderList;
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
-use crate::seam::view::{Capacities, Fill, fill_of};
+use crate::seam::view::{Capacities, FillLevel, fill_level};
 
 /// What every image should have, with the members as they are now.
-pub(crate) struct Placement<'a> {
-    members: &'a Members,
+pub(crate) struct CopyPlacement<'a> {
+    members: &'a MemberTable,
     capacities: &'a Capacities,
-    copies: usize,   // fewer nodes cannot store more
-    is_spread: bool, // they are in at least two zones
-    has_room: bool,  // some node is full, and another one has much room
+    copies: usize,       // fewer nodes cannot store more
+    is_spread: bool,     // they are in at least two zones
+    can_rebalance: bool, // some node is full, and another one has much room
 }
 
 /// What an image lacks of that.
 #[derive(Clone, Copy)]
-pub(crate) enum Lack<'a> {
+pub(crate) enum Deficit<'a> {
     Copy,
     CopyOutside(&'a str),
-    Room,
+    FreeSpace,
 }
 
 /// The holders of an image after a change, and those that may free its bytes.
-pub(crate) struct Change {
-    pub holders: Holders,
-    pub over: Vec<Holder>,
+pub(crate) struct HolderChange {
+    pub holders: HolderList,
+    pub released: Vec<Holder>,
 }
 
-impl<'a> Placement<'a> {
-    pub(super) fn new(members: &'a Members, capacities: &'a Capacities, copies: u8, enabled: Version) -> Placement<'a> {
-        let copies = usize::from(copies).min(takers(members).count());
-        let has = |fill| takers(members).any(|member| member.up && fill_of(capacities, member.node) == fill);
-        Placement {
+impl<'a> CopyPlacement<'a> {
+    pub(super) fn new(
+        members: &'a MemberTable,
+        capacities: &'a Capacities,
+        copies: u8,
+        enabled: Version,
+    ) -> CopyPlacement<'a> {
+        let copies = usize::from(copies).min(copy_targets(members).count());
+        let has = |fill| copy_targets(members).any(|member| member.up && fill_level(capacities, member.node) == fill);
+        CopyPlacement {
             members,
             capacities,
             copies,
-            is_spread: ApplyRule::ZoneSpread.holds_in(enabled) && copies > 1 && name_several_zones(takers(members)),
-            has_room: has(Fill::Full) && has(Fill::Low),
+            is_spread: ApplyRule::ZoneSpread.applies_in(enabled)
+                && copies > 1
+                && span_several_zones(copy_targets(members)),
+            can_rebalance: has(FillLevel::Full) && has(FillLevel::Low),
         }
     }
 
     /// Fills in what a node's condition says about copies, from the lists of holders and how many images have each.
-    pub fn count<'h>(&self, lists: impl Iterator<Item = (&'h Holders, u64)>, condition: &mut Condition) {
-        let is_zoned = name_several_zones(self.members.all());
+    pub fn count<'h>(&self, lists: impl Iterator<Item = (&'h HolderList, u64)>, condition: &mut NodeCondition) {
+        let is_zoned = span_several_zones(self.members.all());
         let mut sole: SmallMap<NodeId, u64> = SmallMap::new();
         let mut last: SmallMap<NodeId, u64> = SmallMap::new();
         condition.copies_min = u8::MAX;
         condition.in_one_zone = 0;
-        for (holders, count) in lists.filter(|(holders, _)| !holders.whole.is_empty()) {
-            let mut living = self.members.living(holders.whole.iter());
+        for (holders, count) in lists.filter(|(holders, _)| !holders.complete.is_empty()) {
+            let mut living = self.members.living(holders.complete.iter());
             if is_zoned && self.only_zone(&living).is_some() {
                 condition.in_one_zone += count;
             }
@@ -87,38 +94,44 @@ impl<'a> Placement<'a> {
     }
 
     /// Whether too few nodes store an image. Nobody can copy a damaged one.
-    pub fn has_few(&self, holders: &Holders) -> bool {
-        self.missing(holders) > 0
+    pub fn is_under_replicated(&self, holders: &HolderList) -> bool {
+        self.missing_copies(holders) > 0
     }
 
     /// How many more should.
-    pub fn missing(&self, holders: &Holders) -> usize {
-        if holders.whole.is_empty() { 0 } else { self.copies.saturating_sub(self.staying(holders.whole.iter()).len()) }
+    pub fn missing_copies(&self, holders: &HolderList) -> usize {
+        if holders.complete.is_empty() {
+            0
+        } else {
+            self.copies.saturating_sub(self.staying(holders.complete.iter()).len())
+        }
     }
 
     /// Whether some image has all its copies in one zone, while several zones are up to take them; or one on a full
     /// node that another can take.
-    pub fn has_moves<'h>(&self, mut lists: impl Iterator<Item = &'h Holders>) -> bool {
-        let up = || takers(self.members).filter(|member| member.up);
-        let can_spread = self.is_spread && !Mutant::CopiesStayInZone.is_planted() && name_several_zones(up());
-        let can_move = |holders: &Holders| match self.lack(holders.whole.iter()) {
-            Some(Lack::Room) => up().any(|member| self.relieved(&holders.whole, member).is_some()),
-            Some(Lack::CopyOutside(_)) => can_spread,
-            Some(Lack::Copy) | None => false,
+    pub fn has_moves<'h>(&self, mut lists: impl Iterator<Item = &'h HolderList>) -> bool {
+        let up = || copy_targets(self.members).filter(|member| member.up);
+        let can_spread = self.is_spread && !Mutant::CopiesStayInZone.is_planted() && span_several_zones(up());
+        let can_move = |holders: &HolderList| match self.deficit(holders.complete.iter()) {
+            Some(Deficit::FreeSpace) => {
+                up().any(|member| self.full_holder_to_replace(&holders.complete, member).is_some())
+            }
+            Some(Deficit::CopyOutside(_)) => can_spread,
+            Some(Deficit::Copy) | None => false,
         };
-        (self.has_room || can_spread) && lists.any(can_move)
+        (self.can_rebalance || can_spread) && lists.any(can_move)
     }
 
     /// What an image still lacks once the copies that are under way have arrived.
-    pub fn lack_later(&self, holders: &Holders) -> Option<Lack<'a>> {
-        let getting = holders.coming.iter().filter(|holder| self.members.is_up(holder));
-        self.lack(holders.whole.iter().chain(getting))
+    pub fn deficit_after_copies(&self, holders: &HolderList) -> Option<Deficit<'a>> {
+        let getting = holders.incoming.iter().filter(|holder| self.members.is_up(holder));
+        self.deficit(holders.complete.iter().chain(getting))
     }
 
     /// The holder on a full node whose place this member can take, without the image losing a zone.
-    pub fn relieved(&self, whole: &[Holder], member: &Member) -> Option<usize> {
+    pub fn full_holder_to_replace(&self, whole: &[Holder], member: &Member) -> Option<usize> {
         if member.weight == 0
-            || fill_of(self.capacities, member.node) != Fill::Low
+            || fill_level(self.capacities, member.node) != FillLevel::Low
             || whole.iter().any(|holder| holder.address.node == member.node)
         {
             return None;
@@ -133,57 +146,61 @@ impl<'a> Placement<'a> {
     }
 
     /// Whether this holder has the image, and no new copy is under way.
-    pub fn needs_successor(&self, holders: &Holders, yielding: &Holder) -> bool {
-        holders.whole.contains(yielding) && !holders.coming.iter().any(|holder| self.members.is_up(holder))
+    pub fn needs_replacement(&self, holders: &HolderList, replaced: &Holder) -> bool {
+        holders.complete.contains(replaced) && !holders.incoming.iter().any(|holder| self.members.is_up(holder))
     }
 
     /// Whether a core need not store an image any more: its node leaves, and enough others have it.
-    pub fn is_superfluous(&self, holders: &Holders, holder: &Holder) -> bool {
-        let leaves = self.members.of(holder).is_some_and(|member| member.leaving != Leaving::No);
+    pub fn is_superfluous(&self, holders: &HolderList, holder: &Holder) -> bool {
+        let leaves = self.members.member_of(holder).is_some_and(|member| member.leaving != LeaveMode::No);
         leaves
-            && (self.staying(holders.whole.iter()).len() >= self.copies.max(1) || Mutant::ReleaseUnjudged.is_planted())
+            && (self.staying(holders.complete.iter()).len() >= self.copies.max(1)
+                || Mutant::ReleaseUnjudged.is_planted())
     }
 
     /// `new` begins to fetch an image. `None` if that is not needed.
-    pub fn begin_copy(&self, holders: &Holders, new: Holder, yielding: Option<&Holder>) -> Option<Change> {
-        let whole = &holders.whole;
+    pub fn begin_copy(&self, holders: &HolderList, new: Holder, replaced: Option<&Holder>) -> Option<HolderChange> {
+        let whole = &holders.complete;
         // One that is down may have all bytes already.
-        let (mut coming, over): (Vec<Holder>, Vec<Holder>) =
-            holders.coming.iter().partition(|holder| self.members.is_staying(holder));
-        let is_new = whole.iter().chain(&coming).all(|holder| holder.address.node != new.address.node);
-        let has_room = coming.len() < HOLDERS_MAX && !whole.is_empty();
-        let is_needed = self.lack_later(holders).is_some_and(|lack| self.mends(lack, whole, &new))
-            || yielding.is_some_and(|yielding| self.needs_successor(holders, yielding));
-        if !(is_new && has_room && is_needed) {
+        let (mut incoming, released): (Vec<Holder>, Vec<Holder>) =
+            holders.incoming.iter().partition(|holder| self.members.is_staying(holder));
+        let is_new = whole.iter().chain(&incoming).all(|holder| holder.address.node != new.address.node);
+        let has_free_slot = incoming.len() < HOLDERS_MAX && !whole.is_empty();
+        let is_needed = self.deficit_after_copies(holders).is_some_and(|deficit| self.fixes(deficit, whole, &new))
+            || replaced.is_some_and(|replaced| self.needs_replacement(holders, replaced));
+        if !(is_new && has_free_slot && is_needed) {
             return None;
         }
-        coming.push(new);
-        Some(Change { holders: Holders { whole: whole.clone(), coming }, over })
+        incoming.push(new);
+        Some(HolderChange { holders: HolderList { complete: whole.clone(), incoming }, released })
     }
 
     /// `new` has all bytes, and takes the place of one that is gone, to be left, yielding, or in a crowded zone. So an
     /// image never has fewer than before, and never more than it needs. `None` if it was not getting them.
     pub fn finish_copy(
         &self,
-        holders: &Holders,
+        holders: &HolderList,
         new: Holder,
-        yielding: Option<&Holder>,
+        replaced: Option<&Holder>,
         home: impl FnOnce() -> Option<NodeId>,
-    ) -> Option<Change> {
-        let Holders { mut whole, mut coming } = holders.clone();
-        coming.remove(coming.iter().position(|holder| *holder == new)?);
-        let lack = self.lack(whole.iter()).filter(|&lack| self.mends(lack, &whole, &new));
-        let is_spare = !matches!(lack, Some(Lack::Copy)) && self.members.is_staying(&new);
-        let yielded = whole.iter().position(|holder| is_spare && Some(holder) == yielding);
-        let over = match yielded.map(Some).or_else(|| lack.map(|lack| self.replaced(&whole, lack, &new, home))) {
+    ) -> Option<HolderChange> {
+        let HolderList { mut complete, mut incoming } = holders.clone();
+        incoming.remove(incoming.iter().position(|holder| *holder == new)?);
+        let deficit = self.deficit(complete.iter()).filter(|&deficit| self.fixes(deficit, &complete, &new));
+        let is_spare = !matches!(deficit, Some(Deficit::Copy)) && self.members.is_staying(&new);
+        let replaced_at = complete.iter().position(|holder| is_spare && Some(holder) == replaced);
+        let released = match replaced_at
+            .map(Some)
+            .or_else(|| deficit.map(|deficit| self.replaced(&complete, deficit, &new, home)))
+        {
             None => vec![new], // A holder came back meanwhile, or the zones changed.
-            Some(Some(place)) => vec![std::mem::replace(&mut whole[place], new)],
+            Some(Some(place)) => vec![std::mem::replace(&mut complete[place], new)],
             Some(None) => {
-                whole.push(new);
+                complete.push(new);
                 Vec::new()
             }
         };
-        Some(Change { holders: Holders { whole, coming }, over })
+        Some(HolderChange { holders: HolderList { complete, incoming }, released })
     }
 
     /// One for each node that stores an image, unless that is to be left.
@@ -194,26 +211,30 @@ impl<'a> Placement<'a> {
     }
 
     /// What an image with these holders lacks.
-    fn lack<'h>(&self, holders: impl Iterator<Item = &'h Holder>) -> Option<Lack<'a>> {
+    fn deficit<'h>(&self, holders: impl Iterator<Item = &'h Holder>) -> Option<Deficit<'a>> {
         let staying = self.staying(holders);
         if staying.len() < self.copies {
-            return Some(Lack::Copy);
+            return Some(Deficit::Copy);
         }
-        let lacks_room =
-            || self.has_room && staying.len() == self.copies && staying.iter().any(|holder| self.is_on_full(holder));
+        let is_on_full_node = || {
+            self.can_rebalance && staying.len() == self.copies && staying.iter().any(|holder| self.is_on_full(holder))
+        };
         let crowded = self.only_zone(&staying).filter(|_| self.is_spread);
-        crowded.map(Lack::CopyOutside).or_else(|| lacks_room().then_some(Lack::Room))
+        crowded.map(Deficit::CopyOutside).or_else(|| is_on_full_node().then_some(Deficit::FreeSpace))
     }
 
     /// Whether a copy on this core is what the image lacks.
-    fn mends(&self, lack: Lack<'_>, whole: &[Holder], holder: &Holder) -> bool {
-        match lack {
-            Lack::Room => {
+    fn fixes(&self, deficit: Deficit<'_>, whole: &[Holder], holder: &Holder) -> bool {
+        match deficit {
+            Deficit::FreeSpace => {
                 self.members.is_up(holder)
-                    && self.members.of(holder).is_some_and(|member| self.relieved(whole, member).is_some())
+                    && self
+                        .members
+                        .member_of(holder)
+                        .is_some_and(|member| self.full_holder_to_replace(whole, member).is_some())
             }
-            Lack::Copy => true,
-            Lack::CopyOutside(zone) => self.members.is_staying(holder) && self.only_zone(&[*holder]) != Some(zone),
+            Deficit::Copy => true,
+            Deficit::CopyOutside(zone) => self.members.is_staying(holder) && self.only_zone(&[*holder]) != Some(zone),
         }
     }
 
@@ -222,16 +243,16 @@ impl<'a> Placement<'a> {
     fn replaced(
         &self,
         whole: &[Holder],
-        lack: Lack<'_>,
+        deficit: Deficit<'_>,
         new: &Holder,
         home: impl FnOnce() -> Option<NodeId>,
     ) -> Option<usize> {
-        if matches!(lack, Lack::Room) {
-            return self.relieved(whole, self.members.of(new)?);
+        if matches!(deficit, Deficit::FreeSpace) {
+            return self.full_holder_to_replace(whole, self.members.member_of(new)?);
         }
         let gone = whole.iter().position(|holder| !self.members.is_living(holder));
         let unwanted = gone.or_else(|| whole.iter().position(|holder| !self.members.is_staying(holder)));
-        if unwanted.is_some() || matches!(lack, Lack::Copy) {
+        if unwanted.is_some() || matches!(deficit, Deficit::Copy) {
             return unwanted;
         }
         let home = home();
@@ -239,23 +260,23 @@ impl<'a> Placement<'a> {
     }
 
     fn is_on_full(&self, holder: &Holder) -> bool {
-        self.members.is_up(holder) && fill_of(self.capacities, holder.address.node) == Fill::Full
+        self.members.is_up(holder) && fill_level(self.capacities, holder.address.node) == FillLevel::Full
     }
 
     /// The zone of these holders, if they all have the same.
     fn only_zone(&self, holders: &[Holder]) -> Option<&'a str> {
-        let mut members = holders.iter().filter_map(|holder| self.members.of(holder));
+        let mut members = holders.iter().filter_map(|holder| self.members.member_of(holder));
         let zone = members.next()?.zone.as_str();
         members.all(|member| member.zone == zone).then_some(zone)
     }
 }
 
 /// The members that get new copies.
-fn takers(members: &Members) -> impl Iterator<Item = &Member> {
+fn copy_targets(members: &MemberTable) -> impl Iterator<Item = &Member> {
     members.all().filter(|member| member.weight > 0 && !members.is_gone(member.node))
 }
 
-fn name_several_zones<'a>(members: impl Iterator<Item = &'a Member>) -> bool {
+fn span_several_zones<'a>(members: impl Iterator<Item = &'a Member>) -> bool {
     let mut zones = members.map(|member| &member.zone).filter(|zone| !zone.is_empty());
     zones.next().is_some_and(|first| zones.any(|zone| zone != first))
 }

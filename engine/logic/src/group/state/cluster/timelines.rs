@@ -7,16 +7,16 @@ use proto::timelines::{TIMELINES_MAX, Timeline};
 
 /// A timeline begins with its record, and ends with the first entry of the next term.
 #[derive(Clone, Debug, Default)]
-pub struct Timelines {
+pub struct TimelineList {
     list: VecDeque<Timeline>, // ascending; only the last may last
     directory: u64,
     restored: u64,
 }
 
-impl Timelines {
+impl TimelineList {
     /// From a snapshot.
-    pub(crate) fn resume(list: Vec<Timeline>, directory: u64, restored: u64) -> Timelines {
-        Timelines { list: list.into(), directory, restored }
+    pub(crate) fn restore(list: Vec<Timeline>, directory: u64, restored: u64) -> TimelineList {
+        TimelineList { list: list.into(), directory, restored }
     }
 
     /// The latest ones, ascending.
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn entries_belong_to_a_timeline_from_its_record_to_the_next_term() {
-        let mut timelines = Timelines::default();
+        let mut timelines = TimelineList::default();
         timelines.begin(LogIndex(3), 71, 0);
         timelines.end(LogIndex(5));
         assert!(!timelines.is_open());
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn each_copy_in_which_a_leader_begins_counts_as_one_restore() {
-        let mut timelines = Timelines::default();
+        let mut timelines = TimelineList::default();
         for (id, directory, restored) in [(1, 0, 0), (2, 9, 2), (3, 9, 2), (4, 0, 2), (5, 9, 2), (6, 7, 6)] {
             timelines.begin(LogIndex(id), id, directory);
             assert_eq!(timelines.restored(), restored, "timeline {id}");

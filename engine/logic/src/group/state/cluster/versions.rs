@@ -5,8 +5,8 @@
 
 use proto::ids::NodeId;
 use proto::ring::Member;
-use proto::snapshot::Reported;
-use proto::versions::{Span, Version};
+use proto::snapshot::ReportedVersion;
+use proto::versions::{Version, VersionRange};
 
 use crate::seam::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
 use crate::seam::small_map::SmallMap;
@@ -15,12 +15,12 @@ use crate::seam::small_map::SmallMap;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Versions {
     enabled: Version,
-    reports: SmallMap<NodeId, Reported>,
+    reports: SmallMap<NodeId, ReportedVersion>,
 }
 
 impl Versions {
     /// From a snapshot.
-    pub fn restore(enabled: Version, reports: Vec<(NodeId, Reported)>) -> Versions {
+    pub fn restore(enabled: Version, reports: Vec<(NodeId, ReportedVersion)>) -> Versions {
         Versions { enabled, reports: reports.into_iter().collect() }
     }
 
@@ -28,39 +28,40 @@ impl Versions {
         self.enabled
     }
 
-    pub fn reports(&self) -> Vec<(NodeId, Reported)> {
+    pub fn reports(&self) -> Vec<(NodeId, ReportedVersion)> {
         self.reports.iter().map(|(&node, &reported)| (node, reported)).collect()
     }
 
     /// The version of a member that has been down since it ran a program below the base, which was enabled without it.
     pub fn outdated(&self, member: &Member) -> Option<Version> {
-        let runs = self.reports.get(&member.node)?.span.runs;
+        let runs = self.reports.get(&member.node)?.versions.running;
         (!member.up && runs < Version::BASE && self.enabled >= Version::BASE).then_some(runs)
     }
 
-    pub(super) fn span_of(&self, member: &Member, log_ms: u64, interval_ms: u64) -> Span {
-        let floor = self.floor_of(member.node);
-        let is_recent = |reported: &&Reported| {
+    pub(super) fn span_of(&self, member: &Member, log_ms: u64, interval_ms: u64) -> VersionRange {
+        let min_version = self.min_version_of(member.node);
+        let is_recent = |reported: &&ReportedVersion| {
             !member.up || log_ms.saturating_sub(reported.time_ms) <= VERSION_REPORTS_MISSED * interval_ms
         };
-        let runs = self.reports.get(&member.node).filter(is_recent).map_or(floor, |reported| reported.span.runs);
-        Span { floor, runs: runs.max(floor) }
+        let runs =
+            self.reports.get(&member.node).filter(is_recent).map_or(min_version, |reported| reported.versions.running);
+        VersionRange { min_version, running: runs.max(min_version) }
     }
 
     pub(super) fn enable(&mut self, version: Version) {
         self.enabled = self.enabled.max(version);
     }
 
-    pub(super) fn note(&mut self, node: NodeId, span: Span, log_ms: u64) {
+    pub(super) fn record(&mut self, node: NodeId, span: VersionRange, log_ms: u64) {
         // A report may come late, but a floor never falls.
-        let floor = span.floor.max(self.floor_of(node));
-        self.reports.insert(node, Reported { time_ms: log_ms, span: Span { floor, ..span } });
+        let min_version = span.min_version.max(self.min_version_of(node));
+        self.reports.insert(node, ReportedVersion { time_ms: log_ms, versions: VersionRange { min_version, ..span } });
     }
 
     /// A member is back, perhaps with an older program.
-    pub(super) fn doubt(&mut self, node: NodeId) {
-        if let Some(Reported { span, .. }) = self.reports.get_mut(&node) {
-            span.runs = span.floor;
+    pub(super) fn reset_to_min_version(&mut self, node: NodeId) {
+        if let Some(ReportedVersion { versions, .. }) = self.reports.get_mut(&node) {
+            versions.running = versions.min_version;
         }
     }
 
@@ -68,8 +69,8 @@ impl Versions {
         self.reports.remove(&node);
     }
 
-    fn floor_of(&self, node: NodeId) -> Version {
-        self.reports.get(&node).map_or(self.enabled, |reported| reported.span.floor.max(self.enabled))
+    fn min_version_of(&self, node: NodeId) -> Version {
+        self.reports.get(&node).map_or(self.enabled, |reported| reported.versions.min_version.max(self.enabled))
     }
 }
 

@@ -3,7 +3,7 @@
 use proto::archives::{ARCHIVES_MAX, KnownArchive};
 use proto::error::Refusal;
 
-use crate::group::state::shared::Fault;
+use crate::group::state::shared::Rejection;
 
 /// In the order of their first notes.
 #[derive(Clone, Debug, Default)]
@@ -19,7 +19,7 @@ impl Archives {
         Archives(all)
     }
 
-    pub(crate) fn note(&mut self, new: KnownArchive) -> Result<(), Fault> {
+    pub(crate) fn add(&mut self, new: KnownArchive) -> Result<(), Rejection> {
         if self.0.contains(&new) {
             return Ok(());
         }
@@ -52,7 +52,7 @@ mod tests {
         let mut archives = Archives::default();
         let notes = [("a", "/x", 1), ("a", "/moved", 1), ("a", "/moved", 2), ("b", "/old", 0), ("b", "/old", 0)];
         for (pool, address, id) in notes {
-            archives.note(archive(pool, address, id)).unwrap();
+            archives.add(archive(pool, address, id)).unwrap();
         }
         assert_eq!(archives.all().len(), 4);
         archives.forget("/moved");
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn full_list_refuses_only_a_new_archive() {
         let mut archives = Archives::restore((1..=ARCHIVES_MAX as u64).map(|id| archive("a", "/x", id)).collect());
-        assert!(archives.note(archive("a", "/x", 1)).is_ok());
-        assert!(archives.note(archive("b", "/x", 1)).unwrap_err().1.contains("--forget"));
+        assert!(archives.add(archive("a", "/x", 1)).is_ok());
+        assert!(archives.add(archive("b", "/x", 1)).unwrap_err().1.contains("--forget"));
     }
 }

@@ -14,8 +14,8 @@ use proto::limits::BLOCK_BYTES;
 use proto::snapshot::FinisherItem;
 
 pub(crate) use self::archives::Archives;
-use super::shared::{Amount, CowMap, Moment, Place};
-use crate::seam::table::Table;
+use super::shared::{Amount, ApplyContext, CowMap, Place};
+use crate::seam::table::PackedTable;
 
 /// Inbox, place, record, and when it was received: by log time, and in seconds by the leader's wall clock. The order is
 /// a part of the format.
@@ -23,29 +23,29 @@ type RetainedRow = [u64; 5];
 
 /// All but `table`, `finishers`, `default_ms` and `archives` follows from the rows and the schedules.
 #[derive(Clone, Debug, Default)]
-pub struct History {
-    table: Table<2, 5>,
+pub struct RetainedImages {
+    table: PackedTable<2, 5>,
     finishers: CowMap<Place, String>, // only reviewers, so other images cost nothing
     default_ms: u64,
     archives: Archives,
-    by_age: Table<3, 3>, // inbox, log time, place: a pool's images are received in any order
+    by_age: PackedTable<3, 3>, // inbox, log time, place: a pool's images are received in any order
     inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
-    schedules: BTreeMap<InboxId, Schedule>,
-    due: BTreeSet<(u64, InboxId)>,      // see `Schedule`
-    yielding: BTreeSet<(u64, InboxId)>, // the same
-    by_default: Amount,                 // of those in `yielding`
+    schedules: BTreeMap<InboxId, TrimSchedule>,
+    due: BTreeSet<(u64, InboxId)>,            // see `TrimSchedule`
+    default_by_age: BTreeSet<(u64, InboxId)>, // the same
+    default_total: Amount,                    // of those in `default_by_age`
 }
 
 /// When an inbox loses its next image.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Schedule {
+pub(crate) struct TrimSchedule {
     /// By its own limits.
     pub due_ms: Option<u64>,
     /// If it retains by default: when its oldest image was received.
     pub oldest_ms: Option<u64>,
 }
 
-impl History {
+impl RetainedImages {
     /// The retained images of all inboxes.
     pub fn images(&self) -> u64 {
         self.table.len()
@@ -61,13 +61,13 @@ impl History {
         self.archives.all()
     }
 
-    pub(crate) fn archives_to_change(&mut self) -> &mut Archives {
+    pub(crate) fn archives_mut(&mut self) -> &mut Archives {
         &mut self.archives
     }
 
     /// Whether some history would give way to new images.
     pub fn has_default(&self) -> bool {
-        self.by_default.images > 0
+        self.default_total.images > 0
     }
 
     /// For how long an inbox retains images unless it was told otherwise.
@@ -76,8 +76,8 @@ impl History {
     }
 
     /// How many images are retained by default, and at most what one copy of them takes on disk.
-    pub(crate) fn default_use(&self) -> Amount {
-        let Amount { images, bytes } = self.by_default;
+    pub(crate) fn default_usage(&self) -> Amount {
+        let Amount { images, bytes } = self.default_total;
         Amount { images, bytes: bytes + images * BLOCK_BYTES as u64 }
     }
 
@@ -87,15 +87,15 @@ impl History {
     }
 
     /// Of those that retain by default, the one with the oldest image, after the log time at which that was received.
-    pub(crate) fn first_yielding(&self) -> Option<(u64, InboxId)> {
-        self.yielding.first().copied()
+    pub(crate) fn oldest_default(&self) -> Option<(u64, InboxId)> {
+        self.default_by_age.first().copied()
     }
 
-    pub(crate) fn table(&self) -> &Table<2, 5> {
+    pub(crate) fn table(&self) -> &PackedTable<2, 5> {
         &self.table
     }
 
-    pub(crate) fn sum_of(&self, inbox: InboxId) -> Amount {
+    pub(crate) fn total_of(&self, inbox: InboxId) -> Amount {
         self.inboxes.get(&inbox).copied().unwrap_or_default()
     }
 
@@ -141,7 +141,7 @@ impl History {
         self.finishers.len() as u64
     }
 
-    pub(crate) fn note_finisher(&mut self, FinisherItem { inbox, place, name }: FinisherItem) {
+    pub(crate) fn set_finisher(&mut self, FinisherItem { inbox, place, name }: FinisherItem) {
         self.finishers.insert((inbox, place), name);
     }
 
@@ -150,7 +150,7 @@ impl History {
     }
 
     /// Schedule the inbox afterwards, as after `remove`.
-    pub(crate) fn insert(&mut self, (inbox, place): Place, record: LogIndex, length: u64, now: Moment) {
+    pub(crate) fn insert(&mut self, (inbox, place): Place, record: LogIndex, length: u64, now: ApplyContext) {
         let row = [inbox.0, place.0, record.0, now.log_ms, now.wall_ms / 1000];
         self.table.insert(row);
         self.index(row, length);
@@ -165,32 +165,35 @@ impl History {
         self.count(inbox, |sum| Amount { images: sum.images - 1, bytes: sum.bytes - length });
     }
 
-    pub(crate) fn schedule(&mut self, inbox: InboxId, new: Schedule) {
-        let old =
-            if new == Schedule::default() { self.schedules.remove(&inbox) } else { self.schedules.insert(inbox, new) };
+    pub(crate) fn schedule(&mut self, inbox: InboxId, new: TrimSchedule) {
+        let old = if new == TrimSchedule::default() {
+            self.schedules.remove(&inbox)
+        } else {
+            self.schedules.insert(inbox, new)
+        };
         let old = old.unwrap_or_default();
         if old == new {
             return;
         }
         old.due_ms.iter().for_each(|&due_ms| _ = self.due.remove(&(due_ms, inbox)));
         self.due.extend(new.due_ms.map(|due_ms| (due_ms, inbox)));
-        let sum = self.sum_of(inbox);
+        let sum = self.total_of(inbox);
         if let Some(oldest_ms) = old.oldest_ms {
-            self.yielding.remove(&(oldest_ms, inbox));
-            self.by_default.images -= sum.images;
-            self.by_default.bytes -= sum.bytes;
+            self.default_by_age.remove(&(oldest_ms, inbox));
+            self.default_total.images -= sum.images;
+            self.default_total.bytes -= sum.bytes;
         }
         if let Some(oldest_ms) = new.oldest_ms {
-            self.yielding.insert((oldest_ms, inbox));
-            self.by_default.images += sum.images;
-            self.by_default.bytes += sum.bytes;
+            self.default_by_age.insert((oldest_ms, inbox));
+            self.default_total.images += sum.images;
+            self.default_total.bytes += sum.bytes;
         }
     }
 
     /// The rows for a snapshot.
-    pub(crate) fn freeze(&mut self) -> Table<2, 5> {
+    pub(crate) fn freeze(&mut self) -> PackedTable<2, 5> {
         self.finishers.freeze();
-        self.table.note_stored();
+        self.table.mark_stored();
         self.table.clone()
     }
 
@@ -224,12 +227,12 @@ impl History {
     }
 
     fn count(&mut self, inbox: InboxId, change: impl Fn(Amount) -> Amount) {
-        match change(self.sum_of(inbox)) {
+        match change(self.total_of(inbox)) {
             Amount { images: 0, .. } => self.inboxes.remove(&inbox),
             sum => self.inboxes.insert(inbox, sum),
         };
         if self.schedules.get(&inbox).is_some_and(|schedule| schedule.oldest_ms.is_some()) {
-            self.by_default = change(self.by_default);
+            self.default_total = change(self.default_total);
         }
     }
 }

@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use proto::description::{Description, Packed};
+use proto::description::{Description, PackedDescription};
 use proto::ids::LogIndex;
-use proto::pages::{DescribedItem, PageRef};
+use proto::pages::{DescriptionPageItem, PageRef};
 
-use super::texts::Texts;
+use super::texts::PackedDescriptions;
 use crate::seam::limits::{DESCRIPTIONS_CACHED_BYTES, DESCRIPTIONS_PAGE_BYTES};
 use crate::seam::mutant::sized;
 
 /// The images' descriptions, in pages that may be evicted once a snapshot has them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Descriptions {
-    pages: BTreeMap<LogIndex, TextPage>, // by their first record
-    open: Option<LogIndex>,              // the page that takes more; no snapshot has seen it
+    pages: BTreeMap<LogIndex, DescriptionPage>, // by their first record
+    open: Option<LogIndex>,                     // the page that takes more; no snapshot has seen it
     unstored_bytes: usize,
     cached: VecDeque<(LogIndex, usize)>, // pages and their bytes, the oldest first
     cached_bytes: usize,
@@ -24,15 +24,15 @@ pub(crate) struct Descriptions {
 
 /// It has `texts`, `stored` or both.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TextPage {
+pub(crate) struct DescriptionPage {
     pub last: LogIndex,
     pub count: u32, // of its descriptions
     pub rows: u32,  // that need one of them
-    pub texts: Option<Arc<Texts>>,
+    pub texts: Option<Arc<PackedDescriptions>>,
     pub stored: Option<PageRef>,
 }
 
-impl TextPage {
+impl DescriptionPage {
     fn unstored_bytes(&self) -> usize {
         self.texts.as_ref().filter(|_| self.stored.is_none()).map_or(0, |texts| texts.bytes().len())
     }
@@ -45,12 +45,12 @@ impl Descriptions {
     }
 
     /// The same, as it is stored.
-    pub fn packed(&self, record: LogIndex) -> Option<Packed<'_>> {
+    pub fn packed(&self, record: LogIndex) -> Option<PackedDescription<'_>> {
         self.page_of(record)?.1.texts.as_ref()?.packed(record)
     }
 
     /// The page that covers a record, and its first record.
-    pub fn page_of(&self, record: LogIndex) -> Option<(LogIndex, &TextPage)> {
+    pub fn page_of(&self, record: LogIndex) -> Option<(LogIndex, &DescriptionPage)> {
         let (first, page) = self.pages.range(..=record).next_back()?;
         (record <= page.last).then_some((*first, page))
     }
@@ -70,30 +70,30 @@ impl Descriptions {
     }
 
     /// A durable snapshot has written this page.
-    pub fn settle(&mut self, item: &DescribedItem) {
+    pub fn mark_stored(&mut self, item: &DescriptionPageItem) {
         let Some(page) = self.pages.get_mut(&item.first) else { return };
         let bytes = page.unstored_bytes();
         page.stored = Some(item.page);
         page.count = item.count;
         if bytes > 0 {
             self.unstored_bytes -= bytes;
-            self.note_cached(item.first, bytes);
+            self.add_to_cache(item.first, bytes);
         }
     }
 
     /// A stored page was read.
-    pub fn cache(&mut self, first: LogIndex, texts: Texts) {
+    pub fn cache(&mut self, first: LogIndex, texts: PackedDescriptions) {
         let Some(page) = self.pages.get_mut(&first).filter(|page| page.texts.is_none()) else { return };
         let bytes = texts.bytes().len();
         page.texts = Some(Arc::new(texts));
-        self.note_cached(first, bytes);
+        self.add_to_cache(first, bytes);
     }
 
     /// Gives a page other content, which stays in memory until a snapshot has it.
-    pub fn replace(&mut self, first: LogIndex, texts: Texts) {
+    pub fn replace(&mut self, first: LogIndex, texts: PackedDescriptions) {
         let Some(page) = self.pages.get_mut(&first) else { return };
         self.unstored_bytes = self.unstored_bytes - page.unstored_bytes() + texts.bytes().len();
-        *page = TextPage { count: texts.count(), texts: Some(Arc::new(texts)), stored: None, ..*page };
+        *page = DescriptionPage { count: texts.count(), texts: Some(Arc::new(texts)), stored: None, ..*page };
     }
 
     /// Adds the description of a new row.
@@ -138,7 +138,7 @@ impl Descriptions {
             && page.rows < page.count / 4
             && self.open != Some(first)
         {
-            let texts = texts.only(needed(first, page.last));
+            let texts = texts.filtered(needed(first, page.last));
             self.replace(first, texts);
         }
     }
@@ -149,7 +149,7 @@ impl Descriptions {
     }
 
     /// Removes the first page of a snapshot's copy.
-    pub fn take_page(&mut self) -> Option<(LogIndex, TextPage)> {
+    pub fn take_page(&mut self) -> Option<(LogIndex, DescriptionPage)> {
         self.pages.pop_first()
     }
 
@@ -161,10 +161,11 @@ impl Descriptions {
     }
 
     /// Adds a page that a root lists. `None` if it is out of order.
-    pub fn restore(&mut self, DescribedItem { first, last, count, page }: DescribedItem) -> Option<()> {
+    pub fn restore(&mut self, DescriptionPageItem { first, last, count, page }: DescriptionPageItem) -> Option<()> {
         let is_next = first <= last && self.pages.last_key_value().is_none_or(|(_, before)| before.last < first);
-        is_next
-            .then(|| _ = self.pages.insert(first, TextPage { last, count, rows: 0, texts: None, stored: Some(page) }))
+        is_next.then(|| {
+            _ = self.pages.insert(first, DescriptionPage { last, count, rows: 0, texts: None, stored: Some(page) })
+        })
     }
 
     /// All rows have come.
@@ -174,7 +175,7 @@ impl Descriptions {
         }
     }
 
-    fn note_cached(&mut self, first: LogIndex, bytes: usize) {
+    fn add_to_cache(&mut self, first: LogIndex, bytes: usize) {
         while self.cached_bytes > sized(DESCRIPTIONS_CACHED_BYTES, 0) {
             let (oldest, bytes) = self.cached.pop_front().expect("some page has those bytes");
             self.cached_bytes -= bytes;

@@ -19,57 +19,57 @@ use proto::description::Description;
 use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, Sequence, SessionId};
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
-pub(crate) use self::descriptions::{Descriptions, TextPage};
+pub(crate) use self::descriptions::{DescriptionPage, Descriptions};
 use self::row::{
-    COLUMNS, DESCRIBED, HOLDERS, INBOX, INPUT, ImageRow, KEPT, LEFT, LENGTH, MARKS, OWNER, PARTIES, Parties, RECORD,
-    SEQUENCE, SESSION,
+    COLUMNS, DESCRIBED, FLAGS, HOLDERS, INBOX, INPUT, ImageRow, LENGTH, OWNER, PARTIES, Parties, RECORD,
+    RETAINED_COUNT, SEQUENCE, SESSION, WAITING_COUNT,
 };
-pub(crate) use self::row::{Image, Receivers};
-pub(crate) use self::texts::Texts;
-use super::shared::{Freed, Holders, Interned};
-use crate::seam::io::{Claim, Urgency};
+pub(crate) use self::row::{ImageEntry, ReceiverInboxes};
+pub(crate) use self::texts::PackedDescriptions;
+use super::shared::{Freed, HolderList, Interned};
+use crate::seam::io::{Claim, RepairPriority};
 use crate::seam::mutant::Mutant;
-use crate::seam::page::Page;
+use crate::seam::page::PackedPage;
 use crate::seam::small_map::SmallMap;
-use crate::seam::table::Table;
+use crate::seam::table::PackedTable;
 
 /// A row stays while an inbox or a forward needs it, and its description as long as the row.
 #[derive(Clone, Debug, Default)]
-pub struct Images {
-    table: Table<1, COLUMNS>,
+pub struct ImageTable {
+    table: PackedTable<1, COLUMNS>,
     descriptions: Descriptions,
     // Numbered by the record that had them first, so that a number in an old page never stands for others.
     parties: Interned<Parties>,
-    holders: Interned<Holders>,
+    holders: Interned<HolderList>,
     // Pairs of an earlier record and a later one.
-    borrowed: Table<2, 2>, // a description, and a row that may outlive its image
-    forwards: Table<2, 2>,
-    results: Table<2, 2>,
-    descendants: Table<2, 2>, // so a family holds together when an image in its middle has gone
-    erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
+    borrowed: PackedTable<2, 2>, // a description, and a row that may outlive its image
+    forwards: PackedTable<2, 2>,
+    results: PackedTable<2, 2>,
+    descendants: PackedTable<2, 2>, // so a family holds together when an image in its middle has gone
+    erasing: BTreeSet<LogIndex>,    // erased owners that still have forwards
     lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, unless they only tell a sender of that
-    counts: Counts,
+    counts: ImageCounts,
     bytes_by_holders: BTreeMap<u64, u64>, // of owners, by the number of their list
 }
 
 /// Bytes of all owners; rows that wait; damaged ones that wait; damaged ones that are only retained.
-type Counts = [u64; 4];
+type ImageCounts = [u64; 4];
 
-impl Images {
+impl ImageTable {
     /// The image of a record that somebody waits for.
     pub fn image_at(&self, index: LogIndex) -> Option<(ImageId, Fingerprint)> {
-        self.get(index).map(|ready| (ready.image, ready.fingerprint))
+        self.get(index).map(|entry| (entry.id, entry.fingerprint))
     }
 
     /// The images that some receiver has not acknowledged, by record.
     pub fn undelivered(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
-        self.from(LogIndex(0)).filter(|(_, ready)| ready.left > 0).map(|(index, ready)| (index, ready.image))
+        self.from(LogIndex(0)).filter(|(_, entry)| entry.waiting_count > 0).map(|(index, entry)| (index, entry.id))
     }
 
     /// The images whose bytes are needed, by record: they or their forwards wait, or are retained.
     pub fn owners(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
-        let owners = self.from(LogIndex(0)).filter(|(index, ready)| ready.owner == *index && !ready.is_erased);
-        owners.map(|(index, ready)| (index, ready.image))
+        let owners = self.from(LogIndex(0)).filter(|(index, entry)| entry.owner == *index && !entry.is_erased);
+        owners.map(|(index, entry)| (index, entry.id))
     }
 
     /// Undelivered images whose bytes no node has any more.
@@ -95,34 +95,34 @@ impl Images {
 
     /// Who has the bytes of this record, if they are still needed.
     pub fn holders_of(&self, index: LogIndex) -> Option<&[Holder]> {
-        Some(&self.holders.get(self.owner_row(self.table.get([index.0])?)[HOLDERS]).whole)
+        Some(&self.holders.get(self.owner_row(self.table.get([index.0])?)[HOLDERS]).complete)
     }
 
     /// Whether this core is getting the bytes of this record.
     pub fn is_coming(&self, index: LogIndex, holder: &Holder) -> bool {
-        self.get(index).is_some_and(|ready| ready.holders.coming.contains(holder))
+        self.get(index).is_some_and(|entry| entry.holders.incoming.contains(holder))
     }
 
     /// Whether this core has the bytes of this record, or is getting them.
     pub fn is_holder(&self, index: LogIndex, holder: &Holder) -> bool {
-        self.get(index).is_some_and(|ready| ready.holders.all().any(|other| other == *holder))
+        self.get(index).is_some_and(|entry| entry.holders.all().any(|other| other == *holder))
     }
 
     /// How many undelivered images each node stores.
-    pub fn stored(&self) -> Vec<(NodeId, u64)> {
+    pub fn stored_per_node(&self) -> Vec<(NodeId, u64)> {
         let mut stored: SmallMap<NodeId, u64> = SmallMap::new();
-        for (holders, count) in self.lists_of_holders() {
-            let nodes: BTreeSet<NodeId> = holders.whole.iter().map(|holder| holder.address.node).collect();
+        for (holders, count) in self.holder_lists() {
+            let nodes: BTreeSet<NodeId> = holders.complete.iter().map(|holder| holder.address.node).collect();
             nodes.into_iter().for_each(|node| *stored.entry(node).or_default() += count);
         }
         stored.into_iter().collect()
     }
 
     /// How many images each node is getting as new copies.
-    pub fn coming(&self) -> SmallMap<NodeId, u64> {
+    pub fn incoming_per_node(&self) -> SmallMap<NodeId, u64> {
         let mut coming = SmallMap::new();
-        for (holders, count) in self.lists_of_holders() {
-            holders.coming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
+        for (holders, count) in self.holder_lists() {
+            holders.incoming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
         }
         coming
     }
@@ -133,15 +133,18 @@ impl Images {
         node: (NodeId, Incarnation),
         from: LogIndex,
         count: usize,
-        urgency_of: impl Fn(LogIndex, &Image) -> Urgency,
+        urgency_of: impl Fn(LogIndex, &ImageEntry) -> RepairPriority,
     ) -> (Vec<(Holder, Claim)>, Option<LogIndex>) {
         let mut claims = Vec::new();
         let mut rows = self.from(from);
         for (index, row) in rows.by_ref().take(count) {
-            let Image { image, fingerprint, ref holders, .. } = row;
+            let ImageEntry { id, fingerprint, ref holders, .. } = row;
             for holder in holders.all().filter(|holder| (holder.address.node, holder.incarnation) == node) {
-                let is_coming = holders.coming.contains(&holder);
-                claims.push((holder, Claim { image, fingerprint, index, is_coming, urgency: urgency_of(index, &row) }));
+                let is_new_copy = holders.incoming.contains(&holder);
+                claims.push((
+                    holder,
+                    Claim { image: id, fingerprint, index, is_new_copy, priority: urgency_of(index, &row) },
+                ));
             }
         }
         (claims, rows.next().map(|(index, _)| index))
@@ -167,16 +170,16 @@ impl Images {
     }
 
     /// How many values the numbers in the rows stand for.
-    pub(crate) fn numbered(&self) -> u64 {
+    pub(crate) fn interned_count(&self) -> u64 {
         self.parties.len() + self.holders.len()
     }
 
-    pub(crate) fn get(&self, index: LogIndex) -> Option<Image> {
+    pub(crate) fn get(&self, index: LogIndex) -> Option<ImageEntry> {
         self.table.get([index.0]).map(|row| self.decode(row))
     }
 
     /// An image that is in some inbox.
-    pub(crate) fn at(&self, index: LogIndex) -> Image {
+    pub(crate) fn at(&self, index: LogIndex) -> ImageEntry {
         self.get(index).expect("an image in an inbox has its row")
     }
 
@@ -186,7 +189,7 @@ impl Images {
     }
 
     /// The image that has the bytes of this one.
-    pub(crate) fn owner_of(&self, index: LogIndex) -> Option<Image> {
+    pub(crate) fn owner_of(&self, index: LogIndex) -> Option<ImageEntry> {
         Some(self.decode(self.owner_row(self.table.get([index.0])?)))
     }
 
@@ -204,7 +207,7 @@ impl Images {
 
     /// The images of these records, and those that name one of them as owner, input or ancestor. Ascending from
     /// `first`, and each once.
-    pub(crate) fn made_of(&self, records: &[LogIndex], first: u64) -> impl Iterator<Item = LogIndex> + use<'_> {
+    pub(crate) fn derived_from(&self, records: &[LogIndex], first: u64) -> impl Iterator<Item = LogIndex> + use<'_> {
         let next = move |record: u64, first: u64| {
             let descendants = (!Mutant::EraseStopsAtGaps.is_planted()).then_some(&self.descendants);
             let tables = [&self.forwards, &self.results].into_iter().chain(descendants);
@@ -234,30 +237,30 @@ impl Images {
         self.erasing.first().copied()
     }
 
-    pub(crate) fn from(&self, first: LogIndex) -> impl Iterator<Item = (LogIndex, Image)> {
+    pub(crate) fn from(&self, first: LogIndex) -> impl Iterator<Item = (LogIndex, ImageEntry)> {
         self.table.from([first.0]).map(|row| (LogIndex(row[RECORD]), self.decode(row)))
     }
 
     /// The distinct lists, each with the count of its images.
-    pub(crate) fn lists_of_holders(&self) -> impl Iterator<Item = (&Holders, u64)> {
+    pub(crate) fn holder_lists(&self) -> impl Iterator<Item = (&HolderList, u64)> {
         self.holders.in_use()
     }
 
     /// The same with their bytes.
-    pub(crate) fn bytes_of_holders(&self) -> impl Iterator<Item = (&Holders, u64)> {
+    pub(crate) fn holder_list_bytes(&self) -> impl Iterator<Item = (&HolderList, u64)> {
         self.bytes_by_holders.iter().map(|(number, bytes)| (&**self.holders.get(*number), *bytes))
     }
 
     /// Whether an image has a holder on this node, or is getting one.
-    pub(crate) fn names(&self, node: NodeId) -> bool {
-        self.lists_of_holders().any(|(holders, _)| holders.all().any(|holder| holder.address.node == node))
+    pub(crate) fn has_holder_on(&self, node: NodeId) -> bool {
+        self.holder_lists().any(|(holders, _)| holders.all().any(|holder| holder.address.node == node))
     }
 
-    pub(crate) fn table(&self) -> &Table<1, COLUMNS> {
+    pub(crate) fn table(&self) -> &PackedTable<1, COLUMNS> {
         &self.table
     }
 
-    pub(crate) fn decode(&self, row: ImageRow) -> Image {
+    pub(crate) fn decode(&self, row: ImageRow) -> ImageEntry {
         row::decode(row, self.parties.get(row[PARTIES]), self.holders.get(row[HOLDERS]).clone())
     }
 
@@ -276,68 +279,69 @@ impl Images {
     }
 
     /// Adds an image with a description of its own.
-    pub(crate) fn insert(&mut self, index: LogIndex, image: Image, description: &Description) {
-        self.insert_row(index, &Image { described: index, ..image });
+    pub(crate) fn insert(&mut self, index: LogIndex, image: ImageEntry, description: &Description) {
+        self.insert_row(index, &ImageEntry { described: index, ..image });
         self.descriptions.push(index, description);
     }
 
     /// Adds one that shares the description of another row.
-    pub(crate) fn insert_sharing(&mut self, index: LogIndex, image: &Image) {
+    pub(crate) fn insert_sharing(&mut self, index: LogIndex, image: &ImageEntry) {
         self.insert_row(index, image);
         self.descriptions.hold(&[image.described]).expect("the other row has it");
     }
 
     /// The image waits in one inbox less. Returns its length.
     pub(crate) fn end_wait(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
-        let mut ready = self.at(index);
-        ready.left -= 1;
+        let mut entry = self.at(index);
+        entry.waiting_count -= 1;
         // Writing a row that is about to go would often have its whole page packed anew.
-        if self.is_used(index, &ready) {
-            self.change(index, |row| row[LEFT] -= 1);
+        if self.is_used(index, &entry) {
+            self.change(index, |row| row[WAITING_COUNT] -= 1);
         }
         let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
-            || ready.left == 0
-                && if ready.kept > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }.is_planted();
-        if !self.remove_if_unused(index, &ready, freed) && (ready.left == 0 || is_freed_early) {
-            let holders = ready.holders.all().filter(|_| is_freed_early).collect();
-            freed.push(Freed { image: ready.image, index, holders });
+            || entry.waiting_count == 0
+                && if entry.retained_count > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }
+                    .is_planted();
+        if !self.remove_if_unused(index, &entry, freed) && (entry.waiting_count == 0 || is_freed_early) {
+            let holders = entry.holders.all().filter(|_| is_freed_early).collect();
+            freed.push(Freed { image: entry.id, index, holders });
         }
-        ready.fingerprint.length
+        entry.fingerprint.length
     }
 
     /// One more inbox retains it. Returns its length.
     pub(crate) fn begin_retention(&mut self, index: LogIndex) -> u64 {
-        self.change(index, |row| row[KEPT] += 1).fingerprint.length
+        self.change(index, |row| row[RETAINED_COUNT] += 1).fingerprint.length
     }
 
     /// One less does. Returns its length.
     pub(crate) fn end_retention(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
-        let ready = self.change(index, |row| row[KEPT] -= 1);
+        let entry = self.change(index, |row| row[RETAINED_COUNT] -= 1);
         if !Mutant::TrimKeepsBytes.is_planted() {
-            self.remove_if_unused(index, &ready, freed);
+            self.remove_if_unused(index, &entry, freed);
         }
-        ready.fingerprint.length
+        entry.fingerprint.length
     }
 
     /// Removes a row that no inbox and no forward needs, and then its owner likewise. Returns whether it did.
-    pub(crate) fn remove_if_unused(&mut self, index: LogIndex, ready: &Image, freed: &mut Vec<Freed>) -> bool {
-        if self.is_used(index, ready) {
+    pub(crate) fn remove_if_unused(&mut self, index: LogIndex, entry: &ImageEntry, freed: &mut Vec<Freed>) -> bool {
+        if self.is_used(index, entry) {
             return false;
         }
         let row = self.table.remove([index.0]).expect("the caller looked at it");
-        self.count(&row, false);
-        self.link(&row, false);
+        self.update_counts(&row, false);
+        self.update_relations(&row, false);
         self.parties.release(row[PARTIES]);
         self.holders.release(row[HOLDERS]);
-        self.descriptions.release(ready.described, |first, last| described(&self.table, &self.borrowed, first, last));
-        freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
-        if ready.owner != index {
-            self.remove_if_unused(ready.owner, &self.at(ready.owner), freed);
+        self.descriptions.release(entry.described, |first, last| described(&self.table, &self.borrowed, first, last));
+        freed.push(Freed { image: entry.id, index, holders: entry.holders.all().collect() });
+        if entry.owner != index {
+            self.remove_if_unused(entry.owner, &self.at(entry.owner), freed);
         }
         true
     }
 
-    pub(crate) fn set_holders(&mut self, index: LogIndex, holders: &Holders) {
+    pub(crate) fn set_holders(&mut self, index: LogIndex, holders: &HolderList) {
         let mut number = self.holders.hold(holders, 0);
         self.change(index, |row| std::mem::swap(&mut row[HOLDERS], &mut number));
         self.holders.release(number);
@@ -347,24 +351,24 @@ impl Images {
     pub(crate) fn erase(&mut self, index: LogIndex) {
         self.change(index, |row| {
             row[OWNER] = 0;
-            row[MARKS] |= 1;
+            row[FLAGS] |= 1;
         });
-        self.set_holders(index, &Holders::default());
-        self.note_erasing(index);
+        self.set_holders(index, &HolderList::default());
+        self.update_erasing(index);
     }
 
     /// Marks a result that is about to be erased alone: see `Image::is_withdrawn`.
     pub(crate) fn mark_withdrawn(&mut self, index: LogIndex) {
         let mut row = self.table.get([index.0]).expect("the caller looked at it");
-        self.link(&row, false);
-        row[MARKS] = (row[INPUT] << 1) | (row[MARKS] & 1);
+        self.update_relations(&row, false);
+        row[FLAGS] = (row[INPUT] << 1) | (row[FLAGS] & 1);
         self.table.insert(row);
-        self.link(&row, true);
+        self.update_relations(&row, true);
     }
 
     /// A copy for a snapshot. The `take_` methods empty it.
-    pub(crate) fn freeze(&mut self) -> Images {
-        self.table.note_stored();
+    pub(crate) fn freeze(&mut self) -> ImageTable {
+        self.table.mark_stored();
         self.descriptions.close_page();
         self.clone()
     }
@@ -373,11 +377,11 @@ impl Images {
         self.parties.take_first()
     }
 
-    pub(crate) fn take_holders(&mut self) -> Option<(u64, Holders)> {
+    pub(crate) fn take_holders(&mut self) -> Option<(u64, HolderList)> {
         self.holders.take_first()
     }
 
-    pub(crate) fn take_page(&mut self) -> Option<Arc<Page<COLUMNS>>> {
+    pub(crate) fn take_page(&mut self) -> Option<Arc<PackedPage<COLUMNS>>> {
         self.table.take_page()
     }
 
@@ -385,7 +389,7 @@ impl Images {
         self.parties.restore(number, parties)
     }
 
-    pub(crate) fn restore_holders(&mut self, number: u64, holders: Holders) -> Option<()> {
+    pub(crate) fn restore_holders(&mut self, number: u64, holders: HolderList) -> Option<()> {
         self.holders.restore(number, holders)
     }
 
@@ -403,34 +407,34 @@ impl Images {
         let has_holders = self.holders.hold_number(row[HOLDERS])?.all().next().is_some();
         let (_, receivers) = self.parties.hold_number(row[PARTIES])?;
         let has_owner = || self.table.get([row[RECORD] - row[OWNER]]).is_some_and(|owner| owner[OWNER] == 0);
-        let is_sane = (row[INBOX] == 0) != receivers.is_empty()
+        let is_valid = (row[INBOX] == 0) != receivers.is_empty()
             && (1..=IMAGE_BYTES_MAX).contains(&row[LENGTH])
-            && row[LEFT].saturating_add(row[KEPT]) <= READY_INBOXES_MAX as u64
+            && row[WAITING_COUNT].saturating_add(row[RETAINED_COUNT]) <= READY_INBOXES_MAX as u64
             && [DESCRIBED, OWNER, INPUT].iter().all(|&column| row[column] < row[RECORD])
             && row::ancestor_distance(row) < row[RECORD]
             && (row[OWNER] == 0 || !has_holders && has_owner());
-        if !is_sane {
+        if !is_valid {
             return None;
         }
-        self.count(row, true);
-        self.link(row, true);
+        self.update_counts(row, true);
+        self.update_relations(row, true);
         Some(LogIndex(row[RECORD] - row[DESCRIBED]))
     }
 
-    fn insert_row(&mut self, index: LogIndex, image: &Image) {
+    fn insert_row(&mut self, index: LogIndex, image: &ImageEntry) {
         let several = match &image.receivers {
-            Receivers::One(_) => Arc::default(),
-            Receivers::Many(inboxes) => inboxes.clone(),
+            ReceiverInboxes::One(_) => Arc::default(),
+            ReceiverInboxes::Many(inboxes) => inboxes.clone(),
         };
         let parties = self.parties.hold(&(image.sender.clone(), several), index.0);
         let row = row::encode(index, image, parties, self.holders.hold(&image.holders, 0));
         self.table.insert(row);
-        self.count(&row, true);
-        self.link(&row, true);
+        self.update_counts(&row, true);
+        self.update_relations(&row, true);
     }
 
     /// Changes the counts or marks of a row.
-    fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut ImageRow)) -> Image {
+    fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut ImageRow)) -> ImageEntry {
         let old = self.table.get([index.0]).expect("the caller looked at it");
         let mut new = old;
         change(&mut new);
@@ -439,18 +443,18 @@ impl Images {
         if self.is_lost(&old) != self.is_lost(&new) {
             forwards.extend(self.forwards_of(index).filter_map(|forward| self.table.get([forward.0])));
         }
-        forwards.iter().chain([&old]).for_each(|row| self.count(row, false));
+        forwards.iter().chain([&old]).for_each(|row| self.update_counts(row, false));
         self.table.insert(new);
-        forwards.iter().chain([&new]).for_each(|row| self.count(row, true));
+        forwards.iter().chain([&new]).for_each(|row| self.update_counts(row, true));
         if old[OWNER] != new[OWNER] {
-            self.link(&old, false);
-            self.link(&new, true);
+            self.update_relations(&old, false);
+            self.update_relations(&new, true);
         }
         self.decode(new)
     }
 
-    fn is_used(&self, index: LogIndex, ready: &Image) -> bool {
-        ready.left + ready.kept > 0 || self.forwards_of(index).next().is_some()
+    fn is_used(&self, index: LogIndex, entry: &ImageEntry) -> bool {
+        entry.waiting_count + entry.retained_count > 0 || self.forwards_of(index).next().is_some()
     }
 
     fn owner_row(&self, row: ImageRow) -> ImageRow {
@@ -462,31 +466,32 @@ impl Images {
     }
 
     fn is_lost(&self, owner: &ImageRow) -> bool {
-        !row::is_erased(owner) && self.holders.get(owner[HOLDERS]).whole.is_empty()
+        !row::is_erased(owner) && self.holders.get(owner[HOLDERS]).complete.is_empty()
     }
 
-    fn count(&mut self, row: &ImageRow, is_added: bool) {
+    fn update_counts(&mut self, row: &ImageRow, is_added: bool) {
         let is_lost = self.is_lost(&self.owner_row(*row));
         if is_lost && row[OWNER] == 0 && row[DESCRIBED] == 0 {
             let image = ImageId { session: SessionId(row[SESSION]), sequence: Sequence(row[SEQUENCE]) };
             let pair = (image, LogIndex(row[RECORD]));
             _ = if is_added { self.lost.insert(pair) } else { self.lost.remove(&pair) };
         }
-        let waits = row[LEFT] > 0;
+        let waits = row[WAITING_COUNT] > 0;
         let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
         let held = self.bytes_by_holders.entry(row[HOLDERS]).or_default();
         *held = if is_added { *held + bytes } else { *held - bytes };
         if *held == 0 {
             self.bytes_by_holders.remove(&row[HOLDERS]);
         }
-        let counts = [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[KEPT] > 0).into()];
+        let counts =
+            [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[RETAINED_COUNT] > 0).into()];
         for (sum, count) in self.counts.iter_mut().zip(counts) {
             *sum = if is_added { *sum + count } else { *sum - count };
         }
     }
 
     /// Keeps the pairs.
-    fn link(&mut self, row: &ImageRow, is_added: bool) {
+    fn update_relations(&mut self, row: &ImageRow, is_added: bool) {
         let borrowed = if row[DESCRIBED] == row[OWNER] { 0 } else { row[DESCRIBED] };
         for (pairs, distance) in [
             (&mut self.borrowed, borrowed),
@@ -500,19 +505,19 @@ impl Images {
             }
         }
         if row[OWNER] != 0 && row::is_erased(&self.owner_row(*row)) {
-            self.note_erasing(LogIndex(row[RECORD] - row[OWNER]));
+            self.update_erasing(LogIndex(row[RECORD] - row[OWNER]));
         }
     }
 
-    fn note_erasing(&mut self, owner: LogIndex) {
+    fn update_erasing(&mut self, owner: LogIndex) {
         let has_forwards = self.forwards_of(owner).next().is_some();
         _ = if has_forwards { self.erasing.insert(owner) } else { self.erasing.remove(&owner) };
     }
 }
 
 fn described(
-    table: &Table<1, COLUMNS>,
-    borrowed: &Table<2, 2>,
+    table: &PackedTable<1, COLUMNS>,
+    borrowed: &PackedTable<2, 2>,
     first: LogIndex,
     last: LogIndex,
 ) -> impl Iterator<Item = LogIndex> {

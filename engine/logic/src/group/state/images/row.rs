@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId, InboxId, LogIndex, Sequence, SessionId};
 
-use crate::group::state::shared::Holders;
+use crate::group::state::shared::HolderList;
 
 pub(crate) const COLUMNS: usize = 17;
 pub(crate) type ImageRow = [u64; COLUMNS];
@@ -17,11 +17,11 @@ pub(crate) const LENGTH: usize = 3;
 pub(crate) const PARTIES: usize = 5;
 pub(super) const INBOX: usize = 6;
 pub(super) const HOLDERS: usize = 7;
-pub(crate) const LEFT: usize = 8;
+pub(crate) const WAITING_COUNT: usize = 8;
 pub(crate) const ACCEPTED: usize = 9;
 /// By how much the record with the image's description is earlier.
 pub(super) const DESCRIBED: usize = 11;
-pub(crate) const KEPT: usize = 12;
+pub(crate) const RETAINED_COUNT: usize = 12;
 /// By how much the record of its owner is earlier.
 pub(super) const OWNER: usize = 13;
 /// The same for its input; 0 if it is no result.
@@ -29,14 +29,14 @@ pub(super) const INPUT: usize = 14;
 /// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
 pub(crate) const MODIFIED: usize = 15;
 /// Its lowest bit says that the image is erased. The others say by how much its ancestor is earlier; 0 if it has none.
-pub(super) const MARKS: usize = 16;
+pub(super) const FLAGS: usize = 16;
 
 pub(super) fn is_erased(row: &ImageRow) -> bool {
-    row[MARKS] & 1 != 0
+    row[FLAGS] & 1 != 0
 }
 
 pub(super) fn ancestor_distance(row: &ImageRow) -> u64 {
-    row[MARKS] >> 1
+    row[FLAGS] >> 1
 }
 
 /// The sender of an image, and its receivers if it has several.
@@ -44,17 +44,17 @@ pub(crate) type Parties = (Arc<str>, Arc<[InboxId]>);
 
 /// An image that waits, is retained, or has the bytes of a forward.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Image {
-    pub image: ImageId,
+pub(crate) struct ImageEntry {
+    pub id: ImageId,
     pub fingerprint: Fingerprint,
     pub sender: Arc<str>,
     pub described: LogIndex, // the record with its description: its own, its owner's, or that of the damaged image that it tells of
-    pub holders: Arc<Holders>,
-    pub receivers: Receivers,       // those that the record names
-    pub left: u32,                  // of them, those that have not acknowledged
+    pub holders: Arc<HolderList>,
+    pub receivers: ReceiverInboxes, // those that the record names
+    pub waiting_count: u32,         // of them, those that have not acknowledged
     pub accepted_s: u32,            // by the leader's wall clock
     pub log_ms: u64,                // the same by log time; 0 without `ApplyRule::AcceptanceTimes`
-    pub kept: u32,                  // the receivers that retain it
+    pub retained_count: u32,        // the receivers that retain it
     pub owner: LogIndex,            // the row with its holders: its own, unless it is a forward
     pub input: Option<LogIndex>,    // whose result or output it is
     pub ancestor: Option<LogIndex>, // the first image of its family, unless that is its input or its owner
@@ -62,7 +62,7 @@ pub(crate) struct Image {
     pub is_erased: bool,
 }
 
-impl Image {
+impl ImageEntry {
     /// Whether an undo has erased this result, and not the bytes that it shared. No other row has its input as
     /// ancestor.
     pub fn is_withdrawn(&self) -> bool {
@@ -72,49 +72,49 @@ impl Image {
 
 /// A single receiver needs no allocation.
 #[derive(Clone, Debug)]
-pub(crate) enum Receivers {
+pub(crate) enum ReceiverInboxes {
     One(InboxId),
     Many(Arc<[InboxId]>),
 }
 
-impl Default for Receivers {
-    fn default() -> Receivers {
-        Receivers::Many(Arc::default())
+impl Default for ReceiverInboxes {
+    fn default() -> ReceiverInboxes {
+        ReceiverInboxes::Many(Arc::default())
     }
 }
 
-impl Receivers {
-    pub fn new(inboxes: &[InboxId]) -> Receivers {
+impl ReceiverInboxes {
+    pub fn new(inboxes: &[InboxId]) -> ReceiverInboxes {
         match inboxes {
-            &[inbox] => Receivers::One(inbox),
-            inboxes => Receivers::Many(inboxes.into()),
+            &[inbox] => ReceiverInboxes::One(inbox),
+            inboxes => ReceiverInboxes::Many(inboxes.into()),
         }
     }
 
     pub fn as_slice(&self) -> &[InboxId] {
         match self {
-            Receivers::One(inbox) => std::slice::from_ref(inbox),
-            Receivers::Many(inboxes) => inboxes,
+            ReceiverInboxes::One(inbox) => std::slice::from_ref(inbox),
+            ReceiverInboxes::Many(inboxes) => inboxes,
         }
     }
 }
 
 /// `parties` and `holders` are the numbers of those.
-pub(super) fn encode(index: LogIndex, image: &Image, parties: u64, holders: u64) -> ImageRow {
+pub(super) fn encode(index: LogIndex, image: &ImageEntry, parties: u64, holders: u64) -> ImageRow {
     [
         index.0,
-        image.image.session.0,
-        image.image.sequence.0,
+        image.id.session.0,
+        image.id.sequence.0,
         image.fingerprint.length,
         image.fingerprint.checksum,
         parties,
-        if let Receivers::One(inbox) = image.receivers { inbox.0 } else { 0 },
+        if let ReceiverInboxes::One(inbox) = image.receivers { inbox.0 } else { 0 },
         holders,
-        image.left.into(),
+        image.waiting_count.into(),
         image.accepted_s.into(),
         image.log_ms,
         index.0 - image.described.0,
-        image.kept.into(),
+        image.retained_count.into(),
         index.0 - image.owner.0,
         image.input.map_or(0, |input| index.0 - input.0),
         image.modified,
@@ -123,19 +123,23 @@ pub(super) fn encode(index: LogIndex, image: &Image, parties: u64, holders: u64)
 }
 
 /// A row, given what its numbers stand for.
-pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Holders>) -> Image {
+pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<HolderList>) -> ImageEntry {
     let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
-    Image {
-        image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
+    ImageEntry {
+        id: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
         fingerprint: Fingerprint { length, checksum },
         sender: sender.clone(),
         described: LogIndex(index.saturating_sub(described)),
         holders,
-        receivers: if inbox == 0 { Receivers::Many(several.clone()) } else { Receivers::One(InboxId(inbox)) },
-        left: left as u32,
+        receivers: if inbox == 0 {
+            ReceiverInboxes::Many(several.clone())
+        } else {
+            ReceiverInboxes::One(InboxId(inbox))
+        },
+        waiting_count: left as u32,
         accepted_s: accepted_s as u32,
         log_ms,
-        kept: row[KEPT] as u32,
+        retained_count: row[RETAINED_COUNT] as u32,
         owner: LogIndex(index.saturating_sub(row[OWNER])),
         input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
         modified: row[MODIFIED],

@@ -6,21 +6,21 @@
 //!         10  n   `Description::pack`
 //! ```
 
-use proto::description::{Description, Packed};
+use proto::description::{Description, PackedDescription};
 use proto::ids::LogIndex;
 
 const HEADER_BYTES: usize = 10;
 
 /// One page of packed descriptions, sorted by record.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Texts {
+pub(crate) struct PackedDescriptions {
     bytes: Vec<u8>,
     starts: Vec<u32>,
 }
 
-impl Texts {
-    pub fn decode(bytes: &[u8]) -> Option<Texts> {
-        let mut texts = Texts { bytes: bytes.to_vec(), starts: Vec::new() };
+impl PackedDescriptions {
+    pub fn decode(bytes: &[u8]) -> Option<PackedDescriptions> {
+        let mut texts = PackedDescriptions { bytes: bytes.to_vec(), starts: Vec::new() };
         let mut start = 0;
         let mut last = LogIndex(0);
         while start < bytes.len() {
@@ -55,9 +55,9 @@ impl Texts {
         Description::unpack(self.packed(record)?.0)
     }
 
-    pub fn packed(&self, record: LogIndex) -> Option<Packed<'_>> {
+    pub fn packed(&self, record: LogIndex) -> Option<PackedDescription<'_>> {
         let at = self.starts.binary_search_by_key(&record, |start| self.entry(*start).0).ok()?;
-        Some(Packed(&self.entry(self.starts[at]).1[HEADER_BYTES..]))
+        Some(PackedDescription(&self.entry(self.starts[at]).1[HEADER_BYTES..]))
     }
 
     pub fn all(&self) -> impl Iterator<Item = (LogIndex, Description)> {
@@ -66,10 +66,10 @@ impl Texts {
     }
 
     /// A page with only these records.
-    pub fn only(&self, records: impl Iterator<Item = LogIndex>) -> Texts {
+    pub fn filtered(&self, records: impl Iterator<Item = LogIndex>) -> PackedDescriptions {
         let mut records: Vec<LogIndex> = records.collect();
         records.sort_unstable();
-        let mut kept = Texts::default();
+        let mut kept = PackedDescriptions::default();
         for (record, entry) in self.starts.iter().map(|start| self.entry(*start)) {
             if records.binary_search(&record).is_ok() {
                 kept.starts.push(kept.bytes.len() as u32);

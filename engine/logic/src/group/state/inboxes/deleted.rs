@@ -10,7 +10,7 @@ use crate::seam::limits::DELETED_KNOWN_MAX;
 
 /// A bounded set of images, which knows what it may have forgotten.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Deleted {
+pub(super) struct RecentDeletions {
     images: BTreeSet<(LogIndex, InboxId)>,
     order: VecDeque<(LogIndex, InboxId)>,
     /// No image with a later record was deleted.
@@ -19,7 +19,7 @@ pub(super) struct Deleted {
     forgotten: LogIndex,
 }
 
-impl Deleted {
+impl RecentDeletions {
     pub fn insert(&mut self, inbox: InboxId, record: LogIndex) {
         self.images.insert((record, inbox));
         self.order.push_back((record, inbox));
@@ -33,8 +33,8 @@ impl Deleted {
     }
 
     /// What is left after a snapshot.
-    pub fn resume(highest: LogIndex) -> Deleted {
-        Deleted { highest, forgotten: highest, ..Deleted::default() }
+    pub fn restore(highest: LogIndex) -> RecentDeletions {
+        RecentDeletions { highest, forgotten: highest, ..RecentDeletions::default() }
     }
 
     pub fn highest(&self) -> LogIndex {
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn deletion_beyond_the_bound_puts_only_the_forgotten_records_in_doubt() {
-        let mut deleted = Deleted::default();
+        let mut deleted = RecentDeletions::default();
         for record in 10..=10 + DELETED_KNOWN_MAX as u64 {
             assert!(!deleted.may_have_forgotten(LogIndex(10)));
             deleted.insert(InboxId(1), LogIndex(record));

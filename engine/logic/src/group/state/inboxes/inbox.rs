@@ -6,13 +6,13 @@ use proto::history::Retention;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 use proto::rules::Rules;
-use proto::snapshot::{ExtraItem, InboxItem};
+use proto::snapshot::{InboxExtras, InboxItem};
 
 use crate::group::state::shared::Amount;
 
 /// Only `Inboxes` changes one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Inbox {
+pub(crate) struct StoredInbox {
     pub name: Arc<str>,
     pub acked: InboxSeq,        // everything up to here is acknowledged; in a pool, not fresh
     pub acked_record: LogIndex, // the `Ready` record of the last acknowledged image; 0 if none
@@ -20,10 +20,10 @@ pub(crate) struct Inbox {
     pub images: u64,            // that wait
     pub bytes: u64,             // of those
     pub seal: Option<Box<str>>, // the public key for which its images are sealed
-    pub extra: Option<Box<ExtraItem>>,
+    pub extra: Option<Box<InboxExtras>>,
 }
 
-impl Inbox {
+impl StoredInbox {
     /// Whether images wait in it. Those for a client of another cluster wait in an outbox.
     pub fn is_queue(&self) -> bool {
         !is_remote(&self.name)
@@ -64,19 +64,19 @@ impl Inbox {
             ("inbox-images-max", images, cluster_max.images),
             ("inbox-bytes-max", bytes, cluster_max.bytes),
         ];
-        limits.into_iter().find(|(_, found, most)| found > most).map(|(flag, _, most)| (flag, most))
+        limits.into_iter().find(|(_, found, limit)| found > limit).map(|(flag, _, limit)| (flag, limit))
     }
 
     pub(super) fn into_item(self, inbox: InboxId) -> InboxItem {
-        let Inbox { name, acked, acked_record, last, images: _, bytes, seal, extra } = self;
+        let StoredInbox { name, acked, acked_record, last, images: _, bytes, seal, extra } = self;
         let seal = seal.map(String::from).unwrap_or_default();
         InboxItem { inbox, name, acked, acked_record, seal, extra: extra.map(|extra| *extra), last, bytes }
     }
 
     /// Its images are still to come.
-    pub(super) fn from_item(item: InboxItem) -> Inbox {
+    pub(super) fn from_item(item: InboxItem) -> StoredInbox {
         let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes } = item;
         let seal = (!seal.is_empty()).then(|| seal.into());
-        Inbox { name, acked, acked_record, last, images: 0, bytes, seal, extra: extra.map(Box::new) }
+        StoredInbox { name, acked, acked_record, last, images: 0, bytes, seal, extra: extra.map(Box::new) }
     }
 }

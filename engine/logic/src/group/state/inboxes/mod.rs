@@ -17,23 +17,23 @@ use std::sync::Arc;
 
 use proto::history::Retention;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::postponing::Postponed;
+use proto::postponing::PostponedChange;
 use proto::rules::Rules;
-use proto::snapshot::{ExtraItem, InboxItem};
+use proto::snapshot::{InboxExtras, InboxItem};
 
-use self::deleted::Deleted;
-pub(crate) use self::inbox::Inbox;
+use self::deleted::RecentDeletions;
+pub(crate) use self::inbox::StoredInbox;
 use super::shared::{CowMap, Place, id_at};
 use crate::seam::mutant::Mutant;
-use crate::seam::table::Table;
+use crate::seam::table::PackedTable;
 
 /// Each inbox counts the images and bytes of its places. Records ascend with their places.
 #[derive(Clone, Debug, Default)]
-pub struct Inboxes {
-    all: CowMap<InboxId, Inbox>,
-    places: Table<2, 3>, // inbox, place, record
-    postponed_for_all: Option<Postponed>,
-    deleted: Deleted,
+pub struct InboxTable {
+    all: CowMap<InboxId, StoredInbox>,
+    places: PackedTable<2, 3>, // inbox, place, record
+    postponed_for_all: Option<PostponedChange>,
+    deleted: RecentDeletions,
     // Indexes.
     names: BTreeMap<Arc<str>, InboxId>,
     pools: Arc<BTreeSet<Arc<str>>>,
@@ -45,14 +45,14 @@ pub struct Inboxes {
 
 /// Why an image goes without being received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Deletion {
+pub(crate) enum DeletionReason {
     Expired,
     Dropped,
     /// By an undo. Nothing is lost, so it is not counted.
     Withdrawn,
 }
 
-impl Inboxes {
+impl InboxTable {
     /// The inbox of a client, and the last place that it acknowledged.
     pub fn inbox_of(&self, name: &str) -> Option<(InboxId, InboxSeq)> {
         let inbox = self.id_of(name)?;
@@ -85,7 +85,7 @@ impl Inboxes {
     }
 
     /// Whether any of these acknowledgements would change anything.
-    pub fn acks_are_news(&self, upto: &[(InboxId, InboxSeq)]) -> bool {
+    pub fn acks_advance(&self, upto: &[(InboxId, InboxSeq)]) -> bool {
         upto.iter().any(|&(inbox, seq)| self.acked_of(inbox).is_some_and(|acked| seq > acked))
     }
 
@@ -101,7 +101,7 @@ impl Inboxes {
 
     /// The rules of an inbox; none if there is no such inbox.
     pub fn rules_of(&self, inbox: InboxId) -> Rules {
-        self.get(inbox).map_or_else(Rules::default, Inbox::rules)
+        self.get(inbox).map_or_else(Rules::default, StoredInbox::rules)
     }
 
     /// What an inbox was told to retain; `None` if it has the cluster's default.
@@ -111,7 +111,7 @@ impl Inboxes {
 
     /// Whether this inbox is a pool.
     pub fn is_pool(&self, inbox: InboxId) -> bool {
-        self.get(inbox).is_some_and(Inbox::is_pool)
+        self.get(inbox).is_some_and(StoredInbox::is_pool)
     }
 
     /// The names of all pools.
@@ -147,16 +147,16 @@ impl Inboxes {
         self.names.get(name).copied()
     }
 
-    pub(crate) fn get(&self, id: InboxId) -> Option<&Inbox> {
+    pub(crate) fn get(&self, id: InboxId) -> Option<&StoredInbox> {
         self.all.get(&id)
     }
 
     /// One that exists.
-    pub(crate) fn at(&self, id: InboxId) -> &Inbox {
+    pub(crate) fn at(&self, id: InboxId) -> &StoredInbox {
         &self.all[&id]
     }
 
-    pub(crate) fn from(&self, first: InboxId) -> impl DoubleEndedIterator<Item = (InboxId, &Inbox)> {
+    pub(crate) fn from(&self, first: InboxId) -> impl DoubleEndedIterator<Item = (InboxId, &StoredInbox)> {
         self.all.range(first..).map(|(&id, inbox)| (id, inbox))
     }
 
@@ -171,7 +171,7 @@ impl Inboxes {
         all.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
-    pub(crate) fn places(&self) -> &Table<2, 3> {
+    pub(crate) fn places(&self) -> &PackedTable<2, 3> {
         &self.places
     }
 
@@ -194,7 +194,7 @@ impl Inboxes {
         let seal = (!seal.is_empty()).then(|| seal.into());
         if let Some(id) = self.id_of(name) {
             if seal.is_some() {
-                self.inbox_to_change(id).seal = seal;
+                self.inbox_mut(id).seal = seal;
                 self.index_seal(id);
             }
             return id;
@@ -202,7 +202,7 @@ impl Inboxes {
         let id = InboxId(id_at(index, Mutant::InboxIdTwice));
         let name: Arc<str> = name.into();
         self.names.insert(name.clone(), id);
-        self.all.insert(id, Inbox { name, seal, ..Inbox::default() });
+        self.all.insert(id, StoredInbox { name, seal, ..StoredInbox::default() });
         self.index_seal(id);
         id
     }
@@ -224,7 +224,7 @@ impl Inboxes {
 
     /// A pool stays one, whatever `is_pool` says.
     pub(crate) fn configure(&mut self, id: InboxId, is_pool: bool, change: Rules, log_ms: u64) {
-        let extra = self.extra_to_change(id, log_ms);
+        let extra = self.extra_mut(id, log_ms);
         extra.is_pool |= is_pool;
         extra.rules = extra.rules.changed_by(change);
         self.correct_postponed(id, change);
@@ -232,12 +232,12 @@ impl Inboxes {
     }
 
     pub(crate) fn set_retention(&mut self, id: InboxId, retention: Option<Retention>, log_ms: u64) {
-        self.extra_to_change(id, log_ms).retention = retention;
+        self.extra_mut(id, log_ms).retention = retention;
     }
 
     /// Gives an image the next place of an inbox.
     pub(crate) fn push(&mut self, id: InboxId, record: LogIndex, length: u64) {
-        let inbox = self.inbox_to_change(id);
+        let inbox = self.inbox_mut(id);
         inbox.last.0 += 1;
         let place = inbox.last;
         self.insert((id, place), record, length);
@@ -245,7 +245,7 @@ impl Inboxes {
 
     /// Puts an image at a place that was given before.
     pub(crate) fn insert(&mut self, (id, place): Place, record: LogIndex, length: u64) {
-        let inbox = self.inbox_to_change(id);
+        let inbox = self.inbox_mut(id);
         inbox.images += 1;
         inbox.bytes += length;
         self.places.insert([id.0, place.0, record.0]);
@@ -254,7 +254,7 @@ impl Inboxes {
     /// The first image of an inbox's queue leaves that, and keeps its place. Returns its record.
     pub(crate) fn dequeue(&mut self, place: Place) -> LogIndex {
         let record = self.record_at(place).expect("the caller found an image");
-        let inbox = self.inbox_to_change(place.0);
+        let inbox = self.inbox_mut(place.0);
         inbox.acked = place.1;
         inbox.acked_record = record;
         record
@@ -263,29 +263,29 @@ impl Inboxes {
     /// Empties a place. `release` gets its record, and returns the image's length.
     pub(crate) fn remove(&mut self, (id, place): Place, release: impl FnOnce(LogIndex) -> u64) {
         let [.., record] = self.places.remove([id.0, place.0]).expect("the caller found an image");
-        let inbox = self.inbox_to_change(id);
+        let inbox = self.inbox_mut(id);
         inbox.images -= 1;
         inbox.bytes -= release(LogIndex(record));
     }
 
     /// Counts and remembers an image that is not received.
-    pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: Deletion, log_ms: u64) {
-        let extra = self.extra_to_change(id, log_ms);
-        extra.expired += u64::from(why == Deletion::Expired);
-        extra.dropped += u64::from(why == Deletion::Dropped);
+    pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: DeletionReason, log_ms: u64) {
+        let extra = self.extra_mut(id, log_ms);
+        extra.expired += u64::from(why == DeletionReason::Expired);
+        extra.dropped += u64::from(why == DeletionReason::Dropped);
         self.remember_deleted(id, record);
     }
 
     /// An image that waits was erased.
     pub(crate) fn add_erased(&mut self, id: InboxId, length: u64, log_ms: u64) {
-        let extra = self.extra_to_change(id, log_ms);
+        let extra = self.extra_mut(id, log_ms);
         extra.erased_images += 1;
         extra.erased_bytes += length;
     }
 
     /// Such an image leaves. One that an earlier version erased was not counted.
     pub(crate) fn remove_erased(&mut self, id: InboxId, length: u64) {
-        if let Some(extra) = &mut self.inbox_to_change(id).extra {
+        if let Some(extra) = &mut self.inbox_mut(id).extra {
             extra.erased_images = extra.erased_images.saturating_sub(1);
             extra.erased_bytes = if extra.erased_images == 0 { 0 } else { extra.erased_bytes.saturating_sub(length) };
         }
@@ -306,7 +306,7 @@ impl Inboxes {
     }
 
     pub(crate) fn restore_deleted(&mut self, highest: LogIndex) {
-        self.deleted = Deleted::resume(highest);
+        self.deleted = RecentDeletions::restore(highest);
     }
 
     pub(crate) fn remember_deleted(&mut self, id: InboxId, record: LogIndex) {
@@ -315,15 +315,15 @@ impl Inboxes {
 
     /// Only a mutant acknowledges places that were never given.
     pub(crate) fn skip_to(&mut self, id: InboxId, place: InboxSeq) {
-        let inbox = self.inbox_to_change(id);
+        let inbox = self.inbox_mut(id);
         inbox.acked = inbox.acked.max(place);
         inbox.last = inbox.last.max(place);
     }
 
     /// Freezes the inboxes for `take_frozen`, and returns their places.
-    pub(crate) fn freeze(&mut self) -> Table<2, 3> {
+    pub(crate) fn freeze(&mut self) -> PackedTable<2, 3> {
         self.all.freeze();
-        self.places.note_stored();
+        self.places.mark_stored();
         self.places.clone()
     }
 
@@ -347,18 +347,18 @@ impl Inboxes {
         let id = item.inbox;
         let postponed = item.extra.as_mut().and_then(|extra| extra.postponed.take());
         self.names.insert(item.name.clone(), id).is_none().then_some(())?;
-        self.all.insert(id, Inbox::from_item(item));
+        self.all.insert(id, StoredInbox::from_item(item));
         self.index_rules(id);
         self.index_seal(id);
         self.set_postponed(id, postponed);
         Some(())
     }
 
-    /// Checks and adds a page of places. `is_out` tells those that may lie before the queue. Returns stamp and rows.
+    /// Checks and adds a page of places. `is_dispatched` tells those that may lie before the queue. Returns stamp and rows.
     pub(crate) fn restore_page(
         &mut self,
         bytes: &[u8],
-        is_out: impl Fn(Place) -> bool,
+        is_dispatched: impl Fn(Place) -> bool,
     ) -> Option<(u64, Vec<[u64; 3]>)> {
         let (stamp, rows) = self.places.push_page(bytes)?;
         for rows in rows.chunk_by(|one, next| one[0] == next[0]) {
@@ -366,23 +366,25 @@ impl Inboxes {
             let inbox = self.all.get_mut(id)?;
             inbox.images += rows.len() as u64;
             let mut places = rows.iter().map(|row| InboxSeq(row[1]));
-            places.all(|place| place <= inbox.last && (place > inbox.acked || is_out((id, place)))).then_some(())?;
+            places
+                .all(|place| place <= inbox.last && (place > inbox.acked || is_dispatched((id, place))))
+                .then_some(())?;
         }
         Some((stamp, rows))
     }
 
     /// What a snapshot would restore.
     #[cfg(test)]
-    pub(crate) fn without_deleted(&self) -> Inboxes {
-        Inboxes { deleted: Deleted::default(), ..self.clone() }
+    pub(crate) fn without_deleted(&self) -> InboxTable {
+        InboxTable { deleted: RecentDeletions::default(), ..self.clone() }
     }
 
-    fn inbox_to_change(&mut self, id: InboxId) -> &mut Inbox {
+    fn inbox_mut(&mut self, id: InboxId) -> &mut StoredInbox {
         self.all.get_mut(id).expect("the caller found it")
     }
 
-    fn extra_to_change(&mut self, id: InboxId, since_ms: u64) -> &mut ExtraItem {
-        self.inbox_to_change(id).extra.get_or_insert_with(|| Box::new(ExtraItem { since_ms, ..ExtraItem::default() }))
+    fn extra_mut(&mut self, id: InboxId, since_ms: u64) -> &mut InboxExtras {
+        self.inbox_mut(id).extra.get_or_insert_with(|| Box::new(InboxExtras { since_ms, ..InboxExtras::default() }))
     }
 
     fn index_seal(&mut self, id: InboxId) {

@@ -5,13 +5,13 @@
 
 use proto::grants::Grant;
 use proto::ids::InboxId;
-use proto::postponing::{ALL_INBOXES, POSTPONED_PAGE, Postponed, PostponedPage, Postponement};
+use proto::postponing::{ALL_INBOXES, POSTPONED_PAGE, PostponedChange, PostponedPage, Postponement};
 use proto::rules::Rules;
 
-use super::Inboxes;
+use super::InboxTable;
 use crate::seam::mutant::Mutant;
 
-impl Inboxes {
+impl InboxTable {
     /// When the next postponed change begins, by log time.
     pub fn first_postponed_ms(&self) -> Option<u64> {
         self.postponed_times.first().map(|&(due_ms, _)| due_ms)
@@ -27,7 +27,7 @@ impl Inboxes {
         PostponedPage { now_ms, changes, next: inboxes.next().unwrap_or_default() }
     }
 
-    pub(crate) fn postponed_of(&self, inbox: InboxId) -> Option<Postponed> {
+    pub(crate) fn postponed_of(&self, inbox: InboxId) -> Option<PostponedChange> {
         match inbox {
             ALL_INBOXES => self.postponed_for_all,
             _ => self.all.get(&inbox)?.extra.as_ref()?.postponed,
@@ -48,9 +48,9 @@ impl Inboxes {
         // What was postponed before keeps all of its time.
         let due_ms = self.postponed_of(inbox).map_or(due_ms, |former| former.due_ms.max(due_ms));
         if inbox != ALL_INBOXES {
-            self.extra_to_change(inbox, log_ms);
+            self.extra_mut(inbox, log_ms);
         }
-        self.set_postponed(inbox, Some(Postponed { inbox, change, due_ms }));
+        self.set_postponed(inbox, Some(PostponedChange { inbox, change, due_ms }));
     }
 
     /// Removes a change that is due, for the caller to make.
@@ -65,11 +65,11 @@ impl Inboxes {
     pub(crate) fn correct_postponed(&mut self, inbox: InboxId, change: Rules) {
         let Some(former) = self.postponed_of(inbox).filter(|_| !Mutant::CorrectionIgnored.is_planted()) else { return };
         let rest = former.change.limits_without(change);
-        self.set_postponed(inbox, (rest != Rules::default()).then_some(Postponed { change: rest, ..former }));
+        self.set_postponed(inbox, (rest != Rules::default()).then_some(PostponedChange { change: rest, ..former }));
     }
 
     /// An inbox that gets one must have its `extra`.
-    pub(crate) fn set_postponed(&mut self, inbox: InboxId, postponed: Option<Postponed>) {
+    pub(crate) fn set_postponed(&mut self, inbox: InboxId, postponed: Option<PostponedChange>) {
         let former = self.postponed_of(inbox);
         if former == postponed {
             return;
@@ -84,7 +84,7 @@ impl Inboxes {
         }
         match inbox {
             ALL_INBOXES => self.postponed_for_all = postponed,
-            _ => self.inbox_to_change(inbox).extra.as_mut().expect("the caller made it").postponed = postponed,
+            _ => self.inbox_mut(inbox).extra.as_mut().expect("the caller made it").postponed = postponed,
         }
     }
 }

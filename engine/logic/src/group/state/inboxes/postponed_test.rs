@@ -1,13 +1,13 @@
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
-use proto::members::Settings;
+use proto::members::ClusterSettings;
 use proto::pools::InboxAction;
-use proto::postponing::{GRACE_MS, Tally};
+use proto::postponing::{DeletionPreview, GRACE_MS};
 use proto::record::RecordBody;
 
 use super::*;
-use crate::group::state::{Outcome, PoolFeed as Feed, picture};
-use crate::seam::limits::SEARCH_LOOKS_MAX;
+use crate::group::state::{ApplyOutcome, PoolFeed as PoolFixture, debug_dump};
+use crate::seam::limits::SEARCH_IMAGES_MAX;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -23,8 +23,8 @@ fn dropping(rules: Rules) -> Rules {
     Rules { drops_oldest: Some(true), ..rules }
 }
 
-impl Feed {
-    fn postpone(&mut self, change: Rules) -> Outcome {
+impl PoolFixture {
+    fn postpone(&mut self, change: Rules) -> ApplyOutcome {
         self.apply(RecordBody::Postpone(Postponement {
             name: "a".into(),
             inbox: self.inbox,
@@ -52,7 +52,7 @@ impl Feed {
     }
 
     fn would_delete(&self, change: Rules) -> u64 {
-        let mut tally = Tally { is_unfinished: true, ..Tally::default() };
+        let mut tally = DeletionPreview { is_unfinished: true, ..DeletionPreview::default() };
         while tally.is_unfinished {
             tally = self.state.preview("a", change, tally).unwrap();
         }
@@ -62,7 +62,7 @@ impl Feed {
 
 #[test]
 fn former_limits_hold_until_the_delay_is_over_and_repeating_does_not_extend_it() {
-    let mut feed = Feed::of(false, Rules::default()).with(3);
+    let mut feed = PoolFixture::of(false, Rules::default()).with(3);
     feed.postpone(keep(30_000));
     assert_eq!(feed.left_after(GRACE_MS - 1), 3);
     feed.postpone(keep(30_000));
@@ -72,7 +72,7 @@ fn former_limits_hold_until_the_delay_is_over_and_repeating_does_not_extend_it()
 
 #[test]
 fn second_mistake_gets_a_delay_of_its_own() {
-    let mut feed = Feed::of(false, Rules::default()).with(3);
+    let mut feed = PoolFixture::of(false, Rules::default()).with(3);
     feed.postpone(keep(30_000));
     feed.tidy_after(GRACE_MS - 1);
     feed.postpone(keep(60_000));
@@ -82,7 +82,7 @@ fn second_mistake_gets_a_delay_of_its_own() {
 
 #[test]
 fn change_that_acts_at_once_corrects_only_the_limits_that_it_names() {
-    let mut feed = Feed::of(false, Rules::default()).with(3);
+    let mut feed = PoolFixture::of(false, Rules::default()).with(3);
     feed.postpone(dropping(at_most(2)).followed_by(keep(30_000)));
     feed.configure(Rules::default());
     feed.configure(keep(0));
@@ -92,9 +92,9 @@ fn change_that_acts_at_once_corrects_only_the_limits_that_it_names() {
 
 #[test]
 fn limit_of_the_cluster_is_postponed_and_corrected_in_the_same_way() {
-    let mut feed = Feed::of(false, dropping(Rules::default())).with(3);
+    let mut feed = PoolFixture::of(false, dropping(Rules::default())).with(3);
     feed.postpone_for_cluster(at_most(1));
-    feed.apply(RecordBody::Set(Settings { inbox_images_max: Some(10), ..Settings::default() }));
+    feed.apply(RecordBody::Set(ClusterSettings { inbox_images_max: Some(10), ..ClusterSettings::default() }));
     assert_eq!(feed.left_after(GRACE_MS), 3);
     feed.postpone_for_cluster(at_most(1));
     assert_eq!(feed.left_after(GRACE_MS - 1), 3);
@@ -103,26 +103,26 @@ fn limit_of_the_cluster_is_postponed_and_corrected_in_the_same_way() {
 
 #[test]
 fn postponed_change_ends_with_its_inbox() {
-    let mut feed = Feed::of(false, Rules::default());
+    let mut feed = PoolFixture::of(false, Rules::default());
     feed.postpone(keep(1000));
     feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(0), unregister: true });
     feed.configure(Rules::default());
-    assert!(matches!(feed.postpone(keep(1000)), Outcome::Inbox(Err((Refusal::UnknownReceiver, _)), _)));
+    assert!(matches!(feed.postpone(keep(1000)), ApplyOutcome::Inbox(Err((Refusal::UnknownReceiver, _)), _)));
     assert_eq!(feed.state.inboxes().first_postponed_ms(), None);
 }
 
 #[test]
 fn snapshot_has_the_postponed_changes_as_they_were_when_it_began() {
-    let mut feed = Feed::of(false, Rules::default()).with(3);
+    let mut feed = PoolFixture::of(false, Rules::default()).with(3);
     feed.postpone(keep(30_000));
     feed.postpone_for_cluster(at_most(7));
-    let before = picture(&feed.state);
-    assert_eq!(picture(&feed.snapshot(|feed| feed.tidy_after(GRACE_MS))), before);
+    let before = debug_dump(&feed.state);
+    assert_eq!(debug_dump(&feed.snapshot(|feed| feed.tidy_after(GRACE_MS))), before);
 }
 
 #[test]
 fn key_sees_only_the_postponed_changes_of_the_cluster_and_of_its_inboxes() {
-    let mut feed = Feed::of(false, Rules::default());
+    let mut feed = PoolFixture::of(false, Rules::default());
     feed.postpone(keep(30_000));
     feed.postpone_for_cluster(at_most(7));
     let seen = |name: &str| {
@@ -134,8 +134,8 @@ fn key_sees_only_the_postponed_changes_of_the_cluster_and_of_its_inboxes() {
 
 #[test]
 fn preview_counts_what_tighter_limits_would_delete() {
-    let old = SEARCH_LOOKS_MAX as u64 + 5;
-    let mut feed = Feed::of(false, Rules::default()).with(old as usize);
+    let old = SEARCH_IMAGES_MAX as u64 + 5;
+    let mut feed = PoolFixture::of(false, Rules::default()).with(old as usize);
     feed.tidy_after(DAY_MS);
     let mut feed = feed.with(3);
     assert_eq!(feed.would_delete(keep(2 * DAY_MS)), 0);

@@ -14,22 +14,22 @@ use std::sync::Arc;
 use proto::grants::{Grant, GrantPage, KeyId};
 use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
 use proto::reasons::Reason;
-use proto::terms::Terms;
+use proto::terms::KeyRestrictions;
 
-use super::shared::Outcome;
+use super::shared::ApplyOutcome;
 use crate::seam::mutant::grants_max;
-use crate::seam::view::{Grants, KeyTerms};
+use crate::seam::view::{GrantMap, KeyTerms};
 
 /// A key with terms has a grant. A clone shares both maps.
 #[derive(Clone, Debug, Default)]
-pub struct Keys {
-    grants: Arc<Grants>,
+pub struct KeyTable {
+    grants: Arc<GrantMap>,
     terms: Arc<KeyTerms>,
 }
 
-impl Keys {
+impl KeyTable {
     /// What each key allows. It is another map after each change.
-    pub fn grants(&self) -> &Arc<Grants> {
+    pub fn grants(&self) -> &Arc<GrantMap> {
         &self.grants
     }
 
@@ -56,7 +56,7 @@ impl Keys {
     }
 
     /// Whether another grant must go before this key can get one.
-    pub fn lacks_room_for(&self, key: KeyId) -> bool {
+    pub fn is_full_for(&self, key: KeyId) -> bool {
         self.grants.len() >= grants_max() && !self.grants.contains_key(&key)
     }
 
@@ -67,7 +67,7 @@ impl Keys {
     }
 
     /// Why the leader does not give a key this grant.
-    pub(crate) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
+    pub(crate) fn why_cannot_grant(&self, grant: &Grant) -> Option<String> {
         if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
             return Some(format!("{}, which cannot be undone: make a new one with `helio keys`", Reason::KeyRevoked));
         }
@@ -76,42 +76,42 @@ impl Keys {
                 "a restricted key cannot become an administrator's: make a new one with `helio keys`".to_owned(),
             );
         }
-        let is_full = self.lacks_room_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
+        let is_full = self.is_full_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
         is_full.then(|| format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
     }
 
     /// Applies `RecordBody::Grant`.
-    pub(crate) fn grant(&mut self, grant: &Grant, wall_ms: u64) -> Outcome {
-        if self.lacks_room_for(grant.key) {
-            return Outcome::Ignored;
+    pub(crate) fn grant(&mut self, grant: &Grant, wall_ms: u64) -> ApplyOutcome {
+        if self.is_full_for(grant.key) {
+            return ApplyOutcome::Ignored;
         }
         let former = Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
         if former.as_deref() != Some(grant) {
-            self.end_derived(grant.key, wall_ms);
+            self.revoke_derived(grant.key, wall_ms);
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Applies `RecordBody::Restrict`.
-    pub(crate) fn restrict(&mut self, grant: &Grant, wall_ms: u64) -> Outcome {
+    pub(crate) fn restrict(&mut self, grant: &Grant, wall_ms: u64) -> ApplyOutcome {
         let key = grant.key;
         let outcome = self.grant(grant, wall_ms);
         let former = self.terms.get(&key).copied().unwrap_or_default();
-        if outcome == Outcome::Changed && !former.is_restricted {
-            Arc::make_mut(&mut self.terms).insert(key, Terms { key, is_restricted: true, ..former });
-            self.end_derived(key, wall_ms);
+        if outcome == ApplyOutcome::Changed && !former.is_restricted {
+            Arc::make_mut(&mut self.terms).insert(key, KeyRestrictions { key, is_restricted: true, ..former });
+            self.revoke_derived(key, wall_ms);
         }
         outcome
     }
 
     /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
-    pub(crate) fn revoke(&mut self, key: KeyId, wall_ms: u64) -> Outcome {
+    pub(crate) fn revoke(&mut self, key: KeyId, wall_ms: u64) -> ApplyOutcome {
         if self.grants.contains_key(&key) {
             Arc::make_mut(&mut self.grants).remove(&key);
             Arc::make_mut(&mut self.terms).remove(&key);
-            self.end_derived(key, wall_ms);
+            self.revoke_derived(key, wall_ms);
         }
-        Outcome::Changed
+        ApplyOutcome::Changed
     }
 
     /// Adds a grant of a snapshot. `None` unless it follows the others.
@@ -121,19 +121,19 @@ impl Keys {
     }
 
     /// The same for the terms of a key that has a grant, and no terms yet.
-    pub(crate) fn restore_terms(&mut self, terms: Terms) -> Option<()> {
+    pub(crate) fn restore_terms(&mut self, terms: KeyRestrictions) -> Option<()> {
         let is_new = self.grants.contains_key(&terms.key) && !self.terms.contains_key(&terms.key);
         is_new.then(|| _ = Arc::make_mut(&mut self.terms).insert(terms.key, terms))
     }
 
     /// Revokes the keys that are derived from this one.
-    fn end_derived(&mut self, parent: KeyId, wall_ms: u64) {
-        self.end_keys(wall_ms, |terms| terms.parent == Some(parent));
+    fn revoke_derived(&mut self, parent: KeyId, wall_ms: u64) {
+        self.revoke_matching(wall_ms, |terms| terms.parent == Some(parent));
     }
 
     /// Returns how many are meant, revoked before or not.
-    fn end_keys(&mut self, wall_ms: u64, is_meant: impl Fn(&Terms) -> bool) -> usize {
-        let keys: Vec<KeyId> = self.terms.values().filter(|terms| is_meant(terms)).map(|terms| terms.key).collect();
+    fn revoke_matching(&mut self, wall_ms: u64, matches: impl Fn(&KeyRestrictions) -> bool) -> usize {
+        let keys: Vec<KeyId> = self.terms.values().filter(|terms| matches(terms)).map(|terms| terms.key).collect();
         for &key in &keys {
             if !self.grants[&key].is_revoked() {
                 let revoked = self.revocation(key, wall_ms);

@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
-use proto::terms::{DERIVED_MAX, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep, Terms};
+use proto::terms::{DERIVED_MAX, KeyRestrictions, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep};
 
-use super::Keys;
-use crate::group::state::shared::Outcome;
+use super::KeyTable;
+use crate::group::state::shared::ApplyOutcome;
 
-const ENDED: Outcome = Outcome::Denied(Refusal::NotPermitted, "this key was revoked or has expired");
+const ENDED: ApplyOutcome = ApplyOutcome::Denied(Refusal::NotPermitted, "this key was revoked or has expired");
 
-impl Keys {
+impl KeyTable {
     /// Applies `RecordBody::SignIn`.
-    pub(crate) fn sign_in(&mut self, record: &SignIn, wall_ms: u64) -> Outcome {
+    pub(crate) fn sign_in(&mut self, record: &SignIn, wall_ms: u64) -> ApplyOutcome {
         match record.step {
             SignInStep::Link => self.derive(record, Some(record.key), wall_ms),
             SignInStep::Token => self.derive(record, None, wall_ms),
@@ -25,11 +25,14 @@ impl Keys {
         }
     }
 
-    fn derive(&mut self, record: &SignIn, link: Option<KeyId>, wall_ms: u64) -> Outcome {
+    fn derive(&mut self, record: &SignIn, link: Option<KeyId>, wall_ms: u64) -> ApplyOutcome {
         let &SignIn { key, by, is_by_certificate, .. } = record;
         let inherited = self.terms.get(&by).copied().unwrap_or_default();
         if inherited.parent.is_some() {
-            return Outcome::Denied(Refusal::NotPermitted, "a token from signing in makes no others: use a key file");
+            return ApplyOutcome::Denied(
+                Refusal::NotPermitted,
+                "a token from signing in makes no others: use a key file",
+            );
         }
         let parent = match self.grants.get(&by) {
             Some(grant) if is_valid(grant, wall_ms) => Grant::clone(grant),
@@ -38,66 +41,68 @@ impl Keys {
         };
         let latest_ms = if parent.until_ms == 0 { u64::MAX } else { parent.until_ms };
         let until_ms = wall_ms.saturating_add(SIGN_IN_MS).min(latest_ms);
-        let terms = Terms { key, parent: Some(by), link, ..inherited };
+        let terms = KeyRestrictions { key, parent: Some(by), link, ..inherited };
         self.add_derived(Grant { key, until_ms, ..parent }, terms, wall_ms)
     }
 
-    fn redeem(&mut self, link: KeyId, key: KeyId, wall_ms: u64) -> Outcome {
-        let Some(&of_link) = self.terms.get(&link).filter(|terms| terms.is_link() && key != link) else {
-            return Outcome::Denied(Refusal::NotPermitted, "this is no sign-in link: `helio console` prints one");
+    fn redeem(&mut self, link: KeyId, key: KeyId, wall_ms: u64) -> ApplyOutcome {
+        let Some(&link_terms) = self.terms.get(&link).filter(|terms| terms.is_link() && key != link) else {
+            return ApplyOutcome::Denied(Refusal::NotPermitted, "this is no sign-in link: `helio console` prints one");
         };
-        let terms = Terms { key, ..of_link };
+        let terms = KeyRestrictions { key, ..link_terms };
         let grant = Grant { key, ..Grant::clone(&self.grants[&link]) };
         let is_repeated = self.terms.get(&key) == Some(&terms);
         if !is_repeated && !is_valid(&grant, wall_ms) {
             return ENDED;
         }
         let outcome = self.add_derived(grant, terms, wall_ms);
-        if outcome == Outcome::Changed {
-            self.end_keys(wall_ms, |terms| terms.key == link);
+        if outcome == ApplyOutcome::Changed {
+            self.revoke_matching(wall_ms, |terms| terms.key == link);
         }
         outcome
     }
 
-    fn sign_out(&mut self, by: KeyId, key: KeyId, wall_ms: u64) -> Outcome {
-        let is_named = |terms: &Terms| terms.key == key || terms.link == Some(key);
-        let is_own = |terms: &Terms| terms.parent.is_some_and(|parent| by == parent || by == terms.key);
-        match self.end_keys(wall_ms, |terms| is_named(terms) && is_own(terms)) {
-            0 => Outcome::Denied(Refusal::BadRequest, "this key has no such sign-in"),
-            _ => Outcome::Changed,
+    fn sign_out(&mut self, by: KeyId, key: KeyId, wall_ms: u64) -> ApplyOutcome {
+        let is_named = |terms: &KeyRestrictions| terms.key == key || terms.link == Some(key);
+        let is_own = |terms: &KeyRestrictions| terms.parent.is_some_and(|parent| by == parent || by == terms.key);
+        match self.revoke_matching(wall_ms, |terms| is_named(terms) && is_own(terms)) {
+            0 => ApplyOutcome::Denied(Refusal::BadRequest, "this key has no such sign-in"),
+            _ => ApplyOutcome::Changed,
         }
     }
 
-    fn add_derived(&mut self, grant: Grant, terms: Terms, wall_ms: u64) -> Outcome {
+    fn add_derived(&mut self, grant: Grant, terms: KeyRestrictions, wall_ms: u64) -> ApplyOutcome {
         // A repeated record must not revive a key that has ended since.
         if self.terms.get(&grant.key) == Some(&terms) {
-            return Outcome::Nothing;
+            return ApplyOutcome::Nothing;
         }
         if self.grants.contains_key(&grant.key) {
-            return Outcome::Denied(Refusal::BadRequest, "this token is taken: draw another one");
+            return ApplyOutcome::Denied(Refusal::BadRequest, "this token is taken: draw another one");
         }
-        if let Some(key) = self.replaced_by(&terms) {
+        if let Some(key) = self.key_to_evict(&terms) {
             self.revoke(key, wall_ms);
         }
-        if self.lacks_room_for(grant.key) {
+        if self.is_full_for(grant.key) {
             let text = "the cluster knows too many keys: revoke some with `helio keys revoke`";
-            return Outcome::Denied(Refusal::BadRequest, text);
+            return ApplyOutcome::Denied(Refusal::BadRequest, text);
         }
         Arc::make_mut(&mut self.terms).insert(grant.key, terms);
         Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant));
         // Lists leave out revoked tokens, and a full table forgets them.
         let grants = Arc::clone(&self.grants);
-        self.end_keys(wall_ms, |terms| terms.parent.is_some() && (1..=wall_ms).contains(&grants[&terms.key].until_ms));
-        Outcome::Changed
+        self.revoke_matching(wall_ms, |terms| {
+            terms.parent.is_some() && (1..=wall_ms).contains(&grants[&terms.key].until_ms)
+        });
+        ApplyOutcome::Changed
     }
 
     /// The key that is forgotten to make room for a new one, if any must be.
-    fn replaced_by(&self, new: &Terms) -> Option<KeyId> {
+    fn key_to_evict(&self, new: &KeyRestrictions) -> Option<KeyId> {
         let siblings = || self.terms.values().filter(|terms| terms.parent == new.parent).map(|terms| terms.key);
         if siblings().count() >= DERIVED_MAX {
             return siblings().min_by_key(|key| (!self.grants[key].is_revoked(), self.grants[key].until_ms));
         }
-        self.lacks_room_for(new.key).then(|| self.oldest_revoked_token(|_| true))?
+        self.is_full_for(new.key).then(|| self.oldest_revoked_token(|_| true))?
     }
 }
 
@@ -113,7 +118,7 @@ mod tests {
     use super::*;
     use crate::group::state::State;
 
-    fn apply(state: &mut State, time_ms: u64, body: RecordBody) -> Outcome {
+    fn apply(state: &mut State, time_ms: u64, body: RecordBody) -> ApplyOutcome {
         state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body, by: None })
     }
 

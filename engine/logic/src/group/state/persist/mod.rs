@@ -12,7 +12,7 @@ mod rebuild;
 mod rebuild_pages;
 
 #[cfg(test)]
-pub(crate) use self::pieces::tests::Life;
+pub(crate) use self::pieces::tests::RecordGenerator;
 #[cfg(test)]
-pub(crate) use self::rebuild::picture;
-pub use self::rebuild::{BadSnapshot, Rebuild};
+pub(crate) use self::rebuild::debug_dump;
+pub use self::rebuild::{BadSnapshot, StateBuilder};

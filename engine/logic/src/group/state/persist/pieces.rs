@@ -4,13 +4,13 @@ use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::{InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponing::ALL_INBOXES;
-use proto::snapshot::{Head, Piece};
+use proto::snapshot::{SnapshotHead, SnapshotPiece};
 
-use super::frozen::{Cursor, Frozen, Tables};
+use super::frozen::{FrozenState, FrozenTables, SnapshotCursor};
 use crate::group::state::State;
-use crate::group::state::cluster::Config;
+use crate::group::state::cluster::ClusterConfig;
 use crate::group::state::images::Descriptions;
-use crate::group::state::images::row::KEPT;
+use crate::group::state::images::row::RETAINED_COUNT;
 use crate::group::state::shared::ApplyRule;
 use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
 
@@ -21,17 +21,17 @@ impl State {
         assert!(self.frozen.is_none(), "one snapshot at a time");
         self.leases.freeze();
         self.deduplication.freeze();
-        self.trail.freeze();
-        let tables = Tables {
+        self.audit_trail.freeze();
+        let tables = FrozenTables {
             images: self.images.freeze(),
             places: self.inboxes.freeze(),
             retained: self.history.freeze(),
             sessions: self.sessions.freeze(),
         };
-        self.frozen = Some(Box::new(Frozen {
+        self.frozen = Some(Box::new(FrozenState {
             upto: self.applied,
             head: self.head(),
-            cursor: Cursor::Nothing,
+            cursor: SnapshotCursor::Nothing,
             routes: self.routes.all().clone(),
             keys: self.keys.clone(),
             tables,
@@ -39,13 +39,13 @@ impl State {
     }
 
     /// Freezes it for a snapshot in the format that the cluster uses. The pieces lack the tables that this returns.
-    pub(crate) fn freeze_with_pages(&mut self) -> Tables {
+    pub(crate) fn freeze_with_pages(&mut self) -> FrozenTables {
         self.freeze();
-        let is_paged = ApplyRule::PagedSnapshots.holds_in(self.enabled());
+        let is_paged = ApplyRule::PagedSnapshots.applies_in(self.enabled());
         let frozen = self.frozen.as_mut().expect("it was frozen a line above");
         frozen.head.is_paged = is_paged;
         frozen.head.wall_ms = if is_paged { self.wall_ms } else { 0 };
-        if is_paged { std::mem::take(&mut frozen.tables) } else { Tables::default() }
+        if is_paged { std::mem::take(&mut frozen.tables) } else { FrozenTables::default() }
     }
 
     /// Ends the handing out: the snapshot was given up.
@@ -54,12 +54,12 @@ impl State {
         self.inboxes.thaw();
         self.leases.thaw();
         self.deduplication.thaw();
-        self.trail.thaw();
+        self.audit_trail.thaw();
         self.history.thaw();
     }
 
     /// The next piece of the state as it was at `freeze`, perhaps without items; `None` after the last one.
-    pub fn take_piece(&mut self) -> Option<Piece> {
+    pub fn take_piece(&mut self) -> Option<SnapshotPiece> {
         let mut frozen = self.frozen.take()?;
         let piece = self.next_piece(&mut frozen);
         if piece.is_some() {
@@ -71,17 +71,17 @@ impl State {
     /// About how many bytes the next snapshot writes, beside pages of descriptions.
     pub fn snapshot_bytes(&self) -> u64 {
         let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
-        let items = items + self.trail.len() + self.history.finishers() + self.leases.remembered_outputs();
-        if !ApplyRule::PagedSnapshots.holds_in(self.enabled()) {
+        let items = items + self.audit_trail.len() + self.history.finishers() + self.leases.remembered_outputs();
+        if !ApplyRule::PagedSnapshots.applies_in(self.enabled()) {
             return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
         }
-        let numbered = self.images.numbered() + self.sessions.senders();
+        let interned = self.images.interned_count() + self.sessions.senders();
         let pages = self.descriptions().pages() + self.rows() / PAGE_ROWS_MAX as u64;
         let changed = self.sessions.changed_rows()
             + self.images.table().changed_rows()
             + self.inboxes.places().changed_rows()
             + self.history.table().changed_rows();
-        SNAPSHOT_ITEM_BYTES * (items + numbered + pages / 2) + 2 * ROW_BYTES * changed + self.routes.bytes()
+        SNAPSHOT_ITEM_BYTES * (items + interned + pages / 2) + 2 * ROW_BYTES * changed + self.routes.bytes()
     }
 
     /// Bytes of the descriptions that no snapshot has taken out of memory.
@@ -103,7 +103,7 @@ impl State {
     pub fn digest(&self) -> u64 {
         let mut copy = self.clone();
         copy.thaw();
-        copy.forget_reports();
+        copy.forget_version_reports();
         *copy.descriptions_mut() = Descriptions::default();
         copy.freeze();
         let mut encoder = Encoder::new();
@@ -115,13 +115,17 @@ impl State {
         bytes.extend(self.inboxes.places().from([0, 0]).chain(sums).flatten().flat_map(u64::to_le_bytes));
         bytes.extend(self.history.table().from([0, 0]).flatten().flat_map(u64::to_le_bytes));
         bytes.extend(
-            self.images.table().from([0]).flat_map(|row| row.into_iter().skip(KEPT)).flat_map(u64::to_le_bytes),
+            self.images
+                .table()
+                .from([0])
+                .flat_map(|row| row.into_iter().skip(RETAINED_COUNT))
+                .flat_map(u64::to_le_bytes),
         );
         crc64(&bytes)
     }
 
-    fn head(&self) -> Head {
-        let &Config {
+    fn head(&self) -> SnapshotHead {
+        let &ClusterConfig {
             copies,
             image_bytes_max,
             gone_s,
@@ -132,9 +136,9 @@ impl State {
             has_own_bytes_max,
             repair_rate_min,
         } = self.cluster.config();
-        let (forgotten, forgotten_ms) = self.trail.forgotten();
-        let has_highest_deleted = ApplyRule::HighestDeleted.holds_in(self.enabled());
-        Head {
+        let (forgotten, forgotten_ms) = self.audit_trail.forgotten();
+        let has_highest_deleted = ApplyRule::HighestDeleted.applies_in(self.enabled());
+        SnapshotHead {
             highest_deleted: if has_highest_deleted { self.inboxes.highest_deleted() } else { LogIndex(0) },
             forgotten,
             forgotten_ms,
@@ -153,8 +157,8 @@ impl State {
             removed: self.members().removed(),
             enabled: self.enabled(),
             postponed: self.inboxes.postponed_of(ALL_INBOXES),
-            chain: self.chain.last(),
-            checkpoints: self.chain.checkpoints().to_vec(),
+            chain: self.checksum_chain.last(),
+            checkpoints: self.checksum_chain.checkpoints().to_vec(),
             timelines: self.timelines.all().collect(),
             directory: self.timelines.directory(),
             restored: self.timelines.restored(),
@@ -172,31 +176,39 @@ impl State {
         }
     }
 
-    fn next_piece(&mut self, frozen: &mut Frozen) -> Option<Piece> {
-        let mut piece = Piece::default();
+    fn next_piece(&mut self, frozen: &mut FrozenState) -> Option<SnapshotPiece> {
+        let mut piece = SnapshotPiece::default();
         match frozen.cursor {
-            Cursor::Nothing => {
+            SnapshotCursor::Nothing => {
                 piece.head = Some(frozen.head.clone());
-                frozen.cursor = Cursor::Grants(None);
+                frozen.cursor = SnapshotCursor::Grants(None);
             }
             _ if let Some((_, route)) = frozen.routes.pop_first() => piece.route = Some(route),
-            Cursor::Grants(after) => frozen.take_grants(after, &mut piece),
-            Cursor::Inboxes => self.take_inboxes(frozen, &mut piece),
-            Cursor::Sessions(after) => frozen.take_sessions(after, &mut piece),
-            Cursor::Images(after) => frozen.take_images(after, &mut piece),
-            Cursor::Outs if let Some(outs) = self.leases.take_frozen() => piece.outs = outs,
+            SnapshotCursor::Grants(after) => frozen.take_grants(after, &mut piece),
+            SnapshotCursor::Inboxes => self.take_inboxes(frozen, &mut piece),
+            SnapshotCursor::Sessions(after) => frozen.take_sessions(after, &mut piece),
+            SnapshotCursor::Images(after) => frozen.take_images(after, &mut piece),
+            SnapshotCursor::Dispatched if let Some(dispatched) = self.leases.take_frozen() => {
+                piece.attempted = dispatched
+            }
             // Another cursor would add an empty piece, and so change the digests of old states.
-            Cursor::Outs if let Some(outputs) = self.leases.take_frozen_outputs() => piece.outputs = outputs,
-            Cursor::Outs => frozen.cursor = Cursor::Spent,
-            Cursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,
-            Cursor::Spent => frozen.cursor = Cursor::Slips,
-            Cursor::Slips if let Some(slips) = self.deduplication.take_frozen() => piece.slips = slips,
-            Cursor::Slips => frozen.cursor = Cursor::Events,
-            Cursor::Events if let Some(events) = self.trail.take_frozen() => piece.events = events,
-            Cursor::Events => frozen.cursor = Cursor::Finishers,
-            Cursor::Finishers if let Some(finishers) = self.history.take_frozen() => piece.finishers = finishers,
-            Cursor::Finishers => frozen.cursor = Cursor::Undelivered(LogIndex(0)),
-            Cursor::Undelivered(after) => {
+            SnapshotCursor::Dispatched if let Some(outputs) = self.leases.take_frozen_outputs() => {
+                piece.outputs = outputs
+            }
+            SnapshotCursor::Dispatched => frozen.cursor = SnapshotCursor::Spent,
+            SnapshotCursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,
+            SnapshotCursor::Spent => frozen.cursor = SnapshotCursor::DedupRecords,
+            SnapshotCursor::DedupRecords if let Some(dedup_records) = self.deduplication.take_frozen() => {
+                piece.dedup_records = dedup_records
+            }
+            SnapshotCursor::DedupRecords => frozen.cursor = SnapshotCursor::Events,
+            SnapshotCursor::Events if let Some(events) = self.audit_trail.take_frozen() => piece.events = events,
+            SnapshotCursor::Events => frozen.cursor = SnapshotCursor::Finishers,
+            SnapshotCursor::Finishers if let Some(finishers) = self.history.take_frozen() => {
+                piece.finishers = finishers
+            }
+            SnapshotCursor::Finishers => frozen.cursor = SnapshotCursor::Undelivered(LogIndex(0)),
+            SnapshotCursor::Undelivered(after) => {
                 frozen.take_undelivered(after, &mut piece);
                 if piece.items() == 0 {
                     return None;
@@ -206,14 +218,14 @@ impl State {
         Some(piece)
     }
 
-    fn take_inboxes(&mut self, frozen: &mut Frozen, piece: &mut Piece) {
+    fn take_inboxes(&mut self, frozen: &mut FrozenState, piece: &mut SnapshotPiece) {
         piece.inboxes = self.inboxes.take_frozen(frozen.upto);
         for item in piece.inboxes.iter_mut().filter(|_| !frozen.head.is_paged) {
             item.last = InboxSeq(0);
             item.bytes = 0;
         }
         if piece.inboxes.is_empty() {
-            frozen.cursor = Cursor::Sessions(SessionId(0));
+            frozen.cursor = SnapshotCursor::Sessions(SessionId(0));
         }
     }
 }

@@ -2,21 +2,21 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
-use proto::snapshot::Piece;
+use proto::snapshot::SnapshotPiece;
 
-use crate::group::state::{BadSnapshot, Outcome, Rebuild, State, picture};
+use crate::group::state::{ApplyOutcome, BadSnapshot, State, StateBuilder, debug_dump};
 use crate::seam::mutant::with_tiny_pages;
 use crate::seam::profile::scaled;
 
 /// Deterministic noise (xorshift64*).
-struct Noise(u64);
+struct TestRandom(u64);
 
-impl Noise {
+impl TestRandom {
     fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -26,35 +26,35 @@ impl Noise {
 }
 
 /// A state that lives through random records.
-pub(crate) struct Life {
+pub(crate) struct RecordGenerator {
     pub state: State,
-    noise: Noise,
+    noise: TestRandom,
     inboxes: Vec<InboxId>,
     sessions: Vec<SessionId>,
     time_ms: u64,
 }
 
-impl Life {
-    pub fn new(seed: u64) -> Life {
-        let mut life = Life {
+impl RecordGenerator {
+    pub fn new(seed: u64) -> RecordGenerator {
+        let mut generator = RecordGenerator {
             state: State::default(),
-            noise: Noise(seed * 77 + 1),
+            noise: TestRandom(seed * 77 + 1),
             inboxes: Vec::new(),
             sessions: Vec::new(),
             time_ms: 1000,
         };
         let members = vec![Member::new(NodeId(1))];
-        life.apply(RecordBody::Genesis {
+        generator.apply(RecordBody::Genesis {
             cluster: ClusterId(7),
             members,
             copies: 1,
             image_bytes_max: 1000,
             is_new: false,
         });
-        life
+        generator
     }
 
-    pub fn apply(&mut self, body: RecordBody) -> Outcome {
+    pub fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         let index = LogIndex(self.state.applied().0 + 1);
         self.state.apply(index, &Record { time_ms: self.time_ms, behind_s: 0, body, by: None })
     }
@@ -70,13 +70,14 @@ impl Life {
                 let name = format!("client-{}", self.noise.below(700));
                 let seal = ["", "age1a", "age1b"][self.noise.below(3) as usize].to_owned();
                 let registered = self.apply(RecordBody::Register { name, seal });
-                let Outcome::Registered(inbox) = registered else { unreachable!() };
+                let ApplyOutcome::Registered(inbox) = registered else { unreachable!() };
                 self.inboxes.push(inbox);
             }
             1 => {
                 let key = self.noise.below(500);
                 let (sender, key) = (format!("sender-{}", key % 9), key.into());
-                let Outcome::SessionOpened(session, ..) = self.apply(RecordBody::OpenSession { sender, key }) else {
+                let ApplyOutcome::SessionOpened(session, ..) = self.apply(RecordBody::OpenSession { sender, key })
+                else {
                     unreachable!()
                 };
                 self.sessions.push(session);
@@ -86,7 +87,7 @@ impl Life {
                 // All nodes must agree on how many rows one record ends.
                 with_tiny_pages(|| self.apply(RecordBody::ExpireSessions { idle_since_ms }));
             }
-            3 if self.noise.below(20) == 0 => self.begin_life(),
+            3 if self.noise.below(20) == 0 => self.begin_incarnation(),
             4 if self.noise.below(4) == 0 => self.drop_images(),
             5 if self.noise.below(4) == 0 => self.grant(),
             2..8 => self.acknowledge(),
@@ -94,7 +95,7 @@ impl Life {
         }
     }
 
-    fn begin_life(&mut self) {
+    fn begin_incarnation(&mut self) {
         let (node, rejoin) = (NodeId(1), Some(u128::from(self.noise.below(u64::MAX))));
         let incarnation = self.state.ring().member(node).map(|member| Incarnation(member.incarnation.0 + 1)).unwrap();
         let (client_address, peer_address) = (String::new(), String::new());
@@ -140,7 +141,7 @@ impl Life {
         };
         let low_water = Sequence(sequence.0.saturating_sub(self.noise.below(40)).max(1));
         let incarnation = self.state.ring().member(NodeId(1)).map(|member| member.incarnation).unwrap();
-        let holders = vec![Holder { address: Address { node: NodeId(1), core: CoreId(0) }, incarnation }];
+        let holders = vec![Holder { address: CoreAddress { node: NodeId(1), core: CoreId(0) }, incarnation }];
         let outcome = self.apply(RecordBody::Ready(Ready {
             image: ImageId { session, sequence },
             low_water,
@@ -160,12 +161,12 @@ impl Life {
             let (refusal, text) = (Refusal::Withdrawn, String::new());
             self.apply(RecordBody::Refused { image, low_water, fingerprint, refusal, text });
         }
-        assert!(matches!(outcome, Outcome::Ready(_) | Outcome::Ignored), "{outcome:?}");
+        assert!(matches!(outcome, ApplyOutcome::Ready(_) | ApplyOutcome::Ignored), "{outcome:?}");
     }
 }
 
-fn rebuild(upto: LogIndex, pieces: Vec<Piece>) -> Result<State, BadSnapshot> {
-    let mut rebuild = Rebuild::new(upto);
+fn rebuild(upto: LogIndex, pieces: Vec<SnapshotPiece>) -> Result<State, BadSnapshot> {
+    let mut rebuild = StateBuilder::new(upto);
     pieces.into_iter().try_for_each(|piece| rebuild.add(piece))?;
     rebuild.finish()
 }
@@ -174,18 +175,18 @@ fn rebuild(upto: LogIndex, pieces: Vec<Piece>) -> Result<State, BadSnapshot> {
 fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
     let mut items = [0; 5];
     for seed in 0..scaled(60) {
-        let mut life = Life::new(seed);
+        let mut generator = RecordGenerator::new(seed);
         for _ in 0..3 {
-            for _ in 0..life.noise.below(6000) {
-                life.step();
+            for _ in 0..generator.noise.below(6000) {
+                generator.step();
             }
-            let then = life.state.clone();
-            life.state.freeze();
+            let then = generator.state.clone();
+            generator.state.freeze();
             let mut pieces = Vec::new();
-            while let Some(piece) = life.state.take_piece() {
+            while let Some(piece) = generator.state.take_piece() {
                 pieces.push(piece);
-                for _ in 0..life.noise.below(200) {
-                    life.step();
+                for _ in 0..generator.noise.below(200) {
+                    generator.step();
                 }
             }
             for piece in &pieces {
@@ -197,7 +198,7 @@ fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
                 items[4] += piece.grants.len();
             }
             let rebuilt = rebuild(then.applied(), pieces).unwrap();
-            assert_eq!(picture(&rebuilt), picture(&then), "seed {seed}");
+            assert_eq!(debug_dump(&rebuilt), debug_dump(&then), "seed {seed}");
         }
     }
     assert!(items.iter().all(|items| *items as u64 > scaled(5_000)), "{items:?}");
@@ -205,23 +206,23 @@ fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
 
 #[test]
 fn a_snapshot_given_up_leaves_nothing_behind() {
-    let mut life = Life::new(5);
-    (0..500).for_each(|_| life.step());
-    life.state.freeze();
-    assert!(life.state.take_piece().is_some());
-    life.state.thaw();
-    assert_eq!(life.state.take_piece(), None);
-    life.state.freeze();
-    assert!(life.state.take_piece().unwrap().head.is_some());
+    let mut generator = RecordGenerator::new(5);
+    (0..500).for_each(|_| generator.step());
+    generator.state.freeze();
+    assert!(generator.state.take_piece().is_some());
+    generator.state.thaw();
+    assert_eq!(generator.state.take_piece(), None);
+    generator.state.freeze();
+    assert!(generator.state.take_piece().unwrap().head.is_some());
 }
 
 #[test]
 fn invalid_pieces_are_refused() {
-    let mut life = Life::new(9);
-    (0..3000).for_each(|_| life.step());
-    let upto = life.state.applied();
-    life.state.freeze();
-    let pieces: Vec<Piece> = std::iter::from_fn(|| life.state.take_piece()).collect();
+    let mut generator = RecordGenerator::new(9);
+    (0..3000).for_each(|_| generator.step());
+    let upto = generator.state.applied();
+    generator.state.freeze();
+    let pieces: Vec<SnapshotPiece> = std::iter::from_fn(|| generator.state.take_piece()).collect();
     rebuild(upto, pieces.clone()).unwrap();
     assert_eq!(rebuild(upto, pieces[1..].to_vec()).unwrap_err(), BadSnapshot::Head);
     assert_eq!(rebuild(upto, Vec::new()).unwrap_err(), BadSnapshot::Head);

@@ -9,20 +9,21 @@ use proto::grants::Grant;
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponing::ALL_INBOXES;
 use proto::snapshot::{
-    Head, ImageItem, InboxItem, OutItem, OutputItem, Piece, SessionItem, SpentItem, UndeliveredItem,
+    AttemptedItem, ImageItem, InboxItem, OutputItem, SessionItem, SnapshotHead, SnapshotPiece, SpentLeaseItem,
+    UndeliveredItem,
 };
-use proto::terms::Terms;
+use proto::terms::KeyRestrictions;
 
 use super::frozen::PageId;
-use super::rebuild_pages::PagedRebuild;
+use super::rebuild_pages::PagedBuilder;
 use crate::group::state::State;
-use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, Versions};
+use crate::group::state::cluster::{ChecksumChain, ClusterConfig, ClusterState, MemberTable, TimelineList, Versions};
 use crate::group::state::history::Archives;
-use crate::group::state::images::{Descriptions, Image, Receivers};
-use crate::group::state::routing::Links;
-use crate::group::state::shared::{Amount, ApplyRule, Holders};
-use crate::group::state::trail::Trail;
-use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+use crate::group::state::images::{Descriptions, ImageEntry, ReceiverInboxes};
+use crate::group::state::routing::LinkTable;
+use crate::group::state::shared::{Amount, ApplyRule, HolderList};
+use crate::group::state::trail::AuditTrail;
+use crate::seam::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
 /// Why pieces are not a valid snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -61,22 +62,22 @@ pub enum BadSnapshot {
 
 /// A state under construction.
 #[derive(Debug, Default)]
-pub struct Rebuild {
+pub struct StateBuilder {
     upto: LogIndex,
     state: State,
     has_head: bool,
-    outs: BTreeMap<(LogIndex, InboxId), InboxSeq>, // images of pools whose records are still to come
+    dispatched: BTreeMap<(LogIndex, InboxId), InboxSeq>, // images of pools whose records are still to come
     last_session: SessionId,
     last_image: ImageId,
     last_record: LogIndex,
     own: Option<(LogIndex, Descriptions)>,
-    paged: Option<PagedRebuild>,
+    paged: Option<PagedBuilder>,
 }
 
-impl Rebuild {
+impl StateBuilder {
     /// Begins to rebuild the state after the record at `upto`.
-    pub(crate) fn new(upto: LogIndex) -> Rebuild {
-        Rebuild { upto, ..Rebuild::default() }
+    pub(crate) fn new(upto: LogIndex) -> StateBuilder {
+        StateBuilder { upto, ..StateBuilder::default() }
     }
 
     /// If the snapshot is a root, its descriptions count only after what this earlier state has applied.
@@ -90,7 +91,7 @@ impl Rebuild {
     }
 
     /// Takes the next piece.
-    pub fn add(&mut self, mut piece: Piece) -> Result<(), BadSnapshot> {
+    pub fn add(&mut self, mut piece: SnapshotPiece) -> Result<(), BadSnapshot> {
         if piece.head.is_some() == self.has_head {
             return Err(BadSnapshot::Head);
         }
@@ -102,16 +103,16 @@ impl Rebuild {
         }
         piece.route.into_iter().for_each(|route| self.state.routes.insert(route));
         piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
-        piece.terms.into_iter().try_for_each(|terms| self.add_terms(terms))?;
+        piece.restrictions.into_iter().try_for_each(|terms| self.add_terms(terms))?;
         piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
         piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
-        piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
+        piece.attempted.into_iter().try_for_each(|item| self.add_dispatched(item))?;
         piece.outputs.into_iter().try_for_each(|item| self.add_output(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
-        piece.slips.into_iter().for_each(|item| self.state.deduplication.insert(item));
+        piece.dedup_records.into_iter().for_each(|item| self.state.deduplication.insert(item));
         piece.events.into_iter().try_for_each(|event| self.add_event(event))?;
-        piece.finishers.into_iter().for_each(|item| self.state.history.note_finisher(item));
+        piece.finishers.into_iter().for_each(|item| self.state.history.set_finisher(item));
         piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
     }
 
@@ -122,15 +123,15 @@ impl Rebuild {
         }
         if let Some(paged) = self.paged {
             paged.finish(&mut self.state).ok_or(BadSnapshot::Pages)?;
-        } else if let Some((record, _)) = self.outs.keys().next() {
+        } else if let Some((record, _)) = self.dispatched.keys().next() {
             return Err(BadSnapshot::Missing { list: "record", found: record.0 });
         }
         Ok(State { applied: self.upto, ..self.state })
     }
 
-    fn add_head(&mut self, head: Head) {
+    fn add_head(&mut self, head: SnapshotHead) {
         self.has_head = true;
-        let Head {
+        let SnapshotHead {
             cluster,
             copies,
             image_bytes_max,
@@ -167,12 +168,12 @@ impl Rebuild {
             highest_deleted,
         } = head;
         let own = self.own.take();
-        self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
+        self.paged = is_paged.then(|| PagedBuilder::new(&mut self.state, self.upto, own));
         // Older programs did not store these.
-        let config = Config {
+        let config = ClusterConfig {
             copies,
             image_bytes_max,
-            gone_s: if gone_s == 0 { GONE_S } else { gone_s },
+            gone_s: if gone_s == 0 { GONE_AFTER_S } else { gone_s },
             voters: voters.max(VOTERS_MIN),
             inbox_max: Amount {
                 images: if inbox_images_max == 0 { INBOX_IMAGES_MAX } else { inbox_images_max },
@@ -183,21 +184,22 @@ impl Rebuild {
             has_own_bytes_max,
             repair_rate_min,
         };
-        let members = Members::restore(ring, down, removed, rejoined, log_time_ms);
+        let members = MemberTable::restore(ring, down, removed, rejoined, log_time_ms);
         let state = &mut self.state;
-        state.cluster = Cluster::restore(cluster, config, members, Versions::restore(enabled, reports), capacities);
-        state.links = Links::restore(links);
-        state.chain = Chain::resume(self.upto, chain, checkpoints);
-        state.timelines = Timelines::resume(timelines, directory, restored);
-        state.trail = Trail::resume(forgotten, forgotten_ms);
+        state.cluster =
+            ClusterState::restore(cluster, config, members, Versions::restore(enabled, reports), capacities);
+        state.links = LinkTable::restore(links);
+        state.checksum_chain = ChecksumChain::restore(self.upto, chain, checkpoints);
+        state.timelines = TimelineList::restore(timelines, directory, restored);
+        state.audit_trail = AuditTrail::restore(forgotten, forgotten_ms);
         state.log_time_ms = log_time_ms;
         state.wall_ms = wall_ms;
         state.history.set_default_ms(retain_ms);
-        *state.history.archives_to_change() = Archives::restore(archives);
+        *state.history.archives_mut() = Archives::restore(archives);
         state.routes.revise(routes_revision);
         state.inboxes.set_postponed(ALL_INBOXES, postponed);
-        let is_told = ApplyRule::HighestDeleted.holds_in(enabled);
-        state.inboxes.restore_deleted(if is_told { highest_deleted } else { self.upto });
+        let has_highest_deleted = ApplyRule::HighestDeleted.applies_in(enabled);
+        state.inboxes.restore_deleted(if has_highest_deleted { highest_deleted } else { self.upto });
     }
 
     fn add_grant(&mut self, grant: Arc<Grant>) -> Result<(), BadSnapshot> {
@@ -205,7 +207,7 @@ impl Rebuild {
         self.state.keys.restore_grant(grant).ok_or(BadSnapshot::Order { list: "grant", found })
     }
 
-    fn add_terms(&mut self, terms: Terms) -> Result<(), BadSnapshot> {
+    fn add_terms(&mut self, terms: KeyRestrictions) -> Result<(), BadSnapshot> {
         let found = self.state.keys.terms().len() as u64;
         self.state.keys.restore_terms(terms).ok_or(BadSnapshot::Order { list: "terms", found })
     }
@@ -213,25 +215,25 @@ impl Rebuild {
     fn add_inbox(&mut self, mut item: InboxItem) -> Result<(), BadSnapshot> {
         let found = item.inbox.0;
         let after = self.state.inboxes.from(InboxId(0)).next_back().map_or(0, |(id, _)| id.0);
-        self.ascends("inbox", after, found)?;
-        let is_sane = item.acked_record <= self.upto && item.acked.max(item.last).0 <= self.upto.0;
+        self.check_ascending("inbox", after, found)?;
+        let is_valid = item.acked_record <= self.upto && item.acked.max(item.last).0 <= self.upto.0;
         // Without pages, these follow from the images that are still to come.
         item.last = if self.paged.is_some() { item.last.max(item.acked) } else { item.acked };
         item.bytes = if self.paged.is_some() { item.bytes } else { 0 };
-        is_sane.then(|| self.state.inboxes.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "inbox", found })
+        is_valid.then(|| self.state.inboxes.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "inbox", found })
     }
 
-    fn add_out(&mut self, item: OutItem) -> Result<(), BadSnapshot> {
+    fn add_dispatched(&mut self, item: AttemptedItem) -> Result<(), BadSnapshot> {
         let found = item.place.0;
         if self.state.leases.all().last_key_value().is_some_and(|(last, _)| *last >= (item.inbox, item.place)) {
             return Err(BadSnapshot::Order { list: "place", found });
         }
         let pool = self.state.inboxes.get(item.inbox).filter(|inbox| inbox.is_pool());
         let pool = pool.ok_or(BadSnapshot::Missing { list: "pool", found: item.inbox.0 })?;
-        let is_sane = (1..=pool.last.0).contains(&found)
+        let is_valid = (1..=pool.last.0).contains(&found)
             && (item.record <= pool.acked_record) == (item.place <= pool.acked)
-            && self.outs.insert((item.record, item.inbox), item.place).is_none();
-        is_sane.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
+            && self.dispatched.insert((item.record, item.inbox), item.place).is_none();
+        is_valid.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
     }
 
     fn add_output(&mut self, item: OutputItem) -> Result<(), BadSnapshot> {
@@ -239,17 +241,21 @@ impl Rebuild {
     }
 
     fn add_event(&mut self, event: AuditEvent) -> Result<(), BadSnapshot> {
-        self.ascends("event", self.state.trail.events().next_back().map_or(0, |last| last.record.0), event.record.0)?;
-        self.state.trail.restore(event);
+        self.check_ascending(
+            "event",
+            self.state.audit_trail.events().next_back().map_or(0, |last| last.record.0),
+            event.record.0,
+        )?;
+        self.state.audit_trail.restore_event(event);
         Ok(())
     }
 
-    fn add_spent(&mut self, item: SpentItem) -> Result<(), BadSnapshot> {
+    fn add_spent(&mut self, item: SpentLeaseItem) -> Result<(), BadSnapshot> {
         self.state.leases.restore_spent(item).ok_or(BadSnapshot::Value { list: "lease", found: item.lease })
     }
 
     fn add_session(&mut self, item: SessionItem) -> Result<(), BadSnapshot> {
-        self.ascends("session", self.last_session.0, item.session.0)?;
+        self.check_ascending("session", self.last_session.0, item.session.0)?;
         self.last_session = item.session;
         self.state.sessions.insert(&item).ok_or(BadSnapshot::Value { list: "session", found: item.session.0 })
     }
@@ -267,48 +273,48 @@ impl Rebuild {
 
     fn add_undelivered(&mut self, item: UndeliveredItem) -> Result<(), BadSnapshot> {
         let index = item.index;
-        self.ascends("record", self.last_record.0, index.0)?;
+        self.check_ascending("record", self.last_record.0, index.0)?;
         self.last_record = index;
-        let mut left = 0;
+        let mut waiting_count = 0;
         for &id in &item.receivers {
             // A missing inbox was unregistered.
             let Some(inbox) = self.state.inboxes.get(id).filter(|inbox| inbox.is_queue()) else { continue };
-            if let Some(place) = self.outs.remove(&(index, id)) {
+            if let Some(place) = self.dispatched.remove(&(index, id)) {
                 self.state.inboxes.insert((id, place), index, item.fingerprint.length);
-                left += 1;
+                waiting_count += 1;
             } else if index > inbox.acked_record {
                 self.state.inboxes.push(id, index, item.fingerprint.length);
-                left += 1;
+                waiting_count += 1;
             }
         }
-        if left == 0 {
+        if waiting_count == 0 {
             return Err(BadSnapshot::Value { list: "record", found: index.0 });
         }
-        let ready = Image {
-            image: item.image,
+        let entry = ImageEntry {
+            id: item.image,
             fingerprint: item.fingerprint,
             sender: item.sender,
             described: index,
-            holders: Arc::new(Holders { whole: item.holders, coming: item.coming }),
-            receivers: Receivers::new(&item.receivers),
-            left,
+            holders: Arc::new(HolderList { complete: item.holders, incoming: item.incoming }),
+            receivers: ReceiverInboxes::new(&item.receivers),
+            waiting_count,
             accepted_s: item.accepted_s,
             log_ms: item.log_ms,
             owner: index,
-            ..Image::default()
+            ..ImageEntry::default()
         };
-        self.state.images.insert(index, ready, &item.description);
+        self.state.images.insert(index, entry, &item.description);
         Ok(())
     }
 
-    fn ascends(&self, list: &'static str, after: u64, found: u64) -> Result<(), BadSnapshot> {
+    fn check_ascending(&self, list: &'static str, after: u64, found: u64) -> Result<(), BadSnapshot> {
         if after < found && found <= self.upto.0 { Ok(()) } else { Err(BadSnapshot::Order { list, found }) }
     }
 }
 
 /// The whole state as text, to compare two that were made in different ways.
 #[cfg(test)]
-pub(crate) fn picture(state: &State) -> String {
+pub(crate) fn debug_dump(state: &State) -> String {
     let State {
         cluster,
         keys,
@@ -319,7 +325,7 @@ pub(crate) fn picture(state: &State) -> String {
         history,
         routes,
         links,
-        trail,
+        audit_trail,
         log_time_ms,
         applied,
         ..
@@ -328,13 +334,14 @@ pub(crate) fn picture(state: &State) -> String {
     let decided: Vec<_> = sessions.decided(ImageId::default(), SessionId(u64::MAX)).collect();
     let open: Vec<_> = sessions.after(SessionId(0)).collect();
     let sessions = (open, decided, sessions.oldest_use_ms(state.enabled()), sessions.senders());
-    let described = |(index, ready): (LogIndex, Image)| (index, images.descriptions().get(ready.described), ready);
+    let described = |(index, entry): (LogIndex, ImageEntry)| (index, images.descriptions().get(entry.described), entry);
     let rows: Vec<_> = images.from(LogIndex(0)).map(described).collect();
-    let images = (rows, images.bytes(), images.numbered(), images.first_erasing(), images.damaged(), state.counts());
+    let images =
+        (rows, images.bytes(), images.interned_count(), images.first_erasing(), images.damaged(), state.counts());
     let inboxes = inboxes.without_deleted();
     let wall_ms = (history.default_ms() > 0).then_some(state.wall_ms);
     format!(
         "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {history:?} {routes:?} {links:?} \
-         {trail:?} {log_time_ms} {wall_ms:?} {applied:?}"
+         {audit_trail:?} {log_time_ms} {wall_ms:?} {applied:?}"
     )
 }

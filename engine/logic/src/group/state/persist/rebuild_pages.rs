@@ -1,19 +1,19 @@
 //! Rebuilds the tables from the pages that a root lists.
 
 use proto::ids::{InboxId, LogIndex};
-use proto::pages::{DescribedItem, HoldersItem, PartiesItem};
-use proto::snapshot::Piece;
+use proto::pages::{DescriptionPageItem, HoldersItem, PartiesItem};
+use proto::snapshot::SnapshotPiece;
 
 use super::frozen::{DECISIONS, IMAGES, PLACES, PageId, RETAINED, SESSIONS};
 use crate::group::state::State;
 use crate::group::state::images::Descriptions;
-use crate::group::state::images::row::{KEPT, LEFT, LENGTH, RECORD};
-use crate::group::state::inboxes::Inbox;
-use crate::group::state::shared::{Holders, Place};
+use crate::group::state::images::row::{LENGTH, RECORD, RETAINED_COUNT, WAITING_COUNT};
+use crate::group::state::inboxes::StoredInbox;
+use crate::group::state::shared::{HolderList, Place};
 
 /// Each method returns `None` for what is impossible.
 #[derive(Debug, Default)]
-pub(super) struct PagedRebuild {
+pub(super) struct PagedBuilder {
     upto: LogIndex,
     own_upto: LogIndex, // the state has this node's descriptions up to here, whatever the root lists
     // Images add to these, and inboxes take away. So no place needs a search for its image.
@@ -21,28 +21,28 @@ pub(super) struct PagedRebuild {
     bytes: u64,
 }
 
-impl PagedRebuild {
-    pub fn new(state: &mut State, upto: LogIndex, own: Option<(LogIndex, Descriptions)>) -> PagedRebuild {
+impl PagedBuilder {
+    pub fn new(state: &mut State, upto: LogIndex, own: Option<(LogIndex, Descriptions)>) -> PagedBuilder {
         let (own_upto, descriptions) = own.unwrap_or_default();
         *state.descriptions_mut() = descriptions;
-        PagedRebuild { upto, own_upto, ..PagedRebuild::default() }
+        PagedBuilder { upto, own_upto, ..PagedBuilder::default() }
     }
 
     /// Takes the lists that only a root has out of a piece, except the pages of rows.
-    pub fn add(&self, state: &mut State, piece: &mut Piece) -> Option<()> {
+    pub fn add(&self, state: &mut State, piece: &mut SnapshotPiece) -> Option<()> {
         for PartiesItem { number, sender, .. } in piece.senders.drain(..) {
             state.sessions.restore_sender(number, sender)?;
         }
         for PartiesItem { number, sender, receivers } in piece.parties.drain(..) {
             state.images.restore_parties(number, (sender, receivers.into()))?;
         }
-        for HoldersItem { number, whole, coming } in piece.holders.drain(..) {
-            state.images.restore_holders(number, Holders { whole, coming })?;
+        for HoldersItem { number, complete, incoming } in piece.holders.drain(..) {
+            state.images.restore_holders(number, HolderList { complete, incoming })?;
         }
-        for item in piece.described.drain(..).filter(|item| item.last > self.own_upto) {
+        for item in piece.description_pages.drain(..).filter(|item| item.last > self.own_upto) {
             let first = item.first.max(LogIndex(self.own_upto.0 + 1));
             require(item.last <= self.upto)?;
-            state.descriptions_mut().restore(DescribedItem { first, ..item })?;
+            state.descriptions_mut().restore(DescriptionPageItem { first, ..item })?;
         }
         require(piece.sessions.is_empty() && piece.images.is_empty() && piece.undelivered.is_empty())
     }
@@ -54,7 +54,7 @@ impl PagedRebuild {
             PLACES => self.add_places(state, bytes),
             RETAINED => self.add_retained(state, bytes),
             SESSIONS => state.sessions.restore_page(bytes, self.upto),
-            DECISIONS => state.sessions.restore_page_of_decisions(bytes, self.upto),
+            DECISIONS => state.sessions.restore_decisions_page(bytes, self.upto),
             _ => None,
         };
         Some((kind, stamp?))
@@ -64,24 +64,24 @@ impl PagedRebuild {
         state.descriptions_mut().forget_unneeded();
         let inboxes = || state.inboxes.from(InboxId(0)).map(|(_, inbox)| inbox);
         let bytes = inboxes().try_fold(0, |sum: u64, inbox| sum.checked_add(inbox.bytes))?;
-        let has_outs =
+        let has_dispatched =
             state.leases.all().iter().all(|(place, out)| state.inboxes.record_at(*place) == Some(out.record));
-        let is_queue = |inbox: &Inbox| inbox.is_pool() || inbox.acked.0 + inbox.images == inbox.last.0;
-        require(self.records == 0 && self.bytes == bytes && has_outs && inboxes().all(is_queue))
+        let is_queue = |inbox: &StoredInbox| inbox.is_pool() || inbox.acked.0 + inbox.images == inbox.last.0;
+        require(self.records == 0 && self.bytes == bytes && has_dispatched && inboxes().all(is_queue))
     }
 
     fn add_images(&mut self, state: &mut State, bytes: &[u8]) -> Option<u64> {
         let (stamp, rows) = state.images.restore_page(bytes, self.upto)?;
         for row in &rows {
-            self.records = self.records.wrapping_add(hash(row[RECORD]).wrapping_mul(row[LEFT]));
-            self.records = self.records.wrapping_add(hash(!row[RECORD]).wrapping_mul(row[KEPT]));
-            self.bytes = self.bytes.checked_add(row[LENGTH] * row[LEFT])?;
+            self.records = self.records.wrapping_add(hash(row[RECORD]).wrapping_mul(row[WAITING_COUNT]));
+            self.records = self.records.wrapping_add(hash(!row[RECORD]).wrapping_mul(row[RETAINED_COUNT]));
+            self.bytes = self.bytes.checked_add(row[LENGTH] * row[WAITING_COUNT])?;
         }
         Some(stamp)
     }
 
     fn add_places(&mut self, state: &mut State, bytes: &[u8]) -> Option<u64> {
-        let (stamp, rows) = state.inboxes.restore_page(bytes, |place| state.leases.is_out(place))?;
+        let (stamp, rows) = state.inboxes.restore_page(bytes, |place| state.leases.is_dispatched(place))?;
         for [.., record] in rows {
             self.records = self.records.wrapping_sub(hash(record));
         }
@@ -100,7 +100,7 @@ impl PagedRebuild {
             self.records = self.records.wrapping_sub(hash(!record));
         }
         for rows in rows.chunk_by(|one, next| one[0] == next[0]) {
-            state.schedule(InboxId(rows[0][0]));
+            state.schedule_trim(InboxId(rows[0][0]));
         }
         Some(stamp)
     }

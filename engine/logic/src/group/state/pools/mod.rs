@@ -24,53 +24,53 @@ mod outputs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use proto::batches::leases_from;
+use proto::batches::lease_ids;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::pools::{PLACES_MAX, PoolStatus, Stage, Work};
-use proto::snapshot::{OutItem, SpentItem};
+use proto::pools::{PLACES_MAX, PoolStage, PoolStatus, WorkStatus};
+use proto::snapshot::{AttemptedItem, SpentLeaseItem};
 
-pub(crate) use self::attempts::Lease;
+pub(crate) use self::attempts::LeaseRequest;
 use super::shared::{CowMap, Place};
 use crate::seam::mutant::Mutant;
 
 /// A lease of a pool.
-pub(crate) type LeaseId = (InboxId, u64);
+pub(crate) type LeaseKey = (InboxId, u64);
 
 /// A lease holds one image. Every change goes through `set` or `set_spent`, which keep the indexes.
 #[derive(Clone, Debug, Default)]
-pub struct Leases {
-    outs: CowMap<Place, OutItem>,
-    spent: CowMap<LeaseId, SpentItem>,
+pub struct LeaseTable {
+    dispatched: CowMap<Place, AttemptedItem>,
+    spent: CowMap<LeaseKey, SpentLeaseItem>,
     contents: CowMap<(Place, u32), u64>, // of accepted outputs, by input and number
     // Indexes.
-    pools: BTreeMap<InboxId, Pool>, // that have images out
-    held: BTreeMap<LeaseId, InboxSeq>,
-    lapsed: BTreeSet<(LeaseId, InboxSeq)>,
+    pools: BTreeMap<InboxId, PoolIndex>, // that have images out
+    held: BTreeMap<LeaseKey, InboxSeq>,
+    lapsed: BTreeSet<(LeaseKey, InboxSeq)>,
     deadlines: BTreeSet<(u64, Place)>, // of the leased ones
-    spent_times: BTreeSet<(u64, LeaseId)>,
+    spent_times: BTreeSet<(u64, LeaseKey)>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Pool {
+struct PoolIndex {
     counts: PoolStatus,
     rejected: u64,                    // of the failed ones
     waits: BTreeSet<(u64, InboxSeq)>, // by their end
 }
 
-impl Pool {
-    fn count_of(&mut self, stage: Stage) -> &mut u64 {
+impl PoolIndex {
+    fn count_of(&mut self, stage: PoolStage) -> &mut u64 {
         match stage {
-            Stage::Leased => &mut self.counts.leased,
-            Stage::Waiting => &mut self.counts.waiting,
-            Stage::Failed => &mut self.counts.failed,
+            PoolStage::Leased => &mut self.counts.leased,
+            PoolStage::Waiting => &mut self.counts.waiting,
+            PoolStage::Failed => &mut self.counts.failed,
         }
     }
 }
 
-impl Leases {
+impl LeaseTable {
     /// Whether an image of a pool has been leased, and is not gone.
-    pub fn is_out(&self, place: Place) -> bool {
-        self.outs.contains_key(&place)
+    pub fn is_dispatched(&self, place: Place) -> bool {
+        self.dispatched.contains_key(&place)
     }
 
     /// Whether a lease has it that named its place.
@@ -79,7 +79,7 @@ impl Leases {
     }
 
     /// What workers have done with it.
-    pub fn work_at(&self, place: Place) -> Option<Work> {
+    pub fn work_at(&self, place: Place) -> Option<WorkStatus> {
         self.get(place).map(|out| out.work.clone())
     }
 
@@ -95,22 +95,22 @@ impl Leases {
     }
 
     /// When the lease is over, if it has an image.
-    pub fn end_of(&self, inbox: InboxId, lease: u64) -> Option<u64> {
-        self.of_lease((inbox, lease)).map(|out| out.until_ms)
+    pub fn deadline_of(&self, inbox: InboxId, lease: u64) -> Option<u64> {
+        self.leased_by((inbox, lease)).map(|out| out.until_ms)
     }
 
     /// The pool whose lease ends first, and when.
-    pub fn first_end(&self) -> Option<(InboxId, u64)> {
+    pub fn first_deadline(&self) -> Option<(InboxId, u64)> {
         self.deadlines.first().map(|&(until_ms, (inbox, _))| (inbox, until_ms))
     }
 
     /// The images that so many leases from `first` on still have.
-    pub fn held_by(&self, inbox: InboxId, first: u64, count: u32) -> impl Iterator<Item = &OutItem> {
-        leases_from(first, count).filter_map(move |lease| self.of_lease((inbox, lease)))
+    pub fn held_by(&self, inbox: InboxId, first: u64, count: u32) -> impl Iterator<Item = &AttemptedItem> {
+        lease_ids(first, count).filter_map(move |lease| self.leased_by((inbox, lease)))
     }
 
     /// All leased images, by pool and lease.
-    pub fn leased(&self) -> impl Iterator<Item = &OutItem> {
+    pub fn leased(&self) -> impl Iterator<Item = &AttemptedItem> {
         self.held.iter().map(|(&(inbox, _), &place)| self.at((inbox, place)))
     }
 
@@ -130,20 +130,20 @@ impl Leases {
     }
 
     /// The images that are out, of all pools.
-    pub(crate) fn all(&self) -> &BTreeMap<Place, OutItem> {
-        &self.outs
+    pub(crate) fn all(&self) -> &BTreeMap<Place, AttemptedItem> {
+        &self.dispatched
     }
 
-    pub(crate) fn get(&self, place: Place) -> Option<&OutItem> {
-        self.outs.get(&place)
+    pub(crate) fn get(&self, place: Place) -> Option<&AttemptedItem> {
+        self.dispatched.get(&place)
     }
 
     /// One that is out.
-    pub(crate) fn at(&self, place: Place) -> &OutItem {
-        &self.outs[&place]
+    pub(crate) fn at(&self, place: Place) -> &AttemptedItem {
+        &self.dispatched[&place]
     }
 
-    pub(crate) fn stage_at(&self, place: Place) -> Option<Stage> {
+    pub(crate) fn stage_at(&self, place: Place) -> Option<PoolStage> {
         self.get(place).map(|out| out.work.stage)
     }
 
@@ -152,12 +152,12 @@ impl Leases {
         &self,
         inbox: InboxId,
         places: RangeInclusive<u64>,
-    ) -> impl DoubleEndedIterator<Item = &OutItem> {
-        self.outs.range((inbox, InboxSeq(*places.start()))..=(inbox, InboxSeq(*places.end()))).map(|(_, out)| out)
+    ) -> impl DoubleEndedIterator<Item = &AttemptedItem> {
+        self.dispatched.range((inbox, InboxSeq(*places.start()))..=(inbox, InboxSeq(*places.end()))).map(|(_, out)| out)
     }
 
     /// The image that a lease holds.
-    pub(crate) fn of_lease(&self, lease: LeaseId) -> Option<&OutItem> {
+    pub(crate) fn leased_by(&self, lease: LeaseKey) -> Option<&AttemptedItem> {
         self.get((lease.0, *self.held.get(&lease)?))
     }
 
@@ -172,11 +172,11 @@ impl Leases {
 
     /// A fresh image of a pool is out, without an attempt.
     pub(crate) fn add(&mut self, (inbox, place): Place, record: LogIndex) {
-        self.set(OutItem {
+        self.set(AttemptedItem {
             inbox,
             place,
             record,
-            work: Work { stage: Stage::Waiting, attempts: 0, reason: String::new() },
+            work: WorkStatus { stage: PoolStage::Waiting, attempts: 0, reason: String::new() },
             until_ms: 0,
             lease: 0,
             since_ms: 0,
@@ -194,7 +194,7 @@ impl Leases {
     pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
         let old = self.unindex(place, 0)?;
         self.forget_outputs(place);
-        if self.counts(place.0).out() == 0 {
+        if self.counts(place.0).attempted() == 0 {
             self.pools.remove(&place.0);
         }
         Some(old.record)
@@ -211,40 +211,41 @@ impl Leases {
     }
 
     pub(crate) fn freeze(&mut self) {
-        self.outs.freeze();
+        self.dispatched.freeze();
         self.contents.freeze();
         self.spent.freeze();
     }
 
     pub(crate) fn thaw(&mut self) {
-        self.outs.thaw();
+        self.dispatched.thaw();
         self.contents.thaw();
         self.spent.thaw();
     }
 
     /// See `CowMap::take_frozen`.
-    pub(crate) fn take_frozen(&mut self) -> Option<Vec<OutItem>> {
-        let mut outs: Vec<OutItem> = self.outs.take_frozen()?.into_iter().map(|(_, out)| out).collect();
+    pub(crate) fn take_frozen(&mut self) -> Option<Vec<AttemptedItem>> {
+        let mut dispatched: Vec<AttemptedItem> =
+            self.dispatched.take_frozen()?.into_iter().map(|(_, out)| out).collect();
         if Mutant::SnapshotForgetsAttempts.is_planted() {
-            outs.iter_mut().for_each(|out| out.work.attempts = 0);
+            dispatched.iter_mut().for_each(|out| out.work.attempts = 0);
         }
-        Some(outs)
+        Some(dispatched)
     }
 
-    pub(crate) fn take_frozen_spent(&mut self) -> Option<Vec<SpentItem>> {
+    pub(crate) fn take_frozen_spent(&mut self) -> Option<Vec<SpentLeaseItem>> {
         Some(self.spent.take_frozen()?.into_iter().map(|(_, spent)| spent).collect())
     }
 
     /// Adds an image of a snapshot. `None` if its lease is impossible.
-    pub(crate) fn restore(&mut self, out: OutItem) -> Option<()> {
-        let is_sane = (out.work.stage == Stage::Leased) == (out.lease != 0) && !self.knows(out.inbox, out.lease);
-        is_sane.then(|| self.set(out))
+    pub(crate) fn restore(&mut self, out: AttemptedItem) -> Option<()> {
+        let is_valid = (out.work.stage == PoolStage::Leased) == (out.lease != 0) && !self.knows(out.inbox, out.lease);
+        is_valid.then(|| self.set(out))
     }
 
     /// The same for a spent lease.
-    pub(crate) fn restore_spent(&mut self, spent: SpentItem) -> Option<()> {
-        let is_sane = spent.lease != 0 && !self.knows(spent.inbox, spent.lease);
-        is_sane.then(|| self.set_spent((spent.inbox, spent.lease), Some(spent)))
+    pub(crate) fn restore_spent(&mut self, spent: SpentLeaseItem) -> Option<()> {
+        let is_valid = spent.lease != 0 && !self.knows(spent.inbox, spent.lease);
+        is_valid.then(|| self.set_spent((spent.inbox, spent.lease), Some(spent)))
     }
 
     #[cfg(test)]
@@ -252,49 +253,49 @@ impl Leases {
         [self.pools.len(), self.held.len(), self.deadlines.len(), self.spent.len(), self.spent_times.len()]
     }
 
-    fn lapsed_place(&self, lease: LeaseId) -> Option<Place> {
+    fn lapsed_place(&self, lease: LeaseKey) -> Option<Place> {
         let mut found = self.lapsed.range((lease, InboxSeq(0))..=(lease, InboxSeq(u64::MAX)));
         found.next().map(|&(_, place)| (lease.0, place))
     }
 
     /// Replaces what is known of an image.
-    fn set(&mut self, new: OutItem) {
-        assert_eq!(new.work.stage == Stage::Leased, new.lease != 0, "{new:?}");
-        let OutItem { inbox, place, lease, until_ms, .. } = new;
+    fn set(&mut self, new: AttemptedItem) {
+        assert_eq!(new.work.stage == PoolStage::Leased, new.lease != 0, "{new:?}");
+        let AttemptedItem { inbox, place, lease, until_ms, .. } = new;
         self.unindex((inbox, place), lease);
         let pool = self.pools.entry(inbox).or_default();
         *pool.count_of(new.work.stage) += 1;
-        pool.rejected += u64::from(new.is_rejected && new.work.stage == Stage::Failed);
-        if new.work.stage == Stage::Waiting {
+        pool.rejected += u64::from(new.is_rejected && new.work.stage == PoolStage::Failed);
+        if new.work.stage == PoolStage::Waiting {
             pool.waits.insert((until_ms, place));
-        } else if new.work.stage == Stage::Leased {
+        } else if new.work.stage == PoolStage::Leased {
             assert!(self.held.insert((inbox, lease), place).is_none(), "a lease holds one image: {new:?}");
             self.deadlines.insert((until_ms, (inbox, place)));
         }
         if new.lapsed != 0 {
             self.lapsed.insert(((inbox, new.lapsed), place));
         }
-        self.outs.insert((inbox, place), new);
+        self.dispatched.insert((inbox, place), new);
     }
 
     /// Removes an item. Its lease is spent, unless that is `next_lease`.
-    fn unindex(&mut self, place: Place, next_lease: u64) -> Option<OutItem> {
-        let old = self.outs.remove(place)?;
-        let OutItem { inbox, lease, until_ms, .. } = old;
+    fn unindex(&mut self, place: Place, next_lease: u64) -> Option<AttemptedItem> {
+        let old = self.dispatched.remove(place)?;
+        let AttemptedItem { inbox, lease, until_ms, .. } = old;
         let pool = self.pools.get_mut(&inbox).expect("it counts this image");
         *pool.count_of(old.work.stage) -= 1;
-        pool.rejected -= u64::from(old.is_rejected && old.work.stage == Stage::Failed);
+        pool.rejected -= u64::from(old.is_rejected && old.work.stage == PoolStage::Failed);
         pool.waits.remove(&(until_ms, place.1));
         self.held.remove(&(inbox, lease));
         self.lapsed.remove(&((inbox, old.lapsed), place.1));
         self.deadlines.remove(&(until_ms, place));
         if lease != 0 && lease != next_lease {
-            self.set_spent((inbox, lease), Some(SpentItem { inbox, lease, until_ms }));
+            self.set_spent((inbox, lease), Some(SpentLeaseItem { inbox, lease, until_ms }));
         }
         Some(old)
     }
 
-    fn set_spent(&mut self, lease: LeaseId, new: Option<SpentItem>) {
+    fn set_spent(&mut self, lease: LeaseKey, new: Option<SpentLeaseItem>) {
         if let Some(old) = self.spent.remove(lease) {
             self.spent_times.remove(&(old.until_ms, lease));
         }

@@ -3,28 +3,28 @@
 //! An output is skipped only if the last one that was accepted under its number had the same content. An attempt uses
 //! each number once, so one accepted output never stands for two.
 
-use proto::record::Output;
-use proto::snapshot::{OutItem, OutputItem};
+use proto::record::OutputRef;
+use proto::snapshot::{AttemptedItem, OutputItem};
 
-use super::Leases;
+use super::LeaseTable;
 use crate::group::state::shared::Place;
 
 /// Contents that all pools together remember. An output that is not remembered can arrive twice, but is never lost.
 const CONTENTS_MAX: usize = 1 << 20;
 
-impl Leases {
+impl LeaseTable {
     /// Whether the last output that was accepted under this number had this content.
-    pub(crate) fn has_output(&self, output: &Output, content: u64) -> bool {
+    pub(crate) fn has_output(&self, output: &OutputRef, content: u64) -> bool {
         self.contents.get(&(output.input, output.number)) == Some(&content)
     }
 
     /// An output was accepted. It has no `content` without `ApplyRule::OutputContents`.
-    pub(crate) fn note_output(&mut self, output: &Output, content: Option<u64>) {
+    pub(crate) fn record_output(&mut self, output: &OutputRef, content: Option<u64>) {
         let out = self.at(output.input);
-        self.set(OutItem { outputs: out.outputs.max(output.number), ..out.clone() });
+        self.set(AttemptedItem { outputs: out.outputs.max(output.number), ..out.clone() });
         let key = (output.input, output.number);
-        let has_room = self.contents.len() < CONTENTS_MAX || self.contents.contains_key(&key);
-        if has_room && let Some(content) = content {
+        let has_capacity = self.contents.len() < CONTENTS_MAX || self.contents.contains_key(&key);
+        if has_capacity && let Some(content) = content {
             self.contents.insert(key, content);
         }
     }

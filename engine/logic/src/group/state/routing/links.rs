@@ -11,18 +11,18 @@ use proto::limits::LINKS_MAX;
 use proto::links::{Link, LinkAction, LinkChange, Origin, link_of};
 
 use super::routes::RouteTable;
-use crate::group::state::shared::Fault;
+use crate::group::state::shared::Rejection;
 
 /// Each cluster has at most one link. One that is removed stays, closed.
 #[derive(Clone, Debug, Default)]
-pub struct Links {
+pub struct LinkTable {
     all: Arc<Vec<Link>>, // by name
 }
 
-impl Links {
+impl LinkTable {
     /// From a snapshot.
-    pub(crate) fn restore(all: Vec<Link>) -> Links {
-        Links { all: Arc::new(all) }
+    pub(crate) fn restore(all: Vec<Link>) -> LinkTable {
+        LinkTable { all: Arc::new(all) }
     }
 
     /// All links, by name. It is another list after each change.
@@ -36,10 +36,10 @@ impl Links {
     }
 
     /// Whether an image can go to this receiver, if that is a client of another cluster.
-    pub(crate) fn check(&self, receiver: &str, length: u64) -> Result<(), Fault> {
+    pub(crate) fn check(&self, receiver: &str, length: u64) -> Result<(), Rejection> {
         let Some(name) = link_of(receiver) else { return Ok(()) };
         match self.get(name) {
-            None => Err((Refusal::UnknownReceiver, text_of_unknown(receiver))),
+            None => Err((Refusal::UnknownReceiver, unknown_receiver_text(receiver))),
             Some(link) if !link.is_open => {
                 let text = format!("the link {name:?} was removed; `helio link add` opens it again");
                 Err((Refusal::UnknownReceiver, text))
@@ -53,10 +53,10 @@ impl Links {
     }
 
     /// Why a change is refused in the cluster `own`, if it is.
-    pub(crate) fn fault_of(&self, change: &LinkChange, own: ClusterId, routes: &RouteTable) -> Option<String> {
+    pub(crate) fn why_cannot_change(&self, change: &LinkChange, own: ClusterId, routes: &RouteTable) -> Option<String> {
         let LinkChange { action, link: Link { name, cluster, .. } } = change;
         let known = self.get(name);
-        let namesake = self.all.iter().find(|other| other.cluster == *cluster && other.name != *name);
+        let same_cluster = self.all.iter().find(|other| other.cluster == *cluster && other.name != *name);
         match action {
             LinkAction::Forget => None,
             LinkAction::Remove | LinkAction::Reset if known.is_none() => Some(format!("there is no link {name:?}")),
@@ -64,7 +64,7 @@ impl Links {
                 format!("the route {route:?} sends over {name:?}: change it first, with `helio route remove`")
             }),
             _ if *cluster == own => Some("a link leads to another cluster, and this address to the same".into()),
-            _ if let Some(other) = namesake => {
+            _ if let Some(other) = same_cluster => {
                 Some(format!("the link {:?} already leads to that cluster; each cluster has one link", other.name))
             }
             LinkAction::Add if known.is_some_and(|known| known.cluster != *cluster) => Some(format!(
@@ -112,7 +112,7 @@ pub(crate) fn sender_of(session_sender: &Arc<str>, origin: Option<&Origin>) -> A
 }
 
 /// Why nobody can be reached under that name, with the remedy.
-pub fn text_of_unknown(receiver: &str) -> String {
+pub fn unknown_receiver_text(receiver: &str) -> String {
     match link_of(receiver) {
         Some(_) => {
             format!("{receiver:?} is not registered; `helio register {receiver}` does that, after `helio link add`")

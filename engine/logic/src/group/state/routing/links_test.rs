@@ -3,64 +3,64 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, L
 use proto::links::{self, OUTBOXES};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
-use proto::seals::number_of;
+use proto::seals::digest;
 
 use super::*;
-use crate::group::state::{Outcome, State, content_of};
+use crate::group::state::{ApplyOutcome, State, content_checksum};
 
 const US: ClusterId = ClusterId(1);
 const EAST: ClusterId = ClusterId(2);
 
-struct Feed {
+struct LinkFixture {
     state: State,
     index: u64,
 }
 
-impl Feed {
-    fn new() -> Feed {
-        let mut feed = Feed { state: State::default(), index: 0 };
+impl LinkFixture {
+    fn new() -> LinkFixture {
+        let mut feed = LinkFixture { state: State::default(), index: 0 };
         let members = vec![Member::new(NodeId(1))];
         feed.apply(RecordBody::Genesis { cluster: US, members, copies: 1, image_bytes_max: 1 << 20, is_new: false });
         feed
     }
 
-    fn apply(&mut self, body: RecordBody) -> Outcome {
+    fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         self.index += 1;
         self.state.apply(LogIndex(self.index), &Record { time_ms: self.index, behind_s: 0, body, by: None })
     }
 
     fn register(&mut self, name: &str) -> InboxId {
         match self.apply(RecordBody::Register { name: name.to_owned(), seal: String::new() }) {
-            Outcome::Registered(inbox) => inbox,
+            ApplyOutcome::Registered(inbox) => inbox,
             other => panic!("{other:?}"),
         }
     }
 
-    fn change(&mut self, action: LinkAction, name: &str, cluster: ClusterId) -> Outcome {
+    fn change(&mut self, action: LinkAction, name: &str, cluster: ClusterId) -> ApplyOutcome {
         let link = Link { name: name.to_owned(), cluster, key: 7, image_bytes_max: 1000, ..Link::default() };
         self.apply(RecordBody::ChangeLink(LinkChange { action, link }))
     }
 
-    fn with_link(mut self) -> Feed {
+    fn with_link(mut self) -> LinkFixture {
         for number in 0..OUTBOXES {
             self.register(&links::outbox("east", number));
         }
-        assert_eq!(self.change(LinkAction::Add, "east", EAST), Outcome::Changed);
+        assert_eq!(self.change(LinkAction::Add, "east", EAST), ApplyOutcome::Changed);
         self
     }
 
     fn session(&mut self, sender: &str) -> SessionId {
         match self.apply(RecordBody::OpenSession { sender: sender.to_owned(), key: self.index.into() }) {
-            Outcome::SessionOpened(session, ..) => session,
+            ApplyOutcome::SessionOpened(session, ..) => session,
             other => panic!("{other:?}"),
         }
     }
 
     /// As the leader would record it.
-    fn send(&mut self, session: SessionId, sequence: u64, names: &[&str], origin: Option<Origin>) -> Outcome {
+    fn send(&mut self, session: SessionId, sequence: u64, names: &[&str], origin: Option<Origin>) -> ApplyOutcome {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let receivers = self.state.inboxes_for(session, &names, (10, None), 0).unwrap();
-        let address = proto::ids::Address { node: NodeId(1), core: proto::ids::CoreId(0) };
+        let address = proto::ids::CoreAddress { node: NodeId(1), core: proto::ids::CoreId(0) };
         self.apply(RecordBody::Ready(Ready {
             image: ImageId { session, sequence: Sequence(sequence) },
             low_water: Sequence(1),
@@ -79,13 +79,13 @@ impl Feed {
 
 #[test]
 fn image_for_clients_of_a_link_is_one_entry_in_an_outbox() {
-    let mut feed = Feed::new().with_link();
+    let mut feed = LinkFixture::new().with_link();
     let archive = feed.register("archive");
     for name in ["gallery@east", "wall@east"] {
         feed.register(name);
     }
     let session = feed.session("camera");
-    let Outcome::Ready(queues) = feed.send(session, 1, &["gallery@east", "archive", "wall@east"], None) else {
+    let ApplyOutcome::Ready(queues) = feed.send(session, 1, &["gallery@east", "archive", "wall@east"], None) else {
         panic!()
     };
     assert_eq!(queues.len(), 2, "the inbox and one outbox");
@@ -94,11 +94,11 @@ fn image_for_clients_of_a_link_is_one_entry_in_an_outbox() {
     assert_eq!((entries.len(), &entries[0].receivers[..]), (1, &["gallery".to_owned(), "wall".to_owned()][..]));
     assert!(feed.state.reader().entries_after(archive, InboxSeq(0), 9)[0].receivers.is_empty());
     // The bytes stay until both have it.
-    let Outcome::Acked(_, freed) = feed.apply(RecordBody::Acked { upto: vec![(archive, InboxSeq(1))] }) else {
+    let ApplyOutcome::Acked(_, freed) = feed.apply(RecordBody::Acked { upto: vec![(archive, InboxSeq(1))] }) else {
         panic!()
     };
     assert!(freed.is_empty());
-    let Outcome::Acked(_, freed) = feed.apply(RecordBody::Acked { upto: vec![(outbox, InboxSeq(1))] }) else {
+    let ApplyOutcome::Acked(_, freed) = feed.apply(RecordBody::Acked { upto: vec![(outbox, InboxSeq(1))] }) else {
         panic!()
     };
     assert_eq!(freed.len(), 1);
@@ -106,9 +106,9 @@ fn image_for_clients_of_a_link_is_one_entry_in_an_outbox() {
 
 #[test]
 fn what_the_other_cluster_can_never_accept_is_refused_with_the_remedy() {
-    let mut feed = Feed::new();
+    let mut feed = LinkFixture::new();
     let session = feed.session("camera");
-    let refusal = |feed: &Feed, name: &str, length| {
+    let refusal = |feed: &LinkFixture, name: &str, length| {
         feed.state.inboxes_for(session, &[name.to_owned()], (length, None), 0).map_err(|(refusal, text)| {
             assert!(!text.is_empty());
             refusal
@@ -126,8 +126,8 @@ fn what_the_other_cluster_can_never_accept_is_refused_with_the_remedy() {
 
 #[test]
 fn each_cluster_has_one_link_and_none_to_itself() {
-    let mut feed = Feed::new();
-    assert_eq!(feed.change(LinkAction::Add, "east", EAST), Outcome::Ignored, "it has no outboxes yet");
+    let mut feed = LinkFixture::new();
+    assert_eq!(feed.change(LinkAction::Add, "east", EAST), ApplyOutcome::Ignored, "it has no outboxes yet");
     let mut feed = feed.with_link();
     for (action, name, cluster) in [
         (LinkAction::Add, "west", EAST),
@@ -136,20 +136,20 @@ fn each_cluster_has_one_link_and_none_to_itself() {
         (LinkAction::Remove, "west", EAST),
         (LinkAction::Reset, "west", ClusterId(3)),
     ] {
-        assert_eq!(feed.change(action, name, cluster), Outcome::Ignored, "{action:?} {name} {cluster}");
+        assert_eq!(feed.change(action, name, cluster), ApplyOutcome::Ignored, "{action:?} {name} {cluster}");
     }
-    assert_eq!(feed.change(LinkAction::Reset, "east", ClusterId(3)), Outcome::Changed);
+    assert_eq!(feed.change(LinkAction::Reset, "east", ClusterId(3)), ApplyOutcome::Changed);
     assert_eq!(feed.state.links().get("east").map(|link| link.cluster), Some(ClusterId(3)));
 }
 
 #[test]
 fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() {
-    let mut feed = Feed::new().with_link();
+    let mut feed = LinkFixture::new().with_link();
     let gallery = feed.register("gallery");
     let (other, session) = (feed.session("camera"), feed.session(&links::session_sender(EAST)));
     let origin =
         |sequence| Origin { sender: "camera".to_owned(), image: ImageId { session, sequence: Sequence(sequence) } };
-    assert!(matches!(feed.send(session, 1, &["gallery"], Some(origin(5))), Outcome::Ready(_)));
+    assert!(matches!(feed.send(session, 1, &["gallery"], Some(origin(5))), ApplyOutcome::Ready(_)));
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!(
         (feed.state.sessions().next_of(other), feed.state.sessions().next_of(session)),
@@ -159,8 +159,8 @@ fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() 
     // The same bytes as another image of the sending cluster, after that was restored from an old copy.
     let names = || ["gallery"].into_iter();
     let (one, other) = (
-        content_of(&Description::named("a.png"), names(), Some(&origin(5))),
-        content_of(&Description::named("a.png"), names(), Some(&origin(6))),
+        content_checksum(&Description::named("a.png"), names(), Some(&origin(5))),
+        content_checksum(&Description::named("a.png"), names(), Some(&origin(6))),
     );
     assert_ne!(one, other);
     feed.change(LinkAction::Forget, "east", EAST);
@@ -169,16 +169,16 @@ fn session_of_a_link_outlives_all_others_and_shows_where_its_images_come_from() 
 
 #[test]
 fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_now() {
-    let mut feed = Feed::new();
+    let mut feed = LinkFixture::new();
     let session = feed.session("camera");
-    let register = |feed: &mut Feed, name: &str, seal: &str| {
+    let register = |feed: &mut LinkFixture, name: &str, seal: &str| {
         feed.apply(RecordBody::Register { name: name.to_owned(), seal: seal.to_owned() });
     };
     register(&mut feed, "gallery", "age1old");
     register(&mut feed, "archive", "");
-    let check = |feed: &Feed, session, names: &[&str], seals: &[&str], expected: &str| {
+    let check = |feed: &LinkFixture, session, names: &[&str], seals: &[&str], expected: &str| {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        let judged = feed.state.inboxes_for(session, &names, (1, None), number_of(seals.iter().copied()));
+        let judged = feed.state.inboxes_for(session, &names, (1, None), digest(seals.iter().copied()));
         let told = judged.map_or_else(|(refusal, text)| format!("{refusal:?}: {text}"), |_| "accepted".to_owned());
         assert!(told.starts_with(expected), "{told}");
     };
@@ -205,10 +205,10 @@ fn image_is_accepted_only_if_it_is_sealed_for_the_keys_that_its_receivers_have_n
 
 #[test]
 fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
-    let (mut feed, key) = (Feed::new(), proto::tracks::track_secret("camera", 1));
+    let (mut feed, key) = (LinkFixture::new(), proto::tracks::track_secret("camera", 1));
     feed.register("gallery");
-    let open = |feed: &mut Feed| match feed.apply(RecordBody::OpenSession { sender: "camera".to_owned(), key }) {
-        Outcome::SessionOpened(session, next, accepted) => (session, next.0, accepted.0),
+    let open = |feed: &mut LinkFixture| match feed.apply(RecordBody::OpenSession { sender: "camera".to_owned(), key }) {
+        ApplyOutcome::SessionOpened(session, next, accepted) => (session, next.0, accepted.0),
         other => panic!("{other:?}"),
     };
     let (early, ..) = open(&mut feed);

@@ -9,5 +9,5 @@ mod links;
 mod routes;
 
 pub(crate) use self::links::sender_of;
-pub use self::links::{Links, text_of_unknown};
+pub use self::links::{LinkTable, unknown_receiver_text};
 pub use self::routes::RouteTable;

@@ -11,7 +11,7 @@ use proto::routes::{
 };
 
 use crate::seam::mutant::{Mutant, sized};
-use crate::seam::view::Routes;
+use crate::seam::view::RouteMap;
 
 /// About what a remembered sender, or a short rule, takes in a message.
 const SENDER_BYTES: usize = 200;
@@ -20,13 +20,13 @@ const SENDER_BYTES: usize = 200;
 #[derive(Clone, Debug, Default)]
 pub struct RouteTable {
     all: BTreeMap<String, Arc<RouteStatus>>,
-    rules: Arc<Routes>, // of the same ones; counting leaves it as it is
+    rules: Arc<RouteMap>, // of the same ones; counting leaves it as it is
     revision: LogIndex,
 }
 
 impl RouteTable {
     /// The rules of all routes. It is another map after each change.
-    pub fn rules(&self) -> &Arc<Routes> {
+    pub fn rules(&self) -> &Arc<RouteMap> {
         &self.rules
     }
 
@@ -70,8 +70,8 @@ impl RouteTable {
     }
 
     /// A route that has such a target.
-    pub(crate) fn route_to(&self, is_meant: impl Fn(&str) -> bool) -> Option<&str> {
-        let route = self.rules.values().find(|route| route.targets().any(&is_meant))?;
+    pub(crate) fn route_to(&self, matches: impl Fn(&str) -> bool) -> Option<&str> {
+        let route = self.rules.values().find(|route| route.targets().any(&matches))?;
         (!Mutant::TargetUnprotected.is_planted()).then_some(&route.name)
     }
 
@@ -92,7 +92,7 @@ impl RouteTable {
         status.id = id.unwrap_or(InboxId(index.0));
         if status.route != route {
             status.revision = index;
-            status.case_misses = unmended_misses(&status, &route);
+            status.case_misses = remaining_case_misses(&status, &route);
         }
         status.route = route;
         status
@@ -133,15 +133,15 @@ impl RouteTable {
 }
 
 /// A rule keeps its count of misses until a rule for one of its inboxes is added or changed, which is the remedy.
-fn unmended_misses(status: &RouteStatus, route: &Route) -> Vec<u64> {
+fn remaining_case_misses(status: &RouteStatus, route: &Route) -> Vec<u64> {
     if status.case_misses.is_empty() {
         return Vec::new();
     }
     let position_of = |rule: &RouteRule| status.route.rules.iter().position(|former| former == rule);
     let changed = route.rules.iter().filter(|rule| position_of(rule).is_none());
-    let mended: BTreeSet<&String> = changed.flat_map(|rule| &rule.to).collect();
+    let fixed: BTreeSet<&String> = changed.flat_map(|rule| &rule.to).collect();
     let count_of = |rule: &RouteRule| match position_of(rule) {
-        Some(position) if !rule.to.iter().any(|target| mended.contains(target)) => status.case_misses_of(position),
+        Some(position) if !rule.to.iter().any(|target| fixed.contains(target)) => status.case_misses_of(position),
         _ => 0,
     };
     route.rules.iter().map(count_of).collect()

@@ -8,19 +8,22 @@ use proto::links::Origin;
 /// Checksum of what an image id stands for beside its bytes: the file name, the receivers, and the details that
 /// identify it. If it came over a link, also who sent it there, as which image: a cluster restored from an old copy
 /// uses its ids again.
-pub fn content_of<'a>(
+pub fn content_checksum<'a>(
     description: &'a Description,
     receivers: impl Iterator<Item = &'a str>,
     origin: Option<&Origin>,
 ) -> u64 {
-    content_with(!description.details().is_empty(), description, receivers, origin)
+    checksum_with(!description.details().is_empty(), description, receivers, origin)
 }
 
 /// The other checksum that a first attempt of this image may have left: one without details if it has only such as
 /// senders add by themselves, and one with details that identify nothing if it has none.
-pub fn earlier_content_of<'a>(description: &'a Description, receivers: impl Iterator<Item = &'a str>) -> Option<u64> {
+pub fn earlier_content_checksum<'a>(
+    description: &'a Description,
+    receivers: impl Iterator<Item = &'a str>,
+) -> Option<u64> {
     let details = description.details();
-    details.may_be_implied().then(|| content_with(details.is_empty(), description, receivers, None))
+    details.may_be_implied().then(|| checksum_with(details.is_empty(), description, receivers, None))
 }
 
 /// The id of a result also stands for its input.
@@ -28,27 +31,27 @@ pub fn with_input(content: u64, input: Option<(InboxId, InboxSeq)>) -> u64 {
     input.map_or(content, |(inbox, place)| crc64([content, inbox.0, place.0].map(u64::to_le_bytes).as_flattened()))
 }
 
-fn content_with<'a>(
+fn checksum_with<'a>(
     has_details: bool,
     description: &'a Description,
     receivers: impl Iterator<Item = &'a str>,
     origin: Option<&Origin>,
 ) -> u64 {
-    let mut ended = Vec::with_capacity(256);
+    let mut bytes = Vec::with_capacity(256);
     if let Some(Origin { sender, image }) = origin {
-        ended.extend_from_slice(&image.session.0.to_le_bytes());
-        ended.extend_from_slice(&image.sequence.0.to_le_bytes());
-        ended.extend_from_slice(sender.as_bytes());
-        ended.push(0);
+        bytes.extend_from_slice(&image.session.0.to_le_bytes());
+        bytes.extend_from_slice(&image.sequence.0.to_le_bytes());
+        bytes.extend_from_slice(sender.as_bytes());
+        bytes.push(0);
     }
     for text in [description.name()].into_iter().chain(receivers) {
-        ended.extend_from_slice(text.as_bytes());
-        ended.push(0);
+        bytes.extend_from_slice(text.as_bytes());
+        bytes.push(0);
     }
     // The origin identifies an image, which keeps or loses its details depending on when it arrives.
     if has_details && origin.is_none() {
-        ended.push(b'/'); // No receiver begins with it.
-        description.details().identify(&mut ended);
+        bytes.push(b'/'); // No receiver begins with it.
+        description.details().identify(&mut bytes);
     }
-    crc64(&ended)
+    crc64(&bytes)
 }

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use proto::checksum::session_key;
 use proto::description::Description;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
-use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip, replaced_under};
-use proto::snapshot::SlipItem;
+use proto::slips::{DEDUP_RECORDS_MAX, DEDUP_RETENTION_MS, DEDUP_WINDOW_MS, DedupRecord, replaced_under};
+use proto::snapshot::DedupItem;
 
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{CowMap, Moment, Place};
+use crate::group::state::shared::{ApplyContext, CowMap, Place};
 use crate::seam::mutant::Mutant;
 
 /// Old slips that one record removes at most.
@@ -26,13 +26,13 @@ const WITHDRAWN: u64 = 0;
 /// The slips, by their keys, their age and their place.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deduplication {
-    items: CowMap<u128, SlipItem>,
+    items: CowMap<u128, DedupItem>,
     times: BTreeSet<(u64, u128)>,
     places: BTreeSet<(InboxId, InboxSeq, u128)>,
 }
 
 /// An image that is about to be accepted, and is to get a slip.
-pub(crate) struct Upload<'a> {
+pub(crate) struct EtagUpload<'a> {
     pub sender: Arc<str>,
     /// The id of the first name that it is sent to.
     pub named: InboxId,
@@ -40,17 +40,17 @@ pub(crate) struct Upload<'a> {
     pub inbox: InboxId,
     pub description: &'a Description,
     pub content: u64,
-    pub slip: Slip,
+    pub record: DedupRecord,
 }
 
-impl Upload<'_> {
+impl EtagUpload<'_> {
     fn key(&self) -> u128 {
         key_of(&self.sender, self.named, self.description.shown())
     }
 
     /// Where a replaced slip of these bytes is kept. Only a file's time tells its repetition from a scene that has come
     /// back.
-    fn key_of_earlier(&self, bytes: Fingerprint) -> Option<u128> {
+    fn earlier_key(&self, bytes: Fingerprint) -> Option<u128> {
         self.description.details().modified_ns()?;
         Some(key_of(&self.sender, self.named, &earlier_under(self.description.shown(), bytes)))
     }
@@ -62,40 +62,46 @@ impl Deduplication {
     }
 
     /// The slip of the last image from `sender` to the name with this id, under that path.
-    pub fn last(&self, sender: &str, named: InboxId, path: &str, now: Moment) -> Option<Slip> {
-        let item = self.within(key_of(sender, named, path), SLIP_MS, now)?;
+    pub fn last(&self, sender: &str, named: InboxId, path: &str, now: ApplyContext) -> Option<DedupRecord> {
+        let item = self.younger_than(key_of(sender, named, path), DEDUP_RETENTION_MS, now)?;
         // A route may have put the image into an inbox of another name.
-        let place = if item.inbox.0 == 0 || item.inbox == named { item.slip.place } else { InboxSeq(0) };
-        Some(Slip { place, ..item.slip.clone() })
+        let place = if item.inbox.0 == 0 || item.inbox == named { item.dedup_record.place } else { InboxSeq(0) };
+        Some(DedupRecord { place, ..item.dedup_record.clone() })
     }
 
     /// The slip of this very image, if it was accepted a short while ago.
-    pub fn first_attempt(&self, new: &Upload<'_>, now: Moment) -> Option<&SlipItem> {
-        let is_same = |old: &&SlipItem| {
-            old.content == new.content && old.slip.fingerprint == new.slip.fingerprint && old.slip.etag == new.slip.etag
+    pub fn first_attempt(&self, new: &EtagUpload<'_>, now: ApplyContext) -> Option<&DedupItem> {
+        let is_same = |old: &&DedupItem| {
+            old.content == new.content
+                && old.dedup_record.fingerprint == new.record.fingerprint
+                && old.dedup_record.etag == new.record.etag
         };
-        let find = |key| self.within(key, REPEAT_MS, now).filter(is_same);
-        find(new.key()).or_else(|| find(new.key_of_earlier(new.slip.fingerprint)?))
+        let find = |key| self.younger_than(key, DEDUP_WINDOW_MS, now).filter(is_same);
+        find(new.key()).or_else(|| find(new.earlier_key(new.record.fingerprint)?))
     }
 
     /// Makes the image its sender's last one under its path. A repetition keeps the place and time of its first
     /// attempt.
-    pub fn note(&mut self, new: &Upload<'_>, now: Moment) {
+    pub fn record_upload(&mut self, new: &EtagUpload<'_>, now: ApplyContext) {
         let key = new.key();
         let item = match self.first_attempt(new, now) {
-            Some(first) => SlipItem { key, ..first.clone() },
+            Some(first) => DedupItem { key, ..first.clone() },
             None => {
-                let inbox = if ApplyRule::SlipInboxes.holds_in(now.enabled) { new.inbox } else { InboxId(0) };
-                SlipItem { key, content: new.content, log_ms: now.log_ms, slip: new.slip.clone(), inbox }
+                let inbox = if ApplyRule::DedupInboxes.applies_in(now.enabled) { new.inbox } else { InboxId(0) };
+                DedupItem { key, content: new.content, log_ms: now.log_ms, dedup_record: new.record.clone(), inbox }
             }
         };
-        let is_kept = |old: &&SlipItem| ApplyRule::ReplacedSlipsStay.holds_in(now.enabled) && old.content != WITHDRAWN;
-        if let Some(old) = self.within(key, SLIP_MS, now).filter(is_kept).cloned() {
-            if let Some(key) = new.key_of_earlier(old.slip.fingerprint).filter(|_| old.slip.etag != item.slip.etag) {
-                self.insert(SlipItem { key, ..old.clone() });
+        let is_kept =
+            |old: &&DedupItem| ApplyRule::ReplacedDedupRecordsStay.applies_in(now.enabled) && old.content != WITHDRAWN;
+        if let Some(old) = self.younger_than(key, DEDUP_RETENTION_MS, now).filter(is_kept).cloned() {
+            if let Some(key) = new
+                .earlier_key(old.dedup_record.fingerprint)
+                .filter(|_| old.dedup_record.etag != item.dedup_record.etag)
+            {
+                self.insert(DedupItem { key, ..old.clone() });
             }
             let key = key_of(&new.sender, new.named, &replaced_under(new.description.shown()));
-            self.insert(SlipItem { key, log_ms: now.log_ms, ..old });
+            self.insert(DedupItem { key, log_ms: now.log_ms, ..old });
         }
         self.insert(item);
     }
@@ -107,8 +113,8 @@ impl Deduplication {
         let keys: Vec<u128> = at(inbox).chain(at(InboxId(0))).map(|(.., key)| *key).collect();
         for key in keys {
             let item = self.items[&key].clone();
-            if item.slip.fingerprint == fingerprint {
-                self.insert(SlipItem { content: WITHDRAWN, ..item });
+            if item.dedup_record.fingerprint == fingerprint {
+                self.insert(DedupItem { content: WITHDRAWN, ..item });
             }
         }
     }
@@ -116,18 +122,18 @@ impl Deduplication {
     /// Removes some that are too old or too many.
     pub fn sweep(&mut self, log_ms: u64) {
         for _ in 0..SWEEP_MAX {
-            let is_over = |(since_ms, _): &&(u64, u128)| {
-                log_ms.saturating_sub(*since_ms) >= SLIP_MS || self.times.len() >= SLIPS_MAX
+            let is_expired = |(since_ms, _): &&(u64, u128)| {
+                log_ms.saturating_sub(*since_ms) >= DEDUP_RETENTION_MS || self.times.len() >= DEDUP_RECORDS_MAX
             };
-            let Some(&(_, key)) = self.times.first().filter(is_over) else { return };
+            let Some(&(_, key)) = self.times.first().filter(is_expired) else { return };
             self.remove(key);
         }
     }
 
-    pub fn insert(&mut self, item: SlipItem) {
+    pub fn insert(&mut self, item: DedupItem) {
         self.remove(item.key);
         self.times.insert((item.log_ms, item.key));
-        self.places.insert((item.inbox, item.slip.place, item.key));
+        self.places.insert((item.inbox, item.dedup_record.place, item.key));
         self.items.insert(item.key, item);
     }
 
@@ -140,28 +146,28 @@ impl Deduplication {
     }
 
     /// See `CowMap::take_frozen`.
-    pub fn take_frozen(&mut self) -> Option<Vec<SlipItem>> {
+    pub fn take_frozen(&mut self) -> Option<Vec<DedupItem>> {
         Some(self.items.take_frozen()?.into_iter().map(|(_, item)| item).collect())
     }
 
     fn remove(&mut self, key: u128) {
         if let Some(former) = self.items.remove(key) {
             self.times.remove(&(former.log_ms, key));
-            self.places.remove(&(former.inbox, former.slip.place, key));
+            self.places.remove(&(former.inbox, former.dedup_record.place, key));
         }
     }
 
-    fn within(&self, key: u128, age_ms: u64, now: Moment) -> Option<&SlipItem> {
+    fn younger_than(&self, key: u128, age_ms: u64, now: ApplyContext) -> Option<&DedupItem> {
         self.items.get(&key).filter(|item| age_of(item, now) < age_ms)
     }
 }
 
 /// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that
 /// ends early costs a duplicate, while one that ends late takes a new picture for a repetition.
-fn age_of(item: &SlipItem, now: Moment) -> u64 {
-    let has_clock = ApplyRule::SlipsAgeByClock.holds_in(now.enabled) && !Mutant::SlipByLogTime.is_planted();
+fn age_of(item: &DedupItem, now: ApplyContext) -> u64 {
+    let has_clock = ApplyRule::DedupAgesByClock.applies_in(now.enabled) && !Mutant::DedupByLogTime.is_planted();
     let wall_ms = if has_clock { now.wall_ms } else { 0 };
-    now.log_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.slip.accepted_ms))
+    now.log_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.dedup_record.accepted_ms))
 }
 
 fn earlier_under(path: &str, bytes: Fingerprint) -> String {

@@ -25,21 +25,21 @@ use proto::snapshot::{ImageItem, SessionItem};
 use proto::tracks::{TRACKS_MAX, is_track};
 use proto::versions::Version;
 
-pub use self::content::{content_of, earlier_content_of, with_input};
-pub(crate) use self::deduplication::{Deduplication, Upload};
-use super::shared::{Interned, Outcome, id_at};
+pub use self::content::{content_checksum, earlier_content_checksum, with_input};
+pub(crate) use self::deduplication::{Deduplication, EtagUpload};
+use super::shared::{ApplyOutcome, Interned, id_at};
 use crate::group::state::shared::ApplyRule;
 use crate::seam::limits::EXPIRED_ROWS_MAX;
 use crate::seam::mutant::{Mutant, sized};
-use crate::seam::page::Page;
-use crate::seam::table::Table;
+use crate::seam::page::PackedPage;
+use crate::seam::table::PackedTable;
 
 const SENDER: usize = 1;
 const NEXT: usize = 5;
 
 /// How long a session is kept unless its sender ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Retention {
+enum SessionLifetime {
     /// Until it has been idle for the configured time.
     Idle,
     /// For ever, unless there are too many: a track.
@@ -48,29 +48,29 @@ enum Retention {
     Link,
 }
 
-impl Retention {
+impl SessionLifetime {
     /// The protocol tells it by the sender's name and by the secret.
-    fn of(sender: &str, key: u128) -> Retention {
+    fn new(sender: &str, key: u128) -> SessionLifetime {
         match (is_link(sender), is_track(key)) {
-            (true, _) => Retention::Link,
-            (false, true) => Retention::Durable,
-            (false, false) => Retention::Idle,
+            (true, _) => SessionLifetime::Link,
+            (false, true) => SessionLifetime::Durable,
+            (false, false) => SessionLifetime::Idle,
         }
     }
 }
 
 /// The open sessions and their decided images, with indexes by secret and by last use.
 #[derive(Clone, Debug, Default)]
-pub struct Sessions {
-    table: Table<1, 7>,
-    decisions: Table<2, 7>, // of each session those >= low_water, fewer than SESSION_WINDOW
+pub struct SessionTable {
+    table: PackedTable<1, 7>,
+    decisions: PackedTable<2, 7>, // of each session those >= low_water, fewer than SESSION_WINDOW
     senders: Interned<Arc<str>>,
-    by_key: Table<2, 3>,
-    by_use: Table<3, 3>,
+    by_key: PackedTable<2, 3>,
+    by_use: PackedTable<3, 3>,
     tracks: usize,
 }
 
-impl Sessions {
+impl SessionTable {
     /// The first image of a session that is not decided.
     pub fn next_of(&self, session: SessionId) -> Option<Sequence> {
         self.get(session).map(|session| session.next)
@@ -88,18 +88,18 @@ impl Sessions {
 
     /// Who has opened a session with this key.
     pub fn sender_of_key(&self, key: u128) -> Option<Arc<str>> {
-        self.of_key(key).map(|session| session.sender)
+        self.find_by_key(key).map(|session| session.sender)
     }
 
     /// Whether another cluster sends its images in this session. Nothing is refused for good there: its queue would
     /// stop.
-    pub fn is_of_link(&self, session: SessionId) -> bool {
+    pub fn is_link_session(&self, session: SessionId) -> bool {
         self.get(session).is_some_and(|session| is_link(&session.sender))
     }
 
     /// How far the session with this secret has forwarded.
     pub fn forwarded_by(&self, key: u128) -> Option<Forwarded> {
-        let SessionItem { session, next, .. } = self.of_key(key)?;
+        let SessionItem { session, next, .. } = self.find_by_key(key)?;
         let last = ImageId { session, sequence: Sequence(next.0 - 1) };
         let mut forwarded = Forwarded::default();
         forwarded.session = session;
@@ -113,7 +113,7 @@ impl Sessions {
 
     /// The log time at which the session unused for the longest was last used, of those that expire in this version.
     pub fn oldest_use_ms(&self, enabled: Version) -> Option<u64> {
-        self.expiring(enabled).filter_map(|retention| Some(self.by_use(retention).next()?.0)).min()
+        self.expiring(enabled).filter_map(|lifetime| Some(self.by_use(lifetime).next()?.0)).min()
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -202,15 +202,15 @@ impl Sessions {
     }
 
     /// Applies `RecordBody::OpenSession`.
-    pub(crate) fn open(&mut self, index: LogIndex, sender: &str, key: u128, log_ms: u64) -> Outcome {
-        if let Some(SessionItem { session, sender: known, low_water, next, .. }) = self.of_key(key) {
+    pub(crate) fn open(&mut self, index: LogIndex, sender: &str, key: u128, log_ms: u64) -> ApplyOutcome {
+        if let Some(SessionItem { session, sender: known, low_water, next, .. }) = self.find_by_key(key) {
             if *known != *sender {
-                return Outcome::Ignored;
+                return ApplyOutcome::Ignored;
             }
             let is_accepted = |decided: &ImageItem| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
             let mut decided = self.decided(ImageId { session, sequence: low_water }, session);
             let last = decided.rfind(is_accepted).filter(|_| is_track(key));
-            return Outcome::SessionOpened(session, next, last.map_or(Sequence(0), |last| last.image.sequence));
+            return ApplyOutcome::SessionOpened(session, next, last.map_or(Sequence(0), |last| last.image.sequence));
         }
         let session = SessionId(id_at(index, Mutant::SessionIdTwice));
         let first = Sequence(1);
@@ -222,7 +222,7 @@ impl Sessions {
             next: first,
             used_ms: log_ms,
         });
-        Outcome::SessionOpened(session, first, Sequence(0))
+        ApplyOutcome::SessionOpened(session, first, Sequence(0))
     }
 
     /// Notes that a record used a session, and returns that if it is open. Only the first record of a run writes.
@@ -242,7 +242,7 @@ impl Sessions {
             while self.decisions.get([session.session.0, next.0]).is_some() {
                 next.0 += 1;
             }
-            self.table.change([session.session.0], |row| row[NEXT] = next.0);
+            self.table.update([session.session.0], |row| row[NEXT] = next.0);
         }
     }
 
@@ -255,13 +255,13 @@ impl Sessions {
     }
 
     /// Applies `RecordBody::Refused`.
-    pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, log_ms: u64) -> Outcome {
-        let Some(session) = self.touch(refused.image.session, low_water, log_ms) else { return Outcome::Ignored };
+    pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, log_ms: u64) -> ApplyOutcome {
+        let Some(session) = self.touch(refused.image.session, low_water, log_ms) else { return ApplyOutcome::Ignored };
         if self.accepted_in(&session, refused.image, low_water, refused.fingerprint, None) != Ok(None) {
-            return Outcome::Ignored;
+            return ApplyOutcome::Ignored;
         }
         self.decide(&session, refused);
-        Outcome::Refused
+        ApplyOutcome::Refused
     }
 
     /// Returns how many rows that has removed.
@@ -270,15 +270,15 @@ impl Sessions {
         let session = self.decode(row);
         self.senders.release(row[SENDER]);
         self.by_key.remove(halves(session.key));
-        self.by_use.remove(use_of(&session));
+        self.by_use.remove(last_use_key(&session));
         self.tracks -= usize::from(is_track(session.key));
         1 + self.forget_upto(id, u64::MAX)
     }
 
     /// Ends those in which another cluster sends.
-    pub(crate) fn end_of_cluster(&mut self, cluster: ClusterId) {
+    pub(crate) fn end_link_sessions(&mut self, cluster: ClusterId) {
         let sender = session_sender(cluster);
-        let sessions = self.by_use(Retention::Link).filter_map(|(_, id)| self.get(id));
+        let sessions = self.by_use(SessionLifetime::Link).filter_map(|(_, id)| self.get(id));
         let ended: Vec<SessionId> = sessions.filter(|item| *item.sender == *sender).map(|item| item.session).collect();
         ended.into_iter().for_each(|session| _ = self.end(session));
     }
@@ -286,10 +286,10 @@ impl Sessions {
     /// Ends the least recently used ones first. The leader repeats the record if some are left.
     pub(crate) fn expire(&mut self, idle_since_ms: u64, enabled: Version) {
         let mut rows_left =
-            if ApplyRule::BoundedExpiry.holds_in(enabled) { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
-        for retention in self.expiring(enabled) {
+            if ApplyRule::BoundedExpiry.applies_in(enabled) { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
+        for lifetime in self.expiring(enabled) {
             while rows_left > 0 {
-                let oldest = self.by_use(retention).next();
+                let oldest = self.by_use(lifetime).next();
                 let Some((_, session)) = oldest.filter(|(used_ms, _)| *used_ms < idle_since_ms) else { break };
                 rows_left = rows_left.saturating_sub(self.end(session).max(1));
             }
@@ -298,7 +298,7 @@ impl Sessions {
 
     /// Only a mutant forgets what recognises retries.
     pub(crate) fn forget_decisions(&mut self) {
-        self.decisions = Table::default();
+        self.decisions = PackedTable::default();
         for session in self.after(SessionId(0)).collect::<Vec<_>>() {
             self.update(SessionItem { next: session.low_water, ..session });
         }
@@ -310,23 +310,23 @@ impl Sessions {
     }
 
     /// A copy for a snapshot, without the indexes. The `take_` methods empty it.
-    pub(crate) fn freeze(&mut self) -> Sessions {
-        self.table.note_stored();
-        self.decisions.note_stored();
+    pub(crate) fn freeze(&mut self) -> SessionTable {
+        self.table.mark_stored();
+        self.decisions.mark_stored();
         let decisions =
-            if Mutant::SnapshotForgetsImages.is_planted() { Table::default() } else { self.decisions.clone() };
-        Sessions { table: self.table.clone(), decisions, senders: self.senders.clone(), ..Sessions::default() }
+            if Mutant::SnapshotForgetsImages.is_planted() { PackedTable::default() } else { self.decisions.clone() };
+        SessionTable { table: self.table.clone(), decisions, senders: self.senders.clone(), ..SessionTable::default() }
     }
 
     pub(crate) fn take_sender(&mut self) -> Option<(u64, Arc<str>)> {
         self.senders.take_first()
     }
 
-    pub(crate) fn take_page(&mut self) -> Option<Arc<Page<7>>> {
+    pub(crate) fn take_page(&mut self) -> Option<Arc<PackedPage<7>>> {
         self.table.take_page()
     }
 
-    pub(crate) fn take_page_of_decisions(&mut self) -> Option<Arc<Page<7>>> {
+    pub(crate) fn take_decisions_page(&mut self) -> Option<Arc<PackedPage<7>>> {
         self.decisions.take_page()
     }
 
@@ -352,36 +352,36 @@ impl Sessions {
         for row in rows {
             self.senders.hold_number(row[SENDER])?;
             let session = self.decode(row);
-            let is_sane = (1..=upto.0).contains(&row[0]) && (Sequence(1)..=session.next).contains(&session.low_water);
-            self.index(&session).filter(|()| is_sane)?;
+            let is_valid = (1..=upto.0).contains(&row[0]) && (Sequence(1)..=session.next).contains(&session.low_water);
+            self.index(&session).filter(|()| is_valid)?;
         }
         Some(stamp)
     }
 
     /// The same for a page of decisions.
-    pub(crate) fn restore_page_of_decisions(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
+    pub(crate) fn restore_decisions_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
         let (stamp, rows) = self.decisions.push_page(bytes)?;
         let mut decided = rows.into_iter().map(decision_of);
         decided.all(|item| item.index <= upto && self.is_in_window(item.image)).then_some(stamp)
     }
 
-    fn of_key(&self, key: u128) -> Option<SessionItem> {
+    fn find_by_key(&self, key: u128) -> Option<SessionItem> {
         self.get(SessionId(self.by_key.get(halves(key))?[2]))
     }
 
     /// The sessions with this retention and the log time of their last use, the least recent first.
-    fn by_use(&self, retention: Retention) -> impl Iterator<Item = (u64, SessionId)> {
-        let rows = self.by_use.range([retention as u64, 0, 0], [retention as u64, u64::MAX, u64::MAX]);
+    fn by_use(&self, lifetime: SessionLifetime) -> impl Iterator<Item = (u64, SessionId)> {
+        let rows = self.by_use.range([lifetime as u64, 0, 0], [lifetime as u64, u64::MAX, u64::MAX]);
         rows.map(|[_, used_ms, id]| (used_ms, SessionId(id)))
     }
 
     /// Which sessions expire.
-    fn expiring(&self, enabled: Version) -> impl Iterator<Item = Retention> + use<> {
-        let keeps_tracks = ApplyRule::DurableTracks.holds_in(enabled)
+    fn expiring(&self, enabled: Version) -> impl Iterator<Item = SessionLifetime> + use<> {
+        let keeps_tracks = ApplyRule::DurableTracks.applies_in(enabled)
             && self.tracks <= TRACKS_MAX
             && !Mutant::TrackExpires.is_planted();
-        let links = Mutant::LinkSessionExpires.is_planted().then_some(Retention::Link);
-        [Retention::Idle].into_iter().chain((!keeps_tracks).then_some(Retention::Durable)).chain(links)
+        let links = Mutant::LinkSessionExpires.is_planted().then_some(SessionLifetime::Link);
+        [SessionLifetime::Idle].into_iter().chain((!keeps_tracks).then_some(SessionLifetime::Durable)).chain(links)
     }
 
     fn is_in_window(&self, image: ImageId) -> bool {
@@ -402,8 +402,8 @@ impl Sessions {
             self.forget_upto(session.session, session.low_water.0 - 1);
         }
         if session.used_ms != before.used_ms {
-            self.by_use.insert(use_of(&session));
-            self.by_use.remove(use_of(&before));
+            self.by_use.insert(last_use_key(&session));
+            self.by_use.remove(last_use_key(&before));
         }
         self.table.insert(encode(&session, row[SENDER]));
         session
@@ -418,7 +418,7 @@ impl Sessions {
     fn index(&mut self, session: &SessionItem) -> Option<()> {
         let [high, low] = halves(session.key);
         self.tracks += usize::from(is_track(session.key));
-        self.by_use.insert(use_of(session));
+        self.by_use.insert(last_use_key(session));
         self.by_key.insert([high, low, session.session.0]).is_none().then_some(())
     }
 
@@ -456,8 +456,8 @@ fn decision_of([session, sequence, length, checksum, content, index, code]: [u64
     }
 }
 
-fn use_of(session: &SessionItem) -> [u64; 3] {
-    [Retention::of(&session.sender, session.key) as u64, session.used_ms, session.session.0]
+fn last_use_key(session: &SessionItem) -> [u64; 3] {
+    [SessionLifetime::new(&session.sender, session.key) as u64, session.used_ms, session.session.0]
 }
 
 fn halves(key: u128) -> [u64; 2] {

@@ -34,17 +34,17 @@ pub enum ApplyRule {
     /// A result does not know its input.
     ResultInputs,
     /// A slip does not know its inbox.
-    SlipInboxes,
+    DedupInboxes,
     /// A slip is forgotten when another upload replaces it.
-    ReplacedSlipsStay,
+    ReplacedDedupRecordsStay,
     /// Only log time ages a slip.
-    SlipsAgeByClock,
+    DedupAgesByClock,
     /// A slip depends on the labels that tools change by themselves.
-    StableSlipContent,
+    StableDedupContent,
     /// A slip outlives an image that its sender withdraws.
-    WithdrawalEndsSlip,
+    WithdrawalEndsDedup,
     /// A slip outlives an image that a limit deletes.
-    DeletionEndsSlip,
+    DeletionEndsDedup,
     /// An output does not know its input, and no image knows the first of its family.
     Families,
     /// An erased image that waits counts against the limits of its inbox.
@@ -63,7 +63,7 @@ pub enum ApplyRule {
 
 impl ApplyRule {
     /// Whether it holds while this version is enabled.
-    pub fn holds_in(self, enabled: Version) -> bool {
+    pub fn applies_in(self, enabled: Version) -> bool {
         enabled >= self.since()
     }
 
@@ -81,12 +81,12 @@ impl ApplyRule {
             | Self::UnseenImagesStay
             | Self::ReturnTimes
             | Self::ResultInputs
-            | Self::SlipInboxes
-            | Self::ReplacedSlipsStay
-            | Self::SlipsAgeByClock
-            | Self::StableSlipContent
-            | Self::WithdrawalEndsSlip
-            | Self::DeletionEndsSlip => Version(9),
+            | Self::DedupInboxes
+            | Self::ReplacedDedupRecordsStay
+            | Self::DedupAgesByClock
+            | Self::StableDedupContent
+            | Self::WithdrawalEndsDedup
+            | Self::DeletionEndsDedup => Version(9),
             Self::Families
             | Self::ErasedImagesAreFree
             | Self::NewestImageStays

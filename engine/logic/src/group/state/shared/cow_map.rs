@@ -15,11 +15,11 @@ use crate::seam::mutant::Mutant;
 #[derive(Clone)]
 pub(crate) struct CowMap<K, V> {
     live: BTreeMap<K, V>,
-    frozen: Option<Copies<K, V>>,
+    frozen: Option<FrozenItems<K, V>>,
 }
 
 #[derive(Clone)]
-struct Copies<K, V> {
+struct FrozenItems<K, V> {
     after: K,                     // the items up to here were handed out
     kept: BTreeMap<K, Option<V>>, // `None` stands for one that did not exist
 }
@@ -41,7 +41,7 @@ impl<K: Ord + Copy + Default, V: Clone> CowMap<K, V> {
     }
 
     pub fn freeze(&mut self) {
-        self.frozen = Some(Copies { after: K::default(), kept: BTreeMap::new() });
+        self.frozen = Some(FrozenItems { after: K::default(), kept: BTreeMap::new() });
     }
 
     pub fn thaw(&mut self) {
@@ -50,7 +50,7 @@ impl<K: Ord + Copy + Default, V: Clone> CowMap<K, V> {
 
     /// The frozen items for the next piece, perhaps none. After the last ones it thaws, and returns `None`.
     pub fn take_frozen(&mut self) -> Option<Vec<(K, V)>> {
-        let Copies { after, mut kept } = self.frozen.take()?;
+        let FrozenItems { after, mut kept } = self.frozen.take()?;
         let following = (Excluded(after), Unbounded);
         let live = self.live.range(following).take(PIECE_ITEMS_MAX).map(|(&key, item)| (key, Some(item)));
         let copies = kept.range(following).take(PIECE_ITEMS_MAX).map(|(&key, item)| (key, item.as_ref()));
@@ -59,12 +59,12 @@ impl<K: Ord + Copy + Default, V: Clone> CowMap<K, V> {
         let items = merged.range(..=last).filter_map(|(&key, item)| Some((key, item.cloned()?))).collect();
         let mut kept = kept.split_off(&last);
         kept.remove(&last);
-        self.frozen = Some(Copies { after: last, kept });
+        self.frozen = Some(FrozenItems { after: last, kept });
         Some(items)
     }
 
     fn keep(&mut self, key: K) {
-        if let Some(Copies { after, kept }) = &mut self.frozen
+        if let Some(FrozenItems { after, kept }) = &mut self.frozen
             && *after < key
             && !Mutant::SnapshotTorn.is_planted()
         {

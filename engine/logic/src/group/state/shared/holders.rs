@@ -4,19 +4,19 @@ use proto::ids::Holder;
 
 /// The cores that store an image's bytes, or are to get or free them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Holders {
-    pub whole: Vec<Holder>,  // they have all bytes
-    pub coming: Vec<Holder>, // they are getting them
+pub(crate) struct HolderList {
+    pub complete: Vec<Holder>, // they have all bytes
+    pub incoming: Vec<Holder>, // they are getting them
 }
 
-impl Holders {
+impl HolderList {
     /// All that keep bytes for the image.
     pub fn all(&self) -> impl Iterator<Item = Holder> {
-        self.whole.iter().chain(&self.coming).copied()
+        self.complete.iter().chain(&self.incoming).copied()
     }
 
-    pub fn without(&self, holder: Holder) -> Holders {
+    pub fn without(&self, holder: Holder) -> HolderList {
         let others = |list: &[Holder]| list.iter().copied().filter(|other| *other != holder).collect();
-        Holders { whole: others(&self.whole), coming: others(&self.coming) }
+        HolderList { complete: others(&self.complete), incoming: others(&self.incoming) }
     }
 }

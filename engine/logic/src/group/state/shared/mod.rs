@@ -20,30 +20,30 @@ use proto::versions::Version;
 
 pub use self::apply_rules::ApplyRule;
 pub(crate) use self::cow_map::CowMap;
-pub(crate) use self::holders::Holders;
+pub(crate) use self::holders::HolderList;
 pub(crate) use self::interned::Interned;
-pub use self::outcome::{Freed, Outcome};
+pub use self::outcome::{ApplyOutcome, Freed};
 use crate::seam::mutant::Mutant;
-use crate::seam::table::Table;
+use crate::seam::table::PackedTable;
 
 /// Where an image is in an inbox.
 pub(crate) type Place = (InboxId, InboxSeq);
 /// Why something is refused, and a text with the remedy.
-pub(crate) type Fault = (Refusal, String);
+pub(crate) type Rejection = (Refusal, String);
 
 /// When a record is applied.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct ApplyContext {
     pub log_ms: u64,
     /// By the leader's clock; 0 after a snapshot without pages.
     pub wall_ms: u64,
     pub enabled: Version,
 }
 
-impl Moment {
+impl ApplyContext {
     /// What an image that is accepted now counts its age from.
     pub fn acceptance_ms(self) -> u64 {
-        if ApplyRule::AcceptanceTimes.holds_in(self.enabled) { self.log_ms } else { 0 }
+        if ApplyRule::AcceptanceTimes.applies_in(self.enabled) { self.log_ms } else { 0 }
     }
 
     pub fn wall_s(self) -> u32 {
@@ -66,7 +66,7 @@ pub(crate) fn id_at(index: LogIndex, coarse: Mutant) -> u64 {
 /// In rows of inbox, place and record, the first one from this record on. Records ascend with their places, and are
 /// larger.
 pub(crate) fn bisect<const N: usize>(
-    table: &Table<2, N>,
+    table: &PackedTable<2, N>,
     inbox: InboxId,
     record: LogIndex,
 ) -> Option<(InboxSeq, LogIndex)> {

@@ -9,9 +9,9 @@ use proto::pools::InboxChanged;
 
 /// What applying a record did.
 #[derive(Debug, PartialEq)]
-pub enum Outcome {
+pub enum ApplyOutcome {
     /// The cluster has its identity and members.
-    Founded,
+    Formed,
     /// The client's inbox, new or not.
     Registered(InboxId),
     /// The session exists. Also its first image that is not decided, and of a track the last one that was accepted.
@@ -53,11 +53,11 @@ pub enum Outcome {
     Nothing,
 }
 
-impl Outcome {
+impl ApplyOutcome {
     /// The inboxes that have got an image, if the record has accepted one.
     pub fn accepted(&self) -> Option<&[InboxId]> {
         match self {
-            Outcome::Ready(inboxes) | Outcome::Result(inboxes, _) => Some(inboxes),
+            ApplyOutcome::Ready(inboxes) | ApplyOutcome::Result(inboxes, _) => Some(inboxes),
             _ => None,
         }
     }
@@ -65,14 +65,14 @@ impl Outcome {
     /// The bytes that are not needed any more.
     pub fn freed(&self) -> &[Freed] {
         match self {
-            Outcome::Acked(_, freed)
-            | Outcome::Result(_, freed)
-            | Outcome::Inbox(_, freed)
-            | Outcome::History(_, _, freed)
-            | Outcome::Lost(freed, _)
-            | Outcome::Dropped(_, freed)
-            | Outcome::Copying(_, freed)
-            | Outcome::Copied(freed) => freed,
+            ApplyOutcome::Acked(_, freed)
+            | ApplyOutcome::Result(_, freed)
+            | ApplyOutcome::Inbox(_, freed)
+            | ApplyOutcome::History(_, _, freed)
+            | ApplyOutcome::Lost(freed, _)
+            | ApplyOutcome::Dropped(_, freed)
+            | ApplyOutcome::Copying(_, freed)
+            | ApplyOutcome::Copied(freed) => freed,
             _ => &[],
         }
     }

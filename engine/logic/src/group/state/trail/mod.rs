@@ -2,7 +2,7 @@
 
 use std::ops::Bound::{Excluded, Unbounded};
 
-use proto::audit::{Action, AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_MAX, EVENTS_PAGE};
+use proto::audit::{AuditAction, AuditEvent, AuditPage, Author, DETAIL_BYTES_MAX, EVENTS_MAX, EVENTS_PAGE};
 use proto::ids::LogIndex;
 
 use super::shared::CowMap;
@@ -15,8 +15,8 @@ const PAUSE_MS_MAX: u64 = 10 * 60_000;
 
 /// What one record has done.
 #[derive(Debug)]
-pub(crate) struct Step {
-    pub action: Action,
+pub(crate) struct AuditStep {
+    pub action: AuditAction,
     pub subject: String,
     pub detail: String,
     pub images: u64,
@@ -25,13 +25,13 @@ pub(crate) struct Step {
 
 /// A bounded log of audit events.
 #[derive(Clone, Debug, Default)]
-pub struct Trail {
+pub struct AuditTrail {
     events: CowMap<LogIndex, AuditEvent>,
     forgotten: u64,
     forgotten_ms: u64,
 }
 
-impl Trail {
+impl AuditTrail {
     /// The oldest events that began after this record.
     pub fn page_after(&self, after: LogIndex) -> AuditPage {
         let mut page = AuditPage::default();
@@ -53,7 +53,7 @@ impl Trail {
 
     /// A record at or after the last erasure; 0 if there was none. Any event that is forgotten may have been one.
     pub(crate) fn last_erasure(&self) -> LogIndex {
-        let erasures = self.events().filter(|event| event.action == Action::Erase.word());
+        let erasures = self.events().filter(|event| event.action == AuditAction::Erase.as_str());
         let known = erasures.map(|event| event.last_record).max().unwrap_or_default();
         if self.forgotten == 0 {
             return known;
@@ -71,16 +71,16 @@ impl Trail {
     }
 
     /// Adds the step of a record to the event that it continues or repeats, or else begins one.
-    pub(crate) fn add(&mut self, (record, time_ms): (LogIndex, u64), by: &Author, mut step: Step) {
+    pub(crate) fn add(&mut self, (record, time_ms): (LogIndex, u64), by: &Author, mut step: AuditStep) {
         step.detail.truncate(step.detail.floor_char_boundary(DETAIL_BYTES_MAX));
-        let action = step.action.word();
+        let action = step.action.as_str();
         let is_same = |event: &&AuditEvent| {
             (&event.by, &event.detail) == (by, &step.detail) && time_ms.abs_diff(event.last_ms) <= PAUSE_MS_MAX
         };
         let open = self.events().rev().take(OPEN_EVENTS);
         let alike = open.filter(|event| event.action == action && event.subject == step.subject);
         // A change is no repetition if another one has come between.
-        let earlier = alike.take(if step.action.counts() { OPEN_EVENTS } else { 1 }).find(is_same);
+        let earlier = alike.take(if step.action.counts_images() { OPEN_EVENTS } else { 1 }).find(is_same);
         let mut event = earlier.cloned().unwrap_or_else(|| {
             let mut event = AuditEvent::default();
             (event.record, event.time_ms, event.by) = (record, time_ms, by.clone());
@@ -114,11 +114,11 @@ impl Trail {
     }
 
     /// That of a snapshot. Its events are still to come.
-    pub(crate) fn resume(forgotten: u64, forgotten_ms: u64) -> Trail {
-        Trail { forgotten, forgotten_ms, ..Trail::default() }
+    pub(crate) fn restore(forgotten: u64, forgotten_ms: u64) -> AuditTrail {
+        AuditTrail { forgotten, forgotten_ms, ..AuditTrail::default() }
     }
 
-    pub(crate) fn restore(&mut self, event: AuditEvent) {
+    pub(crate) fn restore_event(&mut self, event: AuditEvent) {
         if !Mutant::SnapshotForgetsEvents.is_planted() {
             self.events.insert(event.record, event);
         }

@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::history::Forward;
+use proto::history::ForwardRecord;
 use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
 use proto::record::Ready;
-use proto::slips::{Slip, stable_details};
+use proto::slips::{DedupRecord, stable_details};
 use proto::snapshot::{ImageItem, SessionItem};
 
 use crate::group::state::State;
 use crate::group::state::images::row::modified_of;
-use crate::group::state::images::{Image, Receivers};
+use crate::group::state::images::{ImageEntry, ReceiverInboxes};
 use crate::group::state::routing::sender_of;
-use crate::group::state::sessions::{Upload, content_of, with_input};
+use crate::group::state::sessions::{EtagUpload, content_checksum, with_input};
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{Holders, Outcome, Place};
+use crate::group::state::shared::{ApplyOutcome, HolderList, Place};
 use crate::seam::mutant::Mutant;
 
 /// How an image stands.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum AcceptanceStatus {
     /// Nothing is decided.
     Open,
     /// This very image is accepted.
@@ -41,23 +41,23 @@ pub enum Standing {
 
 impl State {
     /// How an image stands that a sender asks for. Without `content` only the bytes must be the same.
-    pub fn standing(
+    pub fn acceptance_status(
         &self,
         image: ImageId,
         low_water: Sequence,
         fingerprint: Fingerprint,
         content: Option<u64>,
-    ) -> Standing {
+    ) -> AcceptanceStatus {
         let index = match self.sessions.accepted(image, low_water, fingerprint, content) {
             Ok(Some(index)) => index,
-            Ok(None) => return Standing::Open,
-            Err(refusal) => return Standing::Refused(refusal),
+            Ok(None) => return AcceptanceStatus::Open,
+            Err(refusal) => return AcceptanceStatus::Refused(refusal),
         };
-        let Some(ready) = self.images.get(index) else { return Standing::Ready { index, holders: Vec::new() } };
-        if ready.left > 0 && self.images.is_damaged(index) && !self.images.is_erased(index) {
-            return Standing::Refused(Refusal::Damaged);
+        let Some(entry) = self.images.get(index) else { return AcceptanceStatus::Ready { index, holders: Vec::new() } };
+        if entry.waiting_count > 0 && self.images.is_damaged(index) && !self.images.is_erased(index) {
+            return AcceptanceStatus::Refused(Refusal::Damaged);
         }
-        Standing::Ready { index, holders: ready.holders.whole.clone() }
+        AcceptanceStatus::Ready { index, holders: entry.holders.complete.clone() }
     }
 
     /// Whether an image can never become ready by a later record. What this node has not applied yet may say more.
@@ -73,100 +73,101 @@ impl State {
     }
 
     /// Applies `RecordBody::Ready`. If it does not count, nothing is accepted, and the leader tries again.
-    pub(crate) fn make_ready(&mut self, index: LogIndex, record: &Ready) -> Outcome {
+    pub(crate) fn apply_ready(&mut self, index: LogIndex, record: &Ready) -> ApplyOutcome {
         let &Ready { image, fingerprint, .. } = record;
         let Some(session) = self.sessions.touch(image.session, record.low_water, self.log_time_ms) else {
-            return Outcome::Ignored;
+            return ApplyOutcome::Ignored;
         };
-        if !self.counts_now(record, &session) {
+        if !self.is_applicable(record, &session) {
             if let Some(input) = record.input.filter(|_| Mutant::InputWithoutResult.is_planted()) {
                 self.finish(input, &mut Vec::new());
             }
-            return Outcome::Ignored;
+            return ApplyOutcome::Ignored;
         }
-        let now = self.now();
+        let now = self.apply_context();
         let input = self.input_of(record);
-        let content = content_of(&record.description, self.names_given(record), record.origin.as_ref());
+        let content = content_checksum(&record.description, self.names_given(record), record.origin.as_ref());
         let content = with_input(content, record.input);
-        let upload = self.upload_of(record, content);
+        let upload = self.etag_upload(record, content);
         let refusal = self.refusal_of(record, input, upload.as_ref());
         let content = if refusal.is_some() { 0 } else { content };
         self.sessions.decide(&session, &ImageItem { image, fingerprint, content, index, refusal });
         if let Some(upload) = upload.filter(|_| matches!(refusal, None | Some(Refusal::Repeated))) {
-            self.deduplication.note(&upload, now);
+            self.deduplication.record_upload(&upload, now);
         }
         if refusal.is_some() {
-            return Outcome::Refused;
+            return ApplyOutcome::Refused;
         }
         // Before the input is finished, which would free the bytes that it may share.
         let queues = self.accept(index, record, &session.sender, input);
-        let Some(place) = record.input else { return Outcome::Ready(queues) };
+        let Some(place) = record.input else { return ApplyOutcome::Ready(queues) };
         let mut freed = Vec::new();
         if input.is_some_and(|input| !self.images.is_erased(input)) {
-            self.take_out(place);
+            self.dispatch_fresh(place);
             self.finish_by(place, Some(&session.sender), &mut freed);
         }
-        Outcome::Result(queues, freed)
+        ApplyOutcome::Result(queues, freed)
     }
 
     /// Applies `RecordBody::Forward`.
-    pub(crate) fn forward(&mut self, index: LogIndex, forward: &Forward) -> Outcome {
+    pub(crate) fn forward(&mut self, index: LogIndex, forward: &ForwardRecord) -> ApplyOutcome {
         let sequence = Sequence(forward.source.1.0);
         let is_next = |session: &SessionItem| {
             (forward.previous.0 < session.next.0 || Mutant::ForwardSkips.is_planted())
                 && (session.next <= sequence || Mutant::ForwardTwice.is_planted())
         };
-        let Some(session) = self.sessions.get(forward.session).filter(is_next) else { return Outcome::Ignored };
-        let Ok((source, mut inboxes)) = self.judge_forward(forward) else { return Outcome::Ignored };
-        let receivers = Receivers::new(&inboxes);
+        let Some(session) = self.sessions.get(forward.session).filter(is_next) else { return ApplyOutcome::Ignored };
+        let Ok((source, mut inboxes)) = self.check_forward(forward) else { return ApplyOutcome::Ignored };
+        let receivers = ReceiverInboxes::new(&inboxes);
         inboxes.retain(|inbox| self.inboxes.at(*inbox).is_queue());
         let original = self.images.at(source);
-        let ready = Image {
-            image: ImageId { session: forward.session, sequence },
+        let entry = ImageEntry {
+            id: ImageId { session: forward.session, sequence },
             sender: session.sender,
             holders: Arc::default(),
             receivers,
-            left: inboxes.len() as u32,
-            kept: 0,
-            accepted_s: self.now().wall_s(),
+            waiting_count: inboxes.len() as u32,
+            retained_count: 0,
+            accepted_s: self.apply_context().wall_s(),
             log_ms: self.log_time_ms,
             input: None,
             ancestor: None,
             ..original
         };
-        self.sessions.decide_forward(index, ready.image, ready.fingerprint, self.log_time_ms);
-        self.images.insert_sharing(index, &ready);
-        inboxes.iter().for_each(|&inbox| self.inboxes.push(inbox, index, ready.fingerprint.length));
-        Outcome::Ready(inboxes)
+        self.sessions.decide_forward(index, entry.id, entry.fingerprint, self.log_time_ms);
+        self.images.insert_sharing(index, &entry);
+        inboxes.iter().for_each(|&inbox| self.inboxes.push(inbox, index, entry.fingerprint.length));
+        ApplyOutcome::Ready(inboxes)
     }
 
     /// A record counts only for the next image of its session, if all receivers exist, no route has changed, and enough
     /// holders are members in their present incarnation.
-    fn counts_now(&self, record: &Ready, session: &SessionItem) -> bool {
+    fn is_applicable(&self, record: &Ready, session: &SessionItem) -> bool {
         let is_next = session.next == record.image.sequence && record.after.is_none_or(|after| self.may_follow(after))
             || Mutant::ReadyOutOfTurn.is_planted();
         let is_open =
             self.sessions.accepted_in(session, record.image, record.low_water, record.fingerprint, None) == Ok(None);
         let has_inboxes = record.receivers.iter().all(|&inbox| self.inboxes.get(inbox).is_some());
         let has_copies =
-            record.passes() || self.members().living(record.holders.iter()).len() >= self.cluster.copies_needed();
-        is_next && is_open && has_copies && has_inboxes && self.is_routed_as_now(record)
+            record.reuses_input() || self.members().living(record.holders.iter()).len() >= self.cluster.copies_needed();
+        is_next && is_open && has_copies && has_inboxes && self.has_current_routes(record)
     }
 
     /// The record of the image that this result may finish.
     fn input_of(&self, record: &Ready) -> Option<LogIndex> {
         // Nothing is lost if an image is passed on that no worker has seen.
-        let may_finish = |input: &Place| self.leases.is_out(*input) || record.passes() && self.inboxes.is_pool(input.0);
+        let may_finish =
+            |input: &Place| self.leases.is_dispatched(*input) || record.reuses_input() && self.inboxes.is_pool(input.0);
         self.inboxes.record_at(record.input.filter(may_finish)?)
     }
 
     /// Why an image whose record counts is refused for good.
-    fn refusal_of(&self, record: &Ready, input: Option<LogIndex>, upload: Option<&Upload<'_>>) -> Option<Refusal> {
+    fn refusal_of(&self, record: &Ready, input: Option<LogIndex>, upload: Option<&EtagUpload<'_>>) -> Option<Refusal> {
         let is_input_gone = record.input.is_some() && input.is_none_or(|input| self.images.is_erased(input));
         if is_input_gone && !Mutant::SecondResult.is_planted() {
             return Some(Refusal::NotWaiting);
         }
-        if let Some(source) = input.filter(|_| record.passes()) {
+        if let Some(source) = input.filter(|_| record.reuses_input()) {
             if self.images.at(source).fingerprint != record.fingerprint {
                 return Some(Refusal::DifferentBytes);
             }
@@ -175,38 +176,40 @@ impl State {
             }
         }
         match &record.output {
-            Some(output) => self.fault_of_output(output, self.output_content(record)),
-            None => self.deduplication.first_attempt(upload?, self.now()).map(|_| Refusal::Repeated),
+            Some(output) => self.output_refusal(output, self.output_content(record)),
+            None => self.deduplication.first_attempt(upload?, self.apply_context()).map(|_| Refusal::Repeated),
         }
     }
 
     fn output_content(&self, record: &Ready) -> Option<u64> {
-        self.content_of_output(record.fingerprint, &record.description, self.names_given(record))
+        self.output_checksum(record.fingerprint, &record.description, self.names_given(record))
     }
 
     /// Gives a decided image its row and its places. Returns the inboxes in which it waits.
     fn accept(&mut self, index: LogIndex, record: &Ready, sender: &Arc<str>, input: Option<LogIndex>) -> Vec<InboxId> {
-        let now = self.now();
+        let now = self.apply_context();
         let queues = record.receivers.iter().copied().filter(|&inbox| self.inboxes.at(inbox).is_queue());
         let queues: Vec<InboxId> = queues.collect();
-        let whole = record.holders.iter().filter(|holder| self.members().of(holder).is_some()).copied().collect();
-        let has_inputs = ApplyRule::ResultInputs.holds_in(now.enabled);
-        let has_families = ApplyRule::Families.holds_in(now.enabled);
+        let complete =
+            record.holders.iter().filter(|holder| self.members().member_of(holder).is_some()).copied().collect();
+        let has_inputs = ApplyRule::ResultInputs.applies_in(now.enabled);
+        let has_families = ApplyRule::Families.applies_in(now.enabled);
         let of_output = || self.inboxes.record_at(record.output.as_ref().filter(|_| has_families)?.input);
         let parent = input.filter(|_| has_inputs).or_else(of_output);
-        let ancestor = parent.filter(|_| has_families && !record.passes()).and_then(|at| self.images.ancestor_of(at));
-        let image = Image {
-            image: record.image,
+        let ancestor =
+            parent.filter(|_| has_families && !record.reuses_input()).and_then(|at| self.images.ancestor_of(at));
+        let image = ImageEntry {
+            id: record.image,
             fingerprint: record.fingerprint,
             sender: sender_of(sender, record.origin.as_ref()),
             described: index,
-            holders: Arc::new(Holders { whole, coming: Vec::new() }),
-            receivers: Receivers::new(&record.receivers),
-            left: queues.len() as u32,
+            holders: Arc::new(HolderList { complete, incoming: Vec::new() }),
+            receivers: ReceiverInboxes::new(&record.receivers),
+            waiting_count: queues.len() as u32,
             accepted_s: now.wall_s(),
             log_ms: now.acceptance_ms(),
-            kept: 0,
-            owner: input.filter(|_| record.passes()).map_or(index, |source| self.images.at(source).owner),
+            retained_count: 0,
+            owner: input.filter(|_| record.reuses_input()).map_or(index, |source| self.images.at(source).owner),
             input: parent,
             ancestor: ancestor.filter(|_| ancestor != parent),
             modified: if has_inputs { modified_of(&record.description) } else { 0 },
@@ -214,7 +217,7 @@ impl State {
         };
         if let Some(output) = &record.output {
             let content = self.output_content(record);
-            self.leases.note_output(output, content);
+            self.leases.record_output(output, content);
         }
         if let Some(routed) = &record.routed {
             self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_ms);
@@ -226,28 +229,28 @@ impl State {
 
     /// What recognises a repetition of an image with an ETag, by its first receiver. One from another cluster is
     /// recognised there.
-    fn upload_of<'a>(&self, record: &'a Ready, content: u64) -> Option<Upload<'a>> {
+    fn etag_upload<'a>(&self, record: &'a Ready, content: u64) -> Option<EtagUpload<'a>> {
         let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
         let named = self.id_for_senders(self.names_given(record).next()?)?;
         let id = if record.receivers.contains(&named) { named } else { *record.receivers.first()? };
         let inbox = self.inboxes.at(id);
         let place = InboxSeq(if inbox.is_queue() { inbox.last.0 + 1 } else { 0 });
-        Some(Upload {
+        Some(EtagUpload {
             sender: self.sessions.get(record.image.session)?.sender,
             named,
             inbox: id,
             description: &record.description,
             content: self.stable_content(record).unwrap_or(content),
-            slip: Slip { place, fingerprint: record.fingerprint, etag, accepted_ms: self.wall_ms },
+            record: DedupRecord { place, fingerprint: record.fingerprint, etag, accepted_ms: self.wall_ms },
         })
     }
 
     /// The checksum of an upload's description without what tools change by themselves.
     fn stable_content(&self, record: &Ready) -> Option<u64> {
-        if !ApplyRule::StableSlipContent.holds_in(self.enabled()) || record.input.is_some() {
+        if !ApplyRule::StableDedupContent.applies_in(self.enabled()) || record.input.is_some() {
             return None;
         }
         let stable = Description::new(record.description.name(), stable_details(record.description.details())).ok()?;
-        Some(content_of(&stable, self.names_given(record), None))
+        Some(content_checksum(&stable, self.names_given(record), None))
     }
 }

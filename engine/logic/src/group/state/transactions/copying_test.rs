@@ -1,17 +1,17 @@
 #![allow(clippy::unwrap_used)]
 
-use proto::condition::Condition;
+use proto::condition::NodeCondition;
 use proto::description::Description;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
-use proto::members::{Leaving, Seat};
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::members::{LeaveMode, SeatChange};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::versions::Version;
 
-use crate::group::state::{Outcome, State};
+use crate::group::state::{ApplyOutcome, State};
 
 const INBOX: InboxId = InboxId(2);
 const SESSION: SessionId = SessionId(3);
@@ -46,14 +46,14 @@ fn with_image() -> State {
 }
 
 fn holder(node: u64) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
 }
 
-fn copies(node: u64) -> Copies {
-    Copies { holder: holder(node), records: vec![LogIndex(4)] }
+fn copies(node: u64) -> HolderCopies {
+    HolderCopies { holder: holder(node), records: vec![LogIndex(4)] }
 }
 
-fn apply(state: &mut State, body: RecordBody) -> Outcome {
+fn apply(state: &mut State, body: RecordBody) -> ApplyOutcome {
     state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body, by: None })
 }
 
@@ -66,7 +66,7 @@ fn ring(state: &mut State, node: u64, up: bool) {
     );
 }
 
-fn gone(state: &mut State, node: u64) -> Outcome {
+fn gone(state: &mut State, node: u64) -> ApplyOutcome {
     ring(state, node, false);
     apply(state, RecordBody::Gone { node: NodeId(node), incarnation: Incarnation(1) })
 }
@@ -75,7 +75,7 @@ fn gone(state: &mut State, node: u64) -> Outcome {
 fn check(state: &State, whole: &[u64], coming: &[u64]) {
     let nodes = |holders: &[Holder]| holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>();
     let holders = &state.images.at(LogIndex(4)).holders;
-    assert_eq!((nodes(&holders.whole), nodes(&holders.coming)), (whole.to_vec(), coming.to_vec()));
+    assert_eq!((nodes(&holders.complete), nodes(&holders.incoming)), (whole.to_vec(), coming.to_vec()));
 }
 
 #[test]
@@ -83,12 +83,12 @@ fn image_on_a_node_that_is_down_gets_no_copy_before_the_node_is_gone() {
     let mut state = with_image();
     assert_eq!(state.copies_down(), 0);
     ring(&mut state, 2, false);
-    assert_eq!((state.few_copies(), state.wanting(LogIndex(0), 10).0), (0, vec![]));
+    assert_eq!((state.under_replicated(), state.copy_needs(LogIndex(0), 10).0), (0, vec![]));
     assert_eq!(state.copies_down(), 1);
-    assert_eq!(apply(&mut state, RecordBody::Copying(copies(3))), Outcome::Copying(vec![], vec![]));
+    assert_eq!(apply(&mut state, RecordBody::Copying(copies(3))), ApplyOutcome::Copying(vec![], vec![]));
     gone(&mut state, 2);
-    assert_eq!(state.few_copies(), 1);
-    assert_eq!(state.wanting(LogIndex(0), 10).0[0].served, [NodeId(1)]);
+    assert_eq!(state.under_replicated(), 1);
+    assert_eq!(state.copy_needs(LogIndex(0), 10).0[0].served, [NodeId(1)]);
 }
 
 #[test]
@@ -97,11 +97,11 @@ fn new_copy_takes_the_place_of_the_gone_one_once_it_is_whole() {
     gone(&mut state, 2);
     apply(&mut state, RecordBody::Copying(copies(3)));
     check(&state, &[1, 2], &[3]);
-    assert_eq!((state.few_copies(), state.wanting(LogIndex(0), 10).0), (1, vec![]), "one is enough");
-    let Outcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
+    assert_eq!((state.under_replicated(), state.copy_needs(LogIndex(0), 10).0), (1, vec![]), "one is enough");
+    let ApplyOutcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
     assert_eq!(*freed[0].holders, [holder(2)]);
     check(&state, &[1, 3], &[]);
-    assert_eq!(state.few_copies(), 0);
+    assert_eq!(state.under_replicated(), 0);
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn copy_that_nobody_needs_any_more_is_freed() {
     gone(&mut state, 2);
     apply(&mut state, RecordBody::Copying(copies(3)));
     ring(&mut state, 2, true);
-    let Outcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
+    let ApplyOutcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
     assert_eq!(*freed[0].holders, [holder(3)]);
     check(&state, &[1, 2], &[]);
 }
@@ -133,11 +133,12 @@ fn late_copy_of_a_received_image_changes_nothing() {
     let mut state = with_image();
     gone(&mut state, 2);
     apply(&mut state, RecordBody::Copying(copies(3)));
-    let Outcome::Acked(_, freed) = apply(&mut state, RecordBody::Acked { upto: vec![(INBOX, InboxSeq(1))] }) else {
+    let ApplyOutcome::Acked(_, freed) = apply(&mut state, RecordBody::Acked { upto: vec![(INBOX, InboxSeq(1))] })
+    else {
         panic!()
     };
     assert_eq!(*freed[0].holders, [holder(1), holder(2), holder(3)]);
-    assert_eq!(apply(&mut state, RecordBody::Copied(copies(3))), Outcome::Copied(vec![]));
+    assert_eq!(apply(&mut state, RecordBody::Copied(copies(3))), ApplyOutcome::Copied(vec![]));
     assert_eq!(state.images().image_at(LogIndex(4)), None);
 }
 
@@ -147,12 +148,12 @@ fn last_holder_stays_while_another_node_copies_from_it() {
     gone(&mut state, 2);
     apply(&mut state, RecordBody::Lost(copies(2)));
     apply(&mut state, RecordBody::Copying(copies(3)));
-    assert_eq!(apply(&mut state, RecordBody::Lost(copies(1))), Outcome::Lost(vec![], None));
+    assert_eq!(apply(&mut state, RecordBody::Lost(copies(1))), ApplyOutcome::Lost(vec![], None));
     check(&state, &[1], &[3]);
     apply(&mut state, RecordBody::Lost(copies(3)));
     apply(&mut state, RecordBody::Lost(copies(1)));
     check(&state, &[], &[]);
-    assert_eq!((state.few_copies(), state.images().damaged()), (0, 1), "a damaged image cannot be copied");
+    assert_eq!((state.under_replicated(), state.images().damaged()), (0, 1), "a damaged image cannot be copied");
 }
 
 #[test]
@@ -160,7 +161,10 @@ fn node_that_came_back_is_not_gone() {
     let mut state = with_image();
     ring(&mut state, 2, false);
     ring(&mut state, 2, true);
-    assert_eq!(apply(&mut state, RecordBody::Gone { node: NodeId(2), incarnation: Incarnation(1) }), Outcome::Ignored);
+    assert_eq!(
+        apply(&mut state, RecordBody::Gone { node: NodeId(2), incarnation: Incarnation(1) }),
+        ApplyOutcome::Ignored
+    );
     assert!(!state.members().is_gone(NodeId(2)));
 }
 
@@ -168,41 +172,44 @@ fn node_that_came_back_is_not_gone() {
 fn copy_of_a_node_that_is_to_be_left_moves_to_another_one() {
     let mut state = with_image();
     let weigh = |state: &mut State, node, weight| {
-        apply(state, RecordBody::Seat(Seat { node: NodeId(node), weight: Some(weight), zone: None }))
+        apply(state, RecordBody::Seat(SeatChange { node: NodeId(node), weight: Some(weight), zone: None }))
     };
     weigh(&mut state, 2, 0);
-    assert_eq!((state.few_copies(), state.wanting(LogIndex(0), 10).0[0].served.as_slice()), (1, &[NodeId(1)][..]));
+    assert_eq!(
+        (state.under_replicated(), state.copy_needs(LogIndex(0), 10).0[0].served.as_slice()),
+        (1, &[NodeId(1)][..])
+    );
     apply(&mut state, RecordBody::Copying(copies(3)));
-    let Outcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
+    let ApplyOutcome::Copied(freed) = apply(&mut state, RecordBody::Copied(copies(3))) else { panic!() };
     assert_eq!(*freed[0].holders, [holder(2)]);
     check(&state, &[1, 3], &[]);
     // There is no other node for the copies of these two.
     weigh(&mut state, 3, 0);
     weigh(&mut state, 4, 0);
-    assert_eq!(state.few_copies(), 0);
+    assert_eq!(state.under_replicated(), 0);
     weigh(&mut state, 1, 0);
-    assert_eq!(state.few_copies(), 0);
+    assert_eq!(state.under_replicated(), 0);
     weigh(&mut state, 4, 1);
-    assert_eq!(state.few_copies(), 1, "the only copies are on nodes that are to be left");
+    assert_eq!(state.under_replicated(), 1, "the only copies are on nodes that are to be left");
 }
 
 #[test]
 fn node_that_leaves_keeps_an_image_that_no_other_node_may_take() {
     let mut state = with_image();
     for node in [1, 2].map(NodeId) {
-        apply(&mut state, RecordBody::Leave { node, leaving: Leaving::Safely });
+        apply(&mut state, RecordBody::Leave { node, leaving: LeaveMode::Safely });
     }
     for node in [3, 4].map(NodeId) {
-        apply(&mut state, RecordBody::Seat(Seat { node, weight: Some(0), zone: None }));
+        apply(&mut state, RecordBody::Seat(SeatChange { node, weight: Some(0), zone: None }));
     }
-    assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
+    assert_eq!(state.next_holder_removal(LogIndex(0), 10, |_| true), (None, None));
     check(&state, &[1, 2], &[]);
 }
 
 /// Gives the nodes these zones; `-` is none.
 fn zones(state: &mut State, zones: &str) {
     for (node, zone) in (1..).map(NodeId).zip(zones.split(' ')) {
-        apply(state, RecordBody::Seat(Seat { node, weight: None, zone: Some(zone.replace('-', "")) }));
+        apply(state, RecordBody::Seat(SeatChange { node, weight: None, zone: Some(zone.replace('-', "")) }));
     }
 }
 
@@ -214,7 +221,7 @@ fn in_zones(names: &str) -> State {
 }
 
 fn census(state: &State) -> (u8, Vec<(NodeId, u64)>, u64) {
-    let mut condition = Condition::default();
+    let mut condition = NodeCondition::default();
     state.count_copies(&mut condition);
     (condition.copies_min, condition.sole_copies, condition.in_one_zone)
 }
@@ -245,11 +252,11 @@ fn copy_leaves_a_crowded_zone_only_when_another_zone_has_it_whole() {
     let mut state = in_zones("a a a b");
     assert_eq!(census(&state), (2, vec![], 1));
     assert!(state.has_copies_to_move());
-    assert_eq!(state.wanting(LogIndex(0), 10).0[0].crowded.as_deref(), Some("a"));
+    assert_eq!(state.copy_needs(LogIndex(0), 10).0[0].crowded_zone.as_deref(), Some("a"));
     apply(&mut state, RecordBody::Copying(copies(3)));
     apply(&mut state, RecordBody::Copying(copies(4)));
     check(&state, &[1, 2], &[4]);
-    assert_eq!(state.wanting(LogIndex(0), 10).0, []);
+    assert_eq!(state.copy_needs(LogIndex(0), 10).0, []);
     ring(&mut state, 2, false);
     apply(&mut state, RecordBody::Copied(copies(4)));
     check(&state, &[1, 4], &[]);
@@ -284,7 +291,7 @@ fn copies_move_only_between_two_named_zones_that_are_up_and_from_version_9_on() 
 }
 
 #[test]
-fn yielding_holder_stays_until_its_successor_has_the_bytes() {
+fn replaced_holder_stays_until_its_successor_has_the_bytes() {
     let mut state = with_image();
     apply(&mut state, RecordBody::Replacing(copies(3), holder(2)));
     apply(&mut state, RecordBody::Replacing(copies(4), holder(2)));
@@ -296,7 +303,7 @@ fn yielding_holder_stays_until_its_successor_has_the_bytes() {
 }
 
 #[test]
-fn yielding_holder_stays_if_its_successor_fills_another_gap() {
+fn replaced_holder_stays_if_its_successor_fills_another_gap() {
     let mut state = with_image();
     apply(&mut state, RecordBody::Replacing(copies(3), holder(2)));
     apply(&mut state, RecordBody::Lost(copies(1)));

@@ -8,23 +8,23 @@ use std::collections::BTreeSet;
 
 use proto::archives::KnownArchive;
 use proto::error::Refusal;
-use proto::history::{HistoryAction, HistoryChange, Original};
+use proto::history::{HistoryAction, HistoryChange, OriginalImage};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
 
-use super::configuring::text_of_pool;
+use super::configuring::is_a_pool_text;
 use super::undoing;
 use crate::group::state::State;
-use crate::group::state::inboxes::Deletion;
+use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{Fault, Freed, Outcome, Place};
+use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
 use crate::seam::limits::TRIM_IMAGES_MAX;
 use crate::seam::mutant::{Mutant, sized};
 
 /// What one record has deleted so far.
-struct Removal<'a> {
+struct HistoryTransaction<'a> {
     state: &'a mut State,
-    why: Deletion,
+    why: DeletionReason,
     images: u64,
     originals: u64, // that were erased
     steps: u64,
@@ -32,26 +32,37 @@ struct Removal<'a> {
     freed: Vec<Freed>,
 }
 
-pub(super) fn apply(state: &mut State, change: &HistoryChange) -> Outcome {
-    let why = if matches!(change.body, HistoryAction::Undo { .. }) { Deletion::Withdrawn } else { Deletion::Dropped };
-    let mut removal =
-        Removal { state, why, images: 0, originals: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
-    if let Err(fault) = removal.carry_out(change) {
-        return Outcome::Inbox(Err(fault), Vec::new());
+pub(super) fn apply(state: &mut State, change: &HistoryChange) -> ApplyOutcome {
+    let why = if matches!(change.body, HistoryAction::Undo { .. }) {
+        DeletionReason::Withdrawn
+    } else {
+        DeletionReason::Dropped
+    };
+    let mut removal = HistoryTransaction {
+        state,
+        why,
+        images: 0,
+        originals: 0,
+        steps: 0,
+        inboxes: BTreeSet::new(),
+        freed: Vec::new(),
+    };
+    if let Err(rejection) = removal.execute(change) {
+        return ApplyOutcome::Inbox(Err(rejection), Vec::new());
     }
     let is_unfinished = removal.steps_left() == 0;
     let counts_originals = change.name.is_empty() && matches!(change.body, HistoryAction::EraseAll { .. });
     let images = if counts_originals { removal.originals } else { removal.images };
     let changed = InboxChanged { inbox: change.inbox, images, is_unfinished, ..InboxChanged::default() };
-    Outcome::History(changed, removal.inboxes.into_iter().collect(), removal.freed)
+    ApplyOutcome::History(changed, removal.inboxes.into_iter().collect(), removal.freed)
 }
 
-impl Removal<'_> {
+impl HistoryTransaction<'_> {
     fn steps_left(&self) -> u64 {
         sized(TRIM_IMAGES_MAX, 2).saturating_sub(self.steps.max(self.images))
     }
 
-    fn carry_out(&mut self, change: &HistoryChange) -> Result<(), Fault> {
+    fn execute(&mut self, change: &HistoryChange) -> Result<(), Rejection> {
         let inbox = change.inbox;
         if !change.name.is_empty() {
             self.state.check_inbox(&change.name, inbox)?;
@@ -59,11 +70,11 @@ impl Removal<'_> {
         match change.body {
             HistoryAction::Retain { retention } => {
                 self.state.inboxes.set_retention(inbox, retention, self.state.log_time_ms);
-                self.state.schedule(inbox);
+                self.state.schedule_trim(inbox);
             }
             HistoryAction::RetainByDefault { for_ms } => self.state.history.set_default_ms(for_ms),
             HistoryAction::DeleteWaiting { .. } if self.state.inboxes.is_pool(inbox) => {
-                return Err((Refusal::BadRequest, text_of_pool(&change.name)));
+                return Err((Refusal::BadRequest, is_a_pool_text(&change.name)));
             }
             HistoryAction::DeleteWaiting { upto } => self.delete_waiting(inbox, upto),
             HistoryAction::DeleteRetained { upto } => {
@@ -75,7 +86,7 @@ impl Removal<'_> {
             }
             HistoryAction::Erase { record, original } => match self.state.images.owner_of(record) {
                 None => {} // The request is repeated.
-                Some(owner) if owner.image != original => return Err(other_bytes(record, original)),
+                Some(owner) if owner.id != original => return Err(wrong_image_error(record, original)),
                 Some(owner) if change.name.is_empty() || Mutant::EraseInOtherInboxes.is_planted() => {
                     self.erase(owner.owner)
                 }
@@ -86,11 +97,8 @@ impl Removal<'_> {
                 }
             },
             HistoryAction::EraseAll { ref originals, .. } if !change.name.is_empty() => {
-                for &Original { record, image: original } in originals {
-                    self.carry_out(&HistoryChange {
-                        body: HistoryAction::Erase { record, original },
-                        ..change.clone()
-                    })?;
+                for &OriginalImage { record, image: original } in originals {
+                    self.execute(&HistoryChange { body: HistoryAction::Erase { record, original }, ..change.clone() })?;
                 }
             }
             HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
@@ -103,15 +111,15 @@ impl Removal<'_> {
                 }
             }
             HistoryAction::Undo { place, .. } if undoing::has_returned(self.state, (inbox, place)) => {}
-            HistoryAction::Undo { place, ref reviewer, result, witness } => {
-                self.undo((inbox, place), reviewer, result, witness)?
+            HistoryAction::Undo { place, ref reviewer, result, proof: receipt } => {
+                self.undo((inbox, place), reviewer, result, receipt)?
             }
             HistoryAction::NoteErasure { .. } => {}
             HistoryAction::NoteArchive { ref address, id } => {
                 let archive = KnownArchive { pool: change.name.clone(), address: address.clone(), id };
-                self.state.history.archives_to_change().note(archive)?;
+                self.state.history.archives_mut().add(archive)?;
             }
-            HistoryAction::ForgetArchive { ref address } => self.state.history.archives_to_change().forget(address),
+            HistoryAction::ForgetArchive { ref address } => self.state.history.archives_mut().forget(address),
             HistoryAction::Trim { bytes } => {
                 while self.steps_left() > 0
                     && let Some(owner) = self.state.images.first_erasing()
@@ -126,12 +134,12 @@ impl Removal<'_> {
         Ok(())
     }
 
-    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, witness: u64) -> Result<(), Fault> {
-        let input = undoing::decided_by(self.state, place, reviewer, witness)?;
+    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, receipt: u64) -> Result<(), Rejection> {
+        let input = undoing::decided_by(self.state, place, reviewer, receipt)?;
         let result = undoing::untouched_result(self.state, place, input, result, reviewer)?;
         // First, so that the bytes are needed throughout.
         undoing::put_back(self.state, place, input);
-        self.state.forget(place, &mut self.freed);
+        self.state.delete_retained(place, &mut self.freed);
         self.inboxes.insert(place.0);
         if let Some(result) = result {
             self.state.images.mark_withdrawn(result);
@@ -144,18 +152,18 @@ impl Removal<'_> {
     }
 
     /// The images with bytes of their own that must go.
-    fn owners_of(&self, originals: &[Original], takes_derived: bool) -> Result<BTreeSet<LogIndex>, Fault> {
+    fn owners_of(&self, originals: &[OriginalImage], takes_derived: bool) -> Result<BTreeSet<LogIndex>, Rejection> {
         let images = &self.state.images;
         let mut family = BTreeSet::new();
-        for &Original { record, image } in originals {
+        for &OriginalImage { record, image } in originals {
             match images.owner_of(record) {
-                Some(owner) if owner.image != image => return Err(other_bytes(record, image)),
+                Some(owner) if owner.id != image => return Err(wrong_image_error(record, image)),
                 owner => family.extend(owner.map(|owner| owner.owner)),
             }
         }
         let mut newest = Vec::from_iter(family.iter().copied().filter(|_| takes_derived));
         while !newest.is_empty() {
-            newest = images.made_of(&newest, 0).filter(|record| family.insert(*record)).collect();
+            newest = images.derived_from(&newest, 0).filter(|record| family.insert(*record)).collect();
         }
         family.retain(|record| images.at(*record).owner == *record);
         Ok(family)
@@ -174,9 +182,9 @@ impl Removal<'_> {
     }
 
     fn erase(&mut self, owner: LogIndex) {
-        let ready = self.state.images.at(owner);
-        if !ready.is_erased {
-            self.freed.push(Freed { image: ready.image, index: owner, holders: ready.holders.all().collect() });
+        let entry = self.state.images.at(owner);
+        if !entry.is_erased {
+            self.freed.push(Freed { image: entry.id, index: owner, holders: entry.holders.all().collect() });
             self.state.images.erase(owner);
             self.originals += 1;
             self.remove_everywhere(owner);
@@ -190,8 +198,8 @@ impl Removal<'_> {
             self.state.images.erase(forward);
             self.remove_everywhere(forward);
         }
-        if let Some(ready) = self.state.images.get(owner) {
-            self.state.images.remove_if_unused(owner, &ready, &mut self.freed);
+        if let Some(entry) = self.state.images.get(owner) {
+            self.state.images.remove_if_unused(owner, &entry, &mut self.freed);
         }
     }
 
@@ -200,7 +208,7 @@ impl Removal<'_> {
             self.steps += 1;
             let Some(place) = self.state.find_place(inbox, record) else { continue };
             if self.state.inboxes.is_waiting(inbox, place)
-                && ApplyRule::ErasedImagesAreFree.holds_in(self.state.enabled())
+                && ApplyRule::ErasedImagesAreFree.applies_in(self.state.enabled())
             {
                 self.state.inboxes.add_erased(inbox, self.state.images.length_of(record), self.state.log_time_ms);
             }
@@ -215,10 +223,10 @@ impl Removal<'_> {
     /// Removes a waiting or retained image. Returns false if that would leave a gap.
     fn remove(&mut self, place @ (inbox, seq): Place) -> bool {
         if self.state.history.is_retained(inbox, seq) {
-            self.state.forget(place, &mut self.freed);
+            self.state.delete_retained(place, &mut self.freed);
         } else {
             if self.state.inboxes.is_pool(inbox) {
-                self.state.take_out(place);
+                self.state.dispatch_fresh(place);
             } else if seq.0 > self.state.inboxes.at(inbox).acked.0 + 1 {
                 return false;
             }
@@ -230,7 +238,7 @@ impl Removal<'_> {
     }
 }
 
-fn other_bytes(record: LogIndex, original: ImageId) -> Fault {
+fn wrong_image_error(record: LogIndex, original: ImageId) -> Rejection {
     (Refusal::BadRequest, format!("record {record} does not have the bytes of image {original}"))
 }
 

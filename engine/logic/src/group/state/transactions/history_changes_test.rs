@@ -1,37 +1,39 @@
 //! The rules of `docs/design/history.md`.
 
-// They share `Site`.
+// They share `TestCluster`.
 #[path = "routes_test.rs"]
 mod routes;
 
 use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
-use proto::capacity::Capacity;
+use proto::capacity::NodeCapacity;
 use proto::checksum::session_key;
 use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::finding::{Fate, FoundImage, Query};
 use proto::grants::Grant;
-use proto::history::{DEFAULT_RETAIN_MS, ERASED_TYPE, Forward, HistoryAction, HistoryChange, HistoryLimit, Retention};
+use proto::history::{
+    DEFAULT_RETAIN_MS, ERASED_TYPE, ForwardRecord, HistoryAction, HistoryChange, HistoryLimit, Retention,
+};
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     SessionId,
 };
-use proto::pools::{Back, InboxAction, InboxChange};
-use proto::postponing::{GRACE_MS, Tally};
-use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange};
+use proto::postponing::{DeletionPreview, GRACE_MS};
+use proto::record::{HolderCopies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use crate::group::state::{Outcome, Scan, State};
+use crate::group::state::{ApplyOutcome, ImageScan, State};
 use crate::seam::mutant::{Mutant, with_tiny_pages};
 
 const NAMES: [&str; 3] = ["a", "b", "pool"];
 
 /// A new cluster with these inboxes, and what its first node stores.
-pub(crate) struct Site {
+pub(crate) struct TestCluster {
     pub state: State,
     time_ms: u64,
     by: Option<Box<proto::audit::Author>>,
@@ -40,44 +42,45 @@ pub(crate) struct Site {
 }
 
 fn holder(node: u64) -> Holder {
-    Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
+    Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) }
 }
 
-impl Site {
-    pub fn new() -> Site {
-        Site::formed(true)
+impl TestCluster {
+    pub fn new() -> TestCluster {
+        TestCluster::formed(true)
     }
 
-    fn upgraded() -> Site {
-        let mut site = Site::new();
-        site.apply(RecordBody::Enable { version: Version::OWN, is_new: false });
-        site
+    fn upgraded() -> TestCluster {
+        let mut cluster = TestCluster::new();
+        cluster.apply(RecordBody::Enable { version: Version::CURRENT, is_new: false });
+        cluster
     }
 
     /// With the records of four images: retained, received, erased while it waited, and received after that.
-    pub fn with_an_erased_image() -> (Site, [LogIndex; 4]) {
-        let mut site = Site::upgraded();
-        site.retain("b", Some(0), None);
-        let records @ [_, _, erased, _] = ["a", "b", "b", "b"].map(|name| site.send(&[name]));
-        site.receive("a", 1);
-        site.receive("b", 1);
-        site.change("b", HistoryAction::Erase { record: erased, original: site.state.images.at(erased).image });
-        site.receive("b", 3);
-        (site, records)
+    pub fn with_an_erased_image() -> (TestCluster, [LogIndex; 4]) {
+        let mut cluster = TestCluster::upgraded();
+        cluster.retain("b", Some(0), None);
+        let records @ [_, _, erased, _] = ["a", "b", "b", "b"].map(|name| cluster.send(&[name]));
+        cluster.receive("a", 1);
+        cluster.receive("b", 1);
+        cluster.change("b", HistoryAction::Erase { record: erased, original: cluster.state.images.at(erased).id });
+        cluster.receive("b", 3);
+        (cluster, records)
     }
 
-    fn formed(is_new: bool) -> Site {
-        let mut site = Site { state: State::default(), time_ms: 1000, ahead_ms: 0, stored: BTreeSet::new(), by: None };
+    fn formed(is_new: bool) -> TestCluster {
+        let mut fixture =
+            TestCluster { state: State::default(), time_ms: 1000, ahead_ms: 0, stored: BTreeSet::new(), by: None };
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
-        site.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new });
-        site.apply(RecordBody::Enable { version: Version(9), is_new });
-        NAMES.iter().for_each(|name| site.configure(name, Rules::default()));
-        site
+        fixture.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new });
+        fixture.apply(RecordBody::Enable { version: Version(9), is_new });
+        NAMES.iter().for_each(|name| fixture.configure(name, Rules::default()));
+        fixture
     }
 
-    pub fn apply(&mut self, body: RecordBody) -> Outcome {
+    pub fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         let index = LogIndex(self.state.applied.0 + 1);
-        let record = Record { by: self.by.clone(), ..Record::at(self.time_ms, self.time_ms + self.ahead_ms, body) };
+        let record = Record { by: self.by.clone(), ..Record::new(self.time_ms, self.time_ms + self.ahead_ms, body) };
         let outcome = with_tiny_pages(|| self.state.apply(index, &record));
         for freed in outcome.freed().iter().filter(|freed| freed.holders.contains(&holder(1))) {
             assert!(self.stored.remove(&freed.index), "{freed:?} twice");
@@ -169,7 +172,7 @@ impl Site {
     }
 
     /// An empty name stands for the cluster.
-    pub fn change(&mut self, name: &str, body: HistoryAction) -> Outcome {
+    pub fn change(&mut self, name: &str, body: HistoryAction) -> ApplyOutcome {
         self.apply(RecordBody::ChangeHistory(HistoryChange { name: name.into(), inbox: self.id(name), body }))
     }
 
@@ -179,28 +182,28 @@ impl Site {
 
     fn trim_after(&mut self, ms: u64) {
         self.time_ms += ms;
-        while matches!(self.change("", HistoryAction::Trim { bytes: 0 }), Outcome::History(changed, ..) if changed.is_unfinished)
+        while matches!(self.change("", HistoryAction::Trim { bytes: 0 }), ApplyOutcome::History(changed, ..) if changed.is_unfinished)
         {
         }
         assert!(!self.state.needs_trimming(self.time_ms));
     }
 
-    fn erase(&mut self, name: &str, record: LogIndex) -> Outcome {
-        let original = self.state.images.owner_of(record).unwrap_or_default().image;
+    fn erase(&mut self, name: &str, record: LogIndex) -> ApplyOutcome {
+        let original = self.state.images.owner_of(record).unwrap_or_default().id;
         self.change(name, HistoryAction::Erase { record, original })
     }
 
-    fn plan(&mut self, sender: &str, name: &str, place: u64, to: &str) -> Forward {
-        Forward {
+    fn plan(&mut self, sender: &str, name: &str, place: u64, to: &str) -> ForwardRecord {
+        ForwardRecord {
             session: self.session(sender),
             source: (self.id(name), InboxSeq(place)),
             previous: InboxSeq(0),
             receivers: vec![to.into()],
-            is_guest: false,
+            is_send_only: false,
         }
     }
 
-    fn counts(&mut self, forward: Forward) -> bool {
+    fn counts(&mut self, forward: ForwardRecord) -> bool {
         self.apply(RecordBody::Forward(forward)).accepted().is_some()
     }
 
@@ -210,16 +213,22 @@ impl Site {
     }
 
     fn lose(&mut self, record: LogIndex, node: u64) {
-        self.apply(RecordBody::Lost(Copies { holder: holder(node), records: vec![record] }));
+        self.apply(RecordBody::Lost(HolderCopies { holder: holder(node), records: vec![record] }));
     }
 
     fn unregister(&mut self, name: &str) {
         self.apply(RecordBody::Dropped { inbox: self.id(name), upto: InboxSeq(u64::MAX), unregister: true });
     }
 
-    pub fn tell_room(&mut self, memory_bytes: u64, disk_bytes: u64, is_full: bool) {
+    pub fn report_capacity(&mut self, memory_bytes: u64, disk_bytes: u64, is_full: bool) {
         for node in [1, 2, 3].map(NodeId) {
-            self.apply(RecordBody::Capacity(Capacity { node, memory_bytes, disk_bytes, is_filling: is_full, is_full }));
+            self.apply(RecordBody::Capacity(NodeCapacity {
+                node,
+                memory_bytes,
+                disk_bytes,
+                is_filling: is_full,
+                is_full,
+            }));
         }
     }
 
@@ -228,7 +237,7 @@ impl Site {
         let mut images = Vec::new();
         let mut rest = Some(query);
         while let Some(query) = rest {
-            let page = with_tiny_pages(|| Scan::new(query.clone(), inbox).step(&self.state, grant)).unwrap();
+            let page = with_tiny_pages(|| ImageScan::new(query.clone(), inbox).step(&self.state, grant)).unwrap();
             rest = query.after(&page);
             images.extend(page.images);
         }
@@ -287,130 +296,132 @@ impl Site {
 
 #[test]
 fn received_image_keeps_its_copies_for_a_day_of_log_time_and_its_sender_does_not_wait() {
-    let mut site = Site::new();
-    let record = site.send(&["a"]);
-    site.time_ms += 2 * DEFAULT_RETAIN_MS;
-    let acked = site.apply(RecordBody::Acked { upto: vec![(site.id("a"), InboxSeq(1))] });
-    assert_eq!((acked.freed().len(), site.state.missing(&[record]), site.state.counts().2), (1, 0, 0));
-    assert!(site.state.reader().piece_at("a", InboxSeq(1), 0, false).is_err());
-    assert!(site.state.reader().piece_at("a", InboxSeq(1), 0, true).is_ok());
-    site.lose(record, 2);
-    assert_eq!(site.state.wanting(LogIndex(0), 9).0.len(), 1);
-    site.ahead_ms = DEFAULT_RETAIN_MS;
-    site.trim_after(DEFAULT_RETAIN_MS - 1);
-    assert_eq!((&*site.show("a"), site.stored.len()), ("1r", 1));
-    site.trim_after(1);
-    assert_eq!((&*site.show("a"), site.stored.len()), ("", 0));
+    let mut cluster = TestCluster::new();
+    let record = cluster.send(&["a"]);
+    cluster.time_ms += 2 * DEFAULT_RETAIN_MS;
+    let acked = cluster.apply(RecordBody::Acked { upto: vec![(cluster.id("a"), InboxSeq(1))] });
+    assert_eq!((acked.freed().len(), cluster.state.missing_receipts(&[record]), cluster.state.counts().2), (1, 0, 0));
+    assert!(cluster.state.reader().piece_at("a", InboxSeq(1), 0, false).is_err());
+    assert!(cluster.state.reader().piece_at("a", InboxSeq(1), 0, true).is_ok());
+    cluster.lose(record, 2);
+    assert_eq!(cluster.state.copy_needs(LogIndex(0), 9).0.len(), 1);
+    cluster.ahead_ms = DEFAULT_RETAIN_MS;
+    cluster.trim_after(DEFAULT_RETAIN_MS - 1);
+    assert_eq!((&*cluster.show("a"), cluster.stored.len()), ("1r", 1));
+    cluster.trim_after(1);
+    assert_eq!((&*cluster.show("a"), cluster.stored.len()), ("", 0));
 }
 
 #[test]
 fn upgraded_cluster_and_outboxes_retain_nothing_unasked() {
-    for (mut site, name) in [(Site::formed(false), "a"), (Site::new(), &proto::links::outbox("east", 0))] {
-        site.configure(name, Rules::default());
-        site.send(&[name]);
-        site.receive(name, 1);
-        assert!(site.stored.is_empty(), "{name}");
+    for (mut cluster, name) in
+        [(TestCluster::formed(false), "a"), (TestCluster::new(), &proto::links::outbox("east", 0))]
+    {
+        cluster.configure(name, Rules::default());
+        cluster.send(&[name]);
+        cluster.receive(name, 1);
+        assert!(cluster.stored.is_empty(), "{name}");
     }
 }
 
 #[test]
 fn trimming_goes_by_the_time_of_receiving_and_spares_unfinished_work() {
-    let mut site = Site::new();
-    (0..6).for_each(|_| _ = site.send(&["pool"]));
-    site.configure("pool", Rules { max_images: Some(4), ..Rules::default() });
-    site.retain("pool", None, Some(20));
-    site.lease(1);
-    site.lease(2);
-    site.work("pool", InboxAction::GiveBack { lease: 2, how: Back::Reject, reason: "no cat".into() });
+    let mut cluster = TestCluster::new();
+    (0..6).for_each(|_| _ = cluster.send(&["pool"]));
+    cluster.configure("pool", Rules { max_images: Some(4), ..Rules::default() });
+    cluster.retain("pool", None, Some(20));
+    cluster.lease(1);
+    cluster.lease(2);
+    cluster.work("pool", InboxAction::GiveBack { lease: 2, how: GiveBackKind::Reject, reason: "no cat".into() });
     for place in [6, 4, 5] {
-        site.receive("pool", place);
-        site.trim_after(1);
+        cluster.receive("pool", place);
+        cluster.trim_after(1);
     }
-    assert_eq!(site.show("pool"), "1l 2f 3w 4r 5r");
-    assert!(site.state.why_full(site.id("pool"), 10, None).is_none());
-    site.retain("pool", Some(0), None);
-    site.trim_after(0);
-    assert_eq!(site.show("pool"), "1l 2f 3w");
+    assert_eq!(cluster.show("pool"), "1l 2f 3w 4r 5r");
+    assert!(cluster.state.why_full(cluster.id("pool"), 10, None).is_none());
+    cluster.retain("pool", Some(0), None);
+    cluster.trim_after(0);
+    assert_eq!(cluster.show("pool"), "1l 2f 3w");
 }
 
 #[test]
 fn released_drop_retains_while_deleting_unregistering_and_age_end_history() {
-    let mut site = Site::new();
-    (0..3).for_each(|_| _ = site.send(&["a", "b"]));
-    site.apply(RecordBody::Dropped { inbox: site.id("a"), upto: InboxSeq(2), unregister: false });
-    site.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(3) });
-    assert_eq!(site.show("a"), "1r 2r");
-    site.change("a", HistoryAction::DeleteRetained { upto: InboxSeq(1) });
-    site.configure("a", Rules { keep_ms: Some(50), ..Rules::default() });
-    site.receive("b", 2);
-    site.unregister("b");
-    site.trim_after(49);
-    assert_eq!((&*site.show("a"), site.stored.len()), ("2r", 1));
-    site.trim_after(1);
-    assert!(site.stored.is_empty());
+    let mut cluster = TestCluster::new();
+    (0..3).for_each(|_| _ = cluster.send(&["a", "b"]));
+    cluster.apply(RecordBody::Dropped { inbox: cluster.id("a"), upto: InboxSeq(2), unregister: false });
+    cluster.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(3) });
+    assert_eq!(cluster.show("a"), "1r 2r");
+    cluster.change("a", HistoryAction::DeleteRetained { upto: InboxSeq(1) });
+    cluster.configure("a", Rules { keep_ms: Some(50), ..Rules::default() });
+    cluster.receive("b", 2);
+    cluster.unregister("b");
+    cluster.trim_after(49);
+    assert_eq!((&*cluster.show("a"), cluster.stored.len()), ("2r", 1));
+    cluster.trim_after(1);
+    assert!(cluster.stored.is_empty());
 }
 
 #[test]
 fn only_the_default_history_gives_way() {
-    let mut site = Site::new();
-    site.retain("b", None, None);
+    let mut cluster = TestCluster::new();
+    cluster.retain("b", None, None);
     for name in ["b", "a"] {
-        (0..40).for_each(|_| _ = site.send(&[name]));
-        site.receive(name, 40);
+        (0..40).for_each(|_| _ = cluster.send(&[name]));
+        cluster.receive(name, 40);
     }
-    let after = |site: &mut Site, memory_bytes, is_full| {
-        site.tell_room(memory_bytes, 200 * 4106, is_full);
-        site.trim_after(0);
-        ["a", "b"].map(|name| site.find(Query::of(name)).len())
+    let after = |cluster: &mut TestCluster, memory_bytes, is_full| {
+        cluster.report_capacity(memory_bytes, 200 * 4106, is_full);
+        cluster.trim_after(0);
+        ["a", "b"].map(|name| cluster.find(Query::of(name)).len())
     };
-    assert_eq!(after(&mut site, 1 << 30, false), [30, 40]);
-    assert_eq!(after(&mut site, 22_400, false), [20, 40]);
-    assert_eq!(after(&mut site, 1 << 30, true), [3, 40]);
-    site.change("", HistoryAction::Trim { bytes: 1 });
-    assert_eq!(site.show("a"), "39r 40r");
-    assert_eq!(after(&mut site, 7000, false), [0, 40]);
-    assert_eq!(site.state.check_memory(None).unwrap_err().0, Refusal::NoSpace);
+    assert_eq!(after(&mut cluster, 1 << 30, false), [30, 40]);
+    assert_eq!(after(&mut cluster, 22_400, false), [20, 40]);
+    assert_eq!(after(&mut cluster, 1 << 30, true), [3, 40]);
+    cluster.change("", HistoryAction::Trim { bytes: 1 });
+    assert_eq!(cluster.show("a"), "39r 40r");
+    assert_eq!(after(&mut cluster, 7000, false), [0, 40]);
+    assert_eq!(cluster.state.check_memory(None).unwrap_err().0, Refusal::NoSpace);
 }
 
 #[test]
 fn forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone() {
-    let mut site = Site::formed(false);
-    let record = site.send(&["pool"]);
-    assert!(site.pass(1, "a") && !site.pass(1, "a") && site.forward("bert", "a", 1, "a"));
-    assert_eq!(site.show("pool"), "");
+    let mut cluster = TestCluster::formed(false);
+    let record = cluster.send(&["pool"]);
+    assert!(cluster.pass(1, "a") && !cluster.pass(1, "a") && cluster.forward("bert", "a", 1, "a"));
+    assert_eq!(cluster.show("pool"), "");
     assert_eq!(
-        site.state.sessions().forwarded_by(session_key("bert", "")).unwrap().record,
-        site.find(Query::of("a"))[1].record
+        cluster.state.sessions().forwarded_by(session_key("bert", "")).unwrap().record,
+        cluster.find(Query::of("a"))[1].record
     );
-    site.unregister("pool");
-    site.receive("a", 1);
-    site.lose(record, 2);
-    assert_eq!(site.state.wanting(LogIndex(0), 9).0[0].index, record);
-    let entry = site.state.reader().entries_after(site.id("a"), InboxSeq(0), 9).remove(0);
-    assert_eq!((entry.seq.0, entry.owner, entry.holders, site.stored.len()), (2, record, vec![holder(1)], 1));
+    cluster.unregister("pool");
+    cluster.receive("a", 1);
+    cluster.lose(record, 2);
+    assert_eq!(cluster.state.copy_needs(LogIndex(0), 9).0[0].index, record);
+    let entry = cluster.state.reader().entries_after(cluster.id("a"), InboxSeq(0), 9).remove(0);
+    assert_eq!((entry.seq.0, entry.owner, entry.holders, cluster.stored.len()), (2, record, vec![holder(1)], 1));
     assert_eq!(
         (&*entry.sender, entry.description.shown(), entry.description.details().origin()),
         ("bert", "Day/2.png", Some("cam"))
     );
-    site.receive("a", 2);
-    assert!(site.stored.is_empty());
+    cluster.receive("a", 2);
+    assert!(cluster.stored.is_empty());
 }
 
 #[test]
-fn session_forwards_each_place_once_in_order_and_waits_for_room() {
-    let mut site = Site::new();
-    (0..3).for_each(|_| _ = site.send(&["a"]));
-    site.configure("b", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
-    assert!(site.forward("ops", "a", 1, "b") && !site.forward("ops", "a", 2, "b"));
-    site.receive("b", 1);
-    let third = Forward { previous: InboxSeq(2), ..site.plan("ops", "a", 3, "b") };
-    assert!(!site.counts(third.clone()) && !site.forward("ops", "a", 1, "b"));
-    assert!(site.forward("ops", "a", 2, "b"));
-    site.receive("b", 2);
-    assert!(site.counts(third));
-    site.receive("b", 1);
-    assert_eq!(site.show("b"), "1r 2r 3w");
-    assert_eq!(site.state.sessions().forwarded_by(session_key("ops", "")).unwrap().images, 3);
+fn session_forwards_each_place_once_in_order_and_waits_for_capacity() {
+    let mut cluster = TestCluster::new();
+    (0..3).for_each(|_| _ = cluster.send(&["a"]));
+    cluster.configure("b", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
+    assert!(cluster.forward("ops", "a", 1, "b") && !cluster.forward("ops", "a", 2, "b"));
+    cluster.receive("b", 1);
+    let third = ForwardRecord { previous: InboxSeq(2), ..cluster.plan("ops", "a", 3, "b") };
+    assert!(!cluster.counts(third.clone()) && !cluster.forward("ops", "a", 1, "b"));
+    assert!(cluster.forward("ops", "a", 2, "b"));
+    cluster.receive("b", 2);
+    assert!(cluster.counts(third));
+    cluster.receive("b", 1);
+    assert_eq!(cluster.show("b"), "1r 2r 3w");
+    assert_eq!(cluster.state.sessions().forwarded_by(session_key("ops", "")).unwrap().images, 3);
 }
 
 #[test]
@@ -418,59 +429,59 @@ fn forward_needs_equal_seals() {
     for (seals, is_allowed) in
         [(["", "age1a"], false), (["age1a", ""], false), (["age1a", "age1b"], false), (["age1a"; 2], true)]
     {
-        let mut site = Site::new();
+        let mut cluster = TestCluster::new();
         for (name, seal) in NAMES.into_iter().zip(seals) {
-            site.apply(RecordBody::Register { name: name.into(), seal: seal.into() });
+            cluster.apply(RecordBody::Register { name: name.into(), seal: seal.into() });
         }
-        site.send(&["a"]);
-        assert_eq!(site.forward("ops", "a", 1, "b"), is_allowed, "{seals:?}");
+        cluster.send(&["a"]);
+        assert_eq!(cluster.forward("ops", "a", 1, "b"), is_allowed, "{seals:?}");
     }
 }
 
 #[test]
 fn erasing_frees_at_once_and_no_forward_or_result_outruns_it() {
-    let mut site = Site::new();
-    let other = site.send(&["b"]);
-    let record = site.send(&["a", "b"]);
-    site.receive("a", 1);
-    (0..5).for_each(|number| assert!(site.forward(&format!("ops-{number}"), "a", 1, "pool")));
-    site.lease(5);
-    site.change("", HistoryAction::Erase { record: other, original: site.state.images.at(record).image });
-    site.erase("", record);
-    assert_eq!(site.stored, [other].into());
-    assert!(site.show("pool").ends_with("5l"));
-    assert!(!site.forward("late", "pool", 5, "a") && site.try_send(&["a"], Some(5)).is_none());
-    site.trim_after(0);
-    assert_eq!(NAMES.map(|name| site.show(name)), ["", "1w 2w", ""]);
-    let left = site.state.reader().image_at(site.id("b"), InboxSeq(2)).unwrap();
+    let mut cluster = TestCluster::new();
+    let other = cluster.send(&["b"]);
+    let record = cluster.send(&["a", "b"]);
+    cluster.receive("a", 1);
+    (0..5).for_each(|number| assert!(cluster.forward(&format!("ops-{number}"), "a", 1, "pool")));
+    cluster.lease(5);
+    cluster.change("", HistoryAction::Erase { record: other, original: cluster.state.images.at(record).id });
+    cluster.erase("", record);
+    assert_eq!(cluster.stored, [other].into());
+    assert!(cluster.show("pool").ends_with("5l"));
+    assert!(!cluster.forward("late", "pool", 5, "a") && cluster.try_send(&["a"], Some(5)).is_none());
+    cluster.trim_after(0);
+    assert_eq!(NAMES.map(|name| cluster.show(name)), ["", "1w 2w", ""]);
+    let left = cluster.state.reader().image_at(cluster.id("b"), InboxSeq(2)).unwrap();
     assert_eq!(
-        (left.is_damaged, left.details.path(), left.details.content_type(), site.state.images().damaged()),
+        (left.is_damaged, left.details.path(), left.details.content_type(), cluster.state.images().damaged()),
         (true, None, Some(ERASED_TYPE), 0)
     );
-    site.receive("b", 2);
-    assert_eq!(site.show("b"), "1r");
+    cluster.receive("b", 2);
+    assert_eq!(cluster.show("b"), "1r");
 }
 
 #[test]
 fn receiver_erases_only_in_its_own_inbox() {
-    let mut site = Site::new();
-    site.send(&["b"]);
-    let record = site.send(&NAMES);
-    site.erase("pool", record);
-    assert!(matches!(site.erase("b", record), Outcome::Inbox(Err(_), _)));
-    assert_eq!(NAMES.map(|name| site.show(name)), ["1w", "1w 2w", ""]);
-    assert!(site.stored.contains(&record));
+    let mut cluster = TestCluster::new();
+    cluster.send(&["b"]);
+    let record = cluster.send(&NAMES);
+    cluster.erase("pool", record);
+    assert!(matches!(cluster.erase("b", record), ApplyOutcome::Inbox(Err(_), _)));
+    assert_eq!(NAMES.map(|name| cluster.show(name)), ["1w", "1w 2w", ""]);
+    assert!(cluster.stored.contains(&record));
 }
 
 #[test]
 fn key_learns_the_fate_of_what_it_sent_or_may_read() {
-    let mut site = Site::new();
-    let record = site.send(&["a", "pool"]);
-    site.lease(1);
-    let result = site.try_send(&["b"], Some(1)).unwrap();
+    let mut cluster = TestCluster::new();
+    let record = cluster.send(&["a", "pool"]);
+    cluster.lease(1);
+    let result = cluster.try_send(&["b"], Some(1)).unwrap();
     let seen = |send_as: &str, receive: &str| {
         let grant = Grant { send_as: vec![send_as.into()], receive: vec![receive.into()], ..Grant::default() };
-        let found = site.find_as(Query::everywhere().at(record.0), Some(&grant)).pop()?;
+        let found = cluster.find_as(Query::everywhere().at(record.0), Some(&grant)).pop()?;
         assert_eq!(found.results, [result]);
         Some(found.receivers.iter().map(|at| at.fate).collect::<Vec<_>>())
     };
@@ -503,21 +514,24 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
     ];
     let mut hits = [0; 8];
     for seed in 0..8 {
-        let mut site = Site::new();
-        site.session("cam");
-        (0..400).for_each(|_| site.step(seed));
+        let mut cluster = TestCluster::new();
+        cluster.session("cam");
+        (0..400).for_each(|_| cluster.step(seed));
         for name in ["", "a", "pool"] {
-            let all = site.find(Query::of(name));
+            let all = cluster.find(Query::of(name));
             for ((narrow, fits), hits) in filters.iter().zip(&mut hits) {
                 let mut query = Query::of(name);
                 narrow(&mut query);
-                assert!(site.find(query.clone()).iter().eq(all.iter().filter(|image| fits(image))), "{seed} {query:?}");
-                query.is_backwards = true;
                 assert!(
-                    site.find(query.clone()).iter().eq(all.iter().rev().filter(|image| fits(image))),
+                    cluster.find(query.clone()).iter().eq(all.iter().filter(|image| fits(image))),
                     "{seed} {query:?}"
                 );
-                *hits += site.find(query).len();
+                query.is_backwards = true;
+                assert!(
+                    cluster.find(query.clone()).iter().eq(all.iter().rev().filter(|image| fits(image))),
+                    "{seed} {query:?}"
+                );
+                *hits += cluster.find(query).len();
             }
         }
     }
@@ -526,55 +540,58 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
 
 #[test]
 fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
-    let mut site = Site::new();
-    site.session("cam");
-    (0..200).for_each(|_| site.step(1));
-    let count = |site: &Site, path: &str| {
+    let mut cluster = TestCluster::new();
+    cluster.session("cam");
+    (0..200).for_each(|_| cluster.step(1));
+    let count = |cluster: &TestCluster, path: &str| {
         let mut query = Query::everywhere();
         query.path = path.to_owned();
-        site.find(query).len()
+        cluster.find(query).len()
     };
-    let all = count(&site, "day/*");
+    let all = count(&cluster, "day/*");
     assert!(all > 0);
-    assert_eq!(count(&site, "day/"), all);
-    site.apply(RecordBody::Enable { version: Version::WHOLE_PATHS, is_new: false });
-    assert_eq!(["day/", "png", "day/*", "*png"].map(|path| count(&site, path)), [0, 0, all, all]);
+    assert_eq!(count(&cluster, "day/"), all);
+    cluster.apply(RecordBody::Enable { version: Version::WHOLE_PATHS, is_new: false });
+    assert_eq!(["day/", "png", "day/*", "*png"].map(|path| count(&cluster, path)), [0, 0, all, all]);
 }
 
 #[test]
 fn bytes_are_stored_exactly_while_an_inbox_has_them() {
     for seed in 0..20 {
-        let mut site = Site::new();
+        let mut cluster = TestCluster::new();
         for _ in 0..10 {
-            (0..50).for_each(|_| site.step(seed));
-            site.trim_after(0);
-            let found = NAMES.map(|name| site.find(Query::of(name))).concat();
+            (0..50).for_each(|_| cluster.step(seed));
+            cluster.trim_after(0);
+            let found = NAMES.map(|name| cluster.find(Query::of(name))).concat();
             let needed = found.iter().filter(|image| !image.is_damaged).map(|image| image.original_record);
-            assert_eq!(site.stored, needed.collect(), "seed {seed}");
+            assert_eq!(cluster.stored, needed.collect(), "seed {seed}");
             let damaged = found
                 .iter()
                 .filter(|image| image.is_damaged && !image.is_erased && image.receivers[0].fate != Fate::Received);
             assert_eq!(
                 damaged.map(|image| image.record).collect::<BTreeSet<_>>().len() as u64,
-                site.state.images().damaged()
+                cluster.state.images().damaged()
             );
         }
-        NAMES.iter().for_each(|name| site.unregister(name));
-        site.trim_after(0);
-        assert_eq!((site.state.images.len(), site.state.images.bytes(), site.state.descriptions().pages()), (0, 0, 0));
+        NAMES.iter().for_each(|name| cluster.unregister(name));
+        cluster.trim_after(0);
+        assert_eq!(
+            (cluster.state.images.len(), cluster.state.images.bytes(), cluster.state.descriptions().pages()),
+            (0, 0, 0)
+        );
     }
 }
 
 #[test]
 fn these_tests_catch_the_mutants() {
     let cases: [(Mutant, fn()); 9] = [
-        (Mutant::EraseStopsAtGaps, audit::erasing_follows_a_picture_past_a_result_that_has_gone),
+        (Mutant::EraseStopsAtGaps, audit::erasing_follows_an_image_past_a_result_that_has_gone),
         (Mutant::FreeWhileRetained, bytes_are_stored_exactly_while_an_inbox_has_them),
         (Mutant::TrimKeepsBytes, bytes_are_stored_exactly_while_an_inbox_has_them),
         (Mutant::FreeWhileForwarded, forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone),
         (Mutant::TrimByWallClock, received_image_keeps_its_copies_for_a_day_of_log_time_and_its_sender_does_not_wait),
-        (Mutant::ForwardTwice, session_forwards_each_place_once_in_order_and_waits_for_room),
-        (Mutant::ForwardSkips, session_forwards_each_place_once_in_order_and_waits_for_room),
+        (Mutant::ForwardTwice, session_forwards_each_place_once_in_order_and_waits_for_capacity),
+        (Mutant::ForwardSkips, session_forwards_each_place_once_in_order_and_waits_for_capacity),
         (Mutant::TimesAscend, searches_find_what_a_plain_filter_finds_although_the_clock_jumps),
         (Mutant::EraseInOtherInboxes, receiver_erases_only_in_its_own_inbox),
     ];
@@ -585,40 +602,40 @@ fn these_tests_catch_the_mutants() {
 
 #[test]
 fn nothing_is_evicted_for_an_image_that_would_go_at_once() {
-    let mut site = Site::upgraded();
-    site.retain("pool", None, Some(10));
-    site.configure("pool", Rules { keep_ms: Some(5000), ..Rules::default() });
-    site.send(&["pool"]);
-    site.lease(1);
-    site.time_ms += 5000;
-    site.send(&["pool"]);
-    site.receive("pool", 2);
-    site.work("pool", InboxAction::Done { places: vec![InboxSeq(1)] });
-    site.trim_after(0);
-    assert_eq!(site.show("pool"), "2r");
+    let mut cluster = TestCluster::upgraded();
+    cluster.retain("pool", None, Some(10));
+    cluster.configure("pool", Rules { keep_ms: Some(5000), ..Rules::default() });
+    cluster.send(&["pool"]);
+    cluster.lease(1);
+    cluster.time_ms += 5000;
+    cluster.send(&["pool"]);
+    cluster.receive("pool", 2);
+    cluster.work("pool", InboxAction::Done { places: vec![InboxSeq(1)] });
+    cluster.trim_after(0);
+    assert_eq!(cluster.show("pool"), "2r");
 
     // The default history has a tenth of the room of three nodes for two copies.
-    site.tell_room(1 << 30, 27_400, false);
-    site.send(&["a"]);
-    let ready = site.ready(&["a"], None);
-    site.apply(RecordBody::Ready(Ready { fingerprint: Fingerprint { length: 900, checksum: 1 }, ..ready }));
-    site.stored.insert(site.state.applied);
-    site.receive("a", 2);
-    site.trim_after(0);
-    assert_eq!(site.show("a"), "1r");
+    cluster.report_capacity(1 << 30, 27_400, false);
+    cluster.send(&["a"]);
+    let ready = cluster.ready(&["a"], None);
+    cluster.apply(RecordBody::Ready(Ready { fingerprint: Fingerprint { length: 900, checksum: 1 }, ..ready }));
+    cluster.stored.insert(cluster.state.applied);
+    cluster.receive("a", 2);
+    cluster.trim_after(0);
+    assert_eq!(cluster.show("a"), "1r");
 }
 
 #[test]
 fn full_pool_that_drops_keeps_its_newest_image_beside_leased_ones() {
-    let mut site = Site::upgraded();
-    site.configure("pool", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
-    site.send(&["pool"]);
-    site.lease(1);
+    let mut cluster = TestCluster::upgraded();
+    cluster.configure("pool", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
+    cluster.send(&["pool"]);
+    cluster.lease(1);
     for expected in ["1l 2w", "1l 3w"] {
-        assert!(site.state.makes_room(site.id("pool")));
-        site.send(&["pool"]);
-        site.work("pool", InboxAction::Tidy { may_drop: true });
-        assert_eq!(site.show("pool"), expected);
+        assert!(cluster.state.drops_oldest(cluster.id("pool")));
+        cluster.send(&["pool"]);
+        cluster.work("pool", InboxAction::EnforceLimits { may_drop: true });
+        assert_eq!(cluster.show("pool"), expected);
     }
 }
 
@@ -629,42 +646,42 @@ fn count_of_what_a_retention_deletes_is_what_it_deletes_whatever_the_wall_clock_
     let changes =
         [by_time(1), by_time(13 * minute), by_time(60 * minute), (Some(Retention::new(None, Some(25))), None)];
     for (retention, keep_ms) in changes.into_iter().chain([(None, Some(14 * minute))]) {
-        let mut site = Site::upgraded();
+        let mut cluster = TestCluster::upgraded();
         for _ in 0..6 {
-            site.send(&["pool"]);
-            site.time_ms += minute / 2;
+            cluster.send(&["pool"]);
+            cluster.time_ms += minute / 2;
         }
         for place in [3, 1, 2, 6, 5, 4] {
-            site.receive("pool", place);
-            site.time_ms += minute / 2;
+            cluster.receive("pool", place);
+            cluster.time_ms += minute / 2;
         }
-        site.ahead_ms = 100 * minute;
-        site.trim_after(0);
+        cluster.ahead_ms = 100 * minute;
+        cluster.trim_after(0);
         let change = HistoryLimit { retention, keep_ms };
-        let mut tally = Tally { is_unfinished: true, ..Tally::default() };
+        let mut tally = DeletionPreview { is_unfinished: true, ..DeletionPreview::default() };
         while tally.is_unfinished {
-            tally = with_tiny_pages(|| site.state.preview_history("pool", change, tally)).unwrap();
+            tally = with_tiny_pages(|| cluster.state.preview_history("pool", change, tally)).unwrap();
         }
-        site.change("pool", HistoryAction::Retain { retention });
-        site.configure("pool", Rules { keep_ms, ..Rules::default() });
-        site.trim_after(GRACE_MS);
-        assert_eq!(tally.images, 6 - site.state.history().images(), "{change:?}");
+        cluster.change("pool", HistoryAction::Retain { retention });
+        cluster.configure("pool", Rules { keep_ms, ..Rules::default() });
+        cluster.trim_after(GRACE_MS);
+        assert_eq!(tally.images, 6 - cluster.state.history().images(), "{change:?}");
     }
 }
 
 #[test]
 fn place_of_an_erased_image_counts_for_no_limit() {
-    let mut site = Site::upgraded();
-    site.configure("a", Rules { max_images: Some(3), ..Rules::default() });
-    let records = [(); 3].map(|()| site.send(&["a"]));
-    let room = |site: &Site| 3 - site.state.inboxes().at(site.id("a")).load().images;
-    site.erase("", records[2]);
-    assert_eq!((room(&site), site.state.why_full(site.id("a"), 1, None)), (1, None));
-    site.erase("", records[0]);
-    site.send(&["a"]);
-    assert_eq!(room(&site), 1);
-    site.receive("a", 3);
-    assert_eq!(room(&site), 2);
+    let mut cluster = TestCluster::upgraded();
+    cluster.configure("a", Rules { max_images: Some(3), ..Rules::default() });
+    let records = [(); 3].map(|()| cluster.send(&["a"]));
+    let capacity = |cluster: &TestCluster| 3 - cluster.state.inboxes().at(cluster.id("a")).load().images;
+    cluster.erase("", records[2]);
+    assert_eq!((capacity(&cluster), cluster.state.why_full(cluster.id("a"), 1, None)), (1, None));
+    cluster.erase("", records[0]);
+    cluster.send(&["a"]);
+    assert_eq!(capacity(&cluster), 1);
+    cluster.receive("a", 3);
+    assert_eq!(capacity(&cluster), 2);
 }
 
 #[path = "audit_test.rs"]

@@ -3,17 +3,17 @@
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{
-    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
-use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, Stage};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PLACES_MAX, PoolStage};
 use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::rules::Rules;
 use proto::versions::Version;
-use proto::workers::WorkerFacts;
+use proto::workers::WorkerInfo;
 
-use crate::group::state::{Outcome, Rebuild, State};
+use crate::group::state::{ApplyOutcome, State, StateBuilder};
 use crate::seam::mutant::Mutant;
 use crate::seam::profile::scaled;
 
@@ -21,7 +21,7 @@ const LEASE_MS: u64 = 15_000;
 const DAY_MS: u64 = 86_400_000;
 
 /// A state with one inbox, and a sender.
-pub(crate) struct Feed {
+pub(crate) struct PoolFixture {
     pub state: State,
     time_ms: u64,
     ahead_ms: u64, // the leader's wall clock
@@ -29,10 +29,10 @@ pub(crate) struct Feed {
     next: ImageId,
 }
 
-impl Feed {
-    pub fn of(is_pool: bool, rules: Rules) -> Feed {
+impl PoolFixture {
+    pub fn of(is_pool: bool, rules: Rules) -> PoolFixture {
         let next = ImageId { session: SessionId(3), sequence: Sequence(1) };
-        let mut feed = Feed { state: State::default(), time_ms: 1000, ahead_ms: 0, inbox: InboxId(0), next };
+        let mut feed = PoolFixture { state: State::default(), time_ms: 1000, ahead_ms: 0, inbox: InboxId(0), next };
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
         feed.apply(RecordBody::Genesis {
             cluster: ClusterId(7),
@@ -47,23 +47,23 @@ impl Feed {
         feed
     }
 
-    fn pool(images: usize) -> Feed {
-        Feed::of(true, Rules::default()).with(images)
+    fn pool(images: usize) -> PoolFixture {
+        PoolFixture::of(true, Rules::default()).with(images)
     }
 
-    pub fn with(mut self, images: usize) -> Feed {
+    pub fn with(mut self, images: usize) -> PoolFixture {
         (0..images).for_each(|_| assert!(self.send(None).accepted().is_some()));
         self
     }
 
-    pub fn apply(&mut self, body: RecordBody) -> Outcome {
+    pub fn apply(&mut self, body: RecordBody) -> ApplyOutcome {
         let index = LogIndex(self.state.applied().0 + 1);
-        self.state.apply(index, &Record::at(self.time_ms, self.time_ms + self.ahead_ms, body))
+        self.state.apply(index, &Record::new(self.time_ms, self.time_ms + self.ahead_ms, body))
     }
 
     fn ready(&self, input: Option<u64>) -> Ready {
         let holder =
-            |node| Holder { address: Address { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) };
+            |node| Holder { address: CoreAddress { node: NodeId(node), core: CoreId(0) }, incarnation: Incarnation(1) };
         Ready {
             image: self.next,
             low_water: self.next.sequence,
@@ -86,7 +86,7 @@ impl Feed {
         assert!(self.apply(RecordBody::Ready(ready)).accepted().is_some());
     }
 
-    fn send(&mut self, input: Option<u64>) -> Outcome {
+    fn send(&mut self, input: Option<u64>) -> ApplyOutcome {
         let ready = self.ready(input);
         self.next.sequence.0 += 1;
         self.apply(RecordBody::Ready(ready))
@@ -94,7 +94,7 @@ impl Feed {
 
     fn try_change(&mut self, body: InboxAction) -> Result<InboxChanged, Refusal> {
         match self.apply(RecordBody::ChangeInbox(InboxChange { name: "a".into(), inbox: self.inbox, body }, None)) {
-            Outcome::Inbox(changed, _) => changed.map_err(|(refusal, _)| refusal),
+            ApplyOutcome::Inbox(changed, _) => changed.map_err(|(refusal, _)| refusal),
             other => panic!("{other:?}"),
         }
     }
@@ -111,7 +111,7 @@ impl Feed {
         self.lease_at(lease, 0).leased.map(|image| image.seq.0)
     }
 
-    pub fn back(&mut self, lease: u64, how: Back) {
+    pub fn back(&mut self, lease: u64, how: GiveBackKind) {
         self.change(InboxAction::GiveBack { lease, how, reason: "why".into() });
     }
 
@@ -121,10 +121,10 @@ impl Feed {
 
     pub fn tidy_after(&mut self, ms: u64) {
         self.time_ms += ms;
-        self.change(InboxAction::Tidy { may_drop: true });
+        self.change(InboxAction::EnforceLimits { may_drop: true });
     }
 
-    fn work(&self, place: u64) -> Option<(Stage, u32)> {
+    fn work(&self, place: u64) -> Option<(PoolStage, u32)> {
         self.state.leases().work_at((self.inbox, InboxSeq(place))).map(|work| (work.stage, work.attempts))
     }
 
@@ -133,8 +133,8 @@ impl Feed {
     }
 
     /// The state from a snapshot that is taken while `meanwhile` changes it.
-    pub fn snapshot(&mut self, meanwhile: impl FnOnce(&mut Feed)) -> State {
-        let mut rebuild = Rebuild::new(self.state.applied());
+    pub fn snapshot(&mut self, meanwhile: impl FnOnce(&mut PoolFixture)) -> State {
+        let mut rebuild = StateBuilder::new(self.state.applied());
         self.state.freeze();
         meanwhile(self);
         while let Some(piece) = self.state.take_piece() {
@@ -147,8 +147,8 @@ impl Feed {
 }
 
 /// A pool of 300 images, of which node 3 holds these.
-fn pool_with_third_holder(is_near: impl Fn(u64) -> bool) -> Feed {
-    let mut feed = Feed::pool(0);
+fn pool_with_third_holder(is_near: impl Fn(u64) -> bool) -> PoolFixture {
+    let mut feed = PoolFixture::pool(0);
     feed.state.cluster.pretend_enabled(Version(10));
     for place in 1..=300 {
         let mut ready = feed.ready(None);
@@ -159,8 +159,8 @@ fn pool_with_third_holder(is_near: impl Fn(u64) -> bool) -> Feed {
     feed
 }
 
-fn lease_near(feed: &mut Feed, node: u64, lease: u64, batch: u32) -> Vec<u64> {
-    let mut worker = WorkerFacts::new("w", 0);
+fn lease_near(feed: &mut PoolFixture, node: u64, lease: u64, batch: u32) -> Vec<u64> {
+    let mut worker = WorkerInfo::new("w", 0);
     (worker.near, worker.batch) = (NodeId(node), batch);
     let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };
     let change = InboxChange { name: "a".into(), inbox: feed.inbox, body };
@@ -190,9 +190,9 @@ fn image_that_is_near_no_worker_is_passed_by_a_bounded_number() {
 
 #[test]
 fn lease_takes_an_image_whose_wait_is_over_before_the_oldest_fresh_one() {
-    let mut feed = Feed::pool(3);
+    let mut feed = PoolFixture::pool(3);
     assert_eq!(feed.lease(1), Some(1));
-    feed.back(1, Back::Retry);
+    feed.back(1, GiveBackKind::Retry);
     assert_eq!(feed.lease(2), Some(2));
     feed.time_ms += 1000;
     assert_eq!([3, 4, 5].map(|lease| feed.lease(lease)), [Some(1), Some(3), None]);
@@ -200,7 +200,7 @@ fn lease_takes_an_image_whose_wait_is_over_before_the_oldest_fresh_one() {
 
 #[test]
 fn repeated_lease_takes_no_second_image_even_after_done() {
-    let mut feed = Feed::pool(2);
+    let mut feed = PoolFixture::pool(2);
     assert_eq!([feed.lease(1), feed.lease(1)], [Some(1), Some(1)]);
     feed.done(1);
     assert!(feed.lease_at(1, 0).is_over);
@@ -209,28 +209,28 @@ fn repeated_lease_takes_no_second_image_even_after_done() {
 
 #[test]
 fn stale_lease_gives_back_nothing() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     feed.lease(1);
     feed.tidy_after(LEASE_MS);
     feed.time_ms += 1000;
     assert_eq!(feed.lease(2), Some(1));
-    feed.back(1, Back::Reject);
-    assert_eq!(feed.work(1), Some((Stage::Leased, 2)));
+    feed.back(1, GiveBackKind::Reject);
+    assert_eq!(feed.work(1), Some((PoolStage::Leased, 2)));
 }
 
 #[test]
 fn end_of_a_lease_does_not_overtake_its_renewal() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     feed.lease(1);
     feed.time_ms += LEASE_MS;
     feed.change(InboxAction::Renew { lease: 1, lease_ms: 0 });
     feed.tidy_after(LEASE_MS - 1);
-    assert_eq!(feed.work(1), Some((Stage::Leased, 1)));
+    assert_eq!(feed.work(1), Some((PoolStage::Leased, 1)));
 }
 
 #[test]
 fn renewals_end_with_the_time_for_an_attempt() {
-    let mut feed = Feed::of(true, Rules { attempt_ms: Some(20_000), ..Rules::default() }).with(1);
+    let mut feed = PoolFixture::of(true, Rules { attempt_ms: Some(20_000), ..Rules::default() }).with(1);
     feed.lease(1);
     feed.time_ms += 10_000;
     assert_eq!(feed.change(InboxAction::Renew { lease: 1, lease_ms: 0 }).lease_ms, 10_000);
@@ -240,48 +240,48 @@ fn renewals_end_with_the_time_for_an_attempt() {
 
 #[test]
 fn image_fails_after_five_attempts_and_is_revived_without_any() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     for (lease, delay_ms) in (1..).zip([1000, 4000, 16_000, 64_000, DAY_MS]) {
         assert_eq!(feed.lease(lease), Some(1));
-        feed.back(lease, Back::Retry);
+        feed.back(lease, GiveBackKind::Retry);
         feed.time_ms += delay_ms - 1;
         assert_eq!(feed.lease(99), None);
         feed.time_ms += 1;
     }
-    assert_eq!(feed.work(1), Some((Stage::Failed, 5)));
-    feed.change(InboxAction::Revive { places: vec![InboxSeq(1)] });
-    assert_eq!((feed.lease(6), feed.work(1)), (Some(1), Some((Stage::Leased, 1))));
+    assert_eq!(feed.work(1), Some((PoolStage::Failed, 5)));
+    feed.change(InboxAction::Retry { places: vec![InboxSeq(1)] });
+    assert_eq!((feed.lease(6), feed.work(1)), (Some(1), Some((PoolStage::Leased, 1))));
 }
 
 #[test]
 fn untouched_is_no_attempt_and_rejected_is_the_last() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     feed.lease(1);
-    feed.back(1, Back::Untouched);
-    assert_eq!((feed.work(1), feed.lease(2)), (Some((Stage::Waiting, 0)), Some(1)));
-    feed.back(2, Back::Reject);
-    assert_eq!(feed.work(1), Some((Stage::Failed, 1)));
+    feed.back(1, GiveBackKind::Untouched);
+    assert_eq!((feed.work(1), feed.lease(2)), (Some((PoolStage::Waiting, 0)), Some(1)));
+    feed.back(2, GiveBackKind::Reject);
+    assert_eq!(feed.work(1), Some((PoolStage::Failed, 1)));
 }
 
 #[test]
 fn done_takes_no_fresh_image() {
-    let mut feed = Feed::pool(2);
+    let mut feed = PoolFixture::pool(2);
     assert_eq!((feed.done(1), feed.places()), (0, vec![1, 2]));
 }
 
 #[test]
 fn named_place_moves_a_bounded_number_of_images_and_takes_no_leased_one() {
     let last = PLACES_MAX as u64 + 2;
-    let mut feed = Feed::pool(last as usize);
+    let mut feed = PoolFixture::pool(last as usize);
     assert!(feed.lease_at(1, last).is_unfinished);
     assert_eq!(feed.lease_at(1, last).leased.unwrap().seq.0, last);
-    assert_eq!((feed.lease_at(2, last).leased, feed.work(1)), (None, Some((Stage::Waiting, 0))));
+    assert_eq!((feed.lease_at(2, last).leased, feed.work(1)), (None, Some((PoolStage::Waiting, 0))));
     assert_eq!(feed.lease(2), Some(1));
 }
 
 #[test]
 fn discarding_skips_leased_images() {
-    let mut feed = Feed::pool(3);
+    let mut feed = PoolFixture::pool(3);
     feed.lease(1);
     assert_eq!(
         feed.change(InboxAction::Discard { places: vec![InboxSeq(1), InboxSeq(3)], is_received: false, lease: 0 })
@@ -293,7 +293,7 @@ fn discarding_skips_leased_images() {
 
 #[test]
 fn discarding_under_a_lease_takes_only_the_image_that_it_still_has() {
-    let mut feed = Feed::pool(3);
+    let mut feed = PoolFixture::pool(3);
     let discard = |lease| InboxAction::Discard { places: [1, 2, 3].map(InboxSeq).to_vec(), is_received: false, lease };
     feed.lease(7);
     feed.tidy_after(LEASE_MS);
@@ -307,22 +307,22 @@ fn discarding_under_a_lease_takes_only_the_image_that_it_still_has() {
 
 #[test]
 fn first_result_wins_even_after_its_lease_and_the_second_is_refused_for_good() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     feed.lease(1);
     feed.tidy_after(LEASE_MS);
-    assert!(matches!(feed.send(Some(1)), Outcome::Result(_, freed) if freed.len() == 1));
-    assert_eq!((feed.send(Some(1)), feed.places()), (Outcome::Refused, vec![2]));
+    assert!(matches!(feed.send(Some(1)), ApplyOutcome::Result(_, freed) if freed.len() == 1));
+    assert_eq!((feed.send(Some(1)), feed.places()), (ApplyOutcome::Refused, vec![2]));
     assert!(feed.send(None).accepted().is_some(), "the session moves on");
 }
 
 #[test]
 fn input_stays_if_its_result_does_not_count() {
     let stays = || {
-        let mut feed = Feed::pool(1);
+        let mut feed = PoolFixture::pool(1);
         feed.lease(1);
         feed.next.sequence.0 += 1;
         let early = Ready { low_water: Sequence(1), ..feed.ready(Some(1)) };
-        assert_eq!(feed.apply(RecordBody::Ready(early)), Outcome::Ignored);
+        assert_eq!(feed.apply(RecordBody::Ready(early)), ApplyOutcome::Ignored);
         feed.places() == [1]
     };
     assert!(stays() && !Mutant::InputWithoutResult.while_planted(stays));
@@ -330,7 +330,7 @@ fn input_stays_if_its_result_does_not_count() {
 
 #[test]
 fn leased_images_count_towards_limits_but_not_against_their_own_result() {
-    let mut feed = Feed::of(true, Rules { max_images: Some(1), ..Rules::default() }).with(1);
+    let mut feed = PoolFixture::of(true, Rules { max_images: Some(1), ..Rules::default() }).with(1);
     feed.lease(1);
     assert!(feed.state.why_full(feed.inbox, 10, None).is_some());
     assert_eq!(feed.state.why_full(feed.inbox, 10, Some((feed.inbox, InboxSeq(1)))), None);
@@ -339,7 +339,7 @@ fn leased_images_count_towards_limits_but_not_against_their_own_result() {
 #[test]
 fn inbox_is_full_while_it_would_refuse_an_image_like_its_others() {
     let is_full = |rules, images| {
-        let feed = Feed::of(true, rules).with(images);
+        let feed = PoolFixture::of(true, rules).with(images);
         feed.state.inbox_status(feed.inbox).unwrap().is_full
     };
     let (few, small) =
@@ -351,20 +351,20 @@ fn inbox_is_full_while_it_would_refuse_an_image_like_its_others() {
 
 #[test]
 fn pool_ignores_acknowledgements_and_an_ordered_inbox_refuses_leases() {
-    let mut pool = Feed::pool(1);
+    let mut pool = PoolFixture::pool(1);
     pool.apply(RecordBody::Acked { upto: vec![(pool.inbox, InboxSeq(1))] });
     pool.apply(RecordBody::Dropped { inbox: pool.inbox, upto: InboxSeq(1), unregister: false });
     assert_eq!(pool.places(), [1]);
-    let mut ordered = Feed::of(false, Rules::default());
+    let mut ordered = PoolFixture::of(false, Rules::default());
     assert_eq!(ordered.try_change(InboxAction::Renew { lease: 1, lease_ms: 0 }), Err(Refusal::BadRequest));
 }
 
 #[test]
 fn unregistering_ends_leases_and_the_new_inbox_refuses_old_requests() {
-    let mut feed = Feed::pool(2);
+    let mut feed = PoolFixture::pool(2);
     feed.lease(1);
     feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true });
-    assert_eq!((feed.state.leases().first_end(), feed.state.counts().2), (None, 0));
+    assert_eq!((feed.state.leases().first_deadline(), feed.state.counts().2), (None, 0));
     feed.change(InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: String::new() });
     assert_eq!(feed.try_change(InboxAction::Done { places: vec![InboxSeq(1)] }), Err(Refusal::UnknownReceiver));
     feed.snapshot(|_| {});
@@ -373,7 +373,7 @@ fn unregistering_ends_leases_and_the_new_inbox_refuses_old_requests() {
 #[test]
 fn images_of_an_unregistered_receiver_count_as_deleted() {
     for is_pool in [false, true] {
-        let mut feed = Feed::of(is_pool, Rules::default()).with(2);
+        let mut feed = PoolFixture::of(is_pool, Rules::default()).with(2);
         let records: Vec<_> =
             feed.state.inboxes().places_after(feed.inbox, InboxSeq(0)).map(|(_, record)| record).collect();
         feed.apply(RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true });
@@ -384,7 +384,7 @@ fn images_of_an_unregistered_receiver_count_as_deleted() {
 #[test]
 fn clock_that_is_30_days_ahead_expires_nothing() {
     for is_pool in [false, true] {
-        let mut feed = Feed::of(is_pool, Rules { keep_ms: Some(DAY_MS), ..Rules::default() }).with(1);
+        let mut feed = PoolFixture::of(is_pool, Rules { keep_ms: Some(DAY_MS), ..Rules::default() }).with(1);
         feed.ahead_ms = 30 * DAY_MS;
         feed.tidy_after(DAY_MS - 1);
         assert_eq!(feed.places(), [1]);
@@ -396,7 +396,8 @@ fn clock_that_is_30_days_ahead_expires_nothing() {
 
 #[test]
 fn dropping_the_oldest_takes_no_leased_image() {
-    let mut feed = Feed::of(true, Rules { max_images: Some(2), drops_oldest: Some(true), ..Rules::default() }).with(4);
+    let mut feed =
+        PoolFixture::of(true, Rules { max_images: Some(2), drops_oldest: Some(true), ..Rules::default() }).with(4);
     feed.lease(1);
     feed.tidy_after(0);
     assert_eq!((feed.places(), feed.state.inbox_status(feed.inbox).unwrap().dropped), (vec![1, 4], 2));
@@ -404,26 +405,29 @@ fn dropping_the_oldest_takes_no_leased_image() {
 
 #[test]
 fn snapshot_has_attempts_and_leases_as_they_were_when_it_began() {
-    let mut feed = Feed::pool(5);
+    let mut feed = PoolFixture::pool(5);
     (1..=3).for_each(|lease| _ = feed.lease(lease));
-    feed.back(1, Back::Retry);
+    feed.back(1, GiveBackKind::Retry);
     feed.done(2);
     let digest = feed.state.digest();
     feed.state = feed.snapshot(|feed| {
-        feed.back(3, Back::Reject);
+        feed.back(3, GiveBackKind::Reject);
         feed.done(1);
         feed.lease(4);
     });
     assert_eq!((feed.state.digest(), feed.places()), (digest, vec![1, 3, 4, 5]));
-    assert_eq!([1, 3, 4].map(|place| feed.work(place)), [Some((Stage::Waiting, 1)), Some((Stage::Leased, 1)), None]);
+    assert_eq!(
+        [1, 3, 4].map(|place| feed.work(place)),
+        [Some((PoolStage::Waiting, 1)), Some((PoolStage::Leased, 1)), None]
+    );
     assert!(feed.lease_at(2, 0).is_over);
 }
 
 #[test]
 fn million_images_pass_a_stuck_one_and_leave_nothing() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     feed.lease(u64::MAX);
-    feed.back(u64::MAX, Back::Reject);
+    feed.back(u64::MAX, GiveBackKind::Reject);
     for place in 2..=1 + scaled(1_000_000) {
         feed.time_ms += 100;
         feed.send(None);
@@ -439,10 +443,10 @@ fn million_images_pass_a_stuck_one_and_leave_nothing() {
 
 #[test]
 fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
-    let mut feed = Feed::of(false, Rules::default());
+    let mut feed = PoolFixture::of(false, Rules::default());
     feed.state.cluster.pretend_enabled(Version::FIRST);
     feed.inbox = match feed.apply(RecordBody::Register { name: "b".into(), seal: String::new() }) {
-        Outcome::Registered(inbox) => inbox,
+        ApplyOutcome::Registered(inbox) => inbox,
         other => panic!("{other:?}"),
     };
     feed.send(None);
@@ -458,18 +462,18 @@ fn image_from_before_the_upgrade_counts_its_age_from_the_first_rule() {
 
 #[test]
 fn lease_of_a_named_image_says_whether_somebody_has_rejected_it() {
-    let mut feed = Feed::pool(1);
+    let mut feed = PoolFixture::pool(1);
     assert!(!feed.lease_at(1, 1).was_failed);
-    feed.back(1, Back::Reject);
+    feed.back(1, GiveBackKind::Reject);
     assert!(feed.lease_at(2, 1).was_failed && feed.lease_at(2, 1).was_failed);
-    feed.back(2, Back::Untouched);
-    assert_eq!(feed.work(1), Some((Stage::Failed, 1)));
+    feed.back(2, GiveBackKind::Untouched);
+    assert_eq!(feed.work(1), Some((PoolStage::Failed, 1)));
 }
 
 #[test]
 fn done_spares_an_image_that_only_lay_before_a_leased_one() {
     for (enabled, finished) in [(Version(8), 1), (Version(9), 0)] {
-        let mut feed = Feed::pool(2);
+        let mut feed = PoolFixture::pool(2);
         feed.state.cluster.pretend_enabled(enabled);
         feed.lease_at(1, 2);
         assert_eq!([feed.done(1), feed.done(2)], [finished, 1]);

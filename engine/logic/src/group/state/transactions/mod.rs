@@ -18,11 +18,11 @@ mod leasing;
 mod removing;
 mod undoing;
 
-pub use self::accepting::Standing;
-pub use self::configuring::{text_of_no_pool, text_of_pool};
-pub use self::copying::Wanting;
+pub use self::accepting::AcceptanceStatus;
+pub use self::configuring::{is_a_pool_text, not_a_pool_text};
+pub use self::copying::CopyNeed;
 #[cfg(test)]
-pub(crate) use self::history_changes::tests::Site;
+pub(crate) use self::history_changes::tests::TestCluster;
 #[cfg(test)]
-pub(crate) use self::leasing::tests::Feed as PoolFeed;
-pub use self::undoing::id_of_returned;
+pub(crate) use self::leasing::tests::PoolFixture as PoolFeed;
+pub use self::undoing::returned_image_id;

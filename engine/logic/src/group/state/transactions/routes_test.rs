@@ -10,7 +10,7 @@ use proto::routes::{
 use proto::versions::Version;
 
 use super::*;
-use crate::group::state::{Rebuild, Standing, content_of};
+use crate::group::state::{AcceptanceStatus, StateBuilder, content_checksum};
 
 const EAST: ClusterId = ClusterId(2);
 
@@ -30,15 +30,15 @@ fn label(text: &str) -> Details {
     Details::default().with_label_text(text).unwrap()
 }
 
-fn refusal_of(outcome: Outcome) -> Option<Refusal> {
-    if let Outcome::Inbox(Err((refusal, _)), _) = outcome { Some(refusal) } else { None }
+fn refusal_of(outcome: ApplyOutcome) -> Option<Refusal> {
+    if let ApplyOutcome::Inbox(Err((refusal, _)), _) = outcome { Some(refusal) } else { None }
 }
 
-impl Site {
-    fn with_route(name: &str, rules: &[(&str, &str)], default: &str) -> Site {
-        let mut site = Site::new();
-        site.set_route(name, rules, default);
-        site
+impl TestCluster {
+    fn with_route(name: &str, rules: &[(&str, &str)], default: &str) -> TestCluster {
+        let mut cluster = TestCluster::new();
+        cluster.set_route(name, rules, default);
+        cluster
     }
 
     fn change_route(&mut self, route: Route, is_removed: bool) -> Option<Refusal> {
@@ -83,9 +83,9 @@ impl Site {
             seals: 0,
             after: None,
             input: None,
-            passes: false,
+            reuses_input: false,
             output: 0,
-            witness: 0,
+            proof: 0,
         }
     }
 
@@ -93,19 +93,19 @@ impl Site {
     fn passing(&mut self, names: &str) -> Intent {
         let input = Some(PoolPlace { name: "pool".into(), inbox: self.id("pool"), place: InboxSeq(1) }.into());
         let description = Description::new("checked.png", label("verdict=fail")).unwrap();
-        Intent { input, description, passes: true, ..self.intent("worker", names) }
+        Intent { input, description, reuses_input: true, ..self.intent("worker", names) }
     }
 
     /// The record that a leader makes now.
     fn propose(&self, intent: &Intent) -> Result<Ready, Refusal> {
-        let addressed = self.state.address(intent).map_err(|(refusal, _)| refusal)?;
+        let addressed = self.state.resolve_recipients(intent).map_err(|(refusal, _)| refusal)?;
         Ok(Ready {
             image: intent.image,
             low_water: intent.low_water,
             fingerprint: intent.fingerprint,
             description: intent.description.clone(),
             receivers: addressed.inboxes,
-            holders: if intent.passes { Vec::new() } else { vec![holder(1), holder(2)] },
+            holders: if intent.reuses_input { Vec::new() } else { vec![holder(1), holder(2)] },
             origin: intent.origin.clone(),
             after: None,
             input: intent.finishes(),
@@ -121,11 +121,13 @@ impl Site {
             Err(refusal) => return format!("{refusal:?}"),
         };
         let outcome = self.apply(RecordBody::Ready(ready.clone()));
-        if let Standing::Refused(refusal) = self.state.standing(ready.image, ready.low_water, ready.fingerprint, None) {
+        if let AcceptanceStatus::Refused(refusal) =
+            self.state.acceptance_status(ready.image, ready.low_water, ready.fingerprint, None)
+        {
             return format!("{refusal:?}");
         }
         assert!(outcome.accepted().is_some(), "{outcome:?}");
-        self.stored.extend((!intent.passes).then_some(self.state.applied));
+        self.stored.extend((!intent.reuses_input).then_some(self.state.applied));
         let names = ready.receivers.iter().map(|&inbox| self.state.inboxes().name_of(inbox).unwrap());
         names.filter(|name| !links::is_outbox(name)).collect::<Vec<_>>().join(" ")
     }
@@ -152,205 +154,205 @@ impl Site {
     }
 
     /// Where an image goes whose first record comes after `change`.
-    fn overtake(&mut self, name: &str, change: impl FnOnce(&mut Site)) -> String {
+    fn overtake(&mut self, name: &str, change: impl FnOnce(&mut TestCluster)) -> String {
         let intent = self.intent("cam", name);
         let ready = self.propose(&intent).unwrap();
         change(self);
-        assert_eq!(self.apply(RecordBody::Ready(ready)), Outcome::Ignored);
+        assert_eq!(self.apply(RecordBody::Ready(ready)), ApplyOutcome::Ignored);
         self.deliver(&intent)
     }
 }
 
 #[test]
 fn record_with_an_outdated_revision_is_ignored_and_proposed_anew() {
-    let mut site = Site::with_route("line", &[], "a");
-    assert_eq!(site.overtake("line", |site| site.set_route("line", &[], "b")), "b");
-    assert_eq!((&*site.show("a"), site.status("line").defaulted), ("", 1));
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    assert_eq!(cluster.overtake("line", |cluster| cluster.set_route("line", &[], "b")), "b");
+    assert_eq!((&*cluster.show("a"), cluster.status("line").defaulted), ("", 1));
 }
 
 #[test]
 fn creating_and_removing_a_route_outdates_records_too() {
-    let mut site = Site::new();
-    assert_eq!(site.overtake("a", |site| site.set_route("a", &[("", "a b")], "")), "a b");
-    assert_eq!(site.overtake("a", |site| site.remove_route("a")), "a");
-    site.set_route("line", &[], "a");
-    assert_eq!(site.overtake("line", |site| site.remove_route("line")), "UnknownReceiver");
+    let mut cluster = TestCluster::new();
+    assert_eq!(cluster.overtake("a", |cluster| cluster.set_route("a", &[("", "a b")], "")), "a b");
+    assert_eq!(cluster.overtake("a", |cluster| cluster.remove_route("a")), "a");
+    cluster.set_route("line", &[], "a");
+    assert_eq!(cluster.overtake("line", |cluster| cluster.remove_route("line")), "UnknownReceiver");
 }
 
 #[test]
 fn late_change_does_not_bring_back_a_removed_route() {
-    let mut site = Site::with_route("line", &[], "a");
-    site.remove_route("line");
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    cluster.remove_route("line");
     let late = RouteChange { revision: LogIndex(0), route: route("line", &[], "a").into(), is_removed: false };
     assert!(
-        matches!(site.apply(RecordBody::ChangeRoute(late)), Outcome::Inbox(Ok(changed), _) if changed.is_unfinished)
+        matches!(cluster.apply(RecordBody::ChangeRoute(late)), ApplyOutcome::Inbox(Ok(changed), _) if changed.is_unfinished)
     );
-    assert!(site.state.routes().rules().is_empty());
+    assert!(cluster.state.routes().rules().is_empty());
 }
 
 #[test]
 fn retry_after_a_change_is_known_by_the_names_that_the_sender_gave() {
-    let mut site = Site::with_route("line", &[], "a");
-    let intent = site.intent("cam", "line");
-    assert_eq!(site.deliver(&intent), "a");
-    let first = site.state.applied;
-    site.set_route("line", &[], "b");
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    let intent = cluster.intent("cam", "line");
+    assert_eq!(cluster.deliver(&intent), "a");
+    let first = cluster.state.applied;
+    cluster.set_route("line", &[], "b");
     let retry = |name| {
-        let content = content_of(&intent.description, [name].into_iter(), None);
-        site.state.standing(intent.image, intent.low_water, intent.fingerprint, Some(content))
+        let content = content_checksum(&intent.description, [name].into_iter(), None);
+        cluster.state.acceptance_status(intent.image, intent.low_water, intent.fingerprint, Some(content))
     };
-    assert!(matches!(retry("line"), Standing::Ready { index, .. } if index == first));
-    assert_eq!(retry("a"), Standing::Refused(Refusal::DifferentBytes));
-    assert_eq!(site.apply(RecordBody::Ready(site.propose(&intent).unwrap())), Outcome::Ignored);
+    assert!(matches!(retry("line"), AcceptanceStatus::Ready { index, .. } if index == first));
+    assert_eq!(retry("a"), AcceptanceStatus::Refused(Refusal::DifferentBytes));
+    assert_eq!(cluster.apply(RecordBody::Ready(cluster.propose(&intent).unwrap())), ApplyOutcome::Ignored);
 }
 
 #[test]
-fn slips_go_by_the_name_that_the_sender_gave() {
-    let mut site = Site::with_route("line", &[], "a");
-    assert_eq!(site.upload("line"), "a");
-    site.set_route("line", &[], "b");
-    assert_eq!(site.upload("line"), "Repeated");
-    assert_eq!(site.status("line").defaulted, 1);
-    assert_eq!(site.state.slip("cam", "line", "a.png").unwrap().unwrap().place, InboxSeq(0));
-    assert_eq!(site.upload("a"), "a");
+fn dedup_records_go_by_the_name_that_the_sender_gave() {
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    assert_eq!(cluster.upload("line"), "a");
+    cluster.set_route("line", &[], "b");
+    assert_eq!(cluster.upload("line"), "Repeated");
+    assert_eq!(cluster.status("line").defaulted, 1);
+    assert_eq!(cluster.state.dedup_record("cam", "line", "a.png").unwrap().unwrap().place, InboxSeq(0));
+    assert_eq!(cluster.upload("a"), "a");
 }
 
 #[test]
-fn slips_outlast_taking_over_a_name_and_giving_it_back() {
-    let mut site = Site::new();
-    assert_eq!(site.upload("a"), "a");
-    site.set_route("a", &[("", "b a")], "");
-    assert_eq!(site.upload("a"), "Repeated");
-    site.remove_route("a");
-    assert_eq!(site.upload("a"), "Repeated");
+fn dedup_records_outlast_taking_over_a_name_and_giving_it_back() {
+    let mut cluster = TestCluster::new();
+    assert_eq!(cluster.upload("a"), "a");
+    cluster.set_route("a", &[("", "b a")], "");
+    assert_eq!(cluster.upload("a"), "Repeated");
+    cluster.remove_route("a");
+    assert_eq!(cluster.upload("a"), "Repeated");
 }
 
 #[test]
-fn slip_is_withdrawn_when_the_first_target_loses_its_image() {
-    let mut site = Site::with_route("line", &[], "a b");
-    site.upload("line");
-    site.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(1) });
-    assert_eq!(site.upload("line"), "a b");
+fn dedup_record_is_withdrawn_when_the_first_target_loses_its_image() {
+    let mut cluster = TestCluster::with_route("line", &[], "a b");
+    cluster.upload("line");
+    cluster.change("a", HistoryAction::DeleteWaiting { upto: InboxSeq(1) });
+    assert_eq!(cluster.upload("line"), "a b");
 }
 
 #[test]
 fn each_target_gets_the_image_once_and_the_bytes_are_stored_once() {
-    let mut site = Site::with_route("line", &[("", "a b"), ("cam", "b"), ("other", "pool")], "pool");
-    site.set_route("second", &[], "b");
-    assert_eq!(site.send_as("cam", "line a second"), "a b");
-    assert_eq!(NAMES.map(|name| site.show(name)), ["1w", "1w", ""]);
-    assert_eq!(site.state.images().owners().count(), 1);
-    assert_eq!((site.status("line").matched, site.status("second").defaulted), (vec![1, 1, 0], 1));
+    let mut cluster = TestCluster::with_route("line", &[("", "a b"), ("cam", "b"), ("other", "pool")], "pool");
+    cluster.set_route("second", &[], "b");
+    assert_eq!(cluster.send_as("cam", "line a second"), "a b");
+    assert_eq!(NAMES.map(|name| cluster.show(name)), ["1w", "1w", ""]);
+    assert_eq!(cluster.state.images().owners().count(), 1);
+    assert_eq!((cluster.status("line").matched, cluster.status("second").defaulted), (vec![1, 1, 0], 1));
 }
 
 #[test]
 fn all_targets_get_the_image_or_none() {
-    let mut site = Site::with_route("line", &[], "a b");
-    site.configure("b", Rules { max_images: Some(1), ..Rules::default() });
-    assert_eq!([(); 2].map(|()| site.send_as("cam", "line")), ["a b", "NoSpace"]);
+    let mut cluster = TestCluster::with_route("line", &[], "a b");
+    cluster.configure("b", Rules { max_images: Some(1), ..Rules::default() });
+    assert_eq!([(); 2].map(|()| cluster.send_as("cam", "line")), ["a b", "NoSpace"]);
 }
 
 #[test]
 fn target_that_drops_its_oldest_blocks_no_other() {
-    let mut site = Site::with_route("line", &[], "a b");
-    site.configure("b", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
-    assert_eq!([(); 2].map(|()| site.send_as("cam", "line")), ["a b", "a b"]);
+    let mut cluster = TestCluster::with_route("line", &[], "a b");
+    cluster.configure("b", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
+    assert_eq!([(); 2].map(|()| cluster.send_as("cam", "line")), ["a b", "a b"]);
 }
 
 #[test]
 fn image_without_a_match_or_default_is_refused() {
-    let mut site = Site::with_route("line", &[("other", "a")], "");
-    let intent = site.intent("cam", "b line");
-    let (refusal, text) = site.state.address(&intent).unwrap_err();
+    let mut cluster = TestCluster::with_route("line", &[("other", "a")], "");
+    let intent = cluster.intent("cam", "b line");
+    let (refusal, text) = cluster.state.resolve_recipients(&intent).unwrap_err();
     assert!(is_unrouted(refusal, &text), "{text}");
-    site.set_route("line", &[("other", "a")], "pool");
-    assert_eq!(site.deliver(&intent), "b pool");
+    cluster.set_route("line", &[("other", "a")], "pool");
+    assert_eq!(cluster.deliver(&intent), "b pool");
 }
 
 #[test]
 fn targets_have_no_seal() {
-    let mut site = Site::with_route("line", &[("", "a")], "pool");
-    assert_eq!([site.register("a", "age1x"), site.register("b", "age1x")], [Some(Refusal::BadRequest), None]);
-    site.work("pool", InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: "age1x".into() });
-    assert_eq!(NAMES.map(|name| site.state.inboxes().seal_of(name)), ["", "age1x", ""]);
-    assert_eq!(site.change_route(route("line", &[], "b"), false), Some(Refusal::BadRequest));
-    let sealed = Intent { seals: 1, ..site.intent("cam", "line") };
-    assert_eq!(site.deliver(&sealed), "WrongSeal");
+    let mut cluster = TestCluster::with_route("line", &[("", "a")], "pool");
+    assert_eq!([cluster.register("a", "age1x"), cluster.register("b", "age1x")], [Some(Refusal::BadRequest), None]);
+    cluster.work("pool", InboxAction::Configure { is_pool: true, rules: Rules::default(), seal: "age1x".into() });
+    assert_eq!(NAMES.map(|name| cluster.state.inboxes().seal_of(name)), ["", "age1x", ""]);
+    assert_eq!(cluster.change_route(route("line", &[], "b"), false), Some(Refusal::BadRequest));
+    let sealed = Intent { seals: 1, ..cluster.intent("cam", "line") };
+    assert_eq!(cluster.deliver(&sealed), "WrongSeal");
 }
 
 #[test]
 fn targets_cannot_be_unregistered_and_lose_nothing_by_the_attempt() {
-    let mut site = Site::with_route("line", &[], "a");
-    site.send_as("cam", "line");
-    site.unregister("a");
-    assert_eq!(site.show("a"), "1w");
-    site.remove_route("line");
-    site.unregister("a");
-    assert_eq!(site.change_route(route("line", &[], "a"), false), Some(Refusal::UnknownReceiver));
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    cluster.send_as("cam", "line");
+    cluster.unregister("a");
+    assert_eq!(cluster.show("a"), "1w");
+    cluster.remove_route("line");
+    cluster.unregister("a");
+    assert_eq!(cluster.change_route(route("line", &[], "a"), false), Some(Refusal::UnknownReceiver));
 }
 
 #[test]
 fn link_of_a_target_stays_open() {
-    let mut site = Site::new();
-    site.change_link(LinkAction::Add);
-    site.set_route("line", &[], "far@east");
-    site.change_link(LinkAction::Remove);
-    assert_eq!(site.send_as("cam", "line"), "far@east");
-    site.remove_route("line");
-    site.change_link(LinkAction::Remove);
-    assert_eq!(site.change_route(route("line", &[], "far@east"), false), Some(Refusal::UnknownReceiver));
+    let mut cluster = TestCluster::new();
+    cluster.change_link(LinkAction::Add);
+    cluster.set_route("line", &[], "far@east");
+    cluster.change_link(LinkAction::Remove);
+    assert_eq!(cluster.send_as("cam", "line"), "far@east");
+    cluster.remove_route("line");
+    cluster.change_link(LinkAction::Remove);
+    assert_eq!(cluster.change_route(route("line", &[], "far@east"), false), Some(Refusal::UnknownReceiver));
 }
 
 #[test]
 fn arrivals_over_a_link_reach_only_local_targets() {
-    let mut site = Site::new();
-    site.change_link(LinkAction::Add);
+    let mut cluster = TestCluster::new();
+    cluster.change_link(LinkAction::Add);
     for (targets, default, reached) in
         [("far@east a", "b", "a"), ("far@east", "b far@east", "b"), ("far@east", "far@east", "BadRequest")]
     {
-        site.set_route("line", &[("cam@east", targets)], default);
-        assert_eq!(site.arrive("line"), reached);
+        cluster.set_route("line", &[("cam@east", targets)], default);
+        assert_eq!(cluster.arrive("line"), reached);
     }
 }
 
 #[test]
 fn sending_resolves_routes_first() {
-    assert_eq!(Site::with_route("a", &[], "b").send_as("cam", "a"), "b");
+    assert_eq!(TestCluster::with_route("a", &[], "b").send_as("cam", "a"), "b");
 }
 
 #[test]
 fn receiving_replays_and_targets_resolve_only_inboxes() {
-    let mut site = Site::with_route("a", &[], "b");
-    site.set_route("line", &[], "a");
-    assert_eq!(site.send_as("cam", "line"), "a");
-    assert!(site.forward("anna", "a", 1, "a") && !site.forward("bert", "a", 1, "line"));
-    site.receive("a", 1);
-    assert_eq!([site.show("a"), site.show("b")], ["1r 2w", ""]);
-    assert_eq!([site.register("a", ""), site.register("line", "")], [None, Some(Refusal::BadRequest)]);
-    assert_eq!(site.change_route(route("second", &[], "line"), false), Some(Refusal::UnknownReceiver));
+    let mut cluster = TestCluster::with_route("a", &[], "b");
+    cluster.set_route("line", &[], "a");
+    assert_eq!(cluster.send_as("cam", "line"), "a");
+    assert!(cluster.forward("anna", "a", 1, "a") && !cluster.forward("bert", "a", 1, "line"));
+    cluster.receive("a", 1);
+    assert_eq!([cluster.show("a"), cluster.show("b")], ["1r 2w", ""]);
+    assert_eq!([cluster.register("a", ""), cluster.register("line", "")], [None, Some(Refusal::BadRequest)]);
+    assert_eq!(cluster.change_route(route("second", &[], "line"), false), Some(Refusal::UnknownReceiver));
 }
 
 #[test]
 fn inbox_whose_name_a_route_takes_becomes_its_default() {
-    let mut site = Site::with_route("a", &[("other", "b")], "");
-    assert_eq!([site.send_as("cam", "a"), site.send_as("other", "a")], ["a", "b"]);
-    assert_eq!((site.status("a").id, site.status("a").has_inbox), (site.id("a"), true));
+    let mut cluster = TestCluster::with_route("a", &[("other", "b")], "");
+    assert_eq!([cluster.send_as("cam", "a"), cluster.send_as("other", "a")], ["a", "b"]);
+    assert_eq!((cluster.status("a").id, cluster.status("a").has_inbox), (cluster.id("a"), true));
 }
 
 #[test]
 fn sealed_inbox_cannot_be_taken_over() {
-    let mut site = Site::with_route("a", &[], "pool");
-    assert_eq!([site.register("a", "age1x"), site.register("b", "age1x")], [Some(Refusal::BadRequest), None]);
-    assert_eq!(site.change_route(route("b", &[], "pool"), false), Some(Refusal::BadRequest));
+    let mut cluster = TestCluster::with_route("a", &[], "pool");
+    assert_eq!([cluster.register("a", "age1x"), cluster.register("b", "age1x")], [Some(Refusal::BadRequest), None]);
+    assert_eq!(cluster.change_route(route("b", &[], "pool"), false), Some(Refusal::BadRequest));
 }
 
 #[test]
 fn result_that_a_rule_leads_into_its_own_pool_is_refused() {
-    let mut site = Site::with_route("line", &[("", "a pool")], "");
-    assert_eq!(site.send_as("cam", "line"), "a pool");
-    for passes in [false, true] {
-        let intent = Intent { passes, ..site.passing("line") };
-        let (refusal, text) = site.state.address(&intent).unwrap_err();
+    let mut cluster = TestCluster::with_route("line", &[("", "a pool")], "");
+    assert_eq!(cluster.send_as("cam", "line"), "a pool");
+    for reuses_input in [false, true] {
+        let intent = Intent { reuses_input, ..cluster.passing("line") };
+        let (refusal, text) = cluster.state.resolve_recipients(&intent).unwrap_err();
         assert!(is_unrouted(refusal, &text) && text.contains("its pool"), "{text}");
     }
 }
@@ -439,23 +441,23 @@ fn time_range_of_a_rule_includes_only_its_start() {
 
 #[test]
 fn rule_keeps_its_count_and_its_number_is_never_given_again() {
-    let mut site = Site::with_route("line", &[("other", "b"), ("", "a"), ("cam", "b")], "");
-    site.send_as("cam", "line");
-    let mut route = Route::clone(&site.status("line").route);
+    let mut cluster = TestCluster::with_route("line", &[("other", "b"), ("", "a"), ("cam", "b")], "");
+    cluster.send_as("cam", "line");
+    let mut route = Route::clone(&cluster.status("line").route);
     route.rules.retain(|rule| rule.number == 2);
     assert_eq!(["a", "b"].map(|to| route.add(&RouteRule::to([to]))), [2, 4]);
-    site.change_route(route, false);
-    assert_eq!(site.status("line").matched, [1, 0]);
+    cluster.change_route(route, false);
+    assert_eq!(cluster.status("line").matched, [1, 0]);
 }
 
 #[test]
 fn cluster_with_the_most_routes_can_still_change_them() {
-    let mut site = Site::new();
-    (0..ROUTES_MAX).for_each(|number| site.set_route(&format!("r{number}"), &[], "a"));
-    assert_eq!(site.change_route(route("line", &[], "a"), false), Some(Refusal::BadRequest));
-    site.set_route("r0", &[], "b");
-    site.remove_route("r1");
-    site.set_route("line", &[], "a");
+    let mut cluster = TestCluster::new();
+    (0..ROUTES_MAX).for_each(|number| cluster.set_route(&format!("r{number}"), &[], "a"));
+    assert_eq!(cluster.change_route(route("line", &[], "a"), false), Some(Refusal::BadRequest));
+    cluster.set_route("r0", &[], "b");
+    cluster.remove_route("r1");
+    cluster.set_route("line", &[], "a");
 }
 
 #[test]
@@ -468,159 +470,159 @@ fn rules_their_bytes_and_their_matches_are_limited() {
         route.last_number = rules as u32;
         route
     };
-    let mut site = Site::new();
-    assert_eq!(site.change_route(large("line", RULES_MAX + 1, 0), false), Some(Refusal::BadRequest));
-    assert_eq!(site.change_route(large("line", RULES_MAX, 200), false), Some(Refusal::BadRequest));
+    let mut cluster = TestCluster::new();
+    assert_eq!(cluster.change_route(large("line", RULES_MAX + 1, 0), false), Some(Refusal::BadRequest));
+    assert_eq!(cluster.change_route(large("line", RULES_MAX, 200), false), Some(Refusal::BadRequest));
     let names: Vec<String> = (0..=RECEIVERS_MAX / RULES_MAX).map(|number| format!("r{number}")).collect();
-    names.iter().for_each(|name| assert_eq!(site.change_route(large(name, RULES_MAX, 1), false), None));
-    assert_eq!(site.send_as("cam", &names.join(" ")), "BadRequest");
-    assert_eq!(site.send_as("cam", &names[1..].join(" ")), "a");
-    assert_eq!(site.status("r2").matched, [1; RULES_MAX]);
+    names.iter().for_each(|name| assert_eq!(cluster.change_route(large(name, RULES_MAX, 1), false), None));
+    assert_eq!(cluster.send_as("cam", &names.join(" ")), "BadRequest");
+    assert_eq!(cluster.send_as("cam", &names[1..].join(" ")), "a");
+    assert_eq!(cluster.status("r2").matched, [1; RULES_MAX]);
 }
 
 #[test]
 fn route_forgets_the_sender_that_was_silent_for_the_longest() {
-    let mut site = Site::with_route("line", &[], "a");
+    let mut cluster = TestCluster::with_route("line", &[], "a");
     for number in (0..ROUTE_SENDERS_MAX).chain([0, ROUTE_SENDERS_MAX]) {
-        site.time_ms += 1;
-        site.send_as(&format!("cam{number:04}"), "line");
+        cluster.time_ms += 1;
+        cluster.send_as(&format!("cam{number:04}"), "line");
     }
-    let senders = site.status("line").senders;
+    let senders = cluster.status("line").senders;
     assert_eq!((senders.len(), &*senders[1].name), (ROUTE_SENDERS_MAX, "cam0002"));
-    assert_eq!((senders[0].images, senders[0].last_ms), (2, site.time_ms - 1));
+    assert_eq!((senders[0].images, senders[0].last_ms), (2, cluster.time_ms - 1));
 }
 
 #[test]
 fn key_sees_the_rules_only_of_routes_that_it_may_read() {
-    let mut site = Site::new();
-    ["read", "secret", "sent"].iter().for_each(|name| site.set_route(name, &[("", "a")], "b"));
-    site.send_as("cam", "read sent");
+    let mut cluster = TestCluster::new();
+    ["read", "secret", "sent"].iter().for_each(|name| cluster.set_route(name, &[("", "a")], "b"));
+    cluster.send_as("cam", "read sent");
     let grant = Grant { send_to: vec!["sen*".into()], receive: vec!["read".into()], ..Grant::default() };
     let mut hidden = RouteStatus::default();
     hidden.route = Route::new("sent").into();
-    hidden.id = site.status("sent").id;
-    hidden.revision = site.status("sent").revision;
+    hidden.id = cluster.status("sent").id;
+    hidden.revision = cluster.status("sent").revision;
     hidden.is_hidden = true;
-    assert_eq!(site.state.routes_from("", Some(&grant)).routes, [site.status("read"), hidden]);
-    assert_eq!(with_tiny_pages(|| site.state.routes_from("", Some(&grant))).next, "sent");
+    assert_eq!(cluster.state.routes_from("", Some(&grant)).routes, [cluster.status("read"), hidden]);
+    assert_eq!(with_tiny_pages(|| cluster.state.routes_from("", Some(&grant))).next, "sent");
 }
 
 #[test]
 fn snapshot_has_the_routes_as_they_were_when_it_began() {
-    let mut site = Site::with_route("line", &[("cam", "a")], "b");
-    site.set_route("b", &[("other", "a")], "");
-    site.send_as("cam", "line b");
-    site.remove_route("gone");
-    let before = site.state.routes_from("", None);
-    let mut rebuild = Rebuild::new(site.state.applied());
-    site.state.freeze();
-    site.send_as("other", "line");
-    site.remove_route("b");
-    std::iter::from_fn(|| site.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
-    site.state = rebuild.finish().unwrap();
-    assert_eq!(site.state.routes_from("", None), before);
-    assert_eq!(site.send_as("other", "b"), "a");
+    let mut cluster = TestCluster::with_route("line", &[("cam", "a")], "b");
+    cluster.set_route("b", &[("other", "a")], "");
+    cluster.send_as("cam", "line b");
+    cluster.remove_route("gone");
+    let before = cluster.state.routes_from("", None);
+    let mut rebuild = StateBuilder::new(cluster.state.applied());
+    cluster.state.freeze();
+    cluster.send_as("other", "line");
+    cluster.remove_route("b");
+    std::iter::from_fn(|| cluster.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    cluster.state = rebuild.finish().unwrap();
+    assert_eq!(cluster.state.routes_from("", None), before);
+    assert_eq!(cluster.send_as("other", "b"), "a");
 }
 
 #[test]
 fn passed_image_follows_its_new_labels_and_keeps_its_bytes() {
-    let mut site = Site::formed(false);
+    let mut cluster = TestCluster::formed(false);
     let mut route = route("line", &[("", "b")], "a");
     route.rules[0].labels = label("verdict=fail");
-    site.change_route(route, false);
-    let owner = site.send(&["pool"]);
-    assert_eq!([site.pass_to("line"), site.pass_to("line")], ["b", "NotWaiting"]);
-    let entry = site.state.reader().entries_after(site.id("b"), InboxSeq(0), 1).remove(0);
-    assert_eq!((entry.owner, entry.holders.len(), site.stored.len()), (owner, 2, 1));
-    site.receive("b", 1);
-    assert!(site.stored.is_empty());
+    cluster.change_route(route, false);
+    let owner = cluster.send(&["pool"]);
+    assert_eq!([cluster.pass_to("line"), cluster.pass_to("line")], ["b", "NotWaiting"]);
+    let entry = cluster.state.reader().entries_after(cluster.id("b"), InboxSeq(0), 1).remove(0);
+    assert_eq!((entry.owner, entry.holders.len(), cluster.stored.len()), (owner, 2, 1));
+    cluster.receive("b", 1);
+    assert!(cluster.stored.is_empty());
 }
 
 #[test]
 fn pass_with_another_fingerprint_leaves_its_input() {
-    let mut site = Site::new();
-    site.send(&["pool"]);
-    let intent = Intent { fingerprint: Fingerprint { length: 10, checksum: 2 }, ..site.passing("a") };
-    assert_eq!([site.deliver(&intent), site.show("pool")], ["DifferentBytes", "1w"]);
+    let mut cluster = TestCluster::new();
+    cluster.send(&["pool"]);
+    let intent = Intent { fingerprint: Fingerprint { length: 10, checksum: 2 }, ..cluster.passing("a") };
+    assert_eq!([cluster.deliver(&intent), cluster.show("pool")], ["DifferentBytes", "1w"]);
 }
 
 #[test]
 fn damaged_image_is_not_passed_on() {
-    let mut site = Site::new();
-    let record = site.send(&["pool"]);
-    [1, 2].into_iter().for_each(|node| site.lose(record, node));
-    assert_eq!([site.pass_to("a"), site.show("a")], ["Damaged", ""]);
+    let mut cluster = TestCluster::new();
+    let record = cluster.send(&["pool"]);
+    [1, 2].into_iter().for_each(|node| cluster.lose(record, node));
+    assert_eq!([cluster.pass_to("a"), cluster.show("a")], ["Damaged", ""]);
 }
 
 #[test]
 fn erased_image_is_not_passed_on() {
-    let mut site = Site::new();
-    let record = site.send(&["pool"]);
-    site.lease(1);
-    site.erase("", record);
-    assert_eq!(site.pass_to("a"), "NotWaiting");
+    let mut cluster = TestCluster::new();
+    let record = cluster.send(&["pool"]);
+    cluster.lease(1);
+    cluster.erase("", record);
+    assert_eq!(cluster.pass_to("a"), "NotWaiting");
 }
 
 #[test]
 fn image_of_an_ordered_inbox_is_not_passed_on() {
-    let mut site = Site::new();
-    site.send(&["a"]);
-    let input = Some(PoolPlace { name: "a".into(), inbox: site.id("a"), place: InboxSeq(1) }.into());
-    let intent = Intent { input, ..site.passing("b") };
-    assert_eq!([site.deliver(&intent), site.show("a")], ["NotWaiting", "1w"]);
+    let mut cluster = TestCluster::new();
+    cluster.send(&["a"]);
+    let input = Some(PoolPlace { name: "a".into(), inbox: cluster.id("a"), place: InboxSeq(1) }.into());
+    let intent = Intent { input, ..cluster.passing("b") };
+    assert_eq!([cluster.deliver(&intent), cluster.show("a")], ["NotWaiting", "1w"]);
 }
 
 #[test]
 fn erasing_an_image_erases_what_was_passed_on() {
-    let mut site = Site::new();
-    let record = site.send(&["pool"]);
-    site.pass_to("a");
-    site.erase("", record);
-    site.trim_after(0);
-    assert!(site.stored.is_empty() && site.find(Query::everywhere()).is_empty());
+    let mut cluster = TestCluster::new();
+    let record = cluster.send(&["pool"]);
+    cluster.pass_to("a");
+    cluster.erase("", record);
+    cluster.trim_after(0);
+    assert!(cluster.stored.is_empty() && cluster.find(Query::everywhere()).is_empty());
 }
 
 #[test]
 fn image_is_passed_only_to_receivers_with_the_seal_of_its_pool() {
-    let mut site = Site::with_route("line", &[], "a");
-    site.register("b", "age1x");
-    site.register("other", "age1y");
-    assert_eq!(site.pass_to("b"), "WrongSeal");
-    site.register("pool", "age1x");
-    site.send(&["pool"]);
-    assert_eq!(["a", "line", "other", "b a"].map(|names| site.pass_to(names)), ["WrongSeal"; 4]);
-    assert_eq!(site.pass_to("b"), "b");
+    let mut cluster = TestCluster::with_route("line", &[], "a");
+    cluster.register("b", "age1x");
+    cluster.register("other", "age1y");
+    assert_eq!(cluster.pass_to("b"), "WrongSeal");
+    cluster.register("pool", "age1x");
+    cluster.send(&["pool"]);
+    assert_eq!(["a", "line", "other", "b a"].map(|names| cluster.pass_to(names)), ["WrongSeal"; 4]);
+    assert_eq!(cluster.pass_to("b"), "b");
 }
 
 #[test]
 fn replay_of_a_passed_image_keeps_its_labels_and_origin_after_its_source_is_gone() {
-    let mut site = Site::formed(false);
-    let owner = site.send(&["pool"]);
-    site.pass_to("a");
-    assert!(site.forward("anna", "a", 1, "b"));
-    site.receive("a", 1);
-    let found = site.find(Query::of("b")).remove(0);
+    let mut cluster = TestCluster::formed(false);
+    let owner = cluster.send(&["pool"]);
+    cluster.pass_to("a");
+    assert!(cluster.forward("anna", "a", 1, "b"));
+    cluster.receive("a", 1);
+    let found = cluster.find(Query::of("b")).remove(0);
     let expected = Description::new("checked.png", label("verdict=fail").with_origin("cam").unwrap()).unwrap();
-    assert_eq!((found.original_record, found.description, site.stored.len()), (owner, expected, 1));
+    assert_eq!((found.original_record, found.description, cluster.stored.len()), (owner, expected, 1));
 }
 
 #[test]
 fn outputs_count_once_and_in_order_whoever_sends_them_until_their_input_is_gone() {
-    let mut site = Site::new();
-    site.send(&["pool"]);
-    let send = |site: &mut Site, sender, output| {
-        let intent = Intent { input: site.passing("a").input, output, ..site.intent(sender, "a") };
-        site.deliver(&intent)
+    let mut cluster = TestCluster::new();
+    cluster.send(&["pool"]);
+    let send = |cluster: &mut TestCluster, sender, output| {
+        let intent = Intent { input: cluster.passing("a").input, output, ..cluster.intent(sender, "a") };
+        cluster.deliver(&intent)
     };
-    site.lease(1);
-    assert_eq!([2, 1, 1].map(|number| send(&mut site, "gpu-1", number)), ["Withdrawn", "a", "Repeated"]);
-    site.work("pool", InboxAction::GiveBack { lease: 1, how: Back::Reject, reason: String::new() });
-    site.work("pool", InboxAction::Revive { places: vec![InboxSeq(1)] });
-    assert_eq!([1, 2].map(|number| send(&mut site, "gpu-2", number)), ["Repeated", "a"]);
-    assert_eq!([site.pass_to("b"), send(&mut site, "gpu-1", 3)], ["b", "NotWaiting"]);
+    cluster.lease(1);
+    assert_eq!([2, 1, 1].map(|number| send(&mut cluster, "gpu-1", number)), ["Withdrawn", "a", "Repeated"]);
+    cluster.work("pool", InboxAction::GiveBack { lease: 1, how: GiveBackKind::Reject, reason: String::new() });
+    cluster.work("pool", InboxAction::Retry { places: vec![InboxSeq(1)] });
+    assert_eq!([1, 2].map(|number| send(&mut cluster, "gpu-2", number)), ["Repeated", "a"]);
+    assert_eq!([cluster.pass_to("b"), send(&mut cluster, "gpu-1", 3)], ["b", "NotWaiting"]);
 }
 
-impl Site {
+impl TestCluster {
     /// Sends an output of the pool's first image, whose bytes have this checksum.
     fn send_output(&mut self, output: u32, checksum: u64, name: &str, to: &str) -> String {
         let input = self.passing(to).input;
@@ -633,10 +635,10 @@ impl Site {
 
 #[test]
 fn output_is_skipped_only_for_one_of_its_number_with_the_same_bytes_name_and_receivers() {
-    let mut site = Site::upgraded();
-    site.set_route("line", &[], "a");
-    site.send(&["pool"]);
-    site.lease(1);
+    let mut cluster = TestCluster::upgraded();
+    cluster.set_route("line", &[], "a");
+    cluster.send(&["pool"]);
+    cluster.lease(1);
     for (number, checksum, name, to, expected) in [
         (1, 7, "x", "line", "a"),
         (1, 7, "x", "line", "Repeated"),
@@ -649,27 +651,27 @@ fn output_is_skipped_only_for_one_of_its_number_with_the_same_bytes_name_and_rec
         (4, 9, "x", "a", "Withdrawn"),
         (3, 9, "x", "a", "a"),
     ] {
-        assert_eq!(site.send_output(number, checksum, name, to), expected, "{number} {checksum} {name} {to}");
+        assert_eq!(cluster.send_output(number, checksum, name, to), expected, "{number} {checksum} {name} {to}");
     }
 }
 
 #[test]
 fn contents_of_outputs_count_from_version_14_outlast_a_snapshot_and_go_with_their_input() {
-    let mut site = Site::new();
-    site.send(&["pool"]);
-    site.lease(1);
-    assert_eq!([7, 8].map(|checksum| site.send_output(1, checksum, "x", "a")), ["a", "Repeated"]);
-    assert_eq!(site.state.leases().remembered_outputs(), 0);
-    site.apply(RecordBody::Enable { version: proto::versions::Version(14), is_new: false });
-    assert_eq!(site.send_output(1, 8, "x", "a"), "a");
+    let mut cluster = TestCluster::new();
+    cluster.send(&["pool"]);
+    cluster.lease(1);
+    assert_eq!([7, 8].map(|checksum| cluster.send_output(1, checksum, "x", "a")), ["a", "Repeated"]);
+    assert_eq!(cluster.state.leases().remembered_outputs(), 0);
+    cluster.apply(RecordBody::Enable { version: proto::versions::Version(14), is_new: false });
+    assert_eq!(cluster.send_output(1, 8, "x", "a"), "a");
 
-    let mut rebuild = Rebuild::new(site.state.applied());
-    site.state.freeze();
-    std::iter::from_fn(|| site.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
-    site.state = rebuild.finish().unwrap();
-    assert_eq!([8, 7].map(|checksum| site.send_output(1, checksum, "x", "a")), ["Repeated", "a"]);
-    assert_eq!(site.pass_to("b"), "b");
-    assert_eq!(site.state.leases().remembered_outputs(), 0);
+    let mut rebuild = StateBuilder::new(cluster.state.applied());
+    cluster.state.freeze();
+    std::iter::from_fn(|| cluster.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    cluster.state = rebuild.finish().unwrap();
+    assert_eq!([8, 7].map(|checksum| cluster.send_output(1, checksum, "x", "a")), ["Repeated", "a"]);
+    assert_eq!(cluster.pass_to("b"), "b");
+    assert_eq!(cluster.state.leases().remembered_outputs(), 0);
 }
 
 #[test]
@@ -679,18 +681,18 @@ fn rules_take_decomposed_accents() {
     by_path.path = "prüfung*".into();
     by_label.labels = label("step=prüfung");
     _ = [route.add(&by_path), route.add(&by_label)];
-    let mut site = Site::upgraded();
-    site.change_route(route, false);
+    let mut cluster = TestCluster::upgraded();
+    cluster.change_route(route, false);
     for description in
         [Description::named("PRU\u{308}FUNG.png"), Description::new("", label("step=pru\u{308}fung")).unwrap()]
     {
-        let intent = Intent { description, ..site.intent("cam", "line") };
-        assert_eq!(site.deliver(&intent), "a");
+        let intent = Intent { description, ..cluster.intent("cam", "line") };
+        assert_eq!(cluster.deliver(&intent), "a");
     }
 }
 
 #[test]
-fn guest_replays_to_a_taken_name_only_where_all_its_images_go() {
+fn restricted_key_replays_to_a_taken_name_only_where_all_its_images_go() {
     for (rules, default, may_replay) in [
         (&[("cam", "a")][..], "b", false),
         (&[("guest", "b")], "a", false),
@@ -698,32 +700,34 @@ fn guest_replays_to_a_taken_name_only_where_all_its_images_go() {
         (&[("cam", "b")], "a", true),
         (&[("gue*", "a b")], "b", true),
     ] {
-        let mut site = Site::upgraded();
-        site.send(&["pool", "a"]);
+        let mut cluster = TestCluster::upgraded();
+        cluster.send(&["pool", "a"]);
         // The route may change after the leader has made the record.
-        let [of_guest, back] = [("guest", "pool"), ("worker", "a")]
-            .map(|(sender, source)| Forward { is_guest: true, ..site.plan(sender, source, 1, "a") });
-        site.set_route("a", rules, default);
-        assert_eq!(site.counts(of_guest), may_replay, "{rules:?} {default}");
-        assert!(site.counts(back) && site.forward("admin", "pool", 1, "a"));
+        let [restricted, back] = [("guest", "pool"), ("worker", "a")]
+            .map(|(sender, source)| ForwardRecord { is_send_only: true, ..cluster.plan(sender, source, 1, "a") });
+        cluster.set_route("a", rules, default);
+        assert_eq!(cluster.counts(restricted), may_replay, "{rules:?} {default}");
+        assert!(cluster.counts(back) && cluster.forward("admin", "pool", 1, "a"));
     }
 }
 
 #[test]
 fn target_has_missed_what_the_rules_send_it_and_it_has_not_got() {
-    let mut site = Site::upgraded();
-    site.set_route("line", &[("", "a")], "");
+    let mut cluster = TestCluster::upgraded();
+    cluster.set_route("line", &[("", "a")], "");
     for sender in ["cam", "other", "cam", "scanner", "cam"] {
-        site.send_as(sender, "line");
+        cluster.send_as(sender, "line");
     }
-    site.set_route("line", &[("", "a"), ("cam", "b")], "");
-    site.send_as("cam", "line");
+    cluster.set_route("line", &[("", "a"), ("cam", "b")], "");
+    cluster.send_as("cam", "line");
     assert!(
-        site.forward("ops", "a", 3, "b") && site.forward("scanner", "a", 2, "a") && site.forward("ops", "a", 5, "a")
+        cluster.forward("ops", "a", 3, "b")
+            && cluster.forward("scanner", "a", 2, "a")
+            && cluster.forward("ops", "a", 5, "a")
     );
-    site.set_route("line", &[("", "a"), ("cam", "b"), ("scanner", "b")], "");
-    site.send_as("cam", "a");
-    let missed = site.find(Query::of("a").missed_by(&site.status("line"), "b"));
+    cluster.set_route("line", &[("", "a"), ("cam", "b"), ("scanner", "b")], "");
+    cluster.send_as("cam", "a");
+    let missed = cluster.find(Query::of("a").missed_by(&cluster.status("line"), "b"));
     assert_eq!(Vec::from_iter(missed.iter().map(|image| image.place().0)), [1, 4, 5]);
-    assert!(site.state.check_missed(("line", "pool"), None).is_err());
+    assert!(cluster.state.check_missed(("line", "pool"), None).is_err());
 }

@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
-use proto::timelines::digest_of;
+use proto::timelines::image_digest;
 use proto::workers::WORKER_NAME_BYTES_MAX;
 
 use crate::group::state::State;
-use crate::group::state::images::{Image, Receivers};
-use crate::group::state::shared::{Fault, Place};
+use crate::group::state::images::{ImageEntry, ReceiverInboxes};
+use crate::group::state::shared::{Place, Rejection};
 
 /// So many of a pool's newest images are searched for the one that a first request has put back.
-const REPETITION_LOOKS_MAX: usize = 1024;
+const REPETITION_SEARCH_MAX: usize = 1024;
 
 /// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this
 /// one.
-pub fn id_of_returned(undo: LogIndex, former_place: InboxSeq) -> ImageId {
+pub fn returned_image_id(undo: LogIndex, former_place: InboxSeq) -> ImageId {
     ImageId { session: SessionId(undo.0), sequence: Sequence(former_place.0) }
 }
 
@@ -30,12 +30,12 @@ pub(super) fn has_returned(state: &State, (pool, place): Place) -> bool {
     }
     let waiting = state.inboxes.places().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
     let retained = state.history.table().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
-    let newest = waiting.rev().take(REPETITION_LOOKS_MAX).chain(retained.rev().take(REPETITION_LOOKS_MAX));
-    newest.map(LogIndex).any(|record| state.images.at(record).image == id_of_returned(record, place))
+    let newest = waiting.rev().take(REPETITION_SEARCH_MAX).chain(retained.rev().take(REPETITION_SEARCH_MAX));
+    newest.map(LogIndex).any(|record| state.images.at(record).id == returned_image_id(record, place))
 }
 
 /// The record of an image that this reviewer has finished, if it can return.
-pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, witness: u64) -> Result<LogIndex, Fault> {
+pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u64) -> Result<LogIndex, Rejection> {
     let refused = |text: &str| Err((Refusal::NotWaiting, text.to_owned()));
     if state.inboxes.is_waiting(place.0, place.1) {
         return refused("the image is not finished; a rejected one is retried instead");
@@ -44,7 +44,7 @@ pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, witness: u
         return refused("the pool's history does not have the image: it is deleted, not retained, or undone already");
     };
     let image = state.images.at(record);
-    if witness != 0 && witness != digest_of(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
+    if receipt != 0 && receipt != image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
         return refused("the cluster was restored from an older copy, and has another image at that place");
     }
     let kept_name = &reviewer[..reviewer.floor_char_boundary(WORKER_NAME_BYTES_MAX)];
@@ -63,7 +63,7 @@ pub(super) fn untouched_result(
     input: LogIndex,
     named: Option<ImageId>,
     reviewer: &str,
-) -> Result<Option<LogIndex>, Fault> {
+) -> Result<Option<LogIndex>, Rejection> {
     let images = &state.images;
     let too_late = |why: &str| (Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
     // The time tells it from further outputs, and from the results of other pools that got the same image.
@@ -73,11 +73,11 @@ pub(super) fn untouched_result(
     let Some((record, result)) = own.max_by_key(|(record, _)| *record) else {
         return named.map_or(Ok(None), |_| Err(too_late("what was sent on has been received or deleted")));
     };
-    if named != Some(result.image) {
-        let text = format!("this decision has sent on image {}: name that as its result", result.image);
+    if named != Some(result.id) {
+        let text = format!("this decision has sent on image {}: name that as its result", result.id);
         return Err((Refusal::BadRequest, text));
     }
-    if let Some(why) = result.receivers.as_slice().iter().find_map(|inbox| use_by(state, *inbox, record)) {
+    if let Some(why) = result.receivers.as_slice().iter().find_map(|inbox| why_in_use(state, *inbox, record)) {
         return Err(too_late(&why));
     }
     let is_replay =
@@ -91,12 +91,12 @@ pub(super) fn untouched_result(
 /// Appends the image of `record` to the pool again, as the record that is being applied.
 pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex) {
     let index = state.applied;
-    let image = Image {
-        image: id_of_returned(index, place),
+    let image = ImageEntry {
+        id: returned_image_id(index, place),
         holders: Arc::default(),
-        receivers: Receivers::new(&[pool]),
-        left: 1,
-        kept: 0,
+        receivers: ReceiverInboxes::new(&[pool]),
+        waiting_count: 1,
+        retained_count: 0,
         log_ms: state.log_time_ms,
         input: None,
         ancestor: None,
@@ -107,11 +107,11 @@ pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex
 }
 
 /// What an inbox has done with an image; `None` if that only waits there.
-fn use_by(state: &State, inbox: InboxId, record: LogIndex) -> Option<String> {
+fn why_in_use(state: &State, inbox: InboxId, record: LogIndex) -> Option<String> {
     let Some(name) = state.inboxes.name_of(inbox) else { return Some("its receiver was unregistered".to_owned()) };
     match state.find_place(inbox, record).filter(|place| state.inboxes.is_waiting(inbox, *place)) {
         _ if name.contains('@') => Some("it was sent on to another cluster".to_owned()),
         None => Some(format!("{name:?} has received or dropped it already")),
-        Some(place) => state.leases.is_out((inbox, place)).then(|| format!("work on it has begun in {name:?}")),
+        Some(place) => state.leases.is_dispatched((inbox, place)).then(|| format!("work on it has begun in {name:?}")),
     }
 }

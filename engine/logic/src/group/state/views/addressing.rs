@@ -7,26 +7,26 @@ use proto::checksum::crc64;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::Grant;
-use proto::history::Forward;
+use proto::history::ForwardRecord;
 use proto::ids::{Fingerprint, InboxId, LogIndex, SessionId};
 use proto::limits::RECEIVERS_MAX;
-use proto::links::{is_outbox, is_remote, link_of, queue_of};
+use proto::links::{inbox_for, is_outbox, is_remote, link_of};
 use proto::peer::Intent;
 use proto::reasons::Reason;
-use proto::record::{Output, Ready};
+use proto::record::{OutputRef, Ready};
 use proto::routes::{RULES_MAX, Route, Routed};
-use proto::seals::number_of;
+use proto::seals::digest;
 
 use super::missed;
-use crate::group::state::routing::{sender_of, text_of_unknown};
-use crate::group::state::sessions::content_of;
-use crate::group::state::shared::{ApplyRule, Fault, Place};
+use crate::group::state::routing::{sender_of, unknown_receiver_text};
+use crate::group::state::sessions::content_checksum;
+use crate::group::state::shared::{ApplyRule, Place, Rejection};
 use crate::group::state::{State, mutants};
 use crate::seam::mutant::Mutant;
 
 /// Who gets an image.
 #[derive(Clone, Debug)]
-pub struct Addressed<'a> {
+pub struct Recipients<'a> {
     /// The receivers, without routes.
     pub names: Cow<'a, [String]>,
     /// For `Ready::receivers`.
@@ -35,85 +35,83 @@ pub struct Addressed<'a> {
     pub routed: Option<Box<Routed>>,
 }
 
-impl Addressed<'_> {
-    /// For `State::address_again`, if routes have chosen.
-    pub fn into_choice(self) -> Option<Addressed<'static>> {
-        Some(Addressed { routed: Some(self.routed?), names: self.names.into_owned().into(), inboxes: Vec::new() })
+impl Recipients<'_> {
+    /// For `State::resolve_recipients_again`, if routes have chosen.
+    pub fn into_choice(self) -> Option<Recipients<'static>> {
+        Some(Recipients { routed: Some(self.routed?), names: self.names.into_owned().into(), inboxes: Vec::new() })
     }
 }
 
 impl State {
     /// All receivers of an image, or why none gets it.
-    pub fn address<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, Fault> {
-        self.address_again(intent, None)
+    pub fn resolve_recipients<'a>(&self, intent: &'a Intent) -> Result<Recipients<'a>, Rejection> {
+        self.resolve_recipients_again(intent, None)
     }
 
     /// The same. It spares the rules if they are still those that made an `earlier` choice.
-    pub fn address_again<'a>(
+    pub fn resolve_recipients_again<'a>(
         &self,
         intent: &'a Intent,
-        earlier: Option<&Addressed<'static>>,
-    ) -> Result<Addressed<'a>, Fault> {
+        earlier: Option<&Recipients<'static>>,
+    ) -> Result<Recipients<'a>, Rejection> {
         // First, since the receivers that have it may be full by now.
         if let Some(output) = intent.as_output() {
             let names = intent.receivers.iter().map(String::as_str);
-            let content = self.content_of_output(intent.fingerprint, &intent.description, names);
-            if self.fault_of_output(&output, content) == Some(Refusal::Repeated) {
+            let content = self.output_checksum(intent.fingerprint, &intent.description, names);
+            if self.output_refusal(&output, content) == Some(Refusal::Repeated) {
                 return Err((Refusal::Repeated, "this output was accepted before".to_owned()));
             }
         }
-        let mut addressed = match earlier {
-            Some(earlier @ Addressed { routed: Some(routed), .. }) if routed.revision == self.routes.revision() => {
+        let mut recipients = match earlier {
+            Some(earlier @ Recipients { routed: Some(routed), .. }) if routed.revision == self.routes.revision() => {
                 earlier.clone()
             }
             _ => self.resolve(intent)?,
         };
         let input = intent.input.as_deref();
-        let seals = match input.filter(|_| intent.passes) {
-            Some(input) => self.seals_to_share(&input.name, &addressed.names)?,
+        let seals = match input.filter(|_| intent.reuses_input) {
+            Some(input) => self.seals_to_share(&input.name, &recipients.names)?,
             None => intent.seals,
         };
         let image = (intent.fingerprint.length, intent.finishes());
-        if Mutant::FullTargetSkipped.is_planted() && addressed.routed.is_some() {
+        if Mutant::FullTargetSkipped.is_planted() && recipients.routed.is_some() {
             let fits = |name: &[String]| self.inboxes_for(intent.image.session, name, image, seals).is_ok();
-            mutants::skip_full_target(addressed.names.to_mut(), fits);
+            mutants::skip_full_target(recipients.names.to_mut(), fits);
         }
-        addressed.inboxes = self.inboxes_for(intent.image.session, &addressed.names, image, seals)?;
-        Ok(addressed)
+        recipients.inboxes = self.inboxes_for(intent.image.session, &recipients.names, image, seals)?;
+        Ok(recipients)
     }
 
     /// The source of a forward and the inboxes that it names, or why it does not count now.
-    pub fn judge_forward(&self, forward: &Forward) -> Result<(LogIndex, Vec<InboxId>), Fault> {
-        let Forward { session, source, ref receivers, .. } = *forward;
+    pub fn check_forward(&self, forward: &ForwardRecord) -> Result<(LogIndex, Vec<InboxId>), Rejection> {
+        let ForwardRecord { session, source, ref receivers, .. } = *forward;
         let record = self.source_at(source).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
         let name = &self.inboxes.at(source.0).name;
         let length = self.images.length_of(record);
         let seals = self.seals_to_share(name, receivers)?;
         for receiver in receivers {
-            if forward.is_guest && receiver != &**name {
-                self.check_guest(&self.sessions.sender_of(session), receiver)?;
+            if forward.is_send_only && receiver != &**name {
+                self.check_replay_target(&self.sessions.sender_of(session), receiver)?;
             }
-            let inbox = self
-                .inboxes
-                .id_of(receiver)
-                .ok_or_else(|| (Refusal::UnknownReceiver, self.text_of_no_inbox(receiver)))?;
+            let inbox =
+                self.inboxes.id_of(receiver).ok_or_else(|| (Refusal::UnknownReceiver, self.no_inbox_text(receiver)))?;
             // Old images must not push unread ones out of an inbox that drops its oldest.
-            if let Some(fault) = self.why_full(inbox, length, None) {
-                return Err(fault);
+            if let Some(rejection) = self.why_full(inbox, length, None) {
+                return Err(rejection);
             }
         }
         Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
     }
 
     /// Whether a key may ask what this target of that route has missed.
-    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
+    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Rejection> {
         missed::check_missed(self, (route, target), grant)
     }
 
     /// A replay reads no descriptions. So it may only go where the rules would lead any image of its sender.
-    fn check_guest(&self, sender: &str, receiver: &str) -> Result<(), Fault> {
+    fn check_replay_target(&self, sender: &str, receiver: &str) -> Result<(), Rejection> {
         let route = self.routes.rules().get(receiver).filter(|_| self.inboxes.id_of(receiver).is_some());
-        if route.is_none_or(|route| route.always_leads(sender, receiver)) {
+        if route.is_none_or(|route| route.always_routes_to(sender, receiver)) {
             return Ok(());
         }
         let text = format!(
@@ -124,12 +122,12 @@ impl State {
     }
 
     /// Receivers for whom no more images should come over a link, if the session is that of one.
-    pub fn full_for(&self, session: SessionId, receivers: &[String]) -> Vec<String> {
-        if !self.sessions.is_of_link(session) {
+    pub fn full_receivers(&self, session: SessionId, receivers: &[String]) -> Vec<String> {
+        if !self.sessions.is_link_session(session) {
             return Vec::new();
         }
         let is_full =
-            |name: &str| self.inboxes.id_of(name).is_some_and(|inbox| self.check_room(inbox, 0, None).is_err());
+            |name: &str| self.inboxes.id_of(name).is_some_and(|inbox| self.check_capacity(inbox, 0, None).is_err());
         // The other cluster does not know the rules.
         let has_full = |name: &&String| {
             self.routes.rules().get(*name).map_or_else(|| is_full(name), |route| route.targets().any(is_full))
@@ -143,27 +141,27 @@ impl State {
     }
 
     /// Whether the name still has this inbox.
-    pub fn check_inbox(&self, name: &str, inbox: InboxId) -> Result<(), Fault> {
+    pub fn check_inbox(&self, name: &str, inbox: InboxId) -> Result<(), Rejection> {
         let text = match self.inboxes.id_of(name) {
             Some(found) if found == inbox => return Ok(()),
             Some(_) => format!("{name:?} was registered anew, and has another inbox now"),
-            None => self.text_of_no_inbox(name),
+            None => self.no_inbox_text(name),
         };
         Err((Refusal::UnknownReceiver, text))
     }
 
     /// Why no inbox has this name, with the remedy.
-    pub fn text_of_no_inbox(&self, name: &str) -> String {
+    pub fn no_inbox_text(&self, name: &str) -> String {
         match self.routes.contains(name) {
             true => format!(
                 "{name:?} is a route, not an inbox: name one of the inboxes that `helio route list {name}` shows"
             ),
-            false => text_of_unknown(name),
+            false => unknown_receiver_text(name),
         }
     }
 
     /// Whether the routes are still those by which the leader made this record. Its inboxes must exist.
-    pub(crate) fn is_routed_as_now(&self, record: &Ready) -> bool {
+    pub(crate) fn has_current_routes(&self, record: &Ready) -> bool {
         match &record.routed {
             Some(routed) => routed.revision == self.routes.revision() || Mutant::OutdatedRoute.is_planted(),
             None if self.routes.all().is_empty() || Mutant::TakeOverLags.is_planted() => true,
@@ -183,22 +181,23 @@ impl State {
 
     /// What tells two outputs of one number apart: bytes, description, and the names that the worker gave as receivers.
     /// `None` while the cluster goes by the number alone.
-    pub(crate) fn content_of_output<'a>(
+    pub(crate) fn output_checksum<'a>(
         &self,
         fingerprint: Fingerprint,
         description: &'a Description,
         names: impl Iterator<Item = &'a str>,
     ) -> Option<u64> {
-        if !ApplyRule::OutputContents.holds_in(self.enabled()) {
+        if !ApplyRule::OutputContents.applies_in(self.enabled()) {
             return None;
         }
         let content_type = crc64(description.details().content_type().unwrap_or_default().as_bytes());
-        let parts = [fingerprint.length, fingerprint.checksum, content_type, content_of(description, names, None)];
+        let parts =
+            [fingerprint.length, fingerprint.checksum, content_type, content_checksum(description, names, None)];
         Some(crc64(parts.map(u64::to_le_bytes).as_flattened()))
     }
 
-    /// Why an output with this `content_of_output` is refused. No number counts before the one below it.
-    pub(crate) fn fault_of_output(&self, output: &Output, content: Option<u64>) -> Option<Refusal> {
+    /// Why an output with this `output_checksum` is refused. No number counts before the one below it.
+    pub(crate) fn output_refusal(&self, output: &OutputRef, content: Option<u64>) -> Option<Refusal> {
         let Some(out) = self.leases.get(output.input).filter(|out| !self.images.is_erased(out.record)) else {
             return Some(Refusal::NotWaiting);
         };
@@ -209,10 +208,10 @@ impl State {
     }
 
     /// Replaces routes by their targets.
-    fn resolve<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, Fault> {
+    fn resolve<'a>(&self, intent: &'a Intent) -> Result<Recipients<'a>, Rejection> {
         let routes = self.routes.rules();
         if !intent.receivers.iter().any(|name| routes.contains_key(name)) {
-            return Ok(Addressed { names: Cow::Borrowed(&intent.receivers), inboxes: Vec::new(), routed: None });
+            return Ok(Recipients { names: Cow::Borrowed(&intent.receivers), inboxes: Vec::new(), routed: None });
         }
         if intent.seals != 0 {
             return Err((Refusal::WrongSeal, "a route takes no sealed images: send them to their inboxes".to_owned()));
@@ -228,7 +227,7 @@ impl State {
             if let Some(route) = routes.get(name) {
                 let choice = route.choose_in(self.enabled(), &sender, &intent.description);
                 if choice.targets.is_empty() {
-                    return refused(text_of_unmatched(route, &sender, &choice.case_misses));
+                    return refused(unmatched_route_text(route, &sender, &choice.case_misses));
                 }
                 if let Some(input) = intent
                     .input
@@ -255,7 +254,7 @@ impl State {
             }
         }
         let routed = Routed { revision: self.routes.revision(), names: intent.receivers.clone(), matched, case_misses };
-        Ok(Addressed { names: names.into(), inboxes: Vec::new(), routed: Some(routed.into()) })
+        Ok(Recipients { names: names.into(), inboxes: Vec::new(), routed: Some(routed.into()) })
     }
 
     /// The inboxes that a `Ready` record names for an image of `session`: those of the receivers in their order, then
@@ -266,17 +265,17 @@ impl State {
         receivers: &[String],
         (length, input): (u64, Option<Place>),
         seals: u64,
-    ) -> Result<Vec<InboxId>, Fault> {
+    ) -> Result<Vec<InboxId>, Rejection> {
         self.check_memory(input)?;
         // An image that came over a link is always accepted: its own cluster has accepted it already.
-        let is_of_link = self.sessions.is_of_link(session);
+        let is_of_link = self.sessions.is_link_session(session);
         let mut inboxes = Vec::with_capacity(receivers.len());
         let mut outboxes = Vec::new();
         for receiver in receivers {
             self.links.check(receiver, length)?;
             let inbox = self.inboxes.id_of(receiver).ok_or_else(|| unknown(receiver))?;
             if !is_of_link {
-                self.check_room(inbox, length, input)?;
+                self.check_capacity(inbox, length, input)?;
             }
             inboxes.push(inbox);
             if link_of(receiver).is_some() {
@@ -296,14 +295,14 @@ impl State {
         Ok(inboxes)
     }
 
-    fn outbox_for(&self, session: SessionId, receiver: &str) -> Result<InboxId, Fault> {
-        let name = queue_of(receiver, &self.sessions.sender_of(session));
+    fn outbox_for(&self, session: SessionId, receiver: &str) -> Result<InboxId, Rejection> {
+        let name = inbox_for(receiver, &self.sessions.sender_of(session));
         let outbox = self.inboxes.id_of(&name).ok_or_else(|| unknown(receiver))?;
-        let most = self.cluster.outbox_images_max();
-        if self.inboxes.at(outbox).images >= most {
+        let limit = self.cluster.outbox_images_max();
+        if self.inboxes.at(outbox).images >= limit {
             // The limit is a setting, which every key sees. The count is not.
             let text = format!(
-                "{most} images wait for {receiver:?} already; `helio link list` shows why, and \
+                "{limit} images wait for {receiver:?} already; `helio link list` shows why, and \
                  `helio link drop` deletes them"
             );
             return Err((Refusal::NoSpace, text));
@@ -311,17 +310,17 @@ impl State {
         Ok(outbox)
     }
 
-    fn check_room(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), Fault> {
-        self.why_full(inbox, length, input).filter(|_| !self.makes_room(inbox)).map_or(Ok(()), Err)
+    fn check_capacity(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), Rejection> {
+        self.why_full(inbox, length, input).filter(|_| !self.drops_oldest(inbox)).map_or(Ok(()), Err)
     }
 
     /// An image must be sealed for the keys that its receivers have now. Those that come over a link are judged by
     /// their ingest.
-    fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), Fault> {
+    fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), Rejection> {
         let seal = |inbox: &InboxId| self.inboxes.at(*inbox).seal();
         let sealed = inboxes.iter().position(|inbox| !seal(inbox).is_empty());
         if sealed.is_none() && seals == 0
-            || seals == number_of(inboxes.iter().map(seal))
+            || seals == digest(inboxes.iter().map(seal))
             || seals != 0 && Mutant::AnySealPasses.is_planted()
         {
             return Ok(());
@@ -336,7 +335,7 @@ impl State {
     }
 
     /// The number of the receivers' seals, if all can open an image of that inbox.
-    fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, Fault> {
+    fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, Rejection> {
         let seal = self.inboxes.seal_of(name);
         if let Some(other) =
             receivers.iter().find(|other| self.inboxes.inbox_of(other).is_some() && self.inboxes.seal_of(other) != seal)
@@ -345,15 +344,15 @@ impl State {
                 format!("{name:?} and {other:?} do not have the same public key: save the images, and send them anew");
             return Err((Refusal::WrongSeal, text));
         }
-        Ok(number_of(receivers.iter().map(|_| seal)))
+        Ok(digest(receivers.iter().map(|_| seal)))
     }
 }
 
-fn unknown(receiver: &str) -> Fault {
-    (Refusal::UnknownReceiver, text_of_unknown(receiver))
+fn unknown(receiver: &str) -> Rejection {
+    (Refusal::UnknownReceiver, unknown_receiver_text(receiver))
 }
 
-fn text_of_unmatched(route: &Route, sender: &str, case_misses: &[usize]) -> String {
+fn unmatched_route_text(route: &Route, sender: &str, case_misses: &[usize]) -> String {
     let name = &route.name;
     let remedy = format!("`helio route add {name} --default --to INBOX` takes such images");
     if is_remote(sender) && route.targets().any(is_remote) {

@@ -7,46 +7,51 @@ use proto::finding::{Fate, FoundImage, RELATED_MAX, Whereabouts};
 use proto::grants::Grant;
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, LogIndex};
-use proto::links::{is_outbox, is_remote, queue_of};
-use proto::pools::Stage;
+use proto::links::{inbox_for, is_outbox, is_remote};
+use proto::pools::PoolStage;
 
 use crate::group::state::State;
-use crate::group::state::images::Image;
+use crate::group::state::images::ImageEntry;
 use crate::group::state::shared::Place;
 
 /// Whether a key may neither send as the image's sender nor read it.
-pub(super) fn is_hidden(state: &State, grant: &Grant, ready: &Image) -> bool {
-    let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
-    !grant.may_send_as(&ready.sender) && !receivers.any(|name| grant.may_read(name))
+pub(super) fn is_hidden(state: &State, grant: &Grant, entry: &ImageEntry) -> bool {
+    let mut receivers = entry.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
+    !grant.may_send_as(&entry.sender) && !receivers.any(|name| grant.may_read(name))
 }
 
 /// Who has sent the bytes.
-pub(super) fn first_sender(state: &State, ready: &Image) -> Arc<str> {
-    state.links.shown_sender(&state.images.at(ready.owner).sender)
+pub(super) fn first_sender(state: &State, entry: &ImageEntry) -> Arc<str> {
+    state.links.shown_sender(&state.images.at(entry.owner).sender)
 }
 
 /// What receivers are told instead of the stored description: a forward has an origin, and an erased image has nothing
 /// left.
-pub(super) fn shown_description(state: &State, record: LogIndex, ready: &Image, stored: Description) -> Description {
-    if ready.holders.whole.is_empty() && state.images.is_erased(record) {
+pub(super) fn shown_description(
+    state: &State,
+    record: LogIndex,
+    entry: &ImageEntry,
+    stored: Description,
+) -> Description {
+    if entry.holders.complete.is_empty() && state.images.is_erased(record) {
         let details = Details::default().with_content_type(ERASED_TYPE);
-        let details = details.map(|details| if ready.is_withdrawn() { details.withdrawn() } else { details });
+        let details = details.map(|details| if entry.is_withdrawn() { details.withdrawn() } else { details });
         return details.and_then(|details| Description::new("erased", details)).expect("both are valid");
     }
-    if ready.owner == record {
+    if entry.owner == record {
         return stored;
     }
     let mut details = stored.details().clone();
     if details.origin().is_none() {
-        details = details.clone().with_origin(&first_sender(state, ready)).unwrap_or(details);
+        details = details.clone().with_origin(&first_sender(state, entry)).unwrap_or(details);
     }
     Description::new(stored.name(), details).expect("its path is the same")
 }
 
 pub(super) fn fate_at(state: &State, place: Place) -> Fate {
     match state.leases.stage_at(place) {
-        Some(Stage::Leased) => Fate::Leased,
-        Some(Stage::Failed) => Fate::Failed,
+        Some(PoolStage::Leased) => Fate::Leased,
+        Some(PoolStage::Failed) => Fate::Failed,
         _ if state.inboxes.is_waiting(place.0, place.1) => Fate::Waiting,
         _ if state.history.is_retained(place.0, place.1) => Fate::Received,
         _ => Fate::Gone,
@@ -62,44 +67,44 @@ pub(super) fn found_image(
     stored: &Description,
     grant: Option<&Grant>,
 ) -> Option<FoundImage> {
-    let ready = state.images.get(record).filter(|ready| !ready.is_withdrawn())?;
-    let owner = state.images.at(ready.owner);
+    let entry = state.images.get(record).filter(|entry| !entry.is_withdrawn())?;
+    let owner = state.images.at(entry.owner);
     let mut found = FoundImage::default();
     found.receivers = match place {
-        Some(place) => vec![whereabouts(state, place, &ready).filter(|at| at.fate != Fate::Gone)?],
+        Some(place) => vec![whereabouts(state, place, &entry).filter(|at| at.fate != Fate::Gone)?],
         None => {
             let may_know = |at: &Whereabouts| {
-                grant.is_none_or(|grant| grant.may_send_as(&ready.sender) || grant.may_read(&at.name))
+                grant.is_none_or(|grant| grant.may_send_as(&entry.sender) || grant.may_read(&at.name))
             };
-            ready
+            entry
                 .receivers
                 .as_slice()
                 .iter()
-                .filter_map(|&inbox| locate(state, inbox, record, &ready))
+                .filter_map(|&inbox| locate(state, inbox, record, &entry))
                 .filter(may_know)
                 .collect()
         }
     };
     found.record = record;
-    found.image = ready.image;
-    found.original = owner.image;
-    found.original_record = ready.owner;
-    found.fingerprint = ready.fingerprint;
-    found.sender = state.links.shown_sender(&ready.sender).to_string();
-    found.description = shown_description(state, record, &ready, stored.clone());
-    found.accepted_ms = u64::from(ready.accepted_s) * 1000;
-    found.is_damaged = owner.holders.whole.is_empty();
+    found.image = entry.id;
+    found.original = owner.id;
+    found.original_record = entry.owner;
+    found.fingerprint = entry.fingerprint;
+    found.sender = state.links.shown_sender(&entry.sender).to_string();
+    found.description = shown_description(state, record, &entry, stored.clone());
+    found.accepted_ms = u64::from(entry.accepted_s) * 1000;
+    found.is_damaged = owner.holders.complete.is_empty();
     found.is_erased = owner.is_erased;
-    found.input = ready.input;
+    found.input = entry.input;
     found.results = state.images.results_of(record).take(RELATED_MAX).collect();
     found.forwards = state.images.forwards_of(record).take(RELATED_MAX).collect();
     Some(found)
 }
 
-fn locate(state: &State, inbox: InboxId, record: LogIndex, ready: &Image) -> Option<Whereabouts> {
+fn locate(state: &State, inbox: InboxId, record: LogIndex, entry: &ImageEntry) -> Option<Whereabouts> {
     let name = state.inboxes.name_of(inbox).filter(|name| !is_outbox(name))?;
-    let mut at = whereabouts(state, (inbox, state.find_place(inbox, record).unwrap_or_default()), ready)?;
-    let outbox = is_remote(name).then(|| state.inboxes.inbox_of(&queue_of(name, &ready.sender))).flatten();
+    let mut at = whereabouts(state, (inbox, state.find_place(inbox, record).unwrap_or_default()), entry)?;
+    let outbox = is_remote(name).then(|| state.inboxes.inbox_of(&inbox_for(name, &entry.sender))).flatten();
     if outbox.is_some_and(|(outbox, _)| state.find_place(outbox, record).is_some()) {
         at.fate = Fate::Waiting;
     } else if at.fate == Fate::Gone && state.inboxes.was_deleted(inbox, record) {
@@ -108,13 +113,13 @@ fn locate(state: &State, inbox: InboxId, record: LogIndex, ready: &Image) -> Opt
     Some(at)
 }
 
-fn whereabouts(state: &State, place: Place, ready: &Image) -> Option<Whereabouts> {
+fn whereabouts(state: &State, place: Place, entry: &ImageEntry) -> Option<Whereabouts> {
     let mut at = Whereabouts::default();
     state.inboxes.name_of(place.0)?.clone_into(&mut at.name);
     (at.inbox, at.place) = place;
     at.fate = fate_at(state, place);
     at.since_ms = match at.fate {
-        Fate::Waiting => u64::from(ready.accepted_s) * 1000,
+        Fate::Waiting => u64::from(entry.accepted_s) * 1000,
         _ => state.history.received_ms(place).unwrap_or(0),
     };
     at.worker = state.history.finisher_of(place).cloned().unwrap_or_default();

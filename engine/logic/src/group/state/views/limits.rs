@@ -2,23 +2,23 @@
 //!
 //! Ages are log time, so no clock of a node can make an image expire early.
 
-use proto::capacity::Memory;
+use proto::capacity::MemoryUsage;
 use proto::error::Refusal;
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::links::{is_link, is_outbox};
-use proto::pools::Stage;
-use proto::postponing::{ALL_INBOXES, GRACE_MS, Tally};
+use proto::pools::PoolStage;
+use proto::postponing::{ALL_INBOXES, DeletionPreview, GRACE_MS};
 use proto::rules::Rules;
 
 use super::losses;
 use crate::group::state::State;
-use crate::group::state::cluster::{Usage, retained_images_max};
-use crate::group::state::history::Schedule;
+use crate::group::state::cluster::{ItemCounts, retained_images_max};
+use crate::group::state::history::TrimSchedule;
 use crate::group::state::shared::ApplyRule;
-use crate::group::state::shared::{Amount, Fault, Place};
-use crate::seam::limits::SEARCH_LOOKS_MAX;
+use crate::group::state::shared::{Amount, Place, Rejection};
+use crate::seam::limits::SEARCH_IMAGES_MAX;
 use crate::seam::mutant::Mutant;
 
 /// From this use of the memory for images on, nothing is retained by default.
@@ -27,19 +27,19 @@ const MEMORY_PERCENT_MAX: u64 = 95;
 /// Memory.
 impl State {
     /// `None` until a member has told its memory.
-    pub fn memory(&self) -> Option<Memory> {
+    pub fn memory(&self) -> Option<MemoryUsage> {
         Some(self.usage().memory(self.cluster.smallest()?))
     }
 
     /// Whether there is memory for another image or inbox. Pools must be able to drain: so a result has a reserve, and
     /// needs none if it takes the place of its `input`.
-    pub fn check_memory(&self, input: Option<Place>) -> Result<(), Fault> {
+    pub fn check_memory(&self, input: Option<Place>) -> Result<(), Rejection> {
         // The default history is being trimmed by now.
         let percent_max = if self.history.has_default() { 110 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.image_percent() >= percent_max) else { return Ok(()) };
         let is_last = |input: Place| {
             self.inboxes.retention_of(input.0).is_none_or(|retention| retention.is_off())
-                && self.inboxes.record_at(input).is_none_or(|record| self.images.at(record).left == 1)
+                && self.inboxes.record_at(input).is_none_or(|record| self.images.at(record).waiting_count == 1)
         };
         if input.is_some_and(|input| memory.image_percent() < 125 || is_last(input)) {
             return Ok(());
@@ -54,7 +54,7 @@ impl State {
     }
 
     /// The same for a session. Tracks and temporary ones have a reserve, so that idempotency keys stop nobody else.
-    pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), Fault> {
+    pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), Rejection> {
         let percent_max = if has_reserve { 150 } else { 100 };
         let Some(memory) = self.memory().filter(|memory| memory.key_percent() >= percent_max && !is_link(sender))
         else {
@@ -74,8 +74,8 @@ impl State {
         self.cluster.smallest().is_none_or(|smallest| self.usage().allows_attempts(smallest))
     }
 
-    fn usage(&self) -> Usage {
-        Usage {
+    fn usage(&self) -> ItemCounts {
+        ItemCounts {
             sessions: self.sessions.len(),
             decisions: self.sessions.decisions(),
             senders: self.sessions.senders(),
@@ -86,7 +86,7 @@ impl State {
             attempted: self.leases.all().len() as u64,
             items: self.inboxes.len()
                 + self.deduplication.len()
-                + self.images.numbered()
+                + self.images.interned_count()
                 + self.history.finishers()
                 + self.leases.remembered_outputs(),
         }
@@ -113,18 +113,18 @@ impl State {
     /// newest, for which the others have gone.
     pub fn overflows(&self, inbox: InboxId) -> bool {
         let may_go =
-            |(place, _)| place < self.inboxes.at(inbox).last || !ApplyRule::NewestImageStays.holds_in(self.enabled());
+            |(place, _)| place < self.inboxes.at(inbox).last || !ApplyRule::NewestImageStays.applies_in(self.enabled());
         self.inboxes.rules_of(inbox).is_dropping()
-            && self.lack_of_room(inbox, 0, 0).is_some()
+            && self.exceeded_limit(inbox, 0, 0).is_some()
             && self.oldest_free(inbox).is_some_and(may_go)
     }
 
     /// Why an inbox is too full for an image; `None` if it has room. `input` leaves with that image.
-    pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Option<Fault> {
+    pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Option<Rejection> {
         let own = input.filter(|input| input.0 == inbox).and_then(|input| self.leases.get(input));
-        let (flag, most) = match own {
-            Some(input) => self.lack_of_room(inbox, 0, length.saturating_sub(self.images.length_of(input.record))),
-            None => self.lack_of_room(inbox, 1, length),
+        let (flag, limit) = match own {
+            Some(input) => self.exceeded_limit(inbox, 0, length.saturating_sub(self.images.length_of(input.record))),
+            None => self.exceeded_limit(inbox, 1, length),
         }?;
         let name = &self.inboxes.at(inbox).name;
         let command = if flag.starts_with("inbox") { "cluster set".to_owned() } else { format!("register {name}") };
@@ -132,25 +132,26 @@ impl State {
             0 => "it must receive some".to_owned(),
             failed => format!("{failed} have failed, and stay until `helio retry` or `helio drop`"),
         };
-        let text =
-            format!("too much waits for {name:?} ({flag} {most}): {remedy}, or `helio {command} --{flag}` allows more");
+        let text = format!(
+            "too much waits for {name:?} ({flag} {limit}): {remedy}, or `helio {command} --{flag}` allows more"
+        );
         Some((Refusal::NoSpace, text))
     }
 
     /// See `InboxStatus::is_full`.
     pub(crate) fn is_full(&self, inbox: InboxId) -> bool {
         let state = self.inboxes.at(inbox);
-        self.lack_of_room(inbox, 1, state.bytes / state.images.max(1)).is_some() && !self.makes_room(inbox)
+        self.exceeded_limit(inbox, 1, state.bytes / state.images.max(1)).is_some() && !self.drops_oldest(inbox)
     }
 
     /// Whether a full inbox makes room by itself.
-    pub(crate) fn makes_room(&self, inbox: InboxId) -> bool {
+    pub(crate) fn drops_oldest(&self, inbox: InboxId) -> bool {
         self.inboxes.rules_of(inbox).is_dropping()
     }
 
     /// Goes on counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
     /// received any. Postponed changes count as made. `None` if there is no such inbox.
-    pub fn preview(&self, name: &str, change: Rules, counted: Tally) -> Option<Tally> {
+    pub fn preview(&self, name: &str, change: Rules, counted: DeletionPreview) -> Option<DeletionPreview> {
         let id = self.inboxes.id_of(name)?;
         let load = self.inboxes.at(id).load();
         let tighter = self.inboxes.rules_of(id).tightened_by(self.inboxes.postponed_change(id), change);
@@ -160,10 +161,10 @@ impl State {
         let images_max = least([tighter.max_images, cluster.max_images], present.images);
         let bytes_max = least([tighter.max_bytes, cluster.max_bytes], present.bytes);
 
-        let mut tally = Tally { is_unfinished: false, ..counted };
-        for (looks, (place, record)) in self.inboxes.places_after(id, counted.upto).enumerate() {
-            if looks == SEARCH_LOOKS_MAX {
-                return Some(Tally { is_unfinished: true, ..tally });
+        let mut tally = DeletionPreview { is_unfinished: false, ..counted };
+        for (examined, (place, record)) in self.inboxes.places_after(id, counted.upto).enumerate() {
+            if examined == SEARCH_IMAGES_MAX {
+                return Some(DeletionPreview { is_unfinished: true, ..tally });
             }
             let age_ms = self.log_time_ms.saturating_sub(self.waiting_since_ms(id, record));
             let is_old = tighter.keep_ms.is_some_and(|keep_ms| age_ms.saturating_add(GRACE_MS) >= keep_ms);
@@ -183,7 +184,7 @@ impl State {
 
     /// How many images of an inbox no worker has had.
     pub(crate) fn fresh(&self, inbox: InboxId) -> u64 {
-        self.inboxes.get(inbox).map_or(0, |state| state.images - self.leases.counts(inbox).out())
+        self.inboxes.get(inbox).map_or(0, |state| state.images - self.leases.counts(inbox).attempted())
     }
 
     pub(crate) fn first_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
@@ -191,17 +192,17 @@ impl State {
         self.inboxes
             .places_after(inbox, acked)
             .map(|(place, _)| place)
-            .find(|&place| !self.leases.is_out((inbox, place)))
+            .find(|&place| !self.leases.is_dispatched((inbox, place)))
     }
 
     /// The oldest image that is not leased, and its record.
     pub(crate) fn oldest_free(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
-        let is_free = |place| self.leases.stage_at((inbox, place)) != Some(Stage::Leased);
+        let is_free = |place| self.leases.stage_at((inbox, place)) != Some(PoolStage::Leased);
         self.inboxes.places_after(inbox, InboxSeq(0)).find(|(place, _)| is_free(*place))
     }
 
     /// The limit that so many more images and bytes would exceed, by its flag.
-    fn lack_of_room(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
+    fn exceeded_limit(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
         self.inboxes.at(inbox).exceeded_limit(Amount { images, bytes }, self.cluster.config().inbox_max)
     }
 }
@@ -215,7 +216,12 @@ impl State {
     }
 
     /// Goes on counting the retained images that a change would delete. `None` if there is no such inbox.
-    pub fn preview_history(&self, name: &str, change: HistoryLimit, counted: Tally) -> Option<Tally> {
+    pub fn preview_history(
+        &self,
+        name: &str,
+        change: HistoryLimit,
+        counted: DeletionPreview,
+    ) -> Option<DeletionPreview> {
         losses::preview_history(self, name, change, counted)
     }
 
@@ -230,7 +236,7 @@ impl State {
 
     /// Whether an image would go again at once if an inbox retained it. Others must not make room for such a one.
     pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
-        if !ApplyRule::OversizedImagesSkipHistory.holds_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
+        if !ApplyRule::OversizedImagesSkipHistory.applies_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
             return false;
         }
         let bytes_max = match self.inboxes.retention_of(inbox) {
@@ -241,9 +247,12 @@ impl State {
         self.images.length_of(record) > bytes_max || self.inboxes.rules_of(inbox).keep_ms.is_some_and(has_expired)
     }
 
-    pub(crate) fn schedule_of(&self, inbox: InboxId) -> Schedule {
+    pub(crate) fn trim_schedule(&self, inbox: InboxId) -> TrimSchedule {
         let oldest = self.history.oldest(inbox).filter(|_| self.inboxes.retention_of(inbox).is_none());
-        Schedule { due_ms: self.next_due(inbox).map(|(due_ms, _)| due_ms), oldest_ms: oldest.map(|(log_ms, _)| log_ms) }
+        TrimSchedule {
+            due_ms: self.next_due(inbox).map(|(due_ms, _)| due_ms),
+            oldest_ms: oldest.map(|(log_ms, _)| log_ms),
+        }
     }
 
     /// The image that goes first, with these limits for the default history.
@@ -251,8 +260,8 @@ impl State {
         if let Some((_, inbox)) = self.history.first_due().filter(|(due_ms, _)| *due_ms <= log_ms) {
             return Some((inbox, self.next_due(inbox)?.1));
         }
-        let (oldest_ms, inbox) = self.history.first_yielding()?;
-        let used = self.history.default_use();
+        let (oldest_ms, inbox) = self.history.oldest_default()?;
+        let used = self.history.default_usage();
         let is_over = used.images > limits.images || used.bytes > limits.bytes || self.is_short_of_memory();
         let is_old = oldest_ms.saturating_add(self.history.default_ms()) <= log_ms;
         (is_over || is_old).then_some((inbox, self.history.oldest(inbox)?.1))
@@ -261,8 +270,8 @@ impl State {
     /// A tenth of memory and room. When room is short a hundredth of that, so that senders seldom wait for it.
     pub(crate) fn default_limits(&self) -> Amount {
         let Some(smallest) = self.cluster.smallest() else { return Amount { images: u64::MAX, bytes: u64::MAX } };
-        let parts = if self.cluster.is_short_of_room() { 100 } else { 10 };
-        Amount { images: retained_images_max(smallest), bytes: self.cluster.room_bytes() / parts }
+        let parts = if self.cluster.is_short_of_space() { 100 } else { 10 };
+        Amount { images: retained_images_max(smallest), bytes: self.cluster.capacity_bytes() / parts }
     }
 
     /// The image that an inbox loses next by its own limits, after the log time of that.
@@ -270,7 +279,7 @@ impl State {
         let retention = self.inboxes.get(inbox).map_or(Some(Retention::OFF), |inbox| inbox.retention());
         let by_retention = retention.and_then(|retention| {
             let (log_ms, place) = self.history.oldest(inbox)?;
-            let is_over = retention.bytes.is_some_and(|bytes| self.history.sum_of(inbox).bytes > bytes);
+            let is_over = retention.bytes.is_some_and(|bytes| self.history.total_of(inbox).bytes > bytes);
             Some((if is_over { 0 } else { log_ms.saturating_add(retention.for_ms?) }, place))
         });
         let by_rules = self.inboxes.rules_of(inbox).keep_ms.and_then(|keep_ms| {

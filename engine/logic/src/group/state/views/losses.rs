@@ -3,20 +3,25 @@
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
-use proto::postponing::{GRACE_MS, Tally};
+use proto::postponing::{DeletionPreview, GRACE_MS};
 
 use crate::group::state::State;
-use crate::seam::limits::SEARCH_LOOKS_MAX;
+use crate::seam::limits::SEARCH_IMAGES_MAX;
 use crate::seam::mutant::sized;
 
 /// A retained image, and the log time from which its age counts.
 type Aged = (InboxSeq, LogIndex, u64);
 
 /// See `State::preview_history`.
-pub(super) fn preview_history(state: &State, name: &str, change: HistoryLimit, counted: Tally) -> Option<Tally> {
+pub(super) fn preview_history(
+    state: &State,
+    name: &str,
+    change: HistoryLimit,
+    counted: DeletionPreview,
+) -> Option<DeletionPreview> {
     let inbox = state.inboxes.id_of(name)?;
     // If the last one that was counted has gone meanwhile, so have those before it.
-    let counted = if state.history.is_retained(inbox, counted.upto) { counted } else { Tally::default() };
+    let counted = if state.history.is_retained(inbox, counted.upto) { counted } else { DeletionPreview::default() };
     if let Some(keep_ms) = change.keep_ms {
         let rows = state.history.table().range([inbox.0, counted.upto.0 + 1], [inbox.0, u64::MAX]);
         let images = rows.map(|[_, place, record, ..]| {
@@ -33,11 +38,11 @@ pub(super) fn preview_history(state: &State, name: &str, change: HistoryLimit, c
 fn tightened(state: &State, inbox: InboxId, after: Option<Retention>) -> Retention {
     let before = state.inboxes.retention_of(inbox);
     if before.is_some() && after.is_none() {
-        let own = state.history.sum_of(inbox);
-        let used = state.history.default_use();
-        let most = state.default_limits();
+        let own = state.history.total_of(inbox);
+        let used = state.history.default_usage();
+        let limit = state.default_limits();
         let bytes = used.bytes + own.bytes + own.images * BLOCK_BYTES as u64;
-        if used.images + own.images > most.images || bytes > most.bytes {
+        if used.images + own.images > limit.images || bytes > limit.bytes {
             return Retention::OFF; // The default history cannot hold them, so any may go.
         }
     }
@@ -53,20 +58,20 @@ fn count_over(
     inbox: InboxId,
     limits: Retention,
     images: impl Iterator<Item = Aged>,
-    counted: Tally,
-) -> Tally {
-    let all = state.history.sum_of(inbox);
+    counted: DeletionPreview,
+) -> DeletionPreview {
+    let all = state.history.total_of(inbox);
     if limits.is_off() || limits.for_ms.is_some_and(|for_ms| for_ms <= GRACE_MS) {
-        return Tally { images: all.images, bytes: all.bytes, ..Tally::default() };
+        return DeletionPreview { images: all.images, bytes: all.bytes, ..DeletionPreview::default() };
     }
-    let mut tally = Tally { is_unfinished: false, ..counted };
-    for (looks, (place, record, since_ms)) in images.enumerate() {
-        if looks == sized(SEARCH_LOOKS_MAX, 2) {
-            return Tally { is_unfinished: true, ..tally };
+    let mut tally = DeletionPreview { is_unfinished: false, ..counted };
+    for (examined, (place, record, since_ms)) in images.enumerate() {
+        if examined == sized(SEARCH_IMAGES_MAX, 2) {
+            return DeletionPreview { is_unfinished: true, ..tally };
         }
         let age_ms = state.log_time_ms.saturating_sub(since_ms);
         let is_old = limits.for_ms.is_some_and(|for_ms| age_ms.saturating_add(GRACE_MS) >= for_ms);
-        let is_over = limits.bytes.is_some_and(|most| all.bytes.saturating_sub(tally.bytes) > most);
+        let is_over = limits.bytes.is_some_and(|limit| all.bytes.saturating_sub(tally.bytes) > limit);
         if !(is_old || is_over) {
             break;
         }

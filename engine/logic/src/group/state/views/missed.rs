@@ -9,11 +9,15 @@ use proto::ids::{InboxId, LogIndex};
 
 use super::fates::shown_description;
 use crate::group::state::State;
-use crate::group::state::images::Image;
-use crate::group::state::shared::Fault;
+use crate::group::state::images::ImageEntry;
+use crate::group::state::shared::Rejection;
 
 /// See `State::check_missed`.
-pub(super) fn check_missed(state: &State, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
+pub(super) fn check_missed(
+    state: &State,
+    (route, target): (&str, &str),
+    grant: Option<&Grant>,
+) -> Result<(), Rejection> {
     if grant.is_some_and(|grant| !grant.may_read(route)) {
         let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
         return Err((Refusal::NotPermitted, text));
@@ -29,13 +33,13 @@ pub(super) fn check_missed(state: &State, (route, target): (&str, &str), grant: 
 }
 
 /// Whether the rules send an image of `source` to the target, which has not got it. Each forward of the same bytes
-/// takes one of `looks_left`.
+/// takes one of `steps_left`.
 pub(super) fn is_missed(
     state: &State,
     (route, target): (&str, &str),
     (source, record): (InboxId, LogIndex),
     stored: Description,
-    looks_left: &mut usize,
+    steps_left: &mut usize,
 ) -> bool {
     let Some(route) = state.routes.rules().get(route) else { return false };
     let Some(inbox) = state.inboxes.id_of(target) else { return false };
@@ -50,19 +54,20 @@ pub(super) fn is_missed(
     {
         return false;
     }
-    let stands_in = |(at, other): &(LogIndex, Image)| {
+    let is_equivalent = |(at, other): &(LogIndex, ImageEntry)| {
         other.described == image.described
             && (other.receivers.as_slice().contains(&inbox) || *at < record && state.find_place(source, *at).is_some())
     };
-    let forwards = state.images.forwards_of(image.owner).inspect(|_| *looks_left = looks_left.saturating_sub(1));
-    !(stands_in(&first) || forwards.map(|at| (at, state.images.at(at))).any(|other| stands_in(&other)))
+    let forwards = state.images.forwards_of(image.owner).inspect(|_| *steps_left = steps_left.saturating_sub(1));
+    !(is_equivalent(&first) || forwards.map(|at| (at, state.images.at(at))).any(|other| is_equivalent(&other)))
 }
 
 /// A route leads no result back into its pool, and an output would fail there. Rows do not name that pool. But its
 /// workers usually send under its name, or else it is the only pool that had the input.
-fn is_result_of(state: &State, image: &Image, pool: InboxId) -> bool {
+fn is_result_of(state: &State, image: &ImageEntry, pool: InboxId) -> bool {
     let Some(input) = image.input.filter(|_| state.inboxes.is_pool(pool)) else { return false };
-    let is_only_pool =
-        |input: Image| input.receivers.as_slice().iter().filter(|inbox| state.inboxes.is_pool(**inbox)).eq([&pool]);
+    let is_only_pool = |input: ImageEntry| {
+        input.receivers.as_slice().iter().filter(|inbox| state.inboxes.is_pool(**inbox)).eq([&pool])
+    };
     state.inboxes.name_of(pool) == Some(&image.sender) || state.images.get(input).is_some_and(is_only_pool)
 }

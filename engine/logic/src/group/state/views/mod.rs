@@ -21,8 +21,8 @@ mod scan;
 mod search;
 mod status;
 
-pub use self::addressing::Addressed;
-pub(crate) use self::reader::Fetched;
-pub use self::reader::Reader;
-pub use self::scan::Scan;
-pub use self::status::Remembered;
+pub use self::addressing::Recipients;
+pub(crate) use self::reader::FetchedDescriptions;
+pub use self::reader::StateReader;
+pub use self::scan::ImageScan;
+pub use self::status::KnownImage;

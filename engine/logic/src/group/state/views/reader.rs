@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::batches::{BATCH_MAX, LeasedImage, Leases};
+use proto::batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -13,21 +13,21 @@ use proto::pools::InboxChanged;
 
 use super::fates::shown_description;
 use crate::group::state::State;
-use crate::group::state::images::Image;
-use crate::seam::io::{InboxEntry, Piece};
+use crate::group::state::images::ImageEntry;
+use crate::seam::io::{InboxEntry, PeekedChunk};
 
 /// Descriptions that were read for one answer, by record.
-pub(crate) type Fetched = BTreeMap<LogIndex, Description>;
+pub(crate) type FetchedDescriptions = BTreeMap<LogIndex, Description>;
 
 /// Makes one answer.
 #[derive(Debug)]
-pub struct Reader<'a> {
+pub struct StateReader<'a> {
     pub(super) state: &'a State,
-    pub(super) fetched: &'a Fetched,
+    pub(super) fetched: &'a FetchedDescriptions,
     pub(super) missing: Vec<LogIndex>,
 }
 
-impl Reader<'_> {
+impl StateReader<'_> {
     /// At most `count` entries of an inbox after `after`, in order.
     pub fn entries_after(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
         self.state
@@ -39,7 +39,7 @@ impl Reader<'_> {
     }
 
     /// The same, but they end before a missing description, unless that is the first.
-    pub(crate) fn entries_at_hand(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
+    pub(crate) fn entries_in_memory(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
         let mut entries = self.entries_after(inbox, after, count);
         if let Some(&first) = self.missing.first() {
             let lacking = entries.iter().position(|entry| self.state.images.at(entry.index).described == first);
@@ -59,7 +59,13 @@ impl Reader<'_> {
     }
 
     /// A chunk of the image that waits at a place of an inbox, or with `with_history` is retained there.
-    pub fn piece_at(&mut self, name: &str, seq: InboxSeq, offset: u64, with_history: bool) -> Result<Piece, Refusal> {
+    pub fn piece_at(
+        &mut self,
+        name: &str,
+        seq: InboxSeq,
+        offset: u64,
+        with_history: bool,
+    ) -> Result<PeekedChunk, Refusal> {
         let (inbox, _) = self.state.inboxes.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
         let retained = || self.state.history.record_at((inbox, seq)).filter(|_| with_history);
         let index = self.state.inboxes.record_at((inbox, seq)).or_else(retained).ok_or(Refusal::NotWaiting)?;
@@ -71,7 +77,7 @@ impl Reader<'_> {
             .reader()
             .entries_after(inbox, seq, usize::from(!with_history && !self.state.inboxes.is_pool(inbox)))
             .pop();
-        Ok(Piece { offset, entry, placed, next })
+        Ok(PeekedChunk { offset, entry, placed, next })
     }
 
     /// The image at a place of an inbox.
@@ -80,13 +86,14 @@ impl Reader<'_> {
     }
 
     /// The batch that begins with this lease. A repeated request may have been allowed fewer images than it got before.
-    pub fn leases(&mut self, first: u64, changed: &InboxChanged) -> Leases {
+    pub fn leases(&mut self, first: u64, changed: &InboxChanged) -> BatchLeases {
         let state = self.state;
-        let mut leases = Leases {
-            is_over: changed.is_over || changed.leased.is_some() && state.leases.end_of(changed.inbox, first).is_none(),
-            ..Leases::default()
+        let mut leases = BatchLeases {
+            is_over: changed.is_over
+                || changed.leased.is_some() && state.leases.deadline_of(changed.inbox, first).is_none(),
+            ..BatchLeases::default()
         };
-        for out in state.leases.held_by(changed.inbox, first, BATCH_MAX) {
+        for out in state.leases.held_by(changed.inbox, first, LEASE_BATCH_IMAGES_MAX) {
             leases.lease_ms = out.until_ms.saturating_sub(state.log_time_ms);
             leases
                 .images
@@ -96,45 +103,45 @@ impl Reader<'_> {
     }
 
     /// `None` if it is missing, which is noted.
-    pub(super) fn description(&mut self, index: LogIndex, ready: &Image) -> Option<Description> {
-        let record = ready.described;
+    pub(super) fn description(&mut self, index: LogIndex, entry: &ImageEntry) -> Option<Description> {
+        let record = entry.described;
         let found = self.fetched.get(&record).cloned().or_else(|| self.state.images.descriptions().get(record));
         self.missing.extend(found.is_none().then_some(record));
-        Some(shown_description(self.state, index, ready, found?))
+        Some(shown_description(self.state, index, entry, found?))
     }
 
     fn entry(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> InboxEntry {
         let state = self.state;
-        let ready = state.images.at(index);
-        let owner = if ready.owner == index { &ready } else { &state.images.at(ready.owner) };
+        let entry = state.images.at(index);
+        let owner = if entry.owner == index { &entry } else { &state.images.at(entry.owner) };
         InboxEntry {
             seq,
-            image: ready.image,
-            fingerprint: ready.fingerprint,
-            sender: state.links.shown_sender(&ready.sender),
-            description: self.description(index, &ready).unwrap_or_default(),
+            image: entry.id,
+            fingerprint: entry.fingerprint,
+            sender: state.links.shown_sender(&entry.sender),
+            description: self.description(index, &entry).unwrap_or_default(),
             receivers: state
                 .inboxes
                 .name_of(inbox)
                 .and_then(link_of)
-                .map_or_else(Vec::new, |link| receivers_over(state, link, &ready)),
-            holders: owner.holders.whole.clone(),
+                .map_or_else(Vec::new, |link| receivers_over(state, link, &entry)),
+            holders: owner.holders.complete.clone(),
             index,
-            original: owner.image,
-            owner: ready.owner,
+            original: owner.id,
+            owner: entry.owner,
         }
     }
 
     fn waiting_image(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> WaitingImage {
-        let ready = self.state.images.at(index);
-        let description = self.description(index, &ready).unwrap_or_default();
-        self.state.waiting_image((inbox, seq), &ready, &description)
+        let entry = self.state.images.at(index);
+        let description = self.description(index, &entry).unwrap_or_default();
+        self.state.waiting_image((inbox, seq), &entry, &description)
     }
 }
 
 /// For whom an image in an outbox is, as the other cluster calls them.
-fn receivers_over(state: &State, link: &str, ready: &Image) -> Vec<String> {
-    let names = ready.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
+fn receivers_over(state: &State, link: &str, entry: &ImageEntry) -> Vec<String> {
+    let names = entry.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
     let there = names.filter_map(|name| name.strip_suffix(link)?.strip_suffix('@'));
     there.map(ToOwned::to_owned).collect()
 }

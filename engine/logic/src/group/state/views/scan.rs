@@ -6,47 +6,47 @@
 use std::iter::from_fn;
 use std::ops::RangeInclusive;
 
-use proto::description::{Description, Packed};
+use proto::description::{Description, PackedDescription};
 use proto::finding::{Fate, Findings, Query};
 use proto::grants::Grant;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::routes::has_type;
-use proto::spelling::{composed, fits_path, folded};
+use proto::spelling::{case_folded, normalized, path_matches};
 use proto::versions::Version;
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
 use super::missed::is_missed;
 use crate::group::state::State;
-use crate::group::state::images::Image;
+use crate::group::state::images::ImageEntry;
 use crate::group::state::images::row::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQUENCE, SESSION};
-use crate::seam::limits::{SCAN_LOOKS_MAX, SCAN_READS_MAX, SEARCH_BYTES_MAX};
+use crate::seam::limits::{HISTORY_SCAN_IMAGES_MAX, HISTORY_SCAN_READS_MAX, SEARCH_BYTES_MAX};
 use crate::seam::mutant::{Mutant, sized};
 
 /// After so many rows in a row that do not fit, a leap is worth its cost of as many looks.
-const LEAP_LOOKS: usize = 32;
+const SEEK_AFTER_MISSES: usize = 32;
 /// Rows or pages that a leap passes for the cost of one look.
-const LEAP_RATIO: usize = 8;
+const SEEK_ROWS_PER_STEP: usize = 8;
 
 /// A position, and its record.
-type Candidate = (u64, LogIndex);
-type Candidates<'a> = Box<dyn Iterator<Item = Candidate> + 'a>;
+type ScanCandidate = (u64, LogIndex);
+type Candidates<'a> = Box<dyn Iterator<Item = ScanCandidate> + 'a>;
 
 /// One answer in the making.
 #[derive(Debug)]
-pub struct Scan {
+pub struct ImageScan {
     query: Query, // what is left of it
     inbox: Option<InboxId>,
-    hits: Vec<(Candidate, Description)>,
+    hits: Vec<(ScanCandidate, Description)>,
     receivers: usize, // that the hits list
     reads: usize,
 }
 
-impl Scan {
+impl ImageScan {
     /// `inbox` is that of the query's name.
-    pub fn new(mut query: Query, inbox: Option<InboxId>) -> Scan {
-        query.path = if query.is_exact { composed(&query.path).into_owned() } else { folded(&query.path) };
-        Scan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
+    pub fn new(mut query: Query, inbox: Option<InboxId>) -> ImageScan {
+        query.path = if query.is_exact { normalized(&query.path).into_owned() } else { case_folded(&query.path) };
+        ImageScan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
     }
 
     /// The one that is searched, and its name.
@@ -70,43 +70,45 @@ impl Scan {
 
     /// Returns the position at which the next answer begins.
     fn walk(&mut self, state: &State, grant: Option<&Grant>) -> Result<Option<u64>, LogIndex> {
-        let mut looks_left = sized(SCAN_LOOKS_MAX, 7);
+        let mut budget = sized(HISTORY_SCAN_IMAGES_MAX, 7);
         let mut bytes = 0;
         let mut misses = 0;
         let mut candidates = self.candidates(state);
         while let Some(candidate @ (position, record)) = candidates.next() {
-            if looks_left == 0 || bytes >= SEARCH_BYTES_MAX || self.hits.len() == self.query.limit as usize {
+            if budget == 0 || bytes >= SEARCH_BYTES_MAX || self.hits.len() == self.query.limit as usize {
                 return Ok(Some(position));
             }
-            looks_left -= 1;
+            budget -= 1;
             let row = state.images.table().get([record.0]).expect("an image in an inbox has its row");
             if !self.may_fit(&row, &row) {
                 misses += 1;
-                if misses >= sized(LEAP_LOOKS, 1) {
-                    let Some(next) = self.leap(state, record, &mut looks_left) else { break };
+                if misses >= sized(SEEK_AFTER_MISSES, 1) {
+                    let Some(next) = self.seek(state, record, &mut budget) else { break };
                     self.query.continue_at(next);
                     candidates = self.candidates(state);
                 }
                 continue;
             }
             misses = 0;
-            let ready = state.images.decode(row);
-            if !self.admits(state, position, &ready)
-                || self.inbox.is_none() && grant.is_some_and(|grant| is_hidden(state, grant, &ready))
+            let entry = state.images.decode(row);
+            if !self.admits(state, position, &entry)
+                || self.inbox.is_none() && grant.is_some_and(|grant| is_hidden(state, grant, &entry))
             {
                 continue;
             }
-            let is_erased = ready.holders.whole.is_empty() && state.images.is_erased(record);
-            let Some(packed) =
-                (if is_erased { Some(Packed(&[])) } else { state.images.descriptions().packed(ready.described) })
-            else {
+            let is_erased = entry.holders.complete.is_empty() && state.images.is_erased(record);
+            let Some(packed) = (if is_erased {
+                Some(PackedDescription(&[]))
+            } else {
+                state.images.descriptions().packed(entry.described)
+            }) else {
                 self.reads += 1;
                 self.query.continue_at(position);
-                return if self.reads > SCAN_READS_MAX { Ok(Some(position)) } else { Err(ready.described) };
+                return if self.reads > HISTORY_SCAN_READS_MAX { Ok(Some(position)) } else { Err(entry.described) };
             };
             bytes += packed.0.len();
-            if self.fits(state, &ready, packed) && self.was_missed(state, record, packed, &mut looks_left) {
-                self.receivers += if self.inbox.is_some() { 1 } else { ready.receivers.as_slice().len() };
+            if self.fits(state, &entry, packed) && self.was_missed(state, record, packed, &mut budget) {
+                self.receivers += if self.inbox.is_some() { 1 } else { entry.receivers.as_slice().len() };
                 if self.receivers > WAITING_PAGE && !self.hits.is_empty() {
                     return Ok(Some(position));
                 }
@@ -120,7 +122,8 @@ impl Scan {
         let first = self.query.first;
         let last = self.query.last.unwrap_or(u64::MAX);
         if !self.query.made_of.is_empty() {
-            let family = state.images.made_of(&self.query.made_of, first).take_while(move |record| record.0 <= last);
+            let family =
+                state.images.derived_from(&self.query.made_of, first).take_while(move |record| record.0 <= last);
             return Box::new(family.map(|record| (record.0, record)));
         }
         let Some(inbox) = self.inbox else {
@@ -132,8 +135,8 @@ impl Scan {
                 state.inboxes.places().range([inbox.0, first], [inbox.0, last]).map(|row| (row[1], LogIndex(row[2]))),
             )
         } else {
-            let outs = state.leases.within(inbox, first..=last);
-            self.directed(outs.map(|out| (out.place.0, out.record)))
+            let dispatched = state.leases.within(inbox, first..=last);
+            self.directed(dispatched.map(|out| (out.place.0, out.record)))
         };
         if !self.wants(Fate::Received) {
             return waiting;
@@ -149,21 +152,21 @@ impl Scan {
         }))
     }
 
-    fn directed<'a>(&self, all: impl DoubleEndedIterator<Item = Candidate> + 'a) -> Candidates<'a> {
+    fn directed<'a>(&self, all: impl DoubleEndedIterator<Item = ScanCandidate> + 'a) -> Candidates<'a> {
         if self.query.is_backwards { Box::new(all.rev()) } else { Box::new(all) }
     }
 
     /// The next position past this record whose row may fit.
-    fn leap(&self, state: &State, past: LogIndex, looks_left: &mut usize) -> Option<u64> {
+    fn seek(&self, state: &State, past: LogIndex, budget: &mut usize) -> Option<u64> {
         if Mutant::TimesAscend.is_planted() && !self.hits.is_empty() {
             return None;
         }
         let is_backwards = self.query.is_backwards;
         let from = if is_backwards { past.0 - 1 } else { past.0 + 1 };
-        let mut steps_left = *looks_left * sized(LEAP_RATIO, 1);
+        let mut steps_left = *budget * sized(SEEK_ROWS_PER_STEP, 1);
         let [record] =
             state.images.table().seek([from], is_backwards, &mut steps_left, |low, top| self.may_fit(low, top))?;
-        *looks_left = (steps_left / sized(LEAP_RATIO, 1)).saturating_sub(sized(LEAP_LOOKS, 0));
+        *budget = (steps_left / sized(SEEK_ROWS_PER_STEP, 1)).saturating_sub(sized(SEEK_AFTER_MISSES, 0));
         let Some(inbox) = self.inbox else { return Some(record) };
         let place_from = |record| state.place_from(inbox, LogIndex(record)).map(|(place, _)| place.0);
         if is_backwards { Some(place_from(record + 1)? - 1) } else { place_from(record) }
@@ -188,16 +191,16 @@ impl Scan {
     }
 
     /// What can be told without the description.
-    fn admits(&self, state: &State, position: u64, ready: &Image) -> bool {
+    fn admits(&self, state: &State, position: u64, entry: &ImageEntry) -> bool {
         let has_fate = |inbox| self.wants(fate_at(state, (inbox, InboxSeq(position))));
-        (self.query.sender.is_empty() || *state.links.shown_sender(&ready.sender) == *self.query.sender)
+        (self.query.sender.is_empty() || *state.links.shown_sender(&entry.sender) == *self.query.sender)
             && (self.query.fates == 0 || self.inbox.is_none_or(has_fate))
     }
 
-    fn fits(&self, state: &State, ready: &Image, packed: Packed<'_>) -> bool {
+    fn fits(&self, state: &State, entry: &ImageEntry, packed: PackedDescription<'_>) -> bool {
         let query = &self.query;
         let is_from = |wanted: &str| {
-            packed.origin().map_or_else(|| *first_sender(state, ready) == *wanted, |origin| origin == wanted)
+            packed.origin().map_or_else(|| *first_sender(state, entry) == *wanted, |origin| origin == wanted)
         };
         let was_modified = |wanted: RangeInclusive<i64>| {
             packed.modified_ns().is_some_and(|ns| wanted.contains(&ns.div_euclid(1_000_000_000)))
@@ -210,23 +213,23 @@ impl Scan {
     }
 
     /// True unless the query asks for that.
-    fn was_missed(&self, state: &State, record: LogIndex, packed: Packed<'_>, looks_left: &mut usize) -> bool {
+    fn was_missed(&self, state: &State, record: LogIndex, packed: PackedDescription<'_>, budget: &mut usize) -> bool {
         self.query.missed().zip(self.inbox).is_none_or(|(missed, inbox)| {
-            is_missed(state, missed, (inbox, record), Description::unpack(packed.0).unwrap_or_default(), looks_left)
+            is_missed(state, missed, (inbox, record), Description::unpack(packed.0).unwrap_or_default(), budget)
         })
     }
 
     fn has_path(&self, enabled: Version, path: &str) -> bool {
         let wanted = self.query.path.as_str();
         if self.query.is_exact {
-            return composed(path)
+            return normalized(path)
                 .strip_suffix(wanted)
                 .is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
         }
-        let path = folded(path);
+        let path = case_folded(path);
         // Until then other nodes match a part, and a search may continue at any of them.
         if enabled >= Version::WHOLE_PATHS || wanted.contains('*') {
-            fits_path(wanted, &path)
+            path_matches(wanted, &path)
         } else {
             path.contains(wanted)
         }

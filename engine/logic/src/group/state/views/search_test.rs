@@ -1,18 +1,18 @@
 use proto::description::{Description, Details};
 use proto::ids::InboxSeq;
-use proto::pools::{Back, Stage};
+use proto::pools::{GiveBackKind, PoolStage};
 use proto::rules::Rules;
-use proto::search::Search;
+use proto::search::InboxSearch;
 
-use crate::group::state::PoolFeed as Feed;
-use crate::seam::limits::SEARCH_LOOKS_MAX;
+use crate::group::state::PoolFeed as PoolFixture;
+use crate::seam::limits::SEARCH_IMAGES_MAX;
 
-fn all() -> Search {
-    Search { name: "a".into(), limit: 256, ..Search::default() }
+fn all() -> InboxSearch {
+    InboxSearch { name: "a".into(), limit: 256, ..InboxSearch::default() }
 }
 
 /// The places that a search finds when it is continued to its end, and the questions that it takes.
-fn run(feed: &Feed, mut search: Search) -> (Vec<u64>, usize) {
+fn run(feed: &PoolFixture, mut search: InboxSearch) -> (Vec<u64>, usize) {
     let mut places = Vec::new();
     for questions in 1.. {
         let found = feed.state.reader().search(&search).unwrap();
@@ -29,34 +29,43 @@ fn run(feed: &Feed, mut search: Search) -> (Vec<u64>, usize) {
 #[test]
 fn search_finds_each_image_once_from_any_place_in_both_directions() {
     // 1 waits, 2 has failed, 3 is gone, 4 is leased, 5 and 6 are fresh.
-    let mut feed = Feed::of(true, Rules::default()).with(6);
+    let mut feed = PoolFixture::of(true, Rules::default()).with(6);
     [2, 3, 4].into_iter().for_each(|place| drop(feed.lease_at(place, place)));
-    feed.back(2, Back::Reject);
+    feed.back(2, GiveBackKind::Reject);
     feed.done(3);
-    let images = [(1, Some(Stage::Waiting)), (2, Some(Stage::Failed)), (4, Some(Stage::Leased)), (5, None), (6, None)];
+    let images = [
+        (1, Some(PoolStage::Waiting)),
+        (2, Some(PoolStage::Failed)),
+        (4, Some(PoolStage::Leased)),
+        (5, None),
+        (6, None),
+    ];
     for (past, limit) in (0..9).chain([u64::MAX]).flat_map(|past| [1, 2, 9].map(|limit| (past, limit))) {
         for stages in 0..16 {
-            let search = Search { past: InboxSeq(past), limit, stages, ..all() };
+            let search = InboxSearch { past: InboxSeq(past), limit, stages, ..all() };
             let wanted = images.iter().filter(|(_, stage)| search.admits(*stage)).map(|(place, _)| *place);
             let later: Vec<u64> = wanted.clone().filter(|place| *place > past).collect();
             let earlier: Vec<u64> = wanted.rev().filter(|place| past == 0 || *place < past).collect();
             assert_eq!(run(&feed, search.clone()).0, later, "{search:?}");
-            assert_eq!(run(&feed, Search { is_backwards: true, ..search.clone() }).0, earlier, "{search:?}");
+            assert_eq!(run(&feed, InboxSearch { is_backwards: true, ..search.clone() }).0, earlier, "{search:?}");
         }
     }
-    assert_eq!(feed.state.reader().search(&Search { name: "b".into(), ..all() }), None);
+    assert_eq!(feed.state.reader().search(&InboxSearch { name: "b".into(), ..all() }), None);
 }
 
 #[test]
 fn rare_image_is_found_in_bounded_steps_by_sender_path_and_label() {
-    let mut feed = Feed::of(false, Rules::default()).with(2 * SEARCH_LOOKS_MAX);
+    let mut feed = PoolFixture::of(false, Rules::default()).with(2 * SEARCH_IMAGES_MAX);
     let details = Details::default().with_label("line", "3").unwrap();
     feed.send_described(Description::new("b.png", details.clone().with_path("Köln/b.png").unwrap()).unwrap());
-    let found = (vec![2 * SEARCH_LOOKS_MAX as u64 + 1], 3);
-    assert_eq!(run(&feed, Search { text: "KÖLN/".into(), sender: "cam".into(), ..all() }), found);
-    assert_eq!(run(&feed, Search { details: details.clone(), ..all() }), found);
-    assert_eq!(run(&feed, Search { details, text: "a.png".into(), ..all() }), (vec![], 3));
-    assert_eq!(run(&feed, Search { sender: "ca".into(), ..all() }), (vec![], 3));
-    assert_eq!(run(&feed, Search { text: "A.PNG".into(), ..all() }).0.len(), 2 * SEARCH_LOOKS_MAX);
-    assert_eq!(run(&feed, Search { stages: Search::bit_of(Some(Stage::Failed)), ..all() }), (vec![], 1));
+    let found = (vec![2 * SEARCH_IMAGES_MAX as u64 + 1], 3);
+    assert_eq!(run(&feed, InboxSearch { text: "KÖLN/".into(), sender: "cam".into(), ..all() }), found);
+    assert_eq!(run(&feed, InboxSearch { details: details.clone(), ..all() }), found);
+    assert_eq!(run(&feed, InboxSearch { details, text: "a.png".into(), ..all() }), (vec![], 3));
+    assert_eq!(run(&feed, InboxSearch { sender: "ca".into(), ..all() }), (vec![], 3));
+    assert_eq!(run(&feed, InboxSearch { text: "A.PNG".into(), ..all() }).0.len(), 2 * SEARCH_IMAGES_MAX);
+    assert_eq!(
+        run(&feed, InboxSearch { stages: InboxSearch::stage_bit(Some(PoolStage::Failed)), ..all() }),
+        (vec![], 1)
+    );
 }

@@ -13,21 +13,21 @@ use proto::limits::INBOXES_MAX;
 use proto::links::OUTBOXES;
 use proto::ring::Member;
 use proto::routes::RoutePage;
-use proto::slips::Slip;
-use proto::timelines::{Witness, digest_of};
+use proto::slips::DedupRecord;
+use proto::timelines::{ImageProof, image_digest};
 use proto::versions::Version;
 
 use super::fates::is_hidden;
-use super::reader::{Fetched, Reader};
+use super::reader::{FetchedDescriptions, StateReader};
 use crate::group::state::State;
-use crate::group::state::images::Image;
+use crate::group::state::images::ImageEntry;
 use crate::group::state::persist::frozen::StoredImage;
 use crate::group::state::shared::{Amount, Place, bisect};
-use crate::seam::limits::LIST_LOOKS_MAX;
+use crate::seam::limits::LIST_SCAN_NAMES_MAX;
 
 /// What is left of an image's records in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Remembered {
+pub struct KnownImage {
     /// The sender; known while its session is open or the image has a row.
     pub sender: Option<Arc<str>>,
     /// Its sender said that it is finished.
@@ -55,7 +55,7 @@ impl State {
     pub fn versions(&self) -> Vec<(NodeId, Version)> {
         let version_of = |member: &Member| {
             let outdated = self.cluster.versions().outdated(member);
-            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time_ms).runs)
+            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time_ms).running)
         };
         self.members().all().map(|member| (member.node, version_of(member))).collect()
     }
@@ -76,11 +76,11 @@ impl State {
         self.page_of(self.inboxes.names_after(prefix, after).filter(|(name, _)| is_asked(name)))
     }
 
-    /// The same, of the inboxes that a key may read. `None` if that takes more than `LIST_LOOKS_MAX` looks: a page
+    /// The same, of the inboxes that a key may read. `None` if that takes more than `LIST_SCAN_NAMES_MAX` looks: a page
     /// cannot end at a name that the key must not see.
     pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
         let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
-        let (mut found, mut looks_left) = (BTreeMap::new(), LIST_LOOKS_MAX);
+        let (mut found, mut steps_left) = (BTreeMap::new(), LIST_SCAN_NAMES_MAX);
         for pattern in grant.receiving().chain(grant.reading()) {
             let head = pattern.split('*').next().unwrap_or_default();
             let candidates = match (head.starts_with(prefix), prefix.starts_with(head)) {
@@ -92,7 +92,7 @@ impl State {
             let candidates = candidates.take(if head == pattern { 1 } else { usize::MAX });
             let mut count = 0;
             for (name, inbox) in candidates {
-                looks_left = looks_left.checked_sub(1)?;
+                steps_left = steps_left.checked_sub(1)?;
                 if is_asked(name) && grant.may_read(name) {
                     found.insert(name, inbox);
                     count += 1;
@@ -138,7 +138,7 @@ impl State {
         history.inbox = inbox;
         history.retention = self.inboxes.retention_of(inbox);
         history.rejected = self.leases.rejected(inbox);
-        Amount { images: history.images, bytes: history.bytes } = self.history.sum_of(inbox);
+        Amount { images: history.images, bytes: history.bytes } = self.history.total_of(inbox);
         history.oldest_ms =
             self.history.oldest(inbox).and_then(|(_, place)| self.history.received_ms((inbox, place))).unwrap_or(0);
         Some(history)
@@ -157,7 +157,7 @@ impl State {
         }
         let mut inboxes = self.inboxes.from(first).map(|(inbox, _)| inbox);
         let has_any = |inbox: &InboxId| {
-            self.history.sum_of(*inbox).images + self.leases.rejected(*inbox) > 0
+            self.history.total_of(*inbox).images + self.leases.rejected(*inbox) > 0
                 || self.inboxes.retention_of(*inbox).is_some()
         };
         let found = inboxes.by_ref().take(HISTORIES_PAGE).filter(has_any).filter_map(|inbox| self.history_of(inbox));
@@ -174,49 +174,49 @@ impl State {
 /// Single images.
 impl State {
     /// Whether the client saw another past: the place has another image, or has had none yet.
-    pub fn contradicts(&self, inbox: InboxId, witness: Witness) -> bool {
-        let Some(record) = self.inboxes.record_at((inbox, witness.place)) else {
-            return self.inboxes.last_of(inbox).is_some_and(|last| last < witness.place);
+    pub fn contradicts(&self, inbox: InboxId, receipt: ImageProof) -> bool {
+        let Some(record) = self.inboxes.record_at((inbox, receipt.place)) else {
+            return self.inboxes.last_of(inbox).is_some_and(|last| last < receipt.place);
         };
         let image = self.images.at(record);
-        digest_of(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) != witness.digest
+        image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) != receipt.digest
     }
 
     /// For tools and tests: descriptions that are only on disk are empty in its answers.
-    pub fn reader(&self) -> Reader<'_> {
-        static NOTHING: Fetched = Fetched::new();
-        Reader { state: self, fetched: &NOTHING, missing: Vec::new() }
+    pub fn reader(&self) -> StateReader<'_> {
+        static NOTHING: FetchedDescriptions = FetchedDescriptions::new();
+        StateReader { state: self, fetched: &NOTHING, missing: Vec::new() }
     }
 
     /// An answer, or the records whose descriptions it lacks.
     pub(crate) fn read<T>(
         &self,
-        fetched: &Fetched,
-        ask: impl FnOnce(&mut Reader<'_>) -> T,
+        fetched: &FetchedDescriptions,
+        ask: impl FnOnce(&mut StateReader<'_>) -> T,
     ) -> Result<T, Vec<LogIndex>> {
-        let mut reader = Reader { state: self, fetched, missing: Vec::new() };
+        let mut reader = StateReader { state: self, fetched, missing: Vec::new() };
         let answer = ask(&mut reader);
         if reader.missing.is_empty() { Ok(answer) } else { Err(reader.missing) }
     }
 
     /// The slip of the last image from `sender` to `name` under that path.
-    pub fn slip(&self, sender: &str, name: &str, path: &str) -> Result<Option<Slip>, Refusal> {
+    pub fn dedup_record(&self, sender: &str, name: &str, path: &str) -> Result<Option<DedupRecord>, Refusal> {
         let id = self.id_for_senders(name).ok_or(Refusal::UnknownReceiver)?;
-        Ok(self.deduplication.last(sender, id, path, self.now()))
+        Ok(self.deduplication.last(sender, id, path, self.apply_context()))
     }
 
     /// Whether the image of a record waits, and a key may neither send as its sender nor read it.
     pub fn is_hidden_from(&self, grant: &Grant, record: LogIndex) -> bool {
-        self.images.get(record).is_some_and(|ready| ready.left > 0 && is_hidden(self, grant, &ready))
+        self.images.get(record).is_some_and(|entry| entry.waiting_count > 0 && is_hidden(self, grant, &entry))
     }
 
     /// How many receivers of these records have not acknowledged. A record that is not applied yet counts as one.
-    pub fn missing(&self, records: &[LogIndex]) -> u32 {
-        let of = |index: &LogIndex| match self.images.get(*index) {
-            Some(ready) => ready.left,
+    pub fn missing_receipts(&self, records: &[LogIndex]) -> u32 {
+        let missing_of = |index: &LogIndex| match self.images.get(*index) {
+            Some(entry) => entry.waiting_count,
             None => u32::from(*index > self.applied),
         };
-        records.iter().map(of).sum()
+        records.iter().map(missing_of).sum()
     }
 
     /// Whether this node cannot tell if an image that waits nowhere was received: it may have forgotten a deletion, and
@@ -226,7 +226,7 @@ impl State {
             self.find_place(inbox, record).is_some_and(|place| self.history.is_retained(inbox, place))
         };
         self.inboxes.may_have_forgotten_deletion(record)
-            && !self.images.get(record).is_some_and(|ready| ready.receivers.as_slice().iter().all(retains))
+            && !self.images.get(record).is_some_and(|entry| entry.receivers.as_slice().iter().all(retains))
     }
 
     /// The place at which an inbox has this record, waiting or retained.
@@ -241,18 +241,18 @@ impl State {
     }
 
     /// What is known of this image. Looks at all rows.
-    pub fn remembered(&self, image: ImageId) -> Remembered {
+    pub fn known_image(&self, image: ImageId) -> KnownImage {
         let session = self.sessions.get(image.session);
-        let mut found = Remembered {
+        let mut found = KnownImage {
             sender: session.as_ref().map(|session| session.sender.clone()),
             is_finished: session.is_some_and(|session| image.sequence < session.low_water),
-            ..Remembered::default()
+            ..KnownImage::default()
         };
-        for (index, ready) in self.images.from(LogIndex(0)).filter(|(_, ready)| ready.image == image) {
-            found.fingerprint = Some(ready.fingerprint);
-            found.description = self.images.descriptions().get(ready.described);
-            found.sender.get_or_insert_with(|| ready.sender.clone());
-            found.rows.push(self.with_places(index, &ready));
+        for (index, entry) in self.images.from(LogIndex(0)).filter(|(_, entry)| entry.id == image) {
+            found.fingerprint = Some(entry.fingerprint);
+            found.description = self.images.descriptions().get(entry.described);
+            found.sender.get_or_insert_with(|| entry.sender.clone());
+            found.rows.push(self.with_places(index, &entry));
         }
         if let Some(known) = self.sessions.decision(image) {
             found.fingerprint = Some(known.fingerprint);
@@ -268,7 +268,7 @@ impl State {
 
     /// All rows, ascending.
     pub fn stored_images(&self) -> impl Iterator<Item = StoredImage> {
-        self.images.from(LogIndex(0)).map(|(index, ready)| self.with_places(index, &ready))
+        self.images.from(LogIndex(0)).map(|(index, entry)| self.with_places(index, &entry))
     }
 
     /// The rows that have the bytes of this record.
@@ -282,25 +282,30 @@ impl State {
         waiting.into_iter().chain(bisect(self.history.table(), inbox, record)).min()
     }
 
-    pub(crate) fn waiting_image(&self, (inbox, seq): Place, ready: &Image, description: &Description) -> WaitingImage {
+    pub(crate) fn waiting_image(
+        &self,
+        (inbox, seq): Place,
+        entry: &ImageEntry,
+        description: &Description,
+    ) -> WaitingImage {
         WaitingImage {
             seq,
-            image: ready.image,
-            fingerprint: ready.fingerprint,
-            sender: self.links.shown_sender(&ready.sender).to_string(),
+            image: entry.id,
+            fingerprint: entry.fingerprint,
+            sender: self.links.shown_sender(&entry.sender).to_string(),
             name: description.name().to_owned(),
             details: description.details().clone(),
-            accepted_ms: u64::from(ready.accepted_s) * 1000,
-            is_damaged: self.images.is_damaged(ready.owner),
+            accepted_ms: u64::from(entry.accepted_s) * 1000,
+            is_damaged: self.images.is_damaged(entry.owner),
             work: self.leases.work_at((inbox, seq)),
         }
     }
 
-    fn with_places(&self, index: LogIndex, ready: &Image) -> StoredImage {
-        let mut stored = StoredImage::new(index, ready, self.images.descriptions().get(ready.described));
+    fn with_places(&self, index: LogIndex, entry: &ImageEntry) -> StoredImage {
+        let mut stored = StoredImage::new(index, entry, self.images.descriptions().get(entry.described));
         stored.is_erased = self.images.is_erased(index);
         // The history of an unregistered inbox is being deleted.
-        let inboxes = ready.receivers.as_slice().iter().filter(|inbox| self.inboxes.get(**inbox).is_some());
+        let inboxes = entry.receivers.as_slice().iter().filter(|inbox| self.inboxes.get(**inbox).is_some());
         let places = inboxes.filter_map(|&inbox| Some((inbox, self.find_place(inbox, index)?)));
         (stored.waiting, stored.retained) = places.partition(|&(inbox, place)| self.inboxes.is_waiting(inbox, place));
         stored

@@ -1,6 +1,6 @@
 //! Which cluster a new sender takes. It opens its session before it knows a receiver, so it may have to move.
 //!
-//! It moves only while nothing of its first cluster can matter: see `SharedState::is_bound`.
+//! It moves only while nothing of its first cluster can matter: see `SenderState::is_bound`.
 
 use std::time::Instant;
 
@@ -9,14 +9,14 @@ use client_macros::blocking;
 use futures_channel::oneshot;
 use proto::ids::ClusterId;
 
-use super::driver::Command;
+use super::driver::SenderCommand;
 use super::{AsyncSender, Sender};
 use crate::error::ClientError;
 use crate::limits::CHOOSE_AGAIN;
 use crate::shell::administration::choice::other_cluster;
 
 /// Of `looked_at`. Whoever holds it knows that the sender does not move.
-type Guard<'a> = MutexGuard<'a, Option<Instant>>;
+type ChoiceGuard<'a> = MutexGuard<'a, Option<Instant>>;
 
 #[blocking(Sender)]
 impl AsyncSender {
@@ -38,7 +38,7 @@ impl AsyncSender {
     }
 
     /// See `choose_cluster`. If the choice is still open, it returns a guard.
-    pub(super) async fn choose_for(&self, receivers: &[String]) -> Result<Option<Guard<'_>>, ClientError> {
+    pub(super) async fn choose_for(&self, receivers: &[String]) -> Result<Option<ChoiceGuard<'_>>, ClientError> {
         if self.shared.lock().is_bound || receivers.is_empty() {
             return Ok(None);
         }
@@ -51,7 +51,7 @@ impl AsyncSender {
     }
 
     async fn look_for(&self, receivers: &[String], has_missed: bool) -> Result<(), ClientError> {
-        let outcome = match self.sealing().knows_all(receivers).await {
+        let outcome = match self.sealer().knows_all(receivers).await {
             Ok(true) => {
                 self.shared.bind();
                 return Ok(());
@@ -72,8 +72,8 @@ impl AsyncSender {
 
     /// Nothing happens if the sender is bound, or has something under way.
     async fn move_to(&self, cluster: ClusterId) -> Result<(), ClientError> {
-        let (tell, handled) = oneshot::channel();
-        self.command(Command::MoveTo(cluster, tell))?;
+        let (reply_to, handled) = oneshot::channel();
+        self.command(SenderCommand::MoveTo(cluster, reply_to))?;
         handled.await.map_err(|_| self.shared.end_error())?;
         self.shared.wait_opened(self.runtime, self.options.deadline).await
     }

@@ -12,23 +12,23 @@ use proto::client::{ChunkHead, ClientRequest};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 
-use super::pending::{Receipt, Slot};
-use super::shared::Shared;
+use super::pending::{OutcomeSlot, Receipt};
+use super::shared::SenderShared;
 use crate::error::{ClientError, SendError};
-use crate::limits::SENDER_TURN_INPUTS_MAX;
-use crate::sender::{ImageJob, Input, Keyed, SenderEvent, SenderInput, SenderSession};
-use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
+use crate::limits::SENDER_INPUTS_PER_FLUSH_MAX;
+use crate::sender::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput, SenderSession};
+use crate::session::{ConnectionId, ConnectionInput, RequestKey, SessionAction, SessionFailure};
 use crate::shell::sending::sealing::Outgoing;
 use crate::shell::sending::source::bytes_of;
 use crate::shell::transport::runtime::Runtime;
-use crate::shell::transport::wire::{Told, Wire};
+use crate::shell::transport::wire::{ConnectionDriver, DriverInput};
 
 #[derive(Debug)]
-pub(super) enum Command {
-    Submit(ImageJob, Box<Upload>),
-    OpenKey(Key, u128, KeyWaiter),
+pub(super) enum SenderCommand {
+    Submit(ImageJob, Box<SubmittedImage>),
+    OpenKey(RequestKey, u128, KeyWaiter),
     EndSession(SessionId, u128),
     CountRefusal(Refusal),
     LimitRate(u64),
@@ -41,15 +41,15 @@ pub(super) enum Command {
 type KeyWaiter = oneshot::Sender<Result<(ImageId, Sequence), SendError>>;
 
 /// What the driver keeps of an image until its outcome.
-pub(super) struct Upload {
+pub(super) struct SubmittedImage {
     pub image: Outgoing,
     pub begun: Instant, // when it was handed over, later when it was begun
-    pub slot: Arc<Slot>,
-    pub keyed: Option<Keyed>,
-    pub input: Option<Input>,
+    pub slot: Arc<OutcomeSlot>,
+    pub keyed: Option<KeyedId>,
+    pub input: Option<PoolInput>,
 }
 
-impl Upload {
+impl SubmittedImage {
     /// Reads a chunk for the second time, and returns it with its CRC-32.
     async fn read_chunk<'a>(
         &'a self,
@@ -78,35 +78,40 @@ impl Upload {
     }
 }
 
-impl std::fmt::Debug for Upload {
+impl std::fmt::Debug for SubmittedImage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Upload").field("description", &self.image.description).finish_non_exhaustive()
     }
 }
 
-impl Drop for Upload {
+impl Drop for SubmittedImage {
     /// Ends the wait for an image that still had no outcome when its sender ended.
     fn drop(&mut self) {
         self.slot.finish(Err(ClientError::Closed.into()));
     }
 }
 
-pub(super) struct Driver {
-    wire: Wire<Command>,
+pub(super) struct SenderDriver {
+    io: ConnectionDriver<SenderCommand>,
     session: SenderSession,
-    shared: Arc<Shared>,
-    running: BTreeMap<Key, Box<Upload>>,
-    opening: BTreeMap<Key, KeyWaiter>,
+    shared: Arc<SenderShared>,
+    running: BTreeMap<RequestKey, Box<SubmittedImage>>,
+    opening: BTreeMap<RequestKey, KeyWaiter>,
     buffer: Vec<u8>,
-    actions: Vec<Action<SenderEvent>>,
+    actions: Vec<SessionAction<SenderEvent>>,
     failure: Option<SessionFailure>,
     deadline_seconds: u64,
 }
 
-impl Driver {
-    pub fn new(wire: Wire<Command>, session: SenderSession, shared: Arc<Shared>, deadline_seconds: u64) -> Driver {
-        Driver {
-            wire,
+impl SenderDriver {
+    pub fn new(
+        io: ConnectionDriver<SenderCommand>,
+        session: SenderSession,
+        shared: Arc<SenderShared>,
+        deadline_seconds: u64,
+    ) -> SenderDriver {
+        SenderDriver {
+            io,
             session,
             shared,
             running: BTreeMap::new(),
@@ -121,36 +126,36 @@ impl Driver {
     pub async fn run(mut self) {
         self.step(SenderInput::Start).await;
         while self.failure.is_none() {
-            let mut told = self.wire.listen(self.session.wake_at(), None).await;
-            if told.is_none() {
+            let mut next_input = self.io.listen(self.session.wake_at(), None).await;
+            if next_input.is_none() {
                 self.step(SenderInput::Tick).await;
             }
             // Handle everything that has already arrived before sending, so that the answers leave together.
             let mut taken = 0;
-            while let Some(next) = told.take() {
-                if !self.on_told(next).await {
+            while let Some(next) = next_input.take() {
+                if !self.on_driver_input(next).await {
                     return;
                 }
                 taken += 1;
-                if taken < SENDER_TURN_INPUTS_MAX {
-                    told = self.wire.listen_now();
+                if taken < SENDER_INPUTS_PER_FLUSH_MAX {
+                    next_input = self.io.listen_now();
                 }
             }
-            self.end_turn();
+            self.flush();
         }
     }
 
     /// Returns false when the sender is to stop.
-    async fn on_told(&mut self, told: Told<Command>) -> bool {
-        match told {
-            Told::Frame { link, reply, facts, .. } => {
-                self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts })).await;
+    async fn on_driver_input(&mut self, next_input: DriverInput<SenderCommand>) -> bool {
+        match next_input {
+            DriverInput::Frame { id: connection, reply, facts, .. } => {
+                self.step(SenderInput::Connection(ConnectionInput::Reply { connection, reply, body: facts })).await;
             }
-            Told::Link(input) => {
-                self.shared.lock().connections += u64::from(matches!(input, LinkInput::Connected { .. }));
-                self.step(SenderInput::Link(input)).await;
+            DriverInput::Connection(input) => {
+                self.shared.lock().connections += u64::from(matches!(input, ConnectionInput::Connected { .. }));
+                self.step(SenderInput::Connection(input)).await;
             }
-            Told::Command(Command::Submit(job, mut image)) => {
+            DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
                 let (details, keyed, input) =
                     (image.image.description.details().clone(), image.keyed, image.input.take());
                 self.running.insert(job.key, image);
@@ -161,31 +166,31 @@ impl Driver {
                 })
                 .await;
             }
-            Told::Command(Command::OpenKey(key, secret, waiter)) => {
+            DriverInput::Command(SenderCommand::OpenKey(key, secret, waiter)) => {
                 self.opening.insert(key, waiter);
                 self.step(SenderInput::OpenKey { key, secret }).await;
             }
-            Told::Command(Command::EndSession(session, key)) => {
-                if let Some(link) = self.session.link() {
-                    self.wire.send(link, &ClientRequest::EndSession { session, key });
+            DriverInput::Command(SenderCommand::EndSession(session, key)) => {
+                if let Some(connection) = self.session.connection() {
+                    self.io.send(connection, &ClientRequest::EndSession { session, key });
                 }
             }
-            Told::Command(Command::CountRefusal(refusal)) => {
-                if let Some(link) = self.session.link() {
-                    self.wire.send(link, &ClientRequest::CountRefusals { refusal, times: 1 });
-                    self.wire.flush();
+            DriverInput::Command(SenderCommand::CountRefusal(refusal)) => {
+                if let Some(connection) = self.session.connection() {
+                    self.io.send(connection, &ClientRequest::CountRefusals { refusal, times: 1 });
+                    self.io.flush();
                 }
             }
-            Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
-            Told::Command(Command::MakeStrict) => self.session.make_strict(),
-            Told::Command(Command::MoveTo(cluster, tell)) => {
+            DriverInput::Command(SenderCommand::LimitRate(bytes_per_second)) => self.io.limit_rate(bytes_per_second),
+            DriverInput::Command(SenderCommand::MakeStrict) => self.session.make_strict(),
+            DriverInput::Command(SenderCommand::MoveTo(cluster, reply_to)) => {
                 self.move_to(cluster).await;
-                let _ = tell.send(()); // Fails only if nobody waits any more.
+                let _ = reply_to.send(()); // Fails only if nobody waits any more.
             }
-            Told::Command(Command::Stop) => {
-                if let Some((link, request)) = self.session.end() {
-                    self.wire.send(link, &request);
-                    self.wire.flush();
+            DriverInput::Command(SenderCommand::Stop) => {
+                if let Some((connection, request)) = self.session.end() {
+                    self.io.send(connection, &request);
+                    self.io.flush();
                 }
                 return false;
             }
@@ -203,32 +208,32 @@ impl Driver {
             state.is_bound = true;
             state.is_open = false;
         }
-        self.session.move_to(self.wire.now_us(), cluster, &mut self.actions);
+        self.session.move_to(self.io.now_us(), cluster, &mut self.actions);
         self.step(SenderInput::Tick).await;
     }
 
-    fn end_turn(&mut self) {
-        self.wire.flush();
+    fn flush(&mut self) {
+        self.io.flush();
         self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
         if self.session.session().is_none() {
-            self.shared.lock().troubles = self.session.troubles();
+            self.shared.lock().last_errors = self.session.last_errors();
         }
     }
 
     async fn step(&mut self, input: SenderInput) {
         let mut actions = std::mem::take(&mut self.actions);
-        self.session.step(self.wire.now_us(), input, &mut actions);
+        self.session.step(self.io.now_us(), input, &mut actions);
         // `Failed` comes last, but the images that end before it report its reason.
-        if let Some(Action::Event(SenderEvent::Failed(failure))) = actions.last() {
+        if let Some(SessionAction::Event(SenderEvent::Failed(failure))) = actions.last() {
             self.failure = Some(failure.clone());
             self.shared.change(|state| state.failure = Some(failure.clone()));
         }
-        let mut unread: BTreeMap<Key, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
+        let mut unread: BTreeMap<RequestKey, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
         for action in actions.drain(..) {
-            match self.wire.carry_out(action) {
+            match self.io.execute(action) {
                 None => {}
-                Some(SenderEvent::SendChunk { link, key, image, offset, length }) => {
-                    let is_sent = self.send_chunk(link, key, image, offset, length).await;
+                Some(SenderEvent::SendChunk { connection, key, image, offset, length }) => {
+                    let is_sent = self.send_chunk(connection, key, image, offset, length).await;
                     if !is_sent {
                         *unread.entry(key).or_default() += u64::from(length);
                     }
@@ -243,12 +248,19 @@ impl Driver {
     }
 
     /// Returns false if the bytes cannot be read: then the image has failed.
-    async fn send_chunk(&mut self, link: LinkId, key: Key, image: ImageId, offset: u64, length: u32) -> bool {
+    async fn send_chunk(
+        &mut self,
+        connection: ConnectionId,
+        key: RequestKey,
+        image: ImageId,
+        offset: u64,
+        length: u32,
+    ) -> bool {
         let Some(running) = self.running.get(&key) else { return false };
-        match running.read_chunk(self.wire.runtime, offset, length as usize, &mut self.buffer).await {
+        match running.read_chunk(self.io.runtime, offset, length as usize, &mut self.buffer).await {
             Ok((bytes, crc32)) => {
                 let head = ChunkHead { image, offset, crc32 };
-                self.wire.send_chunk(link, &ClientRequest::Chunk(head), bytes).await;
+                self.io.send_chunk(connection, &ClientRequest::Chunk(head), bytes).await;
                 true
             }
             Err(error) => {
@@ -290,7 +302,7 @@ impl Driver {
                 let Some(running) = self.running.get(&key) else { return };
                 let (fingerprint, elapsed) = (running.image.fingerprint, running.begun.elapsed());
                 let index = records.last().copied().unwrap_or_default();
-                let past = (timeline != 0).then_some(Past { timeline, index });
+                let past = (timeline != 0).then_some(TimelinePosition { timeline, index });
                 running.slot.lock().note_accepted(fingerprint.length, past);
                 past.into_iter().for_each(|past| self.shared.lock().note_past(past));
                 self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed })).await;
@@ -301,10 +313,10 @@ impl Driver {
                 }
                 self.finish(key, Err(SendError::Refused { refusal, text })).await;
             }
-            SenderEvent::GaveUp { key, begun, troubles } => {
+            SenderEvent::GaveUp { key, begun, last_errors } => {
                 let error = match &self.failure {
                     Some(failure) => ClientError::Session(failure.clone()).into(),
-                    None => SendError::Unconfirmed { begun, seconds: self.deadline_seconds, troubles },
+                    None => SendError::Unconfirmed { begun, seconds: self.deadline_seconds, last_errors },
                 };
                 self.finish(key, Err(error)).await;
             }
@@ -312,11 +324,11 @@ impl Driver {
         }
     }
 
-    fn take_waiter(&mut self, key: Key) -> Option<KeyWaiter> {
-        self.opening.remove(&key).inspect(|_| self.shared.free_room())
+    fn take_waiter(&mut self, key: RequestKey) -> Option<KeyWaiter> {
+        self.opening.remove(&key).inspect(|_| self.shared.release_slot())
     }
 
-    async fn finish(&mut self, key: Key, outcome: Result<Receipt, SendError>) {
+    async fn finish(&mut self, key: RequestKey, outcome: Result<Receipt, SendError>) {
         let Some(mut image) = self.running.remove(&key) else {
             if let (Some(waiter), Err(error)) = (self.take_waiter(key), outcome) {
                 let _ = waiter.send(Err(error)); // Fails only if nobody wants to know any more.
@@ -326,23 +338,23 @@ impl Driver {
         if !matches!(outcome, Err(SendError::Refused { .. } | SendError::Unconfirmed { begun: false, .. })) {
             self.shared.bind();
         }
-        self.shared.free_room();
-        if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.repeat.take(), &outcome) {
+        self.shared.release_slot();
+        if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.cache_files.take(), &outcome) {
             let is_accepted = outcome.is_ok();
-            self.wire.runtime.offload(true, move || repeat.settle(is_accepted)).await;
+            self.io.runtime.offload(true, move || repeat.settle(is_accepted)).await;
         }
         image.slot.finish(outcome);
     }
 }
 
-impl Drop for Driver {
+impl Drop for SenderDriver {
     /// Ends all waits, however the thread ended.
     fn drop(&mut self) {
         let panicking = std::thread::panicking();
         self.shared.change(|state| state.ended = true);
         // Submissions that were on their way when the session ended.
-        while let Some(told) = self.wire.listen_now() {
-            if let Told::Command(Command::Submit(job, image)) = told {
+        while let Some(next_input) = self.io.listen_now() {
+            if let DriverInput::Command(SenderCommand::Submit(job, image)) = next_input {
                 self.running.insert(job.key, image);
             }
         }

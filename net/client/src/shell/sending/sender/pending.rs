@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex};
-use proto::timelines::Past;
+use proto::timelines::TimelinePosition;
 
 use crate::error::SendError;
 
@@ -32,7 +32,7 @@ pub struct Receipt {
 /// A thread waits with `wait`, a task with `await`; any async runtime will do.
 #[derive(Debug)]
 pub struct PendingImage {
-    pub(super) slot: Arc<Slot>,
+    pub(super) slot: Arc<OutcomeSlot>,
     pub(super) length: u64,
 }
 
@@ -40,8 +40,9 @@ impl PendingImage {
     /// One that was accepted earlier.
     pub(super) fn accepted(receipt: Receipt) -> PendingImage {
         let length = receipt.fingerprint.length;
-        let state = SlotState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..SlotState::default() };
-        PendingImage { slot: Arc::new(Slot { state: Mutex::new(state), changed: Condvar::new() }), length }
+        let state =
+            OutcomeState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..OutcomeState::default() };
+        PendingImage { slot: Arc::new(OutcomeSlot { state: Mutex::new(state), changed: Condvar::new() }), length }
     }
 
     /// Blocks until the image is accepted or not. In a task, await it instead: this could stall the sender.
@@ -51,17 +52,17 @@ impl PendingImage {
 
     /// As `wait`, and calls `on_progress` with (durable bytes, all bytes) whenever it changed.
     pub fn wait_with(self, mut on_progress: impl FnMut(u64, u64)) -> Result<Receipt, SendError> {
-        let mut told = None;
+        let mut reported = None;
         loop {
             let mut state = self.slot.lock();
-            while state.outcome.is_none() && told == Some(state.durable_end) {
+            while state.outcome.is_none() && reported == Some(state.durable_end) {
                 state.has_thread = true;
                 state = self.slot.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
             let (outcome, durable_end) = (state.outcome.take(), state.durable_end);
             drop(state);
-            if told != Some(durable_end) {
-                told = Some(durable_end);
+            if reported != Some(durable_end) {
+                reported = Some(durable_end);
                 on_progress(durable_end, self.length);
             }
             if let Some(outcome) = outcome {
@@ -85,7 +86,7 @@ impl PendingImage {
     }
 
     /// Once it is accepted: its record among all pasts of the cluster, if that has timelines. For `Client::check_past`.
-    pub fn past(&self) -> Option<Past> {
+    pub fn past(&self) -> Option<TimelinePosition> {
         self.slot.lock().past
     }
 }
@@ -107,30 +108,30 @@ impl Future for PendingImage {
 
 /// The state of one image, shared by the driver and the thread that waits for the outcome.
 #[derive(Debug, Default)]
-pub(super) struct Slot {
-    state: Mutex<SlotState>,
+pub(super) struct OutcomeSlot {
+    state: Mutex<OutcomeState>,
     pub(super) changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct SlotState {
+pub(super) struct OutcomeState {
     pub(super) durable_end: u64,
-    past: Option<Past>,
+    past: Option<TimelinePosition>,
     done: bool,
     outcome: Option<Result<Receipt, SendError>>,
     waker: Option<Waker>, // of the task that waits
     has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
 }
 
-impl SlotState {
-    pub(super) fn note_accepted(&mut self, length: u64, past: Option<Past>) {
+impl OutcomeState {
+    pub(super) fn note_accepted(&mut self, length: u64, past: Option<TimelinePosition>) {
         self.durable_end = length;
         self.past = past;
     }
 }
 
-impl Slot {
-    pub(super) fn lock(&self) -> MutexGuard<'_, SlotState> {
+impl OutcomeSlot {
+    pub(super) fn lock(&self) -> MutexGuard<'_, OutcomeState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -6,44 +6,44 @@ use std::time::{Duration, Instant};
 
 use event_listener::Event;
 use proto::ids::{ClusterId, SessionId};
-use proto::timelines::{Past, TIMELINES_MAX};
+use proto::timelines::{TIMELINES_MAX, TimelinePosition};
 
 use crate::error::ClientError;
-use crate::limits::SHELL_IMAGES_MAX;
+use crate::limits::PENDING_IMAGES_MAX;
 use crate::session::SessionFailure;
 use crate::shell::transport::runtime::Runtime;
-use crate::troubles::Troubles;
+use crate::troubles::AddressErrors;
 
 #[derive(Debug, Default)]
-pub(super) struct Shared {
+pub(super) struct SenderShared {
     pub moved_at: AtomicU64, // see `SenderSession::moved_at`
-    state: Mutex<SharedState>,
+    state: Mutex<SenderState>,
     changed: Event,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct SharedState {
+pub(super) struct SenderState {
     pub is_open: bool,
     pub session: SessionId, // that was opened last
     pub cluster: ClusterId,
     /// It never moves to another cluster: this one may have accepted an image, or the user has learned an id of it.
     pub is_bound: bool,
     under_way: usize, // <= SHELL_IMAGES_MAX
-    pub troubles: Troubles,
+    pub last_errors: AddressErrors,
     pub image_bytes_max: u64, // since it was opened
     pub failure: Option<SessionFailure>,
     pub ended: bool,
-    pub pasts: Vec<Past>, // the last accepted record of each timeline, <= TIMELINES_MAX
+    pub pasts: Vec<TimelinePosition>, // the last accepted record of each timeline, <= TIMELINES_MAX
     pub connections: u64,
     pub was_wrong_seal: bool, // an image was refused for that
 }
 
-impl Shared {
-    pub fn lock(&self) -> MutexGuard<'_, SharedState> {
+impl SenderShared {
+    pub fn lock(&self) -> MutexGuard<'_, SenderState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn change(&self, change: impl FnOnce(&mut SharedState)) {
+    pub fn change(&self, change: impl FnOnce(&mut SenderState)) {
         change(&mut self.lock());
         self.changed.notify(usize::MAX);
     }
@@ -65,20 +65,24 @@ impl Shared {
             }
             self.lock().check()?;
             let Some(left) = deadline.checked_sub(began.elapsed()) else {
-                let troubles = self.lock().troubles.clone();
-                return Err(ClientError::TimedOut { what: "opening a session", seconds: deadline.as_secs(), troubles });
+                let last_errors = self.lock().last_errors.clone();
+                return Err(ClientError::TimedOut {
+                    what: "opening a session",
+                    seconds: deadline.as_secs(),
+                    last_errors,
+                });
             };
             runtime.wait(changed, left.min(Duration::from_secs(3600))).await;
         }
     }
 
     /// For an image, or a key that is being opened.
-    pub async fn take_room(&self) -> Result<(), ClientError> {
+    pub async fn acquire_slot(&self) -> Result<(), ClientError> {
         loop {
             let changed = {
                 let mut state = self.lock();
                 state.check()?;
-                if state.under_way < SHELL_IMAGES_MAX {
+                if state.under_way < PENDING_IMAGES_MAX {
                     state.under_way += 1;
                     return Ok(());
                 }
@@ -88,9 +92,9 @@ impl Shared {
         }
     }
 
-    pub fn free_room(&self) {
+    pub fn release_slot(&self) {
         let mut state = self.lock();
-        if state.under_way == SHELL_IMAGES_MAX {
+        if state.under_way == PENDING_IMAGES_MAX {
             self.changed.notify(usize::MAX);
         }
         state.under_way -= 1;
@@ -101,8 +105,8 @@ impl Shared {
     }
 }
 
-impl SharedState {
-    pub fn note_past(&mut self, past: Past) {
+impl SenderState {
+    pub fn note_past(&mut self, past: TimelinePosition) {
         match self.pasts.iter_mut().rfind(|known| known.timeline == past.timeline) {
             Some(known) => *known = past.max(*known),
             None => {

@@ -18,22 +18,22 @@ use crate::shared::problem::Problem;
 
 /// The continuation token of a paged replay.
 #[derive(Debug, Default, PartialEq)]
-pub struct Cursor {
+pub struct ReplayCursor {
     pub plan: ReplayPlan,
     /// Images from this record on came after the replay began.
     before: u64,
     missed_earlier: u64, // `plan.missing` has only those of this request
 }
 
-impl Cursor {
-    pub fn of_search(mut query: Query, search_from: u64, before: u64) -> Cursor {
+impl ReplayCursor {
+    pub fn from_search(mut query: Query, search_from: u64, before: u64) -> ReplayCursor {
         query.continue_at(search_from);
         query.seen = LogIndex(before.saturating_sub(1));
-        Cursor { plan: ReplayPlan::of_search(query, Some(LogIndex(before))), before, missed_earlier: 0 }
+        ReplayCursor { plan: ReplayPlan::from_search(query, Some(LogIndex(before))), before, missed_earlier: 0 }
     }
 
     /// `None` unless `encode` wrote the text for the same request.
-    pub fn decode(text: &str, request: &str, query: Query) -> Option<Cursor> {
+    pub fn decode(text: &str, request: &str, query: Query) -> Option<ReplayCursor> {
         let (_, text) = text.split_once('.').filter(|(checksum, text)| *checksum == checksum_of(text, request))?;
         let number_of = |digits: &str| digits.parse().ok().filter(|number| *number <= SEQUENCE_MAX);
         let numbers: Vec<u64> = text.split('.').map(number_of).collect::<Option<_>>()?;
@@ -46,11 +46,11 @@ impl Cursor {
             plan.left.push(end - length, end - 1);
         }
         if search_from > 0 {
-            plan.search = Cursor::of_search(query, search_from.max(end), before).plan.search;
+            plan.search = ReplayCursor::from_search(query, search_from.max(end), before).plan.search;
         }
         plan.bytes = bytes;
         plan.passed = found.saturating_sub(missed + plan.left.count());
-        Some(Cursor { plan, before, missed_earlier: missed })
+        Some(ReplayCursor { plan, before, missed_earlier: missed })
     }
 
     pub fn encode(&self, request: &str) -> String {
@@ -96,12 +96,12 @@ mod tests {
 
     #[test]
     fn largest_plan_fits_into_a_request_and_comes_back_whole() {
-        let mut cursor = Cursor::default();
+        let mut cursor = ReplayCursor::default();
         (1..=REPLAY_RUNS_MAX as u64).for_each(|number| cursor.plan.left.push(number * 10_000, number * 10_000));
         let text = cursor.encode("request");
         assert!(text.len() < REPLAY_BODY_BYTES_MAX - 100);
-        assert_eq!(Cursor::decode(&text, "request", Query::default()).as_ref(), Some(&cursor));
-        assert_eq!(Cursor::decode(&text[..text.len() - 7], "request", Query::default()), None);
+        assert_eq!(ReplayCursor::decode(&text, "request", Query::default()).as_ref(), Some(&cursor));
+        assert_eq!(ReplayCursor::decode(&text[..text.len() - 7], "request", Query::default()), None);
         assert!(check_size(&cursor.plan).is_ok());
         cursor.plan.left.push(1 << 40, 1 << 40);
         assert!(check_size(&cursor.plan).is_err());

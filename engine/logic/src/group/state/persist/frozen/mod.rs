@@ -15,25 +15,25 @@ use std::sync::Arc;
 use proto::grants::KeyId;
 use proto::ids::{ImageId, LogIndex, SessionId};
 use proto::routes::RouteStatus;
-use proto::snapshot::{Head, PIECE_ITEMS_MAX, Piece};
+use proto::snapshot::{PIECE_ITEMS_MAX, SnapshotHead, SnapshotPiece};
 
 use self::tables::undelivered_item;
 pub(super) use self::tables::{DECISIONS, IMAGES, PLACES, RETAINED, SESSIONS};
-pub(crate) use self::tables::{PageId, Tables, texts_of};
+pub(crate) use self::tables::{FrozenTables, PageId, decode_descriptions};
 pub use self::tables::{StoredImage, images_in};
-use crate::group::state::keys::Keys;
+use crate::group::state::keys::KeyTable;
 
 /// What is being handed out, and the last item of it that was. The variants are in the order of the pieces.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cursor {
+pub(super) enum SnapshotCursor {
     Nothing,
     Grants(Option<KeyId>),
     Inboxes,
     Sessions(SessionId),
     Images(ImageId),
-    Outs,
+    Dispatched,
     Spent,
-    Slips,
+    DedupRecords,
     Events,
     Finishers,
     Undelivered(LogIndex),
@@ -41,40 +41,44 @@ pub(super) enum Cursor {
 
 /// A copy-on-write view of the state at one index, from which a snapshot is written.
 #[derive(Clone, Debug)]
-pub(crate) struct Frozen {
+pub(crate) struct FrozenState {
     pub(super) upto: LogIndex,
-    pub(super) head: Head,
-    pub(super) cursor: Cursor,
+    pub(super) head: SnapshotHead,
+    pub(super) cursor: SnapshotCursor,
     pub(super) routes: BTreeMap<String, Arc<RouteStatus>>, // that are still to be handed out
-    pub(super) keys: Keys,
-    pub(super) tables: Tables, // empty for a root
+    pub(super) keys: KeyTable,
+    pub(super) tables: FrozenTables, // empty for a root
 }
 
-impl Frozen {
-    pub(super) fn take_grants(&mut self, after: Option<KeyId>, piece: &mut Piece) {
+impl FrozenState {
+    pub(super) fn take_grants(&mut self, after: Option<KeyId>, piece: &mut SnapshotPiece) {
         let following = self.keys.grants().range((after.map_or(Unbounded, Excluded), Unbounded));
         piece.grants = following.take(PIECE_ITEMS_MAX).map(|(_, grant)| Arc::clone(grant)).collect();
-        piece.terms = piece.grants.iter().filter_map(|grant| self.keys.terms().get(&grant.key).copied()).collect();
-        self.cursor = piece.grants.last().map_or(Cursor::Inboxes, |last| Cursor::Grants(Some(last.key)));
-    }
-
-    pub(super) fn take_sessions(&mut self, after: SessionId, piece: &mut Piece) {
-        piece.sessions = self.tables.sessions.after(after).take(PIECE_ITEMS_MAX).collect();
+        piece.restrictions =
+            piece.grants.iter().filter_map(|grant| self.keys.terms().get(&grant.key).copied()).collect();
         self.cursor =
-            piece.sessions.last().map_or(Cursor::Images(ImageId::default()), |last| Cursor::Sessions(last.session));
+            piece.grants.last().map_or(SnapshotCursor::Inboxes, |last| SnapshotCursor::Grants(Some(last.key)));
     }
 
-    pub(super) fn take_images(&mut self, after: ImageId, piece: &mut Piece) {
+    pub(super) fn take_sessions(&mut self, after: SessionId, piece: &mut SnapshotPiece) {
+        piece.sessions = self.tables.sessions.after(after).take(PIECE_ITEMS_MAX).collect();
+        self.cursor = piece
+            .sessions
+            .last()
+            .map_or(SnapshotCursor::Images(ImageId::default()), |last| SnapshotCursor::Sessions(last.session));
+    }
+
+    pub(super) fn take_images(&mut self, after: ImageId, piece: &mut SnapshotPiece) {
         let following = self.tables.sessions.decided(after, SessionId(u64::MAX)).filter(|item| item.image > after);
         piece.images = following.take(PIECE_ITEMS_MAX).collect();
-        self.cursor = piece.images.last().map_or(Cursor::Outs, |last| Cursor::Images(last.image));
+        self.cursor = piece.images.last().map_or(SnapshotCursor::Dispatched, |last| SnapshotCursor::Images(last.image));
     }
 
-    pub(super) fn take_undelivered(&mut self, after: LogIndex, piece: &mut Piece) {
+    pub(super) fn take_undelivered(&mut self, after: LogIndex, piece: &mut SnapshotPiece) {
         let images = &self.tables.images;
-        for (index, ready) in images.from(LogIndex(after.0 + 1)).take(PIECE_ITEMS_MAX) {
-            piece.undelivered.push(undelivered_item(index, &ready, images.descriptions().get(ready.described)));
-            self.cursor = Cursor::Undelivered(index);
+        for (index, entry) in images.from(LogIndex(after.0 + 1)).take(PIECE_ITEMS_MAX) {
+            piece.undelivered.push(undelivered_item(index, &entry, images.descriptions().get(entry.described)));
+            self.cursor = SnapshotCursor::Undelivered(index);
         }
     }
 }

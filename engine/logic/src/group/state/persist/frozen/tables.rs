@@ -7,14 +7,14 @@ use std::sync::Arc;
 use proto::description::Description;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pages::{HoldersItem, PartiesItem};
-use proto::snapshot::{PIECE_ITEMS_MAX, Piece, UndeliveredItem};
+use proto::snapshot::{PIECE_ITEMS_MAX, SnapshotPiece, UndeliveredItem};
 
 use crate::group::state::images::row::{self, COLUMNS, ImageRow, PARTIES, Parties};
-use crate::group::state::images::{Image, Images, TextPage, Texts};
-use crate::group::state::sessions::Sessions;
-use crate::group::state::shared::Holders;
-use crate::seam::page::Page;
-use crate::seam::table::Table;
+use crate::group::state::images::{DescriptionPage, ImageEntry, ImageTable, PackedDescriptions};
+use crate::group::state::sessions::SessionTable;
+use crate::group::state::shared::HolderList;
+use crate::seam::page::PackedPage;
+use crate::seam::table::PackedTable;
 
 const DESCRIPTIONS: u8 = 1;
 pub(crate) const IMAGES: u8 = 2;
@@ -28,24 +28,24 @@ pub(crate) type PageId = (u8, u64);
 
 /// A copy-on-write view of the state's large tables, read page by page. Take the descriptions before the rows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tables {
-    pub images: Images,
-    pub places: Table<2, 3>,
-    pub retained: Table<2, 5>,
-    pub sessions: Sessions,
+pub(crate) struct FrozenTables {
+    pub images: ImageTable,
+    pub places: PackedTable<2, 3>,
+    pub retained: PackedTable<2, 5>,
+    pub sessions: SessionTable,
 }
 
-impl Tables {
+impl FrozenTables {
     /// The next piece with what the numbers in the rows stand for.
-    pub fn take_numbered(&mut self) -> Option<Piece> {
-        let mut piece = Piece::default();
+    pub fn take_interned(&mut self) -> Option<SnapshotPiece> {
+        let mut piece = SnapshotPiece::default();
         for _ in 0..PIECE_ITEMS_MAX {
             if let Some((number, sender)) = self.sessions.take_sender() {
                 piece.senders.push(PartiesItem { number, sender, receivers: Vec::new() });
             } else if let Some((number, (sender, receivers))) = self.images.take_parties() {
                 piece.parties.push(PartiesItem { number, sender, receivers: receivers.to_vec() });
-            } else if let Some((number, Holders { whole, coming })) = self.images.take_holders() {
-                piece.holders.push(HoldersItem { number, whole, coming });
+            } else if let Some((number, HolderList { complete, incoming })) = self.images.take_holders() {
+                piece.holders.push(HoldersItem { number, complete, incoming });
             } else {
                 break;
             }
@@ -53,13 +53,13 @@ impl Tables {
         (piece.items() > 0).then_some(piece)
     }
 
-    pub fn take_descriptions(&mut self) -> Option<(LogIndex, TextPage)> {
+    pub fn take_descriptions(&mut self) -> Option<(LogIndex, DescriptionPage)> {
         self.images.descriptions_mut().take_page()
     }
 
     /// A page with the descriptions of this range that are still needed, and their count.
-    pub fn page_of(&self, texts: &Texts, first: LogIndex, last: LogIndex) -> (Vec<u8>, u32) {
-        let needed = texts.only(self.images.described(first, last));
+    pub fn page_of(&self, texts: &PackedDescriptions, first: LogIndex, last: LogIndex) -> (Vec<u8>, u32) {
+        let needed = texts.filtered(self.images.described(first, last));
         ([&[DESCRIPTIONS], needed.bytes()].concat(), needed.count())
     }
 
@@ -68,14 +68,14 @@ impl Tables {
         encoded(IMAGES, self.images.take_page(), is_wanted)
             .or_else(|| encoded(PLACES, self.places.take_page(), is_wanted))
             .or_else(|| encoded(SESSIONS, self.sessions.take_page(), is_wanted))
-            .or_else(|| encoded(DECISIONS, self.sessions.take_page_of_decisions(), is_wanted))
+            .or_else(|| encoded(DECISIONS, self.sessions.take_decisions_page(), is_wanted))
             .or_else(|| encoded(RETAINED, self.retained.take_page(), is_wanted))
     }
 }
 
 fn encoded<const N: usize>(
     kind: u8,
-    page: Option<Arc<Page<N>>>,
+    page: Option<Arc<PackedPage<N>>>,
     is_wanted: &dyn Fn(PageId) -> bool,
 ) -> Option<(PageId, Option<Vec<u8>>)> {
     let page = page?;
@@ -84,8 +84,8 @@ fn encoded<const N: usize>(
 }
 
 /// The descriptions in a stored page.
-pub(crate) fn texts_of(page: &[u8]) -> Option<Texts> {
-    Texts::decode(page.strip_prefix(&[DESCRIPTIONS])?)
+pub(crate) fn decode_descriptions(page: &[u8]) -> Option<PackedDescriptions> {
+    PackedDescriptions::decode(page.strip_prefix(&[DESCRIPTIONS])?)
 }
 
 /// The row of an image that waits, is retained, or has the bytes of a forward.
@@ -111,14 +111,14 @@ pub struct StoredImage {
 
 impl StoredImage {
     /// Without its places.
-    pub(crate) fn new(index: LogIndex, ready: &Image, description: Option<Description>) -> StoredImage {
+    pub(crate) fn new(index: LogIndex, entry: &ImageEntry, description: Option<Description>) -> StoredImage {
         StoredImage {
-            item: undelivered_item(index, ready, description),
-            described: ready.described,
-            owner: ready.owner,
-            is_withdrawn: ready.is_withdrawn(),
-            is_erased: ready.is_erased,
-            is_only_retained: ready.left == 0 && ready.kept > 0,
+            item: undelivered_item(index, entry, description),
+            described: entry.described,
+            owner: entry.owner,
+            is_withdrawn: entry.is_withdrawn(),
+            is_erased: entry.is_erased,
+            is_only_retained: entry.waiting_count == 0 && entry.retained_count > 0,
             waiting: Vec::new(),
             retained: Vec::new(),
         }
@@ -127,13 +127,13 @@ impl StoredImage {
 
 /// The images that pages tell of without their root, ascending. Some may have left their places since. What `pieces` do
 /// not tell is empty. Of two pages with one row, the later one counts.
-pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<StoredImage> {
-    let mut rows = Table::<1, COLUMNS>::default();
-    let mut waiting = Table::<2, 3>::default(); // record, inbox, place
-    let mut retained = Table::<2, 3>::default();
+pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[SnapshotPiece]) -> Vec<StoredImage> {
+    let mut rows = PackedTable::<1, COLUMNS>::default();
+    let mut waiting = PackedTable::<2, 3>::default(); // record, inbox, place
+    let mut retained = PackedTable::<2, 3>::default();
     let mut descriptions = BTreeMap::new();
     for page in pages {
-        descriptions.extend(texts_of(&page).iter().flat_map(Texts::all));
+        descriptions.extend(decode_descriptions(&page).iter().flat_map(PackedDescriptions::all));
         rows_in::<1, COLUMNS>(IMAGES, &page).for_each(|row| _ = rows.insert(row));
         rows_in::<2, 3>(PLACES, &page).for_each(|[inbox, place, record]| _ = waiting.insert([record, inbox, place]));
         for [inbox, place, record, ..] in rows_in::<2, 5>(RETAINED, &page) {
@@ -145,35 +145,39 @@ pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<
     let mut parties: BTreeMap<u64, Parties> =
         items.map(|item| (item.number, (item.sender.clone(), item.receivers[..].into()))).collect();
     let item = |row: ImageRow| {
-        let ready = row::decode(row, parties.entry(row[PARTIES]).or_default(), Arc::default());
-        let places = |table: &Table<2, 3>| {
+        let entry = row::decode(row, parties.entry(row[PARTIES]).or_default(), Arc::default());
+        let places = |table: &PackedTable<2, 3>| {
             table
                 .range([row[0], 0], [row[0], u64::MAX])
                 .map(|[_, inbox, place]| (InboxId(inbox), InboxSeq(place)))
                 .collect()
         };
-        let stored = StoredImage::new(LogIndex(row[0]), &ready, descriptions.get(&ready.described).cloned());
+        let stored = StoredImage::new(LogIndex(row[0]), &entry, descriptions.get(&entry.described).cloned());
         StoredImage { waiting: places(&waiting), retained: places(&retained), ..stored }
     };
     rows.from([0]).map(item).collect()
 }
 
 fn rows_in<const K: usize, const N: usize>(kind: u8, page: &[u8]) -> impl Iterator<Item = [u64; N]> {
-    let found = page.strip_prefix(&[kind]).and_then(|bytes| Table::<K, N>::default().push_page(bytes));
+    let found = page.strip_prefix(&[kind]).and_then(|bytes| PackedTable::<K, N>::default().push_page(bytes));
     found.into_iter().flat_map(|(_, rows)| rows)
 }
 
-pub(super) fn undelivered_item(index: LogIndex, ready: &Image, description: Option<Description>) -> UndeliveredItem {
+pub(super) fn undelivered_item(
+    index: LogIndex,
+    entry: &ImageEntry,
+    description: Option<Description>,
+) -> UndeliveredItem {
     UndeliveredItem {
         index,
-        image: ready.image,
-        fingerprint: ready.fingerprint,
-        sender: ready.sender.clone(),
+        image: entry.id,
+        fingerprint: entry.fingerprint,
+        sender: entry.sender.clone(),
         description: description.unwrap_or_default(),
-        receivers: ready.receivers.as_slice().to_vec(),
-        holders: ready.holders.whole.clone(),
-        coming: ready.holders.coming.clone(),
-        accepted_s: ready.accepted_s,
-        log_ms: ready.log_ms,
+        receivers: entry.receivers.as_slice().to_vec(),
+        holders: entry.holders.complete.clone(),
+        incoming: entry.holders.incoming.clone(),
+        accepted_s: entry.accepted_s,
+        log_ms: entry.log_ms,
     }
 }
