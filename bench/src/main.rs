@@ -152,7 +152,7 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             });
         }
-        if !logic::seam::profile::IS_RELEASE_BUILD {
+        if !logic::io::profile::IS_RELEASE_BUILD {
             output::note("this build is unoptimised, so its figures mislead: use `cargo run --release -p bench`");
         }
         progress::start();
@@ -166,7 +166,7 @@ fn main() -> ExitCode {
         Command::Placement(arguments) => placement::run(&arguments),
         Command::Nodes(arguments) => nodes::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
-        Command::Images(arguments) if arguments.has_turns() => images::turns::run(&arguments),
+        Command::Images(arguments) if arguments.has_turns() => images::builds::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
         Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),

@@ -1,9 +1,9 @@
 //! Sends images, receives them, and checks every one.
 
-pub mod filling;
+pub mod bulk_fill;
 
 pub mod audit;
-pub mod line;
+pub mod gateway_connection;
 pub mod python;
 pub mod receiving;
 pub mod sending;

@@ -17,7 +17,8 @@ use crate::description::Details;
 use crate::grants::Grant;
 use std::borrow::Borrow;
 
-use crate::guide::HomeInfo;
+use crate::cluster_change::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
+use crate::home_info::HomeInfo;
 use crate::ids::{CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, NodeId};
 use crate::limits::{
     ACKS_MAX, ADDRESS_BYTES_MAX, CHUNK_BYTES_MAX, CORES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX,
@@ -25,7 +26,6 @@ use crate::limits::{
     SEQUENCE_MAX, VOTERS_MAX, WEIGHT_MAX, ZONE_BYTES_MAX,
 };
 use crate::links::{Link, LinkChange, Origin};
-use crate::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use crate::name::{
     NameError, check_file_name, check_internal_name, check_link_name, check_name, check_prefix, check_receiver,
 };

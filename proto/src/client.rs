@@ -18,28 +18,28 @@
 
 use wire_derive::Wire;
 
-use crate::batches::BatchLeases;
+use crate::cluster_change::{ClusterChange, ClusterSettings};
 use crate::condition::NodeCondition;
-use crate::counts::NodeCounters;
+use crate::counters::NodeCounters;
 use crate::description::{Description, Details};
-use crate::error::Refusal;
-use crate::finding::{Findings, Query};
 use crate::grants::{Grant, GrantPage, KeyId};
-use crate::guide::HomeInfo;
 use crate::history::{ForwardRequest, Forwarded, Histories, HistoryChange};
+use crate::home_info::HomeInfo;
 use crate::ids::{
     ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId,
     RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPage};
+use crate::key_restrictions::{KeyRestrictions, Secret, SignInStep};
+use crate::lease_batches::BatchLeases;
 use crate::links::{Link, LinkChange};
-use crate::members::{ClusterChange, ClusterSettings};
 use crate::pools::{InboxChange, InboxChanged, PoolPlace};
-use crate::postponing::{DeletionPreview, PostponedPage, Postponement};
+use crate::postponed_limits::{DeletionPreview, PostponedPage, Postponement};
+use crate::query::{Findings, Query};
+use crate::refusal::Refusal;
 use crate::ring::Ring;
 use crate::routes::{RouteChange, RoutePage};
 use crate::rules::Rules;
-use crate::terms::{KeyRestrictions, Secret, SignInStep};
 use crate::timelines::Timeline;
 use crate::versions::Version;
 use crate::workers::WorkerInfo;
@@ -810,7 +810,7 @@ pub enum ClientReply {
         request: RequestId,
         /// If there is one.
         #[wire(name = slip)]
-        dedup_record: Option<crate::slips::DedupRecord>,
+        dedup_record: Option<crate::dedup::DedupRecord>,
     },
     /// Answers `Search`.
     #[wire(kind = 0x021d)]

@@ -8,7 +8,6 @@ use super::tests::{header_for, split};
 use super::{DecodeError, Encoder, decode_record, encode, encode_record, write};
 use crate::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use crate::description::Description;
-use crate::error::Refusal;
 use crate::frame::FrameKind;
 use crate::generated;
 use crate::ids::{
@@ -19,6 +18,7 @@ use crate::limits::{
 };
 use crate::peer::{Intent, LeaderRequest, PeerMessage, RaftEntry, RaftMessage};
 use crate::record::{Ready, Record, RecordBody};
+use crate::refusal::Refusal;
 use crate::ring::{Member, Ring};
 use crate::samples::{self, BODY_BYTES, IMAGE, Message, SOURCE, TARGET};
 

@@ -9,7 +9,6 @@ use super::{DecodeError, Encoder, decode_piece, decode_record, encode_piece, enc
 use crate::checksum::crc32;
 use crate::client::{ClientReply, ClientRequest};
 use crate::description::Description;
-use crate::error::Refusal;
 use crate::frame::{BodyHead, FRAME_HEADER_BYTES, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use crate::generated;
 use crate::ids::{CoreAddress, LogIndex, NodeId};
@@ -19,6 +18,7 @@ use crate::limits::{
 };
 use crate::peer::RaftEntry;
 use crate::record::{Record, RecordBody};
+use crate::refusal::Refusal;
 use crate::ring::{Member, Ring};
 use crate::samples::{self, BODY_BYTES, Message, SOURCE, TARGET};
 

@@ -5,8 +5,8 @@ use wire_derive::Wire;
 use crate::capacity::MemoryUsage;
 use crate::copies::HolderSet;
 use crate::discards::Discards;
-use crate::error::Refusal;
 use crate::ids::NodeId;
+use crate::refusal::Refusal;
 
 /// Items of `NodeCondition::shortages`, and of `NodeCondition::missing_files`.
 pub const FAULTS_MAX: usize = 8;

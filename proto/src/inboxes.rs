@@ -4,8 +4,8 @@ use wire_derive::Wire;
 
 use crate::description::Details;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
+use crate::pool_stages::{PoolStatus, WorkStatus};
 use crate::rules::Rules;
-use crate::stages::{PoolStatus, WorkStatus};
 
 /// An inbox and what waits in it.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Wire)]

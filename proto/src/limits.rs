@@ -1,4 +1,4 @@
-//! Limits of the protocols. Every other queue, buffer and retry has its limit in `logic::seam::limits` or
+//! Limits of the protocols. Every other queue, buffer and retry has its limit in `logic::io::limits` or
 //! `link::limits`.
 
 /// The highest number of an image in its session. No sender gets there; it keeps sums from overflowing.

@@ -11,10 +11,8 @@
 use wire_derive::Wire;
 
 use crate::activity::ActivityPage;
-use crate::batches::BatchLeases;
 use crate::capacity::NodeCapacity;
-use crate::chain::LogComparison;
-use crate::error::Refusal;
+use crate::cluster_change::ClusterChange;
 use crate::grants::Grant;
 use crate::history::{ForwardRequest, Forwarded, HistoryChange};
 use crate::ids::{
@@ -23,15 +21,17 @@ use crate::ids::{
 };
 use crate::inboxes::{InboxDrop, InboxDropped};
 pub use crate::intent::Intent;
+use crate::intent_batches::{AcceptedBatch, IntentRun};
+use crate::key_restrictions::SignIn;
+use crate::lease_batches::BatchLeases;
 use crate::links::LinkChange;
-use crate::members::ClusterChange;
+use crate::log_checksum::LogComparison;
 use crate::pages::PageRef;
 use crate::pools::{InboxChange, InboxChanged};
-use crate::postponing::Postponement;
+use crate::postponed_limits::Postponement;
 use crate::record::HolderCopies;
+use crate::refusal::Refusal;
 use crate::routes::RouteChange;
-use crate::runs::{AcceptedBatch, IntentRun};
-use crate::terms::SignIn;
 use crate::versions::{Version, VersionRange};
 use crate::workers::WorkerInfo;
 

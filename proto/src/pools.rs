@@ -5,8 +5,8 @@ use wire_derive::Wire;
 
 use crate::ids::{InboxId, InboxSeq};
 use crate::inboxes::WaitingImage;
+pub use crate::pool_stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkStatus};
 use crate::rules::Rules;
-pub use crate::stages::{PoolStage, PoolStatus, REASON_LEASE_EXPIRED, WorkStatus};
 
 /// Places in one change, and images that one record moves or deletes.
 pub const PLACES_MAX: usize = 256;

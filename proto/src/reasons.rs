@@ -6,8 +6,8 @@
 
 use std::fmt;
 
-use crate::error::Refusal;
 use crate::ids::NodeId;
+use crate::refusal::Refusal;
 
 /// The phrase of `Reason::Unrouted`.
 pub const UNROUTED_TEXT: &str = "the image cannot be routed";

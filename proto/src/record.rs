@@ -4,20 +4,20 @@ use wire_derive::Wire;
 
 use crate::audit::Author;
 use crate::capacity::NodeCapacity;
+use crate::cluster_change::{ClusterSettings, LeaveMode, SeatChange};
 use crate::description::Description;
-use crate::error::Refusal;
 use crate::grants::{Grant, KeyId};
 use crate::history::{ForwardRecord, HistoryChange};
 use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
+use crate::key_restrictions::SignIn;
 use crate::links::{LinkChange, Origin};
-use crate::members::{ClusterSettings, LeaveMode, SeatChange};
 use crate::pools::{InboxAction, InboxChange};
-use crate::postponing::Postponement;
+use crate::postponed_limits::Postponement;
+use crate::refusal::Refusal;
 use crate::ring::Member;
 use crate::routes::{RouteChange, Routed};
-use crate::terms::SignIn;
 use crate::versions::Version;
 use crate::workers::WorkerInfo;
 

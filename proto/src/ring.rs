@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use wire_derive::Wire;
 
-use crate::guide::{HomeInfo, NodeContact};
+use crate::cluster_change::LeaveMode;
+use crate::home_info::{HomeInfo, NodeContact};
 use crate::ids::{CoreAddress, CoreId, Incarnation, NodeId, RingEpoch};
 use crate::limits::{HOME_INFO_SUCCESSORS, WEIGHT_MAX};
-use crate::members::LeaveMode;
 
 const NAME_SEED: u64 = 0x4845_4c49_4f4e_414d; // "HELIONAM"
 const CORE_SEED: u64 = 0x4845_4c49_4f43_4f52; // "HELIOCOR"

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use wire_derive::Wire;
 
 use crate::description::{Description, Details};
-use crate::error::Refusal;
 use crate::grants::matches;
 use crate::ids::{InboxId, LogIndex};
 use crate::links::is_remote;
 use crate::reasons::Reason;
 pub use crate::reasons::UNROUTED_TEXT;
-use crate::spelling::{case_folded, glob_matches, is_same_but_for_case, is_same_value, other_spelling, path_matches};
+use crate::refusal::Refusal;
+use crate::text_matching::{
+    case_folded, glob_matches, is_same_but_for_case, is_same_value, other_spelling, path_matches,
+};
 use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.

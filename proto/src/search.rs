@@ -5,7 +5,7 @@ use wire_derive::Wire;
 use crate::description::Details;
 use crate::ids::InboxSeq;
 use crate::inboxes::{InboxStatus, WaitingImage};
-use crate::stages::PoolStage;
+use crate::pool_stages::PoolStage;
 
 /// Which images are wanted. An empty field admits all. A node looks at a bounded number, so see `SearchPage::next`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]

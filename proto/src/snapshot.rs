@@ -16,22 +16,22 @@ use wire_derive::Wire;
 
 use crate::audit::AuditEvent;
 use crate::capacity::NodeCapacity;
-use crate::chain::Checkpoint;
 use crate::description::Description;
-use crate::error::Refusal;
 use crate::grants::Grant;
 use crate::history::Retention;
 use crate::ids::{
     ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
+use crate::key_restrictions::KeyRestrictions;
 use crate::links::Link;
+use crate::log_checksum::Checkpoint;
 use crate::pages::{DescriptionPageItem, HoldersItem, PageRef, PartiesItem};
 use crate::pools::WorkStatus;
-use crate::postponing::PostponedChange;
+use crate::postponed_limits::PostponedChange;
+use crate::refusal::Refusal;
 use crate::ring::Ring;
 use crate::routes::RouteStatus;
 use crate::rules::Rules;
-use crate::terms::KeyRestrictions;
 use crate::timelines::Timeline;
 use crate::versions::{Version, VersionRange};
 
@@ -386,7 +386,7 @@ pub struct DedupItem {
     pub log_ms: u64,
     /// What its sender may learn.
     #[wire(name = slip)]
-    pub dedup_record: crate::slips::DedupRecord,
+    pub dedup_record: crate::dedup::DedupRecord,
     /// The receiver; 0 before version 9.
     pub inbox: InboxId,
 }

@@ -1,10 +1,10 @@
 use std::ops::RangeInclusive;
 
 use super::{Version, VersionRange, VersionReport, mismatch};
-use crate::error::Refusal;
 use crate::frame::FrameKind;
 use crate::generated::record::{Record, RecordBody};
 use crate::ids::{Incarnation, NodeId};
+use crate::refusal::Refusal;
 use crate::samples;
 
 // What programs of 0.6.0 know. They are built and in use, so these lists never change.

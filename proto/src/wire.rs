@@ -11,9 +11,9 @@ use flatbuffers::{
 
 use crate::check::CheckError;
 use crate::description::DetailsError;
-use crate::error::Refusal;
 use crate::frame::{FrameHeader, FrameKind};
 use crate::limits::NODES_MAX;
+use crate::refusal::Refusal;
 
 /// The deepest message nests six tables (a reply, a page, a status, its route, a rule, its labels); one more is allowed.
 const TABLE_DEPTH_MAX: usize = 7;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use logic::group::log::layout::{SEGMENT_HEADER_BYTES, encode_entry};
 use logic::group::log::{EntryHeader, EntryKind, LogPosition, SegmentHeader, StoreId};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use proto::description::Description;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,

@@ -23,7 +23,7 @@ use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, print_table, record, round, shown};
 use crate::report::progress::ProgressGuard;
 use crate::report::shape;
-use crate::traffic::filling::BulkFill;
+use crate::traffic::bulk_fill::BulkFill;
 use crate::traffic::receiving::InboxReader;
 
 /// Time limit for a request to the cluster.

@@ -18,8 +18,8 @@ use clap::Args;
 use client::{Image, MemorySource, Options, Sender};
 use cluster::ledger::bytes_of;
 use cluster::wait::poll;
+use proto::cluster_change::ClusterChange;
 use proto::ids::NodeId;
-use proto::members::ClusterChange;
 use serde_json::json;
 
 use crate::failure::failed;

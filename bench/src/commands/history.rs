@@ -15,7 +15,7 @@ use crate::measure::{load, rounds};
 use crate::parallel;
 use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
-use crate::traffic::filling::BulkFill;
+use crate::traffic::bulk_fill::BulkFill;
 use crate::traffic::receiving::InboxReader;
 
 const TIMEOUT: Duration = Duration::from_secs(120);

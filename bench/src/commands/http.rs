@@ -3,7 +3,7 @@
 //! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
 
 mod receiving;
-mod turns;
+mod sending;
 mod waiting;
 
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use cluster::Shape;
 use cluster::ledger::bytes_of;
 use serde_json::{Value, json};
 
-use self::turns::TrialResult;
+use self::sending::TrialResult;
 use crate::failure::failed;
 use crate::harness::keys;
 use crate::harness::testbed::{Gateways, RECEIVER, Testbed, TestbedLayout};
@@ -186,12 +186,12 @@ fn measure(
         Ok(HttpResult { route, what, found, yardstick, beside, bar, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {
-        compare(what, HttpGoal::Share(share), "bench images", &|| Ok([turns::by_stream(testbed, load)?, turn()?]))
+        compare(what, HttpGoal::Share(share), "bench images", &|| Ok([sending::by_stream(testbed, load)?, turn()?]))
     };
     match route {
         HttpCase::Waiting => unreachable!("it is compared with nothing"),
         HttpCase::Send => {
-            let turns = || Ok([turns::by_client(testbed, load)?, turns::by_http(testbed, load)?]);
+            let turns = || Ok([sending::by_client(testbed, load)?, sending::by_http(testbed, load)?]);
             compare("sending".into(), HttpGoal::Share(GOAL), "our client", &turns)
         }
         HttpCase::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(testbed, load)),
@@ -199,14 +199,14 @@ fn measure(
             receiving::delivery_and_event_ms(testbed, load)
         }),
         HttpCase::Python => {
-            let what = format!("Python, {} threads", turns::PYTHON_THREADS);
-            beside_images(what, 0.6, &|| turns::by_python(testbed, load))
+            let what = format!("Python, {} threads", sending::PYTHON_THREADS);
+            beside_images(what, 0.6, &|| sending::by_python(testbed, load))
         }
         HttpCase::Cameras => {
             let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
             let tokens = keys::grant_cameras(&testbed.options, arguments.cameras.map_or(usual, usize::from), RECEIVER)?;
             beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| {
-                turns::by_cameras(testbed, load, &tokens)
+                sending::by_cameras(testbed, load, &tokens)
             })
         }
     }

@@ -1,9 +1,9 @@
 //! `bench images`: how fast images are accepted and delivered, what each of them costs, and whether all arrived as they should.
 
+pub mod builds;
 mod counts;
 mod pool;
 mod routes;
-pub mod turns;
 
 use std::fs;
 use std::path::{Path, PathBuf};

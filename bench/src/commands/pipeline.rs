@@ -2,7 +2,7 @@
 //!
 //! A worker begins with a full pool. Its time lasts until its last result has reached a receiver, and that of a command until it ends.
 
-mod turns;
+mod trials;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use clap::Args;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
-use self::turns::PipelineTrials;
+use self::trials::PipelineTrials;
 use crate::harness::testbed::{Gateways, TestbedLayout};
 use crate::harness::{delay, programs};
 use crate::measure::rounds;
@@ -51,8 +51,8 @@ pub struct PipelineArguments {
 
 /// Measures and prints.
 pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
-    if arguments.size < turns::RESULT_BYTES {
-        return Err(format!("--size is at least {}", turns::RESULT_BYTES));
+    if arguments.size < trials::RESULT_BYTES {
+        return Err(format!("--size is at least {}", trials::RESULT_BYTES));
     }
     let helio = programs::helio(arguments.helio.as_deref())?;
     let testbed =

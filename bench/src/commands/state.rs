@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use clap::Args;
 use logic::group::state::{ApplyOutcome, State};
-use logic::seam::limits::DESCRIPTIONS_UNSTORED_BYTES;
+use logic::io::limits::DESCRIPTIONS_UNSTORED_BYTES;
 use proto::description::Description;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,

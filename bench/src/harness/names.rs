@@ -8,9 +8,9 @@ use std::time::Duration;
 use std::{io, thread};
 
 use client::{Client, ClientError, Options, Retention, RouteRule, Rules};
-use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
+use proto::refusal::Refusal;
 
 use crate::failure::failed;
 use crate::report::output::note;

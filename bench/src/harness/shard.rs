@@ -1,7 +1,7 @@
 //! One core of a node that runs inside this process, without a cluster.
 
-use logic::seam::io::{Effect, FilesystemSpace, Now};
-use logic::seam::start::{ShardConfig, ShardOnDisk, StartMode};
+use logic::io::events::{Effect, FilesystemSpace, Now};
+use logic::io::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
 use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use client::{Image, MemorySource, Sender};
 
-use super::line::GatewayConnection;
+use super::gateway_connection::GatewayConnection;
 use super::stream::StreamPlan;
 use crate::failure::failed;
 use crate::harness::testbed::RECEIVER;

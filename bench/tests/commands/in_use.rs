@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use client::{Client, Image, Query, Retention, RouteRule, Routing, Sender};
 use cluster::{Cluster, NodeProcess, Problem, Setup};
+use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::ids::InboxSeq;
-use proto::members::ClusterChange;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tempfile::TempDir;
 

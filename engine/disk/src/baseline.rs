@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use glommio::spawn_local;
 use logic::group::log::layout::SEGMENT_BYTES_DEFAULT;
 use logic::group::log::rounds::ROUNDS_SLOTS;
-use logic::seam::io::{LogFile, LogWrite, SegmentId};
+use logic::io::events::{LogFile, LogWrite, SegmentId};
 use proto::ids::NodeId;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 

@@ -19,8 +19,8 @@ use glommio::io::DmaBuffer;
 use logic::image::store::layout::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, DMA_BUFFER_BYTES};
 
-use crate::budget::{FairSemaphore, Permit};
 use crate::loans::{BorrowedBuffer, LentBuffer};
+use crate::semaphore::{FairSemaphore, Permit};
 
 /// Whole blocks that a chunk with this payload takes, in memory and on disk.
 #[must_use]

@@ -7,7 +7,7 @@
 //! ```
 //! All little-endian. A closed file with a list has version 3. Any other has version 2, and zeros from 40 on.
 
-use logic::seam::io::FileId;
+use logic::io::events::FileId;
 use proto::ids::{CoreId, NodeId};
 use proto::limits::SECTOR_BYTES;
 

@@ -27,25 +27,25 @@ use logic::image::store::layout::{
     DATA_OFFSET, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET, drive_of, first_file,
 };
 use logic::image::store::slot::{Slot, damaged_slots, entries_in, signature_at, slots_in, table_of};
-use logic::seam::io::{DiskError, DriveId, Extent, FileId, FilesystemSpace};
-use logic::seam::start::ChunkFileIndex;
+use logic::io::events::{DiskError, DriveId, Extent, FileId, FilesystemSpace};
+use logic::io::start::ChunkFileIndex;
 use proto::ids::CoreId;
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES, SECTOR_BYTES};
 
 use crate::allocation;
-use crate::budget::{Acquire, FairSemaphore};
 use crate::buffers::{BufferPool, ChunkBuffer};
 use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
 use crate::error::{DiskOutcome, from_glommio, is_device_fault, is_forbidden, outcome};
+use crate::file_reads;
 use crate::inventory;
 use crate::machine;
 use crate::new_file::{self, FileSpec};
 use crate::open_files::OpenFiles;
-use crate::reading;
 use crate::repair::{FileRepair, lengthen};
+use crate::semaphore::{Acquire, FairSemaphore};
 use crate::write_depth::WriteDepth;
 
 /// Maximum reads, or writes, under way: well below the 128 entries of io_uring, and enough for any disk of today.
@@ -357,7 +357,7 @@ impl ChunkFiles {
                     let path = self.path(extent.file);
                     tracing::error!(path = %path.display(), %error, "cannot read a chunk; using other copies, and trying again");
                 }
-                Err(if is_forbidden(&error) { DiskError::Forbidden } else { reading::classify_error(&error) })
+                Err(if is_forbidden(&error) { DiskError::Forbidden } else { file_reads::classify_error(&error) })
             }
         }
     }
@@ -534,7 +534,7 @@ pub(crate) fn clean_core_dir(core_dir: &Path) -> Result<(), ChunkOpenError> {
 
 /// Makes durable what an earlier process wrote.
 pub(crate) fn sync(path: &Path) -> Result<(), ChunkOpenError> {
-    reading::open(path).map_err(system_error(path, "open it"))?.sync_data().map_err(system_error(path, "sync it"))
+    file_reads::open(path).map_err(system_error(path, "open it"))?.sync_data().map_err(system_error(path, "sync it"))
 }
 
 /// Reads a file that was cut off as if it had its full length, and a damaged header as if it were the right one. Up to `skips`
@@ -546,7 +546,7 @@ pub(crate) fn load_file(
     mut skips: u32,
 ) -> Result<FoundChunkFile, ChunkOpenError> {
     let path = dir.chunk_path(core, file);
-    let opened = reading::open(&path).map_err(system_error(&path, "open it"))?;
+    let opened = file_reads::open(&path).map_err(system_error(&path, "open it"))?;
     let length = opened.metadata().map_err(system_error(&path, "find its length"))?.len();
     let mut sector = Box::new([0; SECTOR_BYTES]);
     read_ahead(&opened, false);

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use logic::image::store::layout::{FILE_BYTES, drive_of};
-use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId};
+use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId};
 use proto::ids::CoreId;
 
 use crate::allocation;

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use crate::finding::MachineIssue;
+use crate::machine_issue::MachineIssue;
 
 /// Descriptors of a node without chunk files and connections (measured: 12, and 6 a core). Each of those takes one more.
 const BASE: u64 = 16;

@@ -28,12 +28,12 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{DriveId, FileId, SegmentId, SnapshotFile};
+use logic::io::events::{DriveId, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
 use crate::error::{is_device_fault, is_no_space};
-use crate::reading;
+use crate::file_reads;
 
 pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const INVENTORY: &str = "inventory";
@@ -267,7 +267,7 @@ impl DataDir {
     /// An error if another process uses the directory now. Changes nothing; the answer may be outdated at once.
     #[must_use]
     pub fn in_use(path: &Path) -> Option<DirError> {
-        let mut file = reading::open(&path.join(LOCK)).ok()?;
+        let mut file = file_reads::open(&path.join(LOCK)).ok()?;
         match file.try_lock_shared() {
             Err(TryLockError::WouldBlock) => {
                 Some(DirError::InUse { path: path.to_owned(), pid: lock_owner(&mut file) })
@@ -564,7 +564,7 @@ impl DirMarker {
 
     fn read(dir: &Path) -> Result<Option<DirMarker>, DirError> {
         let path = dir.join(MARKER);
-        let file = match reading::open(&path) {
+        let file = match file_reads::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(system_error(&path, "open it")(error)),
@@ -639,7 +639,7 @@ fn has_first_format(dir: &Path) -> bool {
     // Both have a magic, then their version, and end with a CRC-32.
     let version = |path: &Path, bytes_max: u64| {
         let mut bytes = Vec::new();
-        reading::open(path).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
+        file_reads::open(path).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
         let (content, crc) = bytes.split_last_chunk()?;
         let version = u16::from_le_bytes(*content.get(8..)?.first_chunk()?);
         (crc32fast::hash(content) == u32::from_le_bytes(*crc)).then_some(version)

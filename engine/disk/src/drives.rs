@@ -20,7 +20,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use logic::seam::io::DriveId;
+use logic::io::events::DriveId;
 use proto::ids::{CoreId, NodeId};
 use proto::limits::DRIVES_MAX;
 
@@ -28,7 +28,7 @@ use crate::dir::{self, DataDir, DataDirView, DirError, ListedDrive, system_error
 use crate::error::is_device_fault;
 use crate::generations::{self, GENERATION, Outdated};
 use crate::inventory::{self, Inventory};
-use crate::{machine, reading, set_aside};
+use crate::{file_reads, machine, set_aside};
 
 const MARKER: &str = "HELIOGRAPH-DRIVE";
 const MARKER_NEW: &str = "HELIOGRAPH-DRIVE.new";
@@ -216,7 +216,7 @@ pub fn has_images(path: &Path) -> bool {
 #[must_use]
 pub fn device_fault(data: &Path, path: &Path) -> Option<io::Error> {
     DataDirView::open(data).ok()?.listed().iter().find(|drive| drive.path == path)?;
-    let tried = reading::open(&path.join(MARKER))
+    let tried = file_reads::open(&path.join(MARKER))
         .and_then(|_| machine::free_bytes(path))
         .and_then(|_| machine::try_direct(path));
     tried.err().filter(is_device_fault)
@@ -435,7 +435,7 @@ impl DriveMarker {
     fn read(drive: &Path) -> Result<Option<DriveMarker>, DirError> {
         let path = drive.join(MARKER);
         let mut bytes = Vec::new();
-        match reading::open(&path).and_then(|file| file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes)) {
+        match file_reads::open(&path).and_then(|file| file.take(MARKER_BYTES_MAX).read_to_end(&mut bytes)) {
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
             Err(error) => Err(system_error(&path, "read it")(error)),
             Ok(_) => Ok(DriveMarker::decode(&String::from_utf8_lossy(&bytes))),

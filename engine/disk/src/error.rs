@@ -3,7 +3,7 @@
 use std::io;
 
 use glommio::GlommioError;
-use logic::seam::io::DiskError;
+use logic::io::events::DiskError;
 
 use crate::descriptors::REMEDY;
 

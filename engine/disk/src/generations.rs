@@ -12,10 +12,10 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use logic::seam::io::DriveId;
+use logic::io::events::DriveId;
 
 use crate::dir::{DataDirView, INVENTORY, make_part, sync_dir};
-use crate::{reading, stamp};
+use crate::{file_reads, stamp};
 
 /// The name of the file on a drive.
 pub(crate) const GENERATION: &str = "GENERATION";
@@ -74,7 +74,7 @@ fn encode(lowest: u64, highest: u64) -> String {
 
 fn read(path: &Path) -> io::Result<(u64, u64)> {
     let mut text = String::new();
-    reading::open(path)?.take(100).read_to_string(&mut text)?;
+    file_reads::open(path)?.take(100).read_to_string(&mut text)?;
     let mut numbers = text.split(' ').map(|number| number.parse().ok());
     let found = numbers.next().flatten().zip(numbers.next().flatten());
     found.filter(|&(lowest, highest)| encode(lowest, highest) == text).ok_or(io::ErrorKind::InvalidData.into())

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use logic::seam::io::{DriveId, FileId};
+use logic::io::events::{DriveId, FileId};
 use proto::ids::CoreId;
 
 use crate::dir::{DataDirView, INVENTORY, core_dir_in, sync_dir};

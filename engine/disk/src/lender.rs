@@ -83,7 +83,7 @@ mod tests {
     use std::thread;
 
     use logic::image::store::layout::SLOT_BYTES;
-    use logic::seam::io::{Extent, FileId};
+    use logic::io::events::{Extent, FileId};
     use proto::ids::{CoreId, NodeId};
     use proto::limits::CHUNK_HEADER_BYTES;
 

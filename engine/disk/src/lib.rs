@@ -14,10 +14,7 @@
 
 pub mod allocation;
 pub mod baseline;
-pub mod bookmark;
-mod budget;
 pub mod buffers;
-pub mod capacity;
 pub mod chunk_file_header;
 pub mod chunk_files;
 pub mod chunk_scan;
@@ -26,7 +23,7 @@ pub mod dir;
 mod direct_io;
 pub mod drives;
 pub mod error;
-mod finding;
+pub mod file_reads;
 pub mod generations;
 mod inventory;
 pub mod last_start;
@@ -38,25 +35,27 @@ pub mod log_files;
 mod log_mmap;
 pub mod log_tail;
 pub mod machine;
+mod machine_issue;
 pub mod memory;
 mod new_file;
 #[cfg(test)]
 mod no_descriptor_test;
 mod open_files;
 mod page_folder;
-pub mod reading;
-pub mod remains;
 pub mod repair;
+pub mod resources;
+pub mod scrub_bookmark;
+mod semaphore;
 mod set_aside;
 pub mod small_files;
 pub mod snapshot_files;
 mod stamp;
 #[cfg(test)]
 mod test_dir;
+pub mod wipe;
 mod write_depth;
 mod zeroing_pace;
 
-pub use budget::{FairSemaphore, Permit};
 pub use buffers::{BufferPool, ChunkBuffer, blocks_for};
 pub use chunk_files::ChunkFiles;
 pub use dir::{DataDir, DataDirView, DirError};
@@ -67,5 +66,6 @@ pub use log_device::{FlushMethod, LogDevice};
 pub use log_files::LogFiles;
 pub use page_folder::PageFolder;
 pub use repair::FileRepair;
+pub use semaphore::{FairSemaphore, Permit};
 pub use small_files::SmallFiles;
 pub use snapshot_files::{SnapshotFiles, SnapshotMaps};

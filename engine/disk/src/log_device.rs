@@ -20,16 +20,16 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use logic::seam::io::{DiskError, LogFile, LogWrite, SegmentId};
+use logic::io::events::{DiskError, LogFile, LogWrite, SegmentId};
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDirView, sync_dir};
 use crate::error::{DiskOutcome, outcome};
+use crate::file_reads;
 use crate::log_direct::DirectWriter;
 use crate::log_files::{LogFiles, ROUNDS_BYTES, SegmentMap};
 use crate::log_mmap::MmapWriter;
 use crate::new_file::{self, FileSpec};
-use crate::reading;
 use crate::zeroing_pace::ZeroingPace;
 
 /// Segments kept mapped for reading.
@@ -242,7 +242,7 @@ impl LogDevice {
             Ok(bytes) => Ok(bytes),
             Err(error) => {
                 tracing::error!(segment = segment.0, offset, length, %error, "cannot read the log");
-                Err(reading::classify_error(&error))
+                Err(file_reads::classify_error(&error))
             }
         }
     }

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use glommio::io::{DmaBuffer, DmaFile};
-use logic::seam::io::{LogFile, LogWrite, SegmentId};
+use logic::io::events::{LogFile, LogWrite, SegmentId};
 use proto::limits::BLOCK_BYTES;
 
 use crate::dir::DataDirView;

@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logic::group::log::{HeaderError, Rounds, SegmentReader, used_bytes};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use memmap2::{Advice, Mmap, MmapOptions};
 use proto::limits::SECTOR_BYTES;
 
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
-use crate::reading;
+use crate::file_reads;
 use crate::repair::{FileRepair, lengthen};
 
 /// Bytes of the file of round identifiers.
@@ -52,13 +52,13 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
     let Some(last) = dir.segments()?.into_iter().max() else { return Ok(None) };
     let path = dir.segment_path(last);
     // Usually the header alone shows that the segment can be used.
-    let (mut header, file) = (Vec::new(), reading::open(&path)?);
+    let (mut header, file) = (Vec::new(), file_reads::open(&path)?);
     let length = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
     if SegmentReader::new(&header).is_ok_and(|reader| length >= u64::from(reader.header().segment_bytes)) {
         return Ok(None);
     }
-    let bytes = reading::read(&path)?;
+    let bytes = file_reads::read(&path)?;
     let is_unused = used_bytes(&bytes) <= SECTOR_BYTES;
     let is_unusable = match SegmentReader::new(&bytes) {
         Ok(reader) => bytes.len() < reader.header().segment_bytes as usize,
@@ -70,7 +70,7 @@ fn unusable_spare(dir: &DataDirView) -> io::Result<Option<SegmentId>> {
 
 /// The length of the segment and the one in its header, if the segment is shorter than that.
 fn cut_off(path: &Path) -> io::Result<Option<(u64, u32)>> {
-    let (mut header, file) = (Vec::new(), reading::open(path)?);
+    let (mut header, file) = (Vec::new(), file_reads::open(path)?);
     let found = file.metadata()?.len();
     io::Read::read_to_end(&mut io::Read::take(file, SECTOR_BYTES as u64), &mut header)?;
     let stated = SegmentReader::new(&header).ok().map(|reader| reader.header().segment_bytes);
@@ -120,7 +120,7 @@ fn apply_repair(repair: &FileRepair) -> io::Result<()> {
         FileRepair::RoundsLength { path, found: 0 } => fs::remove_file(path),
         FileRepair::RoundsLength { path, .. } => {
             let new = path.with_extension("new");
-            fs::write(&new, pad_rounds(reading::read(path)?))?;
+            fs::write(&new, pad_rounds(file_reads::read(path)?))?;
             File::open(&new)?.sync_all()?;
             publish(&new, path)
         }
@@ -149,7 +149,7 @@ pub struct SegmentMap {
 impl SegmentMap {
     /// Maps a file without reading it.
     pub fn open(path: &Path) -> io::Result<SegmentMap> {
-        SegmentMap::map(&reading::open(path)?)
+        SegmentMap::map(&file_reads::open(path)?)
     }
 
     #[allow(unsafe_code)]
@@ -272,7 +272,7 @@ impl LogFiles {
         let found = dir.segments().map_err(open_error(&log_dir, "list it"))?;
         for segment in found.into_iter().filter(|segment| Some(*segment) != left_out) {
             let path = dir.segment_path(segment);
-            let file = reading::open(&path).map_err(open_error(&path, "open it"))?;
+            let file = file_reads::open(&path).map_err(open_error(&path, "open it"))?;
             if sync {
                 file.sync_data().map_err(open_error(&path, "sync it"))?;
             }
@@ -286,7 +286,7 @@ impl LogFiles {
 
 fn read_rounds(dir: &DataDirView, sync: bool) -> Result<Vec<u8>, LogOpenError> {
     let path = dir.rounds_path();
-    let mut file = match reading::open(&path) {
+    let mut file = match file_reads::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened.map_err(open_error(&path, "open it"))?,
     };

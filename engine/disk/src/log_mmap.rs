@@ -23,7 +23,7 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::thread;
 
 use glommio::channels::oneshot::{SharedReceiver, SharedSender, shared};
-use logic::seam::io::{LogFile, LogWrite, SegmentId};
+use logic::io::events::{LogFile, LogWrite, SegmentId};
 use memmap2::{Advice, MmapOptions, MmapRaw};
 
 use crate::dir::DataDirView;

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::reading;
+use crate::file_reads;
 
 /// Offset, length and address are multiples of this, which is enough for O_DIRECT on every disk.
 const ALIGN_BYTES: usize = 4096;
@@ -32,7 +32,7 @@ impl SegmentTail {
             match OpenOptions::new().read(true).custom_flags(libc::O_DIRECT | libc::O_NONBLOCK).open(path) {
                 Ok(file) => (file, true),
                 // The filesystem does not support O_DIRECT.
-                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => (reading::open(path)?, false),
+                Err(error) if error.raw_os_error() == Some(libc::EINVAL) => (file_reads::open(path)?, false),
                 Err(error) => return Err(error),
             };
         let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
@@ -61,7 +61,7 @@ impl SegmentTail {
                 Ok(read) => at += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if self.is_direct && error.raw_os_error() == Some(libc::EINVAL) => {
-                    self.file = reading::open(&self.path)?;
+                    self.file = file_reads::open(&self.path)?;
                     self.is_direct = false;
                 }
                 Err(error) => return Err(error),

@@ -14,7 +14,7 @@ use executor::{ExecutorError, MEMLOCK_BYTES_MIN};
 use crate::descriptors;
 use crate::dir::DataDirView;
 use crate::error::is_no_space;
-pub use crate::finding::{MachineIssue, Severity};
+pub use crate::machine_issue::{MachineIssue, Severity};
 
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
 pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;

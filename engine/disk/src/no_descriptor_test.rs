@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use logic::image::store::layout::FILE_BYTES;
-use logic::seam::io::{DiskError, FileId, SegmentId, SnapshotFile};
+use logic::io::events::{DiskError, FileId, SegmentId, SnapshotFile};
 use proto::ids::{CoreId, LogIndex, NodeId};
 
 use crate::buffers::BufferPool;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use glommio::io::DmaFile;
-use logic::seam::io::FileId;
+use logic::io::events::FileId;
 
 /// An LRU cache of the descriptors of a core's chunk files. What its methods return is to be closed.
 #[derive(Default)]

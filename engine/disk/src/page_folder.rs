@@ -5,11 +5,11 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use logic::seam::io::{DiskError, PageFile, SnapshotFile};
-use logic::seam::start::PageSource;
+use logic::io::events::{DiskError, PageFile, SnapshotFile};
+use logic::io::start::PageSource;
 use proto::ids::LogIndex;
 
-use crate::reading;
+use crate::file_reads;
 
 const COPIES: [&str; 2] = ["a", "b"];
 
@@ -52,7 +52,7 @@ impl PageSource for PageFolder {
     fn read(&self, file: SnapshotFile, offset: u64, length: u32) -> Result<Vec<u8>, DiskError> {
         match read_part(&self.path_of(file), offset, length) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            read => read.map_err(|error| reading::classify_error(&error)),
+            read => read.map_err(|error| file_reads::classify_error(&error)),
         }
     }
 }
@@ -74,7 +74,7 @@ fn parse(name: &str) -> Option<SnapshotFile> {
 
 /// At most `length` bytes; fewer at the end of the file.
 pub(crate) fn read_part(path: &Path, offset: u64, length: u32) -> io::Result<Vec<u8>> {
-    let file = reading::open(path)?;
+    let file = file_reads::open(path)?;
     let rest = file.metadata()?.len().saturating_sub(offset).min(u64::from(length));
     let mut bytes = vec![0; usize::try_from(rest).expect("at most `length`")];
     file.read_exact_at(&mut bytes, offset)?;

@@ -19,8 +19,8 @@ use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDir, DataDirView, publish, replace_file, sync_dir};
 use crate::error::is_device_fault;
+use crate::file_reads;
 use crate::new_file::blocking;
-use crate::reading;
 
 /// Where the copies lie: in different blocks of any disk of today.
 const COPY_OFFSETS: [u64; 2] = [0, 4096];
@@ -39,7 +39,7 @@ struct VoteBlock([u8; BLOCK_BYTES]);
 /// device fails to read, is returned as 0xff: zeros would say that nothing was ever written there. If the device fails at both, that
 /// says nothing about the vote, and is returned like any other error. Blocking.
 pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
-    let file = match reading::open(&dir.vote_path()) {
+    let file = match file_reads::open(&dir.vote_path()) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
@@ -80,7 +80,7 @@ pub fn read_identity(dir: &DataDirView) -> io::Result<Option<Vec<u8>>> {
     // The content was synced before the file got its name. The name may not be durable yet.
     sync_dir(dir.path())?;
     match fs::metadata(&path) {
-        Ok(metadata) if metadata.len() <= IDENTITY_BYTES_MAX => reading::read(&path).map(Some),
+        Ok(metadata) if metadata.len() <= IDENTITY_BYTES_MAX => file_reads::read(&path).map(Some),
         Ok(metadata) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!("{}: {} bytes are no identity", path.display(), metadata.len()),

@@ -11,7 +11,7 @@ use std::io::{self, Read};
 use std::rc::Rc;
 
 use glommio::io::DmaFile;
-use logic::seam::io::{DiskError, SnapshotFile};
+use logic::io::events::{DiskError, SnapshotFile};
 use proto::ids::LogIndex;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
@@ -19,11 +19,11 @@ use crate::allocation::{allocate, allocated_bytes};
 use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::direct_io;
 use crate::error::{DiskOutcome, from_glommio, is_device_fault, is_no_space, outcome};
+use crate::file_reads;
 use crate::log_files::SegmentMap;
 use crate::machine::free_bytes;
 use crate::new_file::blocking;
 use crate::page_folder::{PageFolder, read_part};
-use crate::reading;
 
 /// Least length of the ballast. It is also long enough for two snapshots like the newest one.
 const BALLAST_BYTES_MIN: u64 = 16 << 20;
@@ -86,7 +86,7 @@ impl SnapshotMaps {
 /// Reads the newest snapshot part by part. Ends silently at an error, which `SnapshotMaps` reports. Blocking.
 #[must_use]
 pub fn newest_in_parts(dir: &DataDirView) -> Option<impl Iterator<Item = Vec<u8>>> {
-    let mut file = reading::open(&dir.snapshot_path(dir.snapshots().ok()?.pop()?)).ok()?;
+    let mut file = file_reads::open(&dir.snapshot_path(dir.snapshots().ok()?.pop()?)).ok()?;
     Some(std::iter::from_fn(move || {
         let mut part = vec![0; PART_BYTES];
         let read = file.read(&mut part).ok().filter(|read| *read > 0)?;

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::dir::{DataDirView, INVENTORY, LOCK, make_part, publish};
-use crate::{reading, small_files};
+use crate::{file_reads, small_files};
 
 const TEXT_BYTES_MAX: u64 = 128;
 /// From creating a stamp to renaming it, which is its last change.
@@ -33,7 +33,7 @@ pub(crate) enum Provenance {
 
 /// Call it before the node writes to its log.
 pub(crate) fn provenance(dir: &DataDirView) -> Provenance {
-    match reading::open(&path(dir)) {
+    match file_reads::open(&path(dir)) {
         Ok(stamp) => provenance_of_stamp(dir, &stamp).unwrap_or(Provenance::Doubtful),
         Err(error) if error.kind() == io::ErrorKind::NotFound && !is_log_touched(dir) => Provenance::Original,
         Err(_) => Provenance::Doubtful,

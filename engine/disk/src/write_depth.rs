@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
-use crate::budget::{FairSemaphore, Permit};
+use crate::semaphore::{FairSemaphore, Permit};
 
 /// Enough for a hard disk to sort its queue, and half of the silence after which a node counts as down.
 const WRITE_TIME_MAX: Duration = Duration::from_millis(300);

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 
 /// Without a flush for so long, there is nobody to disturb. The log may even wait for the segment.
 const QUIET: Duration = Duration::from_secs(1);

@@ -4,32 +4,32 @@
 //! empty directory -> Bootstrapping -> identity durable -> Running
 //!                 -> Rejoining -> vote durable -> identity durable -> Running, healing
 //! ```
-//! A member (`running`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each `snapshot`.
+//! A member (`member`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each `snapshot`.
 //!
 //! | file | decides |
 //! |---|---|
-//! | `running`, `recovery` | how a member joins the parts below; how it starts |
+//! | `member`, `recovery` | how a member joins the parts below; how it starts |
 //! | `membership` | how a cluster forms, and who belongs to it |
 //! | `consensus`, `log` | elections and replication; the log on disk |
 //! | `state`, `snapshot` | what the records mean; the files that replace old entries |
 //! | `leader`, `queries` | the leader's duties; answers from the state |
-//! | `histories` | whom this node may follow, and when a majority contradicts it |
+//! | `divergence_guard` | whom this node may follow, and when a majority contradicts it |
 //! | `claims` | which image bytes the cores of this node keep |
-//! | `scribe` | when an event of the audit trail gets its line in the log of the process |
-//! | `forecast`, `mending` | what a start would do to the files, for `helio log verify` and `repair` |
+//! | `audit_logger` | when an event of the audit trail gets its line in the log of the process |
+//! | `forecast`, `offline_repair` | what a start would do to the files, for `helio log verify` and `repair` |
 
+mod audit_logger;
 mod claims;
 pub mod consensus;
+mod divergence_guard;
 pub mod forecast;
-mod histories;
 pub(crate) mod leader;
 pub mod log;
+mod member;
 pub mod membership;
-pub mod mending;
+pub mod offline_repair;
 mod queries;
 mod recovery;
-mod running;
-mod scribe;
 pub mod snapshot;
 pub mod state;
 
@@ -38,40 +38,40 @@ use std::sync::Arc;
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, PeerMessage};
 use proto::reasons::Reason;
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::versions::{Version, VersionRange};
 
-use self::histories::{MessageSource, TEXT_OF_DIVERGED};
-use self::membership::catching_up::CatchUp;
-use self::membership::gate::text_of_outdated;
-use self::membership::heard::LastHeard;
+use self::divergence_guard::{MessageSource, TEXT_OF_DIVERGED};
+use self::member::GroupMember;
+use self::membership::catch_up::CatchUp;
+use self::membership::last_heard::LastHeard;
 use self::membership::paths::PathMonitor;
 use self::membership::rejoin::{JoinRequester, TEXT_OF_REMOVED, text_of_replaced};
+use self::membership::version_gate::text_of_outdated;
 use self::queries::status::CoreReports;
 use self::recovery::TEXT_OF_REMEDY;
-use self::running::GroupMember;
 use crate::group::consensus::{RaftManager, RoutedRequest, group_address};
 use crate::group::leader::answers::refuse_all;
-use crate::group::leader::joining::JoinContext;
+use crate::group::leader::join_requests::JoinContext;
 use crate::group::log::vote::Vote;
 use crate::group::membership::bootstrap::Bootstrapper;
 use crate::group::membership::identity::{IdentityError, IdentityState, MemberIdentity, Membership, NodeIdentity};
 use crate::group::snapshot::LoadedSnapshot;
 use crate::group::state::State;
-use crate::seam::bookmark::ScrubProgress;
-use crate::seam::context::Context;
-use crate::seam::io::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
-use crate::seam::limits::{BOOTSTRAP_RETRY_US, EXPIRY_CONTINUE_US, EXPIRY_INTERVAL_US, SHUTDOWN_TRANSFER_TIMEOUT_US};
-use crate::seam::load::ShardUsage;
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::RequestOutcome;
-use crate::seam::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
-use crate::seam::view::View;
+use crate::io::bookmark::ScrubProgress;
+use crate::io::context::Context;
+use crate::io::events::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
+use crate::io::limits::{BOOTSTRAP_RETRY_US, EXPIRY_CONTINUE_US, EXPIRY_INTERVAL_US, SHUTDOWN_TRANSFER_TIMEOUT_US};
+use crate::io::mutant::Mutant;
+use crate::io::requests::RequestOutcome;
+use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError, StartMode};
+use crate::io::usage::ShardUsage;
+use crate::io::view::View;
 
 /// For a node whose data directory does not belong to the existing cluster.
 const TEXT_OF_FOREIGN_DIRECTORY: &str = "the cluster exists, but this node's data directory does not belong to it: it was emptied or \
@@ -608,7 +608,7 @@ impl Group {
             segments: Vec::new(),
             rounds: &[],
             snapshots: Vec::new(),
-            pages: &crate::seam::start::NO_PAGES,
+            pages: &crate::io::start::NO_PAGES,
         };
         match GroupMember::recover(&self.config, &self.identity, membership, &start, None, cx.out) {
             Ok(mut running) => {

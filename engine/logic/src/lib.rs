@@ -1,9 +1,9 @@
 //! Every decision of Heliograph. No clock, file, socket, thread or async.
 //!
-//! `image` and `group` never name each other; they talk through the messages of `seam`, which `shard` routes.
+//! `image` and `group` never name each other; they talk through the messages of `io`, which `shard` routes.
 //! The comment at the top of each folder says what its files decide.
 
 pub mod group;
 pub mod image;
-pub mod seam;
+pub mod io;
 pub mod shard;

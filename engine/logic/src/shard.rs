@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use proto::class::RequestKind;
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
-use proto::counts::NodeCounters;
+use proto::counters::NodeCounters;
 use proto::discards::{DiscardReason, Discards};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
+use proto::refusal::Refusal;
+use proto::request_class::RequestKind;
 use proto::ring::Member;
 
 use crate::group::Group;
@@ -23,21 +23,21 @@ use crate::image::ingest::{IngestStage, StoreProgress};
 use crate::image::relays::RelayStage;
 use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::image::store::drives::Drives;
-use crate::seam::bookmark::Bookmark;
-use crate::seam::context::{Context, Tickets};
-use crate::seam::io::{
+use crate::io::bookmark::Bookmark;
+use crate::io::context::{Context, Tickets};
+use crate::io::events::{
     Body, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
 };
-use crate::seam::lag::LagMeter;
-use crate::seam::lanes::{Lanes, Suspicion};
-use crate::seam::limits::REPORT_INTERVAL_US;
-use crate::seam::load::ShardUsage;
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
-use crate::seam::start::{
+use crate::io::lag::LagMeter;
+use crate::io::lanes::{Lanes, Suspicion};
+use crate::io::limits::REPORT_INTERVAL_US;
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, LeaderRequests, RequestOutcome};
+use crate::io::start::{
     ChunkFileIndex, DriveInfo, GroupOnDisk, InitialMember, ShardConfig, ShardOnDisk, ShardStartError,
 };
-use crate::seam::traffic::CoreTraffic;
+use crate::io::traffic::CoreTraffic;
+use crate::io::usage::ShardUsage;
 
 /// One core's logic.
 pub struct Shard {

@@ -18,16 +18,16 @@ use logic::group::snapshot::layout::put_piece;
 use logic::group::snapshot::{LoadedSnapshot, SnapshotHeader, load};
 use logic::group::state::{ApplyOutcome, State};
 use logic::image::store::slot::Slot;
-use logic::seam::io::{Extent, FileId, LogFile, SegmentId};
-use logic::seam::start::NO_PAGES;
+use logic::io::events::{Extent, FileId, LogFile, SegmentId};
+use logic::io::start::NO_PAGES;
 use proto::codec::{Encoder, decode_record, encode_piece, encode_record};
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, Sequence, SessionId, Term,
 };
 use proto::record::{Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::versions::Version;
 use raft::Storage;

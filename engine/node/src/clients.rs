@@ -5,16 +5,16 @@
 //! the core: ClientOpened --> reader: frames -> Input::Client, bodies into chunk buffers      outbox <- Effect::ClientSend
 //!           ClientClosed when either direction has ended
 //! ```
-//! A receiver that opens its inbox at another node than its home is passed on (`passing`).
+//! A receiver that opens its inbox at another node than its home is passed on (`proxy`).
 //!
 //! Bounds: connections of the node (listener), bytes received and not yet freed (credit of each connection and memory of
 //! the core), frames and bytes queued for a client (outbox). A client that breaks the protocol gets `Failure` and is
 //! closed; the node lives on.
 
-pub(crate) mod asking;
-pub(crate) mod guests;
-mod passing;
-mod uploads;
+pub(crate) mod handover;
+mod proxy;
+pub(crate) mod requests;
+mod upload_buffers;
 
 use std::future;
 use std::rc::Rc;
@@ -25,22 +25,22 @@ use link::{
     ReceivedFrame, SendQueue, SendQueueLimits, sleep,
 };
 
-use client::shell::InProcessNode;
-use logic::seam::io::{Caller, ConnId, Input};
+use client::connecting::in_process::InProcessNode;
+use logic::io::events::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::codec::{DecodeError, decode_body_prefix, decode_client_request};
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::frame::{FrameKind, FrameLimits};
 use proto::limits::UPLOAD_CREDIT_BYTES;
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
-use self::guests::Handover;
-use self::passing::Proxy;
-use self::uploads::{ClientBuffer, UploadBuffers};
+use self::handover::Handover;
+use self::proxy::Proxy;
+use self::upload_buffers::{ClientBuffer, UploadBuffers};
+use crate::core::balancer::Assignment;
 use crate::core::buffers::{FilledBuffer, SenderCredit};
-use crate::core::dealer::Assignment;
-use crate::core::voucher::ForwardedIdentity;
+use crate::core::forwarded_identity::ForwardedIdentity;
 use crate::core::{Core, MeshItem, NewClient};
 use crate::keys::{caller, key_id, until_distrusted};
 use crate::limits::{CLIENT_THROTTLE, REFUSALS_REPORT_INTERVAL, SLOW_CLIENT_BYTES};

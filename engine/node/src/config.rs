@@ -16,7 +16,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
-use client::text_file;
+use client::files::text_file;
 use disk::drives::DriveOptions;
 use serde::{Deserialize, Serialize};
 use units::SECONDS;

@@ -3,26 +3,26 @@
 //! Tasks share it as `Rc<Core>`. No part of it is borrowed across an `.await`. What a task learns goes to the shard as
 //! an input.
 
+pub(crate) mod balancer;
+pub(crate) mod buffer_pools;
 pub(crate) mod buffers;
 pub(crate) mod clock;
-pub(crate) mod dealer;
+pub(crate) mod core_messages;
 pub(crate) mod discards;
 pub(crate) mod drives;
-pub(crate) mod ending;
-pub(crate) mod hanging;
+pub(crate) mod file_creations;
+pub(crate) mod forwarded_identity;
 pub(crate) mod inputs;
-pub(crate) mod new_files;
-pub(crate) mod parcels;
-pub(crate) mod pools;
+pub(crate) mod overflow;
 pub(crate) mod queue;
 pub(crate) mod read_faults;
-pub(crate) mod reads;
+pub(crate) mod read_watchdog;
 pub(crate) mod relays;
 pub(crate) mod replies;
 pub(crate) mod shares;
+pub(crate) mod shutdown;
 pub(crate) mod slow_chunks;
-pub(crate) mod voucher;
-pub(crate) mod waiting;
+pub(crate) mod write_watchdog;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -35,33 +35,33 @@ use std::sync::Arc;
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
 use link::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
 
-use logic::seam::io::{CoreNote, DriveId, SnapshotFile, Ticket};
-use logic::seam::view::View;
+use logic::io::events::{CoreNote, DriveId, SnapshotFile, Ticket};
+use logic::io::view::View;
 use proto::client::ClientRequest;
 use proto::grants::KeyId;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::PeerMessage;
 
+use self::balancer::{Assignment, CoreBalancer};
+use self::buffer_pools::BufferPools;
 use self::buffers::Buffers;
 use self::clock::CoreClock;
-use self::dealer::{Assignment, CoreBalancer};
+use self::core_messages::{CoreMessage, CoreMessageQueues};
 use self::discards::DiscardCounter;
 use self::drives::CoreDrive;
-use self::ending::NodeShutdown;
-use self::hanging::WriteWatchdog;
+use self::file_creations::FileCreations;
+use self::forwarded_identity::ForwardedIdentity;
 use self::inputs::InputQueue;
-use self::new_files::FileCreations;
-use self::parcels::{CoreMessage, CoreMessageQueues};
-use self::pools::BufferPools;
+use self::overflow::OverflowQueues;
 use self::queue::TaskQueue;
 use self::read_faults::ReadFaults;
 use self::relays::RelayRegistry;
 use self::replies::ClientReplies;
 use self::shares::ClientShares;
+use self::shutdown::NodeShutdown;
 use self::slow_chunks::SlowChunks;
-use self::voucher::ForwardedIdentity;
-use self::waiting::OverflowQueues;
+use self::write_watchdog::WriteWatchdog;
 use crate::error::NodeError;
 
 /// A client's connection on the way to its core.

@@ -10,10 +10,10 @@ use client::{Credentials, KeyError, read_key_file};
 use link::{AcceptedConnection, TlsConfigs, TlsKeys, with_timeout};
 use ring::digest::{SHA256, digest};
 
-use logic::seam::io::Caller;
+use logic::io::events::Caller;
 use proto::grants::KeyId;
 use proto::ids::NodeId;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, has_name, node_name};
+use proto::tls::{ADMINISTRATOR, ANY_NODE, has_name, node_name};
 
 use crate::error::NodeError;
 use crate::limits::{KEY_EXPIRY_WARNING, KEY_POLL_INTERVAL, KEY_WARNING_INTERVAL};

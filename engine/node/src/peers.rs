@@ -13,19 +13,19 @@ use disk::ChunkBuffer;
 use futures_lite::future::or;
 use link::{AcceptedConnection, ConnectionEnd, IncomingMessage, IncomingPeer, ReadError, WelcomeError};
 
-use logic::seam::io::Input;
+use logic::io::events::Input;
 use proto::codec::{decode_client_request, decode_peer_hello};
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::reasons::Reason;
-use proto::tunnel::{has_name, node_name};
+use proto::refusal::Refusal;
+use proto::tls::{has_name, node_name};
 use proto::versions::{Version, mismatch};
 
 use crate::clients;
-use crate::core::pools;
+use crate::core::buffer_pools;
 use crate::core::{Core, MeshItem};
 use crate::keys::{key_id, until_distrusted};
 use crate::limits::REFUSAL_WARNINGS_MAX;
@@ -145,7 +145,7 @@ async fn on_message(core: &Core, received: IncomingMessage<ChunkBuffer>, only_bo
     }
     let body = match (&message, body) {
         (PeerMessage::Store { .. } | PeerMessage::Fetched { .. }, Some(body)) => {
-            let (filled, credit) = pools::filled(body);
+            let (filled, credit) = buffer_pools::filled(body);
             Some(core.buffers.add(filled, credit))
         }
         // The frame's kind tells whether there is a body, and it matches the message.

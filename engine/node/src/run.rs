@@ -2,13 +2,13 @@
 
 mod effects;
 mod generations;
-mod loading;
+mod loading_responder;
 mod machine_watch;
 mod mesh;
-mod missing;
 mod peer_limit;
 mod shard_loop;
 mod start;
+mod startup_warnings;
 mod store;
 
 use std::fmt;
@@ -25,27 +25,27 @@ use disk::{DataDir, drives, last_start};
 use executor::{JoinHandle, PinnedCpu};
 use link::{BoundPort, ListenError, TlsKeys};
 
-use logic::seam::start::{InitialMember, ShardConfig, StartMode};
+use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;
 
 use self::generations::GenerationThreads;
 use self::start::{CoreListeners, CoreStart, run_core};
-use crate::clients::guests::Handover;
+use crate::clients::handover::Handover;
 use crate::config::{FlushChoice, NodeConfig, NodeSizes, resolve};
 use crate::core::clock::CoreClock;
-use crate::core::ending::NodeShutdown;
-use crate::core::hanging::WriteWatchdog;
-use crate::core::new_files::FileCreations;
+use crate::core::file_creations::FileCreations;
 use crate::core::read_faults::ReadFaults;
 use crate::core::shares::ConnectionCounts;
+use crate::core::shutdown::NodeShutdown;
+use crate::core::write_watchdog::WriteWatchdog;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::limits::{
     BIND_PAUSE, BIND_TIMEOUT, PEER_CONNECTIONS_MAX, SHUTDOWN_TIMEOUT, STOP_SECONDS_MAX, WATCH_INTERVAL,
 };
-use crate::setup::{auto_join, beginning, growth, join, obstacles, rejoin};
+use crate::setup::{auto_join, first_start, growth, join, preflight, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
@@ -149,7 +149,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     if let Err(error) = descriptors::raise() {
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }
-    let is_new = beginning::is_new(&config.data);
+    let is_new = first_start::is_new(&config.data);
     // From here on it says that the node, and not an operator, has chosen how it begins.
     config.auto_join &= is_new && !config.rejoin;
     if config.auto_join {
@@ -160,7 +160,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     }
     let begins = is_new && !config.rejoin;
     if is_new {
-        beginning::check(&config)?;
+        first_start::check(&config)?;
     }
     drives::check(&config.data, config.node_id(), config.drive_options()).map_err(NodeError::from_drive)?;
     check_machine(&config, cores, is_new)?;
@@ -177,13 +177,13 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         false => growth::open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
-    if !logic::seam::profile::IS_RELEASE_BUILD {
+    if !logic::io::profile::IS_RELEASE_BUILD {
         tracing::warn!("this build is unoptimised, and several times slower: for real use, build with --release");
     }
     log_sizes(sizes);
     if begins {
-        beginning::warn_if_alone(&config);
-        beginning::warn_if_owned_by_root(&config.data);
+        first_start::warn_if_alone(&config);
+        first_start::warn_if_owned_by_root(&config.data);
     } else if config.new {
         tracing::warn!("--new has no effect, this node is not new: leave it out, so that a missing volume is noticed");
     }
@@ -263,7 +263,7 @@ fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), No
     // A new node needs its first segments of the log; one that was there before must start even if the disk is full, since
     // only then can it free anything.
     let bytes = if is_new { 2 * u64::from(config.segment_bytes) } else { 0 };
-    for finding in obstacles::check_machine(config, cores, bytes) {
+    for finding in preflight::check_machine(config, cores, bytes) {
         match finding.severity {
             Severity::Refusal => return Err(NodeError::Machine { text: finding.text }),
             Severity::Warning => tracing::warn!("{finding}"),
@@ -343,7 +343,7 @@ fn start_cores(
             key_file: config.key_file().map(Path::to_owned),
             connections: client_counts.clone(),
             client_percent: config.client_percent,
-            volatile_storage_error: obstacles::check_volatile_storage(config).map(|finding| finding.text),
+            volatile_storage_error: preflight::check_volatile_storage(config).map(|finding| finding.text),
             ready: ready_sender.clone(),
             go,
         };

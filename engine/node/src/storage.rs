@@ -12,16 +12,16 @@ use std::rc::Rc;
 
 use disk::SmallFiles;
 use disk::error::{is_device_fault, is_forbidden, is_no_descriptor, is_no_space};
-use disk::remains::DirtyBlocks;
+use disk::wipe::DirtyBlocks;
 use link::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
-use logic::seam::io::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
+use logic::io::events::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
 use crate::core::buffers::{BufferPurpose, BufferUse};
-use crate::core::new_files::FileCreation;
+use crate::core::file_creations::FileCreation;
 use crate::core::{Core, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL_US};
 
@@ -262,7 +262,7 @@ pub(crate) async fn write_bookmarks(core: Rc<Core>) {
         let bytes = core.ticked.until(|| core.bookmark.take()).await;
         let dir = core.dir.clone();
         let id = core.me.core;
-        if let Err(error) = executor::blocking(move || disk::bookmark::write(&dir, id, &bytes)).await
+        if let Err(error) = executor::blocking(move || disk::scrub_bookmark::write(&dir, id, &bytes)).await
             && !std::mem::replace(&mut has_warned, true)
         {
             tracing::warn!(core = id.0, %error, "cannot note the scrub's progress; a restart may repeat or delay it");

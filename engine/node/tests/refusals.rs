@@ -14,11 +14,11 @@ use harness::{Cluster, image, own_host, shape};
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle, run};
 use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, decode_peer_welcome, encode_client_request, encode_peer_hello, encode_peer_message};
-use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{BootstrapMessage, Lane, LeaderRequest, PeerHello, PeerMessage, PeerWelcome};
+use proto::refusal::Refusal;
 use proto::versions::{Version, VersionRange};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,15 +4,15 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq};
 use proto::name::NameError;
 use proto::reasons::Reason;
+use proto::refusal::Refusal;
 use seal::OpenError;
 
-use crate::credentials::{KeyError, KeySource};
-use crate::session::{AddressError, SessionFailure};
-use crate::troubles::AddressErrors;
+use crate::connecting::actions::{AddressError, SessionFailure};
+use crate::connecting::address_errors::AddressErrors;
+use crate::connecting::credentials::{KeyError, KeySource};
 
 /// Why a call of the client failed. `Display` is one line for people, with the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -369,10 +369,10 @@ const TEXT_CHARACTERS_MAX: usize = 300;
 
 #[cfg(test)]
 mod tests {
-    use proto::error::Refusal;
+    use proto::refusal::Refusal;
 
     use super::{ClientError, SendError};
-    use crate::session::{AddressError, SessionFailure};
+    use crate::connecting::actions::{AddressError, SessionFailure};
 
     fn check(error: impl std::fmt::Display, expected: &str) {
         assert_eq!(error.to_string(), expected);

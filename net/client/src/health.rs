@@ -3,20 +3,20 @@
 //! All of it follows from what the nodes say about themselves, without a clock or a socket. A copy or a vote that is in doubt does not
 //! count. Every key may read the result, so it names no inbox.
 
-mod findings;
-mod margin;
-mod refused;
-mod trouble;
+mod fault_tolerance;
+mod issue;
+mod observations;
+mod refusal_counts;
 mod verdict;
-mod words;
+mod wording;
 
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 
-pub use self::findings::Observations;
-pub use self::margin::{FaultTolerance, StopBlocker};
-pub use self::refused::RefusalCount;
-pub use self::trouble::{HealthIssue, HealthState, SlowCause};
+pub use self::fault_tolerance::{FaultTolerance, StopBlocker};
+pub use self::issue::{HealthIssue, HealthState, SlowCause};
+pub use self::observations::Observations;
+pub use self::refusal_counts::RefusalCount;
 pub use self::verdict::AUTHORITY_DAYS;
 
 /// The verdict on a cluster.

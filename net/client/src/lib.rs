@@ -30,7 +30,7 @@
 //!
 //! Two layers. The *sessions* decide: which node, what to send when, what to repeat, what to believe. They have no clock,
 //! socket or thread, get time and events as arguments and return actions, so that a simulator can drive them:
-//! [`sender::SenderSession`], [`inbox::InboxSession`], [`request::RequestSession`] over the common types of [`session`].
+//! [`sending::events::SenderSession`], [`receiving::session::InboxSession`], [`administering::session::RequestSession`] over the common types of [`session`].
 //! The *shells* ([`shell`]) carry the actions out. Their calls block, and need no runtime. With the feature `tokio`, `AsyncSender`,
 //! `AsyncInbox`, `AsyncWorker` and `AsyncClient` have the same calls for tasks.
 //!
@@ -40,90 +40,72 @@
 
 #![warn(missing_docs)]
 
-mod backoff;
-pub mod credentials;
-pub mod drafts;
+pub mod administering;
+pub mod connecting;
 pub mod error;
-pub mod file_name;
-pub mod folder;
+pub mod files;
 pub mod health;
-pub mod inbox;
 pub mod limits;
-mod line;
-#[doc(hidden)]
-pub mod losses;
+pub mod receiving;
 pub mod relay;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod relay_test;
-mod replies;
-pub mod request;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod scripted;
-pub mod sender;
-pub mod session;
+pub mod sending;
 mod set_aside;
-pub mod shell;
-pub mod sidecar;
-pub mod text_file;
-pub mod troubles;
 #[doc(hidden)]
-pub mod utc;
-#[doc(hidden)]
-pub mod window;
-#[doc(hidden)]
-pub mod worker;
-pub mod writers;
+pub mod working;
 
-pub use credentials::{Credentials, KeyError, KeySource, read_key_file, refuse_if_public, warn_if_public};
+#[cfg(feature = "tokio")]
+pub use administering::client::{AsyncClient, SharedConnection};
+pub use administering::client::{Client, Settled, status_of};
+#[doc(hidden)]
+pub use administering::cluster_choice::choose_cluster;
+pub use administering::erasure::{Erasure, ErasureScope, describe_query};
+pub use administering::history::inbox_address_id;
+pub use administering::keys::{KnownKey, SignInKey};
+pub use administering::label_conflicts::Overturned;
+pub use administering::links::find_link;
+pub use administering::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
+pub use administering::postponed_limits::{LimitsPreview, PostponedLimits};
+pub use administering::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
+pub use administering::replay::{Forward, Replay};
+pub use administering::take_back::TakeBackClient;
+pub use connecting::actions::Routing;
+pub use connecting::address_errors::AddressErrors;
+pub use connecting::credentials::{Credentials, KeyError, KeySource, read_key_file, refuse_if_public, warn_if_public};
+pub use connecting::options::{Options, SealOptions};
 pub use error::{ClientError, SendError};
 pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
-pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
+pub use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
-pub use session::Routing;
-#[doc(hidden)]
-pub use shell::administration::choice::choose_cluster;
-pub use shell::administration::erasure::{Erasure, ErasureScope, describe_query};
-pub use shell::administration::history::inbox_address_id;
-pub use shell::administration::keys::{KnownKey, SignInKey};
-pub use shell::administration::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
-pub use shell::administration::overturned::Overturned;
-pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
-pub use shell::administration::replay::{Forward, Replay};
-pub use shell::administration::taking_back::TakeBackClient;
-pub use shell::claim::InboxClaim;
-pub use shell::client::{Client, Settled, status_of};
-pub use shell::directory_inbox::DirectoryInbox;
-pub use shell::inbox::{Delivery, ImageSink, Inbox};
-pub use shell::links::find_link;
-pub use shell::naming::Naming;
-pub use shell::options::{Options, SealOptions};
-pub use shell::pool_directory::PoolDirectory;
-pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
-pub use shell::raw_batch::RawBatch;
-pub use shell::receiver_of;
-pub use shell::receiving::export::Export;
-pub use shell::receiving::layout::{Layout, LayoutError};
-pub use shell::sender::{
+#[cfg(feature = "tokio")]
+pub use receiving::claim::AsyncInboxClaim;
+pub use receiving::claim::InboxClaim;
+pub use receiving::directory_inbox::DirectoryInbox;
+pub use receiving::export::Export;
+#[cfg(feature = "tokio")]
+pub use receiving::inbox::AsyncInbox;
+pub use receiving::inbox::{Delivery, ImageSink, Inbox};
+pub use receiving::layout::{Layout, LayoutError};
+pub use receiving::naming::Naming;
+pub use receiving::record::receiver::receiver_of;
+pub use receiving::store::StoredFile;
+pub use sending::image::Image;
+#[cfg(feature = "tokio")]
+pub use sending::sender::AsyncSender;
+pub use sending::sender::{
     OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,
 };
-pub use shell::sending::image::Image;
-pub use shell::source::{FileSource, ImageSource, MemorySource};
-pub use shell::store::StoredFile;
-pub use shell::worker::{Batching, Ending, Fault, Job, JobGuard, Outcome, Output, Worker};
+pub use sending::source::{FileSource, ImageSource, MemorySource};
+pub use working::job::LeaseGrant;
+pub use working::pool_directory::PoolDirectory;
+pub use working::raw_batch::RawBatch;
 #[cfg(feature = "tokio")]
-pub use shell::{
-    claim::AsyncInboxClaim,
-    client::{AsyncClient, SharedConnection},
-    inbox::AsyncInbox,
-    sender::AsyncSender,
-    worker::AsyncWorker,
-};
-pub use troubles::AddressErrors;
-pub use worker::job::LeaseGrant;
+pub use working::worker::AsyncWorker;
+pub use working::worker::{Batching, Ending, Fault, Job, JobGuard, Outcome, Output, Worker};

@@ -21,20 +21,20 @@ use std::collections::VecDeque;
 
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, RelayStatus};
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::links::{RelayTask, session_sender};
 use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
+use proto::refusal::Refusal;
 
+use crate::connecting::actions::{AddressError, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions};
+use crate::connecting::connector::{ConnectorEvent, NodeConnector};
+use crate::connecting::replies::replies_of;
 use crate::error::describe_refusal;
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
-use crate::line::{ConnectorEvent, NodeConnector};
-use crate::replies::replies_of;
-use crate::session::{AddressError, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions};
+use crate::sending::window::SendWindow;
 use crate::set_aside::{RefusedImages, SettingAside};
-use crate::window::SendWindow;
 
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]

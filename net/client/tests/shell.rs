@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
 use client::{
     Client, ClientError, DirectoryInbox, Image, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan,
     Routing, SendError, Sender,
 };
 use proto::client::CoreSelector;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq, NodeId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::refusal::Refusal;
 
 use fake::{CLUSTER, Fake};
 

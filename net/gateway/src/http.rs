@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::shared::door::Gateway;
+use crate::shared::gateway::Gateway;
 
 /// Its routes.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

@@ -34,11 +34,11 @@ use tokio::sync::{mpsc, oneshot};
 use tower_http::set_header::SetResponseHeaderLayer;
 use utoipa_axum::router::OpenApiRouter;
 
-pub use crate::console::signing_in::ConsoleToken;
+pub use crate::console::sign_in::ConsoleToken;
 pub use crate::console::thumbnails::ThumbnailDecoder;
 pub use crate::s3::{S3Secret, S3SecretError};
 pub use crate::server::PlainHttp;
-use crate::server::basic;
+use crate::server::basic_auth;
 use crate::server::can_stop;
 use crate::server::guard::{self, OriginGuard};
 pub use crate::server::https::{CertificateError, Certificates};
@@ -46,17 +46,17 @@ use crate::server::identity;
 use crate::server::probes::{self, Readiness};
 pub use crate::server::traffic::take_traffic;
 use crate::server::{HttpServer, Routers};
+use crate::shared::body_files::BodyFiles;
 use crate::shared::callers::Callers;
 use crate::shared::domains::Domains;
-use crate::shared::door::Gateway;
-pub use crate::shared::door::{MetricsSource, ReportSource};
+use crate::shared::gateway::Gateway;
+pub use crate::shared::gateway::{MetricsSource, ReportSource};
 use crate::shared::limits::{HANDOVERS_MAX, IDLE_TIMEOUT, RESERVE_REFILL_INTERVAL};
 use crate::shared::offload::offload;
 use crate::shared::problem::{Problem, ProblemReason};
 pub use crate::shared::relay::RELAY_MAGIC as RELAY_MARK;
-use crate::shared::room::BodyFiles;
 pub use crate::shared::sizes::GatewaySizes;
-use crate::shared::waiting::WaitBudget;
+use crate::shared::wait_budget::WaitBudget;
 use crate::shared::{budgets, openapi};
 use crate::tus::Tus;
 
@@ -338,7 +338,7 @@ fn http_router(
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
-        .layer(middleware::from_fn_with_state(gateway.options.key.is_some(), basic::admit))
+        .layer(middleware::from_fn_with_state(gateway.options.key.is_some(), basic_auth::admit))
         .layer(middleware::from_fn_with_state(readiness, identity::check))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))

@@ -6,17 +6,20 @@
 //! ```
 
 mod buckets;
-mod call;
-mod choice;
+mod checksums;
 mod chunks;
 mod copy;
 mod delete;
+mod delete_choice;
+mod encoded_words;
 mod fault;
 mod folders;
 mod get;
-mod history;
 mod hosts;
+mod key_activity;
+mod key_index;
 mod list;
+mod list_uploads;
 mod multipart;
 mod non_buckets;
 mod object;
@@ -26,14 +29,11 @@ mod policy;
 mod post;
 mod put;
 mod rclone;
+mod request;
 mod secret;
 mod secret_file;
-mod shelf;
 mod signature;
-mod sums;
-mod unfinished;
 mod uploads;
-mod words;
 mod xml;
 
 use std::sync::Arc;
@@ -45,15 +45,15 @@ use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
 
-use self::call::{S3Request, S3State};
 use self::fault::Fault;
 pub use self::fault::problem_to_xml;
 use self::operation::Operation;
+use self::request::{S3Request, S3State};
 pub use self::secret::{S3Secret, S3SecretError};
 use self::secret_file::SecretFile;
 use self::uploads::MultipartUploads;
 use crate::shared::domains::Domains;
-use crate::shared::door::Gateway;
+use crate::shared::gateway::Gateway;
 use crate::shared::relay;
 
 /// How often abandoned uploads and unused shelves are looked for.
@@ -72,9 +72,9 @@ pub fn routes(
         secret: secret.map(SecretFile::new),
         domains,
         folders: Default::default(),
-        activities: history::KeyActivities::default(),
+        activities: key_activity::KeyActivities::default(),
         non_buckets: non_buckets::NonBuckets::default(),
-        key_indexes: shelf::KeyIndexes::default(),
+        key_indexes: key_index::KeyIndexes::default(),
         uploads,
     });
     let router = Router::new().fallback(serve).with_state(s3.clone());
@@ -144,7 +144,7 @@ async fn dispatch(call: S3Request, body: Body) -> Result<Response, Fault> {
         Operation::HeadBucket => buckets::head(call).await,
         Operation::HeadObject => get::head(call).await,
         Operation::ListBuckets => buckets::list(call).await,
-        Operation::ListMultipartUploads => unfinished::list(call).await,
+        Operation::ListMultipartUploads => list_uploads::list(call).await,
         Operation::ListObjects => list::list(call).await,
         Operation::ListParts => multipart::list_parts(&call, &id).await,
         Operation::PutObject => put::put(call, body).await,

@@ -5,13 +5,13 @@
 //! ```
 //! Every wait for the client is a read or a write on the socket, and `connection` bounds those. No route needs a timeout of its own for a client.
 
-pub mod basic;
+pub mod basic_auth;
 pub mod can_stop;
-mod crowd;
+mod connection;
+mod connection_limiter;
 pub mod guard;
 pub mod https;
 pub mod identity;
-mod line;
 pub mod probes;
 mod request;
 pub mod traffic;
@@ -23,20 +23,20 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use proto::tunnel::TlsConnection;
+use proto::tls::TlsConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 
-use self::crowd::ConnectionLimiter;
-use self::line::{HttpConnection, TimedSocket};
+use self::connection::{HttpConnection, TimedSocket};
+use self::connection_limiter::ConnectionLimiter;
 use self::request::ConnectionInfo;
 pub use self::request::Routers;
 use crate::shared::budgets::LARGE_BUFFERS;
 use crate::shared::limits::{ACCEPT_RETRY_DELAY, BUFFER_BYTES, LARGE_BUFFER_BYTES, LINGER, LINGER_MALFORMED};
-use crate::shared::waiting::WaitBudget;
+use crate::shared::wait_budget::WaitBudget;
 
 /// Who may speak HTTP without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

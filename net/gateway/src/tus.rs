@@ -11,7 +11,7 @@
 mod checksum;
 mod table;
 mod upload;
-mod wish;
+mod upload_spec;
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -33,16 +33,16 @@ use self::checksum::{ALGORITHMS, PatchChecksum};
 use self::table::TusUploads;
 use self::table::UploadLocation;
 use self::upload::{TusUpload, UploadGuard, too_long};
-use self::wish::{CreationQuery, UploadSpec, number, single};
+use self::upload_spec::{CreationQuery, UploadSpec, number, single};
 use crate::shared::body::plain::check_plain;
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::ExplicitDetails;
-use crate::shared::door::Gateway;
+use crate::shared::gateway::Gateway;
 use crate::shared::limits::RESUMABLE_IDLE;
 use crate::shared::offload::offload;
 use crate::shared::openapi::{Binary, DescriptionParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::way::{Envelope, Submission, parse_receivers};
+use crate::shared::submission::{Envelope, Submission, parse_receivers};
 use crate::shared::{relay, spool};
 
 const VERSION: &str = "1.0.0";

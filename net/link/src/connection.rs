@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use proto::frame::FrameLimits;
-use proto::tunnel::TlsConnection;
+use proto::tls::TlsConnection;
 
+use crate::connection_limit::ConnectionPermit;
 use crate::limits::{LINGER_BYTES_MAX, LINGER_TIMEOUT};
-use crate::local::{with_timeout, yield_to_io};
-use crate::outbox::{SendQueue, WriteEnd, WriteError};
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, ReadError};
-use crate::slots::ConnectionPermit;
+use crate::send_queue::{SendQueue, WriteEnd, WriteError};
 use crate::stream::SharedStream;
+use crate::tasks::{with_timeout, yield_to_io};
 
 /// A TCP connection that belongs to this core's executor. It closes when both it and its reader are dropped.
 pub struct Connection {

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use proto::limits::CHUNK_BYTES_MAX;
 
 use crate::limits::GRANT_BYTES_MIN;
-use crate::local::Notify;
+use crate::tasks::Notify;
 
 /// The receiver's count of the credit of one connection.
 #[derive(Clone)]

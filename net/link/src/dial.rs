@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use glommio::io::PollableFd;
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
-use proto::error::Refusal;
 use proto::frame::FrameLimits;
 use proto::ids::ClusterId;
 use proto::peer::{PeerHello, PeerWelcome};
+use proto::refusal::Refusal;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::connection::Connection;
+use crate::handshake;
+use crate::handshake::ExpectedPeer;
 use crate::limits::{CONNECT_TIMEOUT, SMALL_SEGMENT_BYTES, WELCOME_TIMEOUT};
-use crate::local::with_timeout;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
-use crate::secure;
-use crate::secure::ExpectedPeer;
+use crate::tasks::with_timeout;
 
 /// Why there is no link.
 #[derive(Debug, thiserror::Error)]
@@ -211,7 +211,7 @@ async fn connect_to(
         }
         Err(error) => return Err(error),
     }
-    let mut socket = secure::HandshakeSocket::new(socket);
+    let mut socket = handshake::HandshakeSocket::new(socket);
     if let Some(expected) = expected {
         let silent = || io::Error::new(io::ErrorKind::TimedOut, SilentHandshake);
         with_timeout(timeout, socket.connect_tls(expected.clone())).await.ok_or_else(silent)??;

@@ -9,17 +9,17 @@ use futures_lite::future;
 use proto::codec::{
     DecodeError, Encoder, decode_peer_hello, decode_peer_message, encode_credit_update, encode_peer_welcome,
 };
-use proto::error::Refusal;
 use proto::frame::FrameLimits;
 use proto::ids::{CoreAddress, Incarnation};
 use proto::peer::{CreditUpdate, Lane, PeerHello, PeerMessage, PeerWelcome};
+use proto::refusal::Refusal;
 
 use crate::connection::{Connection, ConnectionEnd};
 use crate::credit::CreditMeter;
 use crate::limits::SendQueueLimits;
-use crate::listen::AcceptedConnection;
-use crate::outbox::SendQueue;
+use crate::listener::AcceptedConnection;
 use crate::reader::{BufferSource, FrameReader, ReadError, ReadStats, ReceivedBody};
+use crate::send_queue::SendQueue;
 
 /// Why there is no link.
 #[derive(Debug, thiserror::Error)]

@@ -16,27 +16,27 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use proto::codec::{Encoder, decode_credit_update, encode_peer_message};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::{NODES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage};
+use proto::refusal::Refusal;
 
 use crate::connection::{Connection, ConnectionEnd};
 use crate::dial::{DialError, DialedConnection, PacketSize, connect_with, open};
+use crate::handshake::{ExpectedPeer, TlsKeys};
 use crate::limits::{
     ALIVE_TIME, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_CHECK_INTERVAL, STALL_TIMEOUT,
     SendQueueLimits,
 };
-use crate::local::{Notify, TaskSet};
-use crate::outbox::{OutBody, SendQueue, SendQueueError};
-use crate::packets;
+use crate::mtu_probe;
+use crate::peer_addresses::PeerAddresses;
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
-use crate::secure::{ExpectedPeer, TlsKeys};
+use crate::send_queue::{OutBody, SendQueue, SendQueueError};
 use crate::stream::SharedStream;
+use crate::tasks::{Notify, TaskSet};
 use crate::tcp_state::{TcpBacklog, TcpState};
 use crate::timers::sleep;
-use crate::whereabouts::PeerAddresses;
 
 /// How this core identifies itself when it dials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -327,7 +327,7 @@ impl Peers {
         let expected = self.inner.keys.as_ref().map(|keys| ExpectedPeer::node(keys, node));
         let inner = Rc::downgrade(&self.inner);
         self.tasks.spawn("packets", async move {
-            let large_ones_pass = packets::large_ones_pass(&address, &hello, expected.as_ref()).await;
+            let large_ones_pass = mtu_probe::large_ones_pass(&address, &hello, expected.as_ref()).await;
             tracing::debug!(%node, ?large_ones_pass, "tested packets");
             if let Some(inner) = inner.upgrade() {
                 (inner.on_event)(PeerEvent::MtuProbed { node, large_ones_pass });

@@ -5,11 +5,11 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::breaths::YieldBudget;
+use crate::connection_limit::{ConnectionLimit, ConnectionPermit};
 use crate::limits::ENCRYPTED_BYTES_MAX;
-use crate::local::with_timeout;
-use crate::slots::{ConnectionLimit, ConnectionPermit};
 use crate::stream::SharedStream;
+use crate::tasks::with_timeout;
+use crate::yield_budget::YieldBudget;
 
 /// A second handle of a connection. Whoever reads or writes with it must be the only one to do so.
 pub struct RawStream {

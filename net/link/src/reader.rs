@@ -20,11 +20,11 @@ use proto::checksum::ChunkChecksums;
 use proto::frame::{BodyMismatch, BodyPrefix, FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 
-use crate::arrival::TimedReader;
 use crate::credit::{CreditGuard, CreditMeter};
 use crate::limits::{BODY_COPIED_BYTES_MAX, PIECE_BYTES, READ_AHEAD_BYTES, READ_AHEAD_CHUNK_BYTES};
 pub use crate::read_error::ReadError;
 use crate::stream::SharedStream;
+use crate::timed_reader::TimedReader;
 
 /// Provides the buffers into which bodies are received.
 pub trait BufferSource {

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_lite::{AsyncRead, AsyncWrite};
 use glommio::net::TcpStream;
-use proto::tunnel::TlsConnection;
+use proto::tls::TlsConnection;
 use socket2::{Socket, TcpKeepalive};
 
 use crate::limits::{

@@ -1,4 +1,4 @@
-// File names that are safe at the receiver. The rules are those of `helio inbox`, in net/client/src/file_name.rs.
+// File names that are safe at the receiver. The rules are those of `helio inbox`, in net/client/src/files/file_name.rs.
 
 const NAME_BYTES_MAX = 200;
 /** An extension up to this length survives when a name is shortened. */

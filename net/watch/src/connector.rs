@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
 use client::{ClientError, Options, Sender};
 use proto::ids::ClusterId;
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, ClientError, Options, RouteStatus};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, LogIndex};
 use proto::inboxes::InboxStatus;
+use proto::refusal::Refusal;
 use proto::timelines::{TimelinePosition, Timelines};
 
 use crate::error::Error;

@@ -3,10 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use client::file_name::printable_path;
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
+use client::files::file_name::printable_path;
 use client::{ClientError, SendError};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::journal::JournalError;
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::sidecar;
-use client::writers;
+use client::files::sidecar;
+use client::files::writers;
 use proto::ids::ClusterId;
 use proto::timelines::Timelines;
 
@@ -20,12 +20,12 @@ use crate::filesystem::FilesystemKind;
 use crate::held::{HeldFile, HeldFiles};
 use crate::inboxes::DeliveryProof;
 use crate::journal::{FileEntries, FileEntry};
-use crate::lone_sidecars::OrphanSidecars;
 use crate::mount::{MountId, is_absence};
-use crate::opened::SourceFile;
+use crate::orphan_sidecars::OrphanSidecars;
 use crate::settings::Settings;
 use crate::siblings::Siblings;
 use crate::sidecar::LoadedSidecar;
+use crate::source_file::SourceFile;
 use crate::stamp::{FileStamp, RelativePath};
 
 /// The kernel's time stamps lag behind the clock by up to one tick.

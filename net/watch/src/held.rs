@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, getrlimit};
 
 use crate::backlog::Backlog;
-use crate::opened::SourceFile;
 use crate::sidecar::LoadedSidecar;
+use crate::source_file::SourceFile;
 use crate::stamp::{FileStamp, RelativePath, changed_apart};
 
 /// Files that are held, and sidecars with them. They also get at most a quarter of the process's descriptors.

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use client::Track;
-use client::file_name::printable_path;
+use client::files::file_name::printable_path;
 use proto::checksum::crc32;
 use proto::ids::{ClusterId, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::timelines::TimelinePosition;

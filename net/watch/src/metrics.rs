@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use client::file_name::printable_path;
+use client::files::file_name::printable_path;
 
 use crate::error::Error;
 use crate::event::Event;
 use crate::files::SharedFiles;
-use crate::folder::ScannerStatus;
 use crate::metrics_file::MetricsFile;
+use crate::scanner::ScannerStatus;
 
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 

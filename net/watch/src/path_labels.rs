@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use client::Details;
 use proto::limits::PATH_BYTES_MAX;
-use proto::spelling::{case_folded, normalized};
+use proto::text_matching::{case_folded, normalized};
 use regex_automata::meta::Regex;
 
 use crate::error::{Error, LabelError};

@@ -4,9 +4,9 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use client::file_name::printable;
+use client::files::file_name::printable;
 use globset::GlobBuilder;
-use proto::spelling::case_folded;
+use proto::text_matching::case_folded;
 use regex_automata::meta::Regex;
 
 use crate::error::Error;

@@ -10,16 +10,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
-use client::folder::OpenFolder;
-use client::writers;
+use client::files::folder::OpenFolder;
+use client::files::writers;
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use crate::claims::FileClaim;
 use crate::filesystem::FilesystemKind;
-use crate::opened::SourceFile;
-use crate::places::{MoveTarget, is_same_folder, make_folder};
+use crate::folders::{MoveTarget, is_same_folder, make_folder};
+use crate::source_file::SourceFile;
 use crate::stamp::{FileStamp, FileVersion};
 
 const ASIDE: &str = ".heliograph-leaving-";

@@ -8,8 +8,8 @@ use notify::event::{ModifyKind, RenameMode};
 use notify::{Event, EventKind};
 
 use crate::filesystem::FilesystemKind;
-use crate::opened::SourceFile;
 use crate::removal;
+use crate::source_file::SourceFile;
 
 /// So many open files may wait in the queue of events. Further ones are opened when their event is taken.
 const QUEUED_MAX: usize = 64;

@@ -5,14 +5,14 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use client::file_name::printable_path;
-use client::sidecar::{self, PICKED_BYTES_MAX, Sidecar, SidecarFields};
+use client::files::file_name::printable_path;
+use client::files::sidecar::{self, PICKED_BYTES_MAX, Sidecar, SidecarFields};
 use client::{Description, Details};
 use proto::checksum::crc64;
 use proto::ids::Fingerprint;
 
 use crate::error::LabelError;
-use crate::opened::SourceFile;
+use crate::source_file::SourceFile;
 use crate::stamp::FileVersion;
 
 /// A sidecar as it was at one moment.

@@ -16,19 +16,19 @@ use proto::checksum::crc64;
 
 use crate::claims::{FileClaim, FileClaims};
 use crate::connector::{Connector, PinnedCluster};
-use crate::courier::FolderUploader;
 use crate::error::Error;
 use crate::event::{Event, Events};
 use crate::files::SharedFiles;
-use crate::folder::FolderScanner;
+use crate::folders::{MoveTarget, WatchedFolder, is_same_folder, make_folder};
 use crate::journal::{JournalError, JournalRecord, WatchJournal};
-use crate::lone_sidecars::{self, OrphanSidecars};
 use crate::metrics::WatcherMetrics;
+use crate::orphan_sidecars::{self, OrphanSidecars};
 use crate::patterns::Patterns;
-use crate::places::{MoveTarget, WatchedFolder, is_same_folder, make_folder};
 use crate::removal::Removal;
-use crate::scan::PathFilter;
+use crate::scanner::FolderScanner;
 use crate::settings::{AfterSending, JournalPlace, Settings};
+use crate::uploader::FolderUploader;
+use crate::walk::PathFilter;
 
 /// Two watchers that start at the same moment may both miss the claim on their folder.
 const CLAIM_TRIES: usize = 5;
@@ -132,7 +132,7 @@ fn watch(
 
 fn save_orphan_sidecars(shared: &SharedFiles<'_>, journal: &Path) {
     let Some(bytes) = shared.lock().orphan_sidecars.take_unsaved() else { return };
-    if let Err(error) = lone_sidecars::save(journal, &bytes) {
+    if let Err(error) = orphan_sidecars::save(journal, &bytes) {
         shared.events.note_on(journal, &format!("sidecars without a picture cannot be remembered: {error}"));
     }
 }

@@ -15,7 +15,7 @@ use crate::limits::{
 };
 use crate::links::OUTBOXES;
 use crate::name::check_prefix;
-use crate::postponing::POSTPONED_PAGE;
+use crate::postponed_limits::POSTPONED_PAGE;
 
 impl ClientRequest {
     /// Whether the message keeps the rules.
@@ -195,7 +195,7 @@ impl ClientReply {
                 placed.image.check()
             }
             ClientReply::DedupRecord { request: _, dedup_record } => {
-                dedup_record.iter().try_for_each(crate::slips::DedupRecord::check)
+                dedup_record.iter().try_for_each(crate::dedup::DedupRecord::check)
             }
             ClientReply::Findings { request: _, findings } => findings.check(),
             ClientReply::Activity { page, .. } => page.check(),

@@ -6,12 +6,12 @@ use super::{
 };
 use crate::archives::ARCHIVE_ADDRESS_BYTES_MAX;
 use crate::audit::DETAIL_BYTES_MAX;
-use crate::finding::{Findings, Query};
 use crate::history::{
     FORWARD_RECEIVERS_MAX, ForwardRecord, ForwardRequest, HistoryAction, HistoryChange, ORIGINALS_MAX,
 };
 use crate::limits::{CONTENT_TYPE_BYTES_MAX, INTERNAL_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
 use crate::pools::PLACES_MAX;
+use crate::query::{Findings, Query};
 use crate::rules::KEEP_MS_MAX;
 
 impl HistoryChange {

@@ -5,16 +5,16 @@ use super::{
     fingerprint, grant, holders, image, image_end, inbox, internal_name, length, link_change, node, origin, range,
     receiver_name, receiver_names, seal, sector_offset, shard, voters,
 };
-use crate::chain::CHECKPOINTS_MAX;
 use crate::ids::NodeId;
+use crate::intent_batches::{BATCH_IMAGES_MAX, IntentRun};
 use crate::limits::{
     HOLDERS_MAX, NODES_MAX, PROBE_BYTES_MAX, RAFT_CONTEXT_BYTES_MAX, RAFT_ENTRIES_MAX, RAFT_MESSAGE_BYTES_MAX,
     RECEIVERS_MAX, SNAPSHOT_PART_BYTES_MAX,
 };
+use crate::log_checksum::CHECKPOINTS_MAX;
 use crate::peer::{
     BootstrapMessage, Intent, LeaderReply, LeaderRequest, PeerHello, PeerMessage, PeerWelcome, RaftEntry, RaftMessage,
 };
-use crate::runs::{BATCH_IMAGES_MAX, IntentRun};
 
 /// `eraftpb::MessageType::MsgAppend`.
 const RAFT_KIND_APPEND: u8 = 3;

@@ -2,11 +2,11 @@
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
 use crate::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX};
-use crate::batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX};
+use crate::lease_batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX};
 use crate::pools::{
     InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, WorkStatus,
 };
-use crate::postponing::{ALL_INBOXES, Postponement};
+use crate::postponed_limits::{ALL_INBOXES, Postponement};
 use crate::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, Rules, WORK_MS_MAX};
 use crate::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
 

@@ -11,7 +11,7 @@ use crate::snapshot::{
     ImageItem, InboxItem, PIECE_ITEMS_MAX, SessionItem, SnapshotHead, SnapshotPiece, UndeliveredItem,
 };
 
-impl crate::slips::DedupRecord {
+impl crate::dedup::DedupRecord {
     pub(crate) fn check(&self) -> Result<(), CheckError> {
         crate::description::check_etag(&self.etag).map_err(|_| CheckError::Etag)
     }
@@ -75,7 +75,7 @@ impl SnapshotHead {
         distinct("removed", self.removed.iter().map(|&(id, _)| id))?;
         length("reports", self.reports.len(), 0, NODES_MAX)?;
         distinct("reports", self.reports.iter().map(|&(id, _)| id))?;
-        length("checkpoints", self.checkpoints.len(), 0, crate::chain::CHECKPOINTS_MAX)?;
+        length("checkpoints", self.checkpoints.len(), 0, crate::log_checksum::CHECKPOINTS_MAX)?;
         length("timelines", self.timelines.len(), 0, crate::timelines::TIMELINES_MAX)?;
         length("capacities", self.capacities.len(), 0, NODES_MAX)?;
         length("archives", self.archives.len(), 0, crate::archives::ARCHIVES_MAX)?;

@@ -6,7 +6,7 @@ use crate::limits::{
     WORKED_LABELS_MAX,
 };
 use crate::name::check_name;
-use crate::spelling::is_same_value;
+use crate::text_matching::is_same_value;
 
 /// The labels that results and outputs get by themselves. They have room of their own.
 pub const OWN_LABELS: [&str; OWN_LABELS_MAX] = ["input", "output", "output_of"];

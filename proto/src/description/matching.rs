@@ -1,7 +1,7 @@
 //! Compares the labels of an image with those that are wanted, or with those of an earlier attempt.
 
 use super::{Details, PackedDescription};
-use crate::spelling::{is_equivalent, is_same_value, other_spelling};
+use crate::text_matching::{is_equivalent, is_same_value, other_spelling};
 
 /// Up to so many truth values are tried in every combination of their spellings.
 const COMBINED_MAX: usize = 6;

@@ -5,24 +5,24 @@ use std::sync::Arc;
 use flatbuffers::{Follow, Push, Vector};
 
 use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
-use crate::chain::Checkpoint;
 use crate::client::{CoreStatus, RaftRole};
+use crate::cluster_change::LeaveMode;
 use crate::discards::Discards;
-use crate::error::Refusal;
-use crate::finding::Fate;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
 use crate::grants::KeyId;
 use crate::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     ObjectId, RequestId, RingEpoch, Sequence, SessionId, Term,
 };
+use crate::intent_batches::AcceptedEntry;
+use crate::key_restrictions::{Secret, SignInStep};
 use crate::links::LinkAction;
-use crate::members::LeaveMode;
+use crate::log_checksum::Checkpoint;
 use crate::peer::Lane;
 use crate::pools::{GiveBackKind, PoolStage};
-use crate::runs::AcceptedEntry;
+use crate::query::Fate;
+use crate::refusal::Refusal;
 use crate::snapshot::{DownNode, ReportedVersion};
-use crate::terms::{Secret, SignInStep};
 use crate::timelines::{ImageProof, Timeline};
 use crate::versions::{Version, VersionRange};
 use crate::workers::RetryPolicy;

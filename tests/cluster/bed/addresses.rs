@@ -9,8 +9,8 @@ use cluster::network::run;
 use cluster::{Problem, problem};
 
 use crate::hosts::{Host, Site};
+use crate::images::ImageSet;
 use crate::nodes::{CLIENT_PORT, Nodes, PEER_PORT, TIMEOUT, User};
-use crate::pictures::ImageSet;
 use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use cluster::Problem;
 use proto::client::NodeStatus;
 
+use crate::emulation::LinkProfile;
 use crate::hosts::Site;
-use crate::line::LinkProfile;
+use crate::images::ImageSet;
 use crate::nodes::{Nodes, TIMEOUT};
-use crate::pictures::ImageSet;
 use crate::slow::wait_empty;
 use crate::{ScenarioContext, ensure};
 

@@ -22,8 +22,8 @@ use std::thread;
 use cluster::{Problem, problem};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::emulation::{EmulatedLink, LinkProfile};
 use crate::ensure;
-use crate::line::{EmulatedLink, LinkProfile};
 
 /// A network namespace.
 #[derive(Clone, Debug)]

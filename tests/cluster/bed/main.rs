@@ -11,11 +11,11 @@
 //! Without any of these arguments nothing is run.
 
 mod addresses;
+mod emulation;
 mod far;
 mod hosts;
-mod line;
+mod images;
 mod nodes;
-mod pictures;
 mod runs;
 mod slow;
 mod soak;
@@ -28,7 +28,7 @@ use clap::Parser;
 use cluster::runner::{EXIT_USAGE, Runner};
 use cluster::{Problem, ensure};
 
-use crate::line::LinkProfile;
+use crate::emulation::LinkProfile;
 use crate::slow::{Break, TransferKind};
 
 /// Runs real nodes and clients in network namespaces, and checks each image.

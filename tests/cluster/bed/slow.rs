@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use cluster::Problem;
 
+use crate::emulation::{Direction, EmulatedLink, LinkProfile};
 use crate::hosts::{Host, Site};
-use crate::line::{Direction, EmulatedLink, LinkProfile};
+use crate::images::ImageSet;
 use crate::nodes::{Nodes, Running, TIMEOUT, User};
-use crate::pictures::ImageSet;
 use crate::{ScenarioContext, ensure};
 
 const KIB: usize = 1 << 10;

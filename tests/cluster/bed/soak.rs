@@ -9,10 +9,10 @@
 //! The losses come first because a node that starts again hides what it has leaked. The three nodes have their default
 //! settings. The other end of their links is a cluster of one node.
 
+mod backlogs;
 mod flows;
 mod meter;
 mod routes;
-mod shelves;
 
 use std::fs;
 use std::thread;
@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use cluster::{Problem, problem};
 use proto::ids::NodeId;
 
+use self::backlogs::Backlogs;
 use self::flows::Plan;
 use self::meter::{Meter, Route};
-use self::shelves::Backlogs;
 use crate::hosts::Site;
 use crate::nodes::{Nodes, TIMEOUT};
 use crate::slow::wait_empty;

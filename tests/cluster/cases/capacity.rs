@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use client::{Image, Routing, SendError};
 use cluster::{Cluster, Ledger, NodeProcess, Problem};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::setup::{HELIO, TIMEOUT, hand_over, helio, receive_and_check, register, send, settle, shaped};
 

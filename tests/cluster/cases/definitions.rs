@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use cluster::keyring::token_in;
 use cluster::{Cluster, NodeProcess, Problem, Setup};
-use proto::members::{ClusterChange, ClusterSettings};
+use proto::cluster_change::{ClusterChange, ClusterSettings};
 
 use crate::setup::{Ran, TIMEOUT, run, shaped, start, wait_enabled};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use client::{Client, Description, Details, Image, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender};
-use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::WAITING_PAGE;
+use proto::refusal::Refusal;
 
 use crate::setup::{TIMEOUT, cluster};
 

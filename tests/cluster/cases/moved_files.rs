@@ -2,14 +2,14 @@
 //!
 //! `HELIO_RELEASED` may name the program of release 0.6.0, which then runs in between. Otherwise today's program does.
 
+mod fixture;
 mod power;
-mod site;
 
 use std::fs;
 use std::path::Path;
 
+use self::fixture::{Answer, Fixture, RECORD, Step, Times};
 use self::power::{Disk, Survivor};
-use self::site::{Answer, Fixture, RECORD, Step, Times};
 use crate::setup::HELIO;
 
 /// The receiver may have removed it first.

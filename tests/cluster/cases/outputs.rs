@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::shell::worker::{Outcome, Output};
+use client::working::worker::{Outcome, Output};
 use client::{Client, Description, Details, Ending, Image, RouteRule, Sender, Worker};
 use proto::ids::InboxSeq;
 

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use client::shell::connection::Connection;
+use client::connecting::connection::Connection;
 use client::{Options, Routing};
 use cluster::wait::{eventually, poll};
 use cluster::{Cluster, Setup};
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::refusal::Refusal;
 
 use crate::setup::{TIMEOUT, register, shaped, start, three_nodes};
 

@@ -6,9 +6,9 @@ use std::os::unix::fs::symlink;
 use client::ClientError;
 use cluster::{Cluster, Setup};
 use logic::group::membership::identity::NodeIdentity;
-use proto::error::Refusal;
+use proto::cluster_change::ClusterChange;
 use proto::ids::{Incarnation, NodeId};
-use proto::members::ClusterChange;
+use proto::refusal::Refusal;
 use proto::versions::{Version, VersionRange, VersionReport};
 use serde_json::{Value, json};
 

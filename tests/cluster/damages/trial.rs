@@ -12,8 +12,8 @@ use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
 use cluster::wait::poll;
 use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem, run};
-use proto::error::Refusal;
 use proto::ids::ClusterId;
+use proto::refusal::Refusal;
 use serde_json::Value;
 
 use crate::HELIO;

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::shell::connection::Connection;
+use client::connecting::connection::Connection;
 use client::{Image, Inbox, MemorySource, Routing, Sender};
 use cluster::ledger::bytes_of;
 use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, problem};

@@ -17,8 +17,8 @@ use proto::ids::ClusterId;
 use crate::HELIO;
 use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
+use crate::health::{health_issues, wait_for_issues};
 use crate::load::{Plan, TIMEOUT};
-use crate::verdict::{health_issues, wait_for_issues};
 
 /// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;

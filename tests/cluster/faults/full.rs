@@ -8,7 +8,7 @@ use cluster::drive::{Mounted, filesystem};
 use cluster::ledger::bytes_of;
 use cluster::network::run;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::case::{CHUNK_FILE_BYTES, Case, Rights};
 use crate::load::{TIMEOUT, Tally, register};

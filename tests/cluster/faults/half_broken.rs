@@ -7,8 +7,8 @@ use cluster::network::Network;
 use cluster::{Cluster, Problem, ensure};
 
 use crate::case::Case;
+use crate::health::{health_issues, wait_for_issues};
 use crate::load::{Load, Plan, TIMEOUT};
-use crate::verdict::{health_issues, wait_for_issues};
 
 const NODES: u64 = 3;
 /// A busy machine hides flaps: a node does not count one that comes just after a pause of its process.

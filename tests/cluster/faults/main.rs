@@ -16,11 +16,13 @@
 
 mod case;
 mod clients;
+mod corruption;
 mod drives;
 mod filesystems;
 mod full;
 mod ground;
 mod half_broken;
+mod health;
 mod kills;
 mod load;
 mod members;
@@ -30,10 +32,8 @@ mod power;
 mod receivers;
 mod replay;
 mod report;
-mod rot;
 mod routes;
 mod unequal;
-mod verdict;
 mod watched;
 mod writers;
 
@@ -112,7 +112,7 @@ const PARTS: [(&str, Run); 30] = [
     ("connections", clients::connections),
     ("killed-clients", clients::killed_clients),
     ("receivers", receivers::receivers),
-    ("rot", rot::corruption),
+    ("rot", corruption::corruption),
     ("members", members::members),
     ("pools", pools::pools),
     ("replay", replay::replay),

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use client::{Client, Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
+use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::NodeId;
-use proto::members::{ClusterChange, LeaveMode, SeatChange};
 
 use crate::case::Case;
 use crate::load::{Plan, TIMEOUT, register};

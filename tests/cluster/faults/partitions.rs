@@ -8,8 +8,8 @@ use cluster::{Cluster, Problem};
 use proto::client::RaftRole;
 
 use crate::case::Case;
+use crate::health::wait_for_issues;
 use crate::load::{Plan, TIMEOUT};
-use crate::verdict::wait_for_issues;
 
 const NODES: u64 = 5;
 

@@ -20,8 +20,8 @@ use cluster::{Cluster, NodeProcess, Problem, problem};
 use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
 use crate::case::{Case, Rights};
 use crate::clients::command;
+use crate::health::health_issues;
 use crate::load::{TIMEOUT, register};
-use crate::verdict::health_issues;
 
 const CORES: [u16; 3] = [2, 8, 32];
 const NODES: u64 = CORES.len() as u64;

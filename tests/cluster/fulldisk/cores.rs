@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use client::{Routing, SendError, Sender};
 use cluster::{Ledger, Setup};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use proto::ring::serving_core;
 
 use crate::setup::{TIMEOUT, hand_over, receive_and_check, register, settle, shaped, start};

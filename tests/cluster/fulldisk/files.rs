@@ -6,7 +6,7 @@ use std::path::Path;
 
 use disk::repair::lengthen;
 use disk::{BufferPool, ChunkFiles, DataDir, FlushMethod, LogDevice, LogFiles};
-use logic::seam::io::{DiskError, DriveId, FileId, LogFile, LogWrite, SegmentId};
+use logic::io::events::{DiskError, DriveId, FileId, LogFile, LogWrite, SegmentId};
 use proto::ids::{CoreId, NodeId};
 
 /// Room for three segments of 1 MiB and the rounds, but not for a fourth, and for no chunk file.

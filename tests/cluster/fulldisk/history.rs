@@ -9,8 +9,8 @@ use client::{Client, ClientError, Image, Inbox, Query, Retention, Routing, SendE
 use cluster::ledger::bytes_of;
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Setup, problem};
-use proto::error::Refusal;
 use proto::ids::InboxSeq;
+use proto::refusal::Refusal;
 
 use crate::setup::{TIMEOUT, is_full, register, shaped, wait_enabled};
 

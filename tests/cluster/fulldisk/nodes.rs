@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use client::{Image, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::setup::{TIMEOUT, hand_over, receive_and_check, send, settle, shaped};
 

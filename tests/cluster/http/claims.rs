@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
 use client::{ClientError, Inbox, Routing};
 use gateway::Running;
 use serde_json::Value;

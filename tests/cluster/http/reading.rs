@@ -4,10 +4,10 @@ use std::io::Read;
 use std::net::TcpStream;
 
 use client::Inbox;
-use client::shell::connection::Connection;
+use client::connecting::connection::Connection;
 use proto::client::{ClientReply, ClientRequest, Target};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq, RequestId};
+use proto::refusal::Refusal;
 
 use crate::http::bodies::{Gallery, SEND, head_of, picture};
 use crate::http::ground::Judge;

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Credentials, Image, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
 use cluster::{Problem, problem};
+use proto::cluster_change::ClusterChange;
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation, NodeId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
-use proto::members::ClusterChange;
 use proto::peer::{Lane, PeerHello, PeerWelcome};
-use proto::tunnel::node_name;
+use proto::tls::node_name;
 use ring::digest::{SHA256, digest};
 
 use crate::ground::{Fixture, TIMEOUT, Wire, dated_key, ensure, folder, helio, text};

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::session::Welcome;
-use client::shell::connection::Connection;
+use client::connecting::actions::Welcome;
+use client::connecting::connection::Connection;
 use client::{Credentials, Image, MemorySource, Sender};
 use cluster::{Problem, problem};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
@@ -20,7 +20,7 @@ use proto::codec::{Encoder, encode_client_request};
 use proto::description::Description;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
-use proto::tunnel::ANY_NODE;
+use proto::tls::ANY_NODE;
 
 use crate::ground::{Fixture, TIMEOUT, Wire, ensure};
 

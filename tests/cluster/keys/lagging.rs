@@ -4,7 +4,7 @@ use std::thread;
 
 use client::{Client, KeySource, Options, find_link};
 use cluster::{Problem, problem};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::ground::{Fixture, TIMEOUT, ensure};
 

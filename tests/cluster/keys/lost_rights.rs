@@ -4,7 +4,7 @@
 //! The routes come from `/openapi.json` and from the S3 endpoint's `Operation`, so a new one fails this test until
 //! `table` has it. A key that keeps its rights makes the same requests, and each must succeed.
 
-mod holder;
+mod key_owner;
 mod request;
 mod signing;
 mod table;
@@ -18,11 +18,11 @@ use std::{fs, thread};
 use cluster::http::Answer;
 use cluster::{Problem, problem};
 use gateway::{GatewayConfig, GatewaySettings, RunningGateway, S3Endpoint, S3Secret, ThumbnailDecoder};
+use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
-use proto::members::ClusterChange;
 use serde_json::{Value, json};
 
-use self::holder::KeyOwner;
+use self::key_owner::KeyOwner;
 use self::request::{Open, Request};
 use self::table::{Need, Route};
 use crate::ground::{Fixture, TIMEOUT, ensure, helio, text};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use client::{Client, Rules, SignInKey};
 use cluster::{Problem, http, problem};
+use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
-use proto::members::ClusterChange;
 
 use crate::ground::{Fixture, ensure, ensure_refused};
 

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use client::ClientError;
 use cluster::{Problem, problem};
-use proto::error::Refusal;
+use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
-use proto::members::ClusterChange;
+use proto::refusal::Refusal;
 
 use crate::ground::{Fixture, TIMEOUT, ensure, text};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use client::{Client, ClientError, Image, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
 use cluster::{Problem, problem};
-use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::pools::PoolPlace;
+use proto::refusal::Refusal;
 
 use crate::ground::{Fixture, ensure};
 

@@ -6,7 +6,7 @@ use std::thread;
 use client::{Client, SignInKey};
 use cluster::{Problem, http, problem};
 use gateway::ConsoleToken;
-use proto::terms::DERIVED_MAX;
+use proto::key_restrictions::DERIVED_MAX;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use client::shell::connection::Connection;
+use client::connecting::connection::Connection;
 use client::{Client, Inbox, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup};
 use proto::checksum::session_key;

@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use logic::group::consensus::{Audience, Desk, ManagerConfig, RaftManager, Request};
 use logic::group::log::vote::{Healing, Vote};
 use logic::group::log::{LogFlush, RecoverError};
-use logic::seam::io::{Effect, LogWrite, Now, SegmentId, Ticket};
-use proto::error::Refusal;
+use logic::io::events::{Effect, LogWrite, Now, SegmentId, Ticket};
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
+use proto::refusal::Refusal;
 
 use crate::log::disk::{Disk, STORE};
 use crate::log::history::{self, Content};

@@ -14,17 +14,17 @@ mod history;
 use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::state::{Outcome, State};
+use proto::cluster_change::{Leaving, Seat, Settings};
 use proto::codec::{Encoder, decode_record, encode_record, encode_record_with};
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
 use proto::limits::{DROP_IMAGES_MAX, SEQUENCE_MAX, WEIGHT_MAX};
-use proto::members::{Leaving, Seat, Settings};
 use proto::record::{Copies, Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 
 use crate::memory;

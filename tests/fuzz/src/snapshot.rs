@@ -11,7 +11,7 @@ use logic::group::log::SnapshotId;
 use logic::group::snapshot::layout::put_piece;
 use logic::group::snapshot::{Loading, SnapshotHeader, load};
 use logic::group::state::State;
-use logic::seam::start::NO_PAGES;
+use logic::io::start::NO_PAGES;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::{ClusterId, LogIndex, Term};
 

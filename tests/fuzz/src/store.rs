@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use logic::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES};
 use logic::image::store::slot::{Slot, blocks_for};
 use logic::image::store::space::{FileAction, Space};
-use logic::seam::io::{DiskError, Extent, FileId, Room};
-use logic::seam::start::ChunkFileIndex;
+use logic::io::events::{DiskError, Extent, FileId, Room};
+use logic::io::start::ChunkFileIndex;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SECTOR_BYTES};
 

@@ -2,9 +2,9 @@
 
 use proto::audit::{AuditEvent, AuditPage, Author};
 use proto::client::{ClientReply, ClientRequest};
-use proto::finding::Query;
 use proto::history::{HistoryAction, HistoryChange, OriginalImage};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use proto::query::Query;
 use proto::record::{Record, RecordBody};
 use proto::snapshot::{FinisherItem, SnapshotPiece};
 

@@ -3,12 +3,12 @@
 use proto::client::{ClientReply, ClientRequest};
 use proto::condition::{NodeCondition, RepairProgress};
 use proto::copies::HolderSet;
-use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{
     Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
 };
 use proto::peer::{BootstrapMessage, PeerMessage};
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
 const OBJECT: ObjectId = ObjectId {

@@ -1,9 +1,9 @@
 //! Samples of conditions and the comparison of histories.
 
-use proto::chain::{Checkpoint, LogComparison};
 use proto::condition::{FailedDrive, NodeCondition};
 use proto::discards::Discards;
 use proto::ids::{LogIndex, NodeId};
+use proto::log_checksum::{Checkpoint, LogComparison};
 use proto::peer::PeerMessage;
 
 pub(super) const CHECKPOINT: Checkpoint = Checkpoint { index: LogIndex(12), checksum: u64::MAX - 3 };

@@ -2,13 +2,13 @@
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::description::{Description, Details};
-use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::history::{
     ForwardRecord, ForwardRequest, Forwarded, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory,
     Retention,
 };
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
-use proto::postponing::DeletionPreview;
+use proto::postponed_limits::DeletionPreview;
+use proto::query::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::record::RecordBody;
 use proto::routes::{Route, RouteStatus};
 

@@ -35,16 +35,16 @@ mod timelines;
 use proto::condition::NodeCondition;
 use proto::description::{Description, Details};
 use proto::grants::{Grant, GrantPage, KeyId};
-use proto::terms::{KeyRestrictions, Secret, SignIn, SignInStep};
+use proto::key_restrictions::{KeyRestrictions, Secret, SignIn, SignInStep};
 use std::sync::Arc;
 
 use proto::client::{
     Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, CoreStatus, DriveStatus, ImageHead, NodeStatus,
     RaftRole, RelayStatus,
 };
+use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::codec::{self, DecodeError, Encoder};
-use proto::counts::{Histogram, NodeCounters};
-use proto::error::Refusal;
+use proto::counters::{Histogram, NodeCounters};
 use proto::frame::{BodyPrefix, FRAME_HEADER_BYTES, FrameError, FrameGroup, FrameHeader, FrameKind, FrameLimits};
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
@@ -52,13 +52,13 @@ use proto::ids::{
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, PlacedImage, WaitingImage, WaitingPage};
 use proto::links::{Link, LinkAction, LinkChange, Origin};
-use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::peer::{
     BootstrapMessage, CreditUpdate, Intent, Lane, LeaderReply, LeaderRequest, PeerHello, PeerMessage, PeerWelcome,
     RaftEntry, RaftMessage,
 };
 use proto::pools::PoolPlace;
 use proto::record::{HolderCopies, Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::{Member, Ring};
 use proto::snapshot::{
     DownNode, ImageItem, InboxItem, ReportedVersion, SessionItem, SnapshotHead, SnapshotPiece, UndeliveredItem,
@@ -590,9 +590,9 @@ pub fn client_replies() -> Vec<ClientReply> {
     .concat()
 }
 
-fn dedup_record() -> proto::slips::DedupRecord {
+fn dedup_record() -> proto::dedup::DedupRecord {
     let fingerprint = Fingerprint { length: 9, checksum: 8 };
-    proto::slips::DedupRecord {
+    proto::dedup::DedupRecord {
         place: InboxSeq(7),
         fingerprint,
         etag: "0123456789abcdef0123456789abcdef-2".into(),

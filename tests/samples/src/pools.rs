@@ -1,10 +1,10 @@
 //! The samples about pools and rules.
 
-use proto::batches::{BatchLeases, LeasedImage};
 use proto::ids::{InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::lease_batches::{BatchLeases, LeasedImage};
 use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PoolStage, PoolStatus, WorkStatus};
-use proto::postponing::{DeletionPreview, PostponedChange, PostponedPage, Postponement};
+use proto::postponed_limits::{DeletionPreview, PostponedChange, PostponedPage, Postponement};
 use proto::rules::Rules;
 use proto::snapshot::{
     AttemptedItem, InboxExtras, InboxItem, OutputItem, SnapshotPiece, SpentLeaseItem, UndeliveredItem,

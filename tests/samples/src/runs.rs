@@ -4,8 +4,8 @@ use proto::description::Description;
 use proto::ids::{
     CoreAddress, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
 };
+use proto::intent_batches::{AcceptedBatch, IntentRun};
 use proto::peer::{Intent, LeaderRequest, PeerMessage};
-use proto::runs::{AcceptedBatch, IntentRun};
 
 const OBJECT: ObjectId = ObjectId {
     image: ImageId { session: SessionId(5), sequence: Sequence(8) },

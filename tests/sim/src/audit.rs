@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::health::{Health, HealthState, Observations, StopBlocker};
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
+use proto::cluster_change::{ClusterChange, SeatChange};
 use proto::condition::{NodeCondition, RECENT_REFUSALS_SECONDS};
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, CoreId, LogIndex, NodeId, ObjectId, RequestId};
-use proto::members::{ClusterChange, SeatChange};
+use proto::refusal::Refusal;
 
 use crate::faults::{Fault, FaultMask};
 use crate::scenario::{Run, RunSummary};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::{Input, PacketTestResult};
+use logic::io::events::{Input, PacketTestResult};
 use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
 

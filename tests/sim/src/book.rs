@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::user::{InboxUser, SendOutcome};
 

@@ -1,10 +1,10 @@
 //! The client's real `RequestSession` in this world, with one question at a time.
 
-use client::request::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
-use client::session::{RequestKey, Routing, SessionAction, SessionOptions};
+use client::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
+use client::connecting::actions::{RequestKey, Routing, SessionAction, SessionOptions};
 use proto::client::ClientReply;
-use proto::error::Refusal;
 use proto::inboxes::PlacedImage;
+use proto::refusal::Refusal;
 
 use crate::disk::ChunkFacts;
 use crate::user::{UserConnections, options};

@@ -24,20 +24,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use logic::group::consensus::RaftRole;
 use logic::group::log::vote::Vote;
 use logic::group::state::{ApplyOutcome, State};
-use logic::seam::io::ConnId;
-use logic::seam::limits::{
+use logic::io::events::ConnId;
+use logic::io::limits::{
     CONNECTIONS_MAX, FETCHES_MAX, INGEST_UPLOADS_MAX, PARTIAL_IMAGES_MAX, PROPOSALS_MAX, REQUESTS_MAX, UNDECIDED_MAX,
     WAITING_CHUNKS_MAX,
 };
 use logic::shard::Shard;
 use proto::checksum::{crc32, crc64};
 use proto::client::ClientRequest;
+use proto::cluster_change::LeaveMode;
 use proto::codec::decode_record;
 use proto::ids::{
     CoreAddress, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, RequestId, SessionId,
 };
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::members::LeaveMode;
 use proto::peer::{LeaderReply, LeaderRequest, RaftMessage};
 use proto::record::{HolderCopies, Ready, RecordBody};
 use proto::ring::Ring;

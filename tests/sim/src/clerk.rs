@@ -5,10 +5,10 @@
 
 use std::collections::VecDeque;
 
-use client::request::{Rpc, RpcReply};
-use proto::error::Refusal;
+use client::administering::session::{Rpc, RpcReply};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::{InboxDrop, InboxDropped};
+use proto::refusal::Refusal;
 
 use crate::caller::SimCaller;
 use crate::scenario::Run;

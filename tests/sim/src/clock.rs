@@ -1,6 +1,6 @@
 //! A node's clocks: a monotonic one that may be too fast or too slow, and a wall clock that may jump.
 
-use logic::seam::io::Now;
+use logic::io::events::Now;
 
 /// Clock skew is given in parts per million.
 const MILLION: i64 = 1_000_000;

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::ids::{CoreAddress, NodeId};
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 use proto::peer::Lane;

@@ -10,17 +10,17 @@ pub(crate) mod worker;
 
 use std::collections::BTreeSet;
 
-use client::request::{Rpc, RpcReply};
-use client::session::Routing;
-use client::worker::ExclusiveLock;
-use proto::batches::LeasedImage;
+use client::administering::session::{Rpc, RpcReply};
+use client::connecting::actions::Routing;
+use client::working::ExclusiveLock;
 use proto::client::ClientRequest;
-use proto::error::Refusal;
+use proto::dedup::WITHDRAWAL_LEASE;
 use proto::ids::{InboxId, InboxSeq, RequestId};
+use proto::lease_batches::LeasedImage;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PoolPlace, PoolStage};
-use proto::postponing::{ALL_INBOXES, DeletionPreview, Postponement};
+use proto::postponed_limits::{ALL_INBOXES, DeletionPreview, Postponement};
+use proto::refusal::Refusal;
 use proto::rules::Rules;
-use proto::slips::WITHDRAWAL_LEASE;
 use proto::versions::Version;
 use proto::workers::WorkerInfo;
 

@@ -11,8 +11,8 @@ use logic::group::log::vote::Vote;
 use logic::group::log::{EntryKind, ROUNDS_BYTES, SegmentReader};
 use logic::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES};
 use logic::image::store::slot::{Slot, damaged_slots, slots_in, table_of};
-use logic::seam::io::{Extent, FileId, LogFile, LogWrite, SegmentId};
-use logic::seam::start::{ChunkFileIndex, GroupOnDisk};
+use logic::io::events::{Extent, FileId, LogFile, LogWrite, SegmentId};
+use logic::io::start::{ChunkFileIndex, GroupOnDisk};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::ids::{ClusterId, Fingerprint, ImageId, ObjectId};
 

@@ -1,11 +1,11 @@
 //! Drives that fail, by schedule: no image is lost to an error, and the status says what is wrong for as long as it is.
 
-use logic::seam::io::DriveId;
-use logic::seam::limits::CACHE_TTL_US;
+use logic::io::events::DriveId;
+use logic::io::limits::CACHE_TTL_US;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::cluster_change::ClusterChange;
 use proto::condition::NodeCondition;
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
-use proto::members::ClusterChange;
 
 use crate::disk::ChunkFacts;
 use crate::faults::Fault;

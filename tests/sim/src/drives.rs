@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logic::group::snapshot::LoadedSnapshot;
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, Effect, Extent, FileId, FilesystemSpace, Input};
-use logic::seam::start::{DriveInfo, ShardConfig, ShardStartError};
+use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, Effect, Extent, FileId, FilesystemSpace, Input};
+use logic::io::start::{DriveInfo, ShardConfig, ShardStartError};
 use logic::shard::{RecoveredGroup, RecoveredStore, Shard};
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId};
 use proto::peer::PeerMessage;

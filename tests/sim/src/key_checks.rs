@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use logic::group::state::{ApplyOutcome, State};
-use logic::seam::view::GrantMap;
+use logic::io::view::GrantMap;
 use proto::grants::KeyId;
 use proto::ids::LogIndex;
+use proto::key_restrictions::{SignIn, SignInStep};
 use proto::record::RecordBody;
-use proto::terms::{SignIn, SignInStep};
 
 /// Checks the keys' rights against a reference model after each record.
 #[derive(Clone, Debug, Default)]

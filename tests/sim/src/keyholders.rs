@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::{ClientReply, ClientRequest};
+use proto::cluster_change::ClusterChange;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{LogIndex, NodeId, RequestId};
-use proto::members::ClusterChange;
-use proto::terms::{Secret, SignInStep};
+use proto::key_restrictions::{Secret, SignInStep};
 
 use crate::random::Random;
 use crate::user::connect_anywhere;

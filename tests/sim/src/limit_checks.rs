@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use logic::group::state::{ApplyOutcome, State};
 use proto::ids::InboxId;
 use proto::pools::{InboxAction, InboxChange};
-use proto::postponing::ALL_INBOXES;
+use proto::postponed_limits::ALL_INBOXES;
 use proto::record::RecordBody;
 use proto::rules::Rules;
 

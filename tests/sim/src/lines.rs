@@ -1,6 +1,6 @@
 //! Slow and long lines: between nodes, and from senders to nodes. Their receivers send pulses, as `net/link` does.
 
-use logic::seam::io::{ConnId, Input};
+use logic::io::events::{ConnId, Input};
 use proto::ids::{CoreAddress, NodeId};
 use proto::peer::Lane;
 

@@ -88,7 +88,7 @@ fn mask(names: &str) -> Result<FaultMask, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    if !logic::seam::mutant::IS_AVAILABLE {
+    if !logic::io::mutant::IS_AVAILABLE {
         eprintln!("a release build lacks the switches that the simulator needs: run `cargo sim` instead");
         return ExitCode::from(2);
     }

@@ -2,8 +2,8 @@
 
 use logic::group::consensus::RaftRole;
 use proto::client::{ClientRequest, CoreSelector};
+use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::ids::{CoreAddress, CoreId, NodeId, RequestId};
-use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 
 use crate::faults::Fault;
 use crate::scenario::Run;

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-pub use client::worker::WorkerMutant;
-pub use logic::seam::mutant::Mutant;
-use logic::seam::mutant::with_tiny_pages;
+pub use client::working::WorkerMutant;
+pub use logic::io::mutant::Mutant;
+use logic::io::mutant::with_tiny_pages;
 
 pub use crate::crew::worker::with_worker_mutant;
 use crate::cuts::NetworkCut;

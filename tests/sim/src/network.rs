@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::{Body, Caller, ConnId, Input};
+use logic::io::events::{Body, Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest};
 use proto::grants::KeyId;
 use proto::ids::{CoreAddress, CoreId, NodeId};
+use proto::key_restrictions::Secret;
 use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
-use proto::terms::Secret;
 
 use crate::black_holes::Connection;
 use crate::census;

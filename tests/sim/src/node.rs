@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use logic::group::consensus::RaftStatus;
 use logic::image::store::layout::{FILE_BYTES, drive_of};
 use logic::image::store::slot::Slot;
-use logic::seam::io::{
+use logic::io::events::{
     BufId, DiskError, DriveId, Effect, Extent, FileId, FilesystemSpace, Input, LogWrite, Now, SegmentId, SnapshotFile,
     Ticket,
 };
-use logic::seam::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
-use logic::seam::start::{ShardConfig, ShardOnDisk, StartMode};
+use logic::io::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::io::start::{ShardConfig, ShardOnDisk, StartMode};
 use logic::shard::Shard;
 use proto::ids::{CoreAddress, CoreId, NodeId};
 use proto::versions::Version;

@@ -1,6 +1,6 @@
 //! Schedules about a backlog: its page files are damaged, its transfer is slow, its holders fill up. They need tiny pages.
 
-use logic::seam::io::SnapshotFile;
+use logic::io::events::SnapshotFile;
 use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
 

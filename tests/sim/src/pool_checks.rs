@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 
 use logic::group::state::{ApplyOutcome, State};
-use proto::batches::lease_ids;
+use proto::dedup::WITHDRAWAL_LEASE;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
+use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange, PoolStage, WorkStatus};
 use proto::record::{Record, RecordBody};
-use proto::slips::WITHDRAWAL_LEASE;
 use proto::versions::Version;
 use proto::workers::RetryPolicy;
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use logic::seam::io::{ConnId, Input};
-use logic::seam::traffic::NetworkBytes;
+use logic::io::events::{ConnId, Input};
+use logic::io::traffic::NetworkBytes;
 use proto::client::ClientRequest;
 use proto::codec::{Encoder, encode_peer_message};
 use proto::ids::{CoreAddress, CoreId, NodeId};

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use logic::group::state::State;
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::{ClientReply, ClientRequest};
-use proto::error::Refusal;
+use proto::dedup::DedupRecord;
 use proto::grants::Grant;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::limits::GRANTS_PAGE;
 use proto::links::Link;
 use proto::record::RecordBody;
+use proto::refusal::Refusal;
 use proto::search::InboxSearch;
-use proto::slips::DedupRecord;
 
 /// Checks that queries are linearizable.
 #[derive(Clone, Debug, Default)]

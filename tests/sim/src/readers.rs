@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use logic::group::state::State;
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::{ClientReply, ClientRequest};
 use proto::grants::KeyId;
 use proto::ids::{InboxSeq, RequestId};

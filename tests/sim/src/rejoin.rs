@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use logic::seam::start::InitialMember;
+use logic::io::start::InitialMember;
 use proto::ids::{Incarnation, NodeId};
 
 use crate::disk::{CoreDisk, GroupDisk};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use proto::client::{ClientReply, ClientRequest, RaftRole};
+use proto::cluster_change::ClusterChange;
 use proto::ids::{NodeId, RequestId};
-use proto::members::ClusterChange;
 
 use crate::disk::CoreDisk;
 use crate::faults::Fault;

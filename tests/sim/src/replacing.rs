@@ -2,7 +2,7 @@
 //! healing.
 
 use logic::group::consensus::RaftStatus;
-use logic::seam::io::SnapshotFile;
+use logic::io::events::SnapshotFile;
 use proto::ids::{LogIndex, NodeId};
 
 use crate::disk::Tear;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::Description;
 use proto::ids::{ClusterId, CoreAddress, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};

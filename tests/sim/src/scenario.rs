@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use client::session::Routing;
-use logic::seam::io::{ConnId, Input};
-use logic::seam::mutant::{with_grants_max, with_tiny_pages};
+use client::connecting::actions::Routing;
+use logic::io::events::{ConnId, Input};
+use logic::io::mutant::{with_grants_max, with_tiny_pages};
 use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector};
-use proto::error::Refusal;
+use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::{CoreAddress, CoreId, ImageId, LogIndex, NodeId, RequestId, Sequence};
 use proto::limits::{GRANTS_MAX, UPLOAD_CREDIT_BYTES};
-use proto::members::{ClusterChange, LeaveMode, SeatChange};
+use proto::refusal::Refusal;
 
 use crate::book::{Oracle, WantedDelivery};
 use crate::clerk::{Operator, OperatorTask};

@@ -1,6 +1,6 @@
 //! How the nodes of a world are configured: small, so that segments roll over and caches overflow within a run.
 
-use logic::seam::start::{InitialMember, ShardConfig, StartMode};
+use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::CoreAddress;
 use proto::versions::Version;
 

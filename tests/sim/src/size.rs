@@ -2,8 +2,8 @@
 
 use logic::group::consensus::RaftStatus;
 use proto::client::ClientRequest;
+use proto::cluster_change::{ClusterChange, ClusterSettings};
 use proto::ids::{NodeId, RequestId};
-use proto::members::{ClusterChange, ClusterSettings};
 
 use crate::faults::Fault;
 use crate::user::{ask_once, register_as};

@@ -3,10 +3,10 @@
 //! An accepted one leaves a slip with its place and bytes.
 
 use logic::group::state::{ApplyOutcome, State};
+use proto::dedup::{DEDUP_WINDOW_MS, WITHDRAWAL_LEASE};
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
-use proto::slips::{DEDUP_WINDOW_MS, WITHDRAWAL_LEASE};
 
 /// Checks the deduplication of uploads with an ETag. All uploads have one sender and one path.
 #[derive(Clone, Debug, Default)]

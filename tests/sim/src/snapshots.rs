@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use logic::group::snapshot::{check_copy, describe, files_of, load};
 use logic::group::state::State;
-use logic::seam::io::SnapshotFile;
+use logic::io::events::SnapshotFile;
 use proto::ids::{ClusterId, LogIndex};
 
 use crate::disk::garble;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::io::Extent;
+use logic::io::events::Extent;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{NodeId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;

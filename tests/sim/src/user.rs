@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::inbox::{InboxEvent, InboxInput, InboxSession};
-use client::sender::{ImageJob, SenderEvent, SenderInput, SenderSession};
-use client::session::{
+use client::connecting::actions::{
     BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, RequestKey, Routing, SessionAction, SessionFailure,
     SessionOptions, Welcome,
 };
-use logic::seam::io::ConnId;
+use client::receiving::session::{InboxEvent, InboxInput, InboxSession};
+use client::sending::events::{ImageJob, SenderEvent, SenderInput, SenderSession};
+use logic::io::events::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, ImageHead};
 use proto::description::{Description, Details};
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId,
 };
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::pools::PoolPlace;
+use proto::refusal::Refusal;
 use proto::ring::serving_core;
 
 use crate::disk::ChunkFacts;

@@ -4,9 +4,9 @@
 
 use logic::group::membership::identity::NodeIdentity;
 use proto::client::ClientRequest;
-use proto::error::Refusal;
+use proto::cluster_change::ClusterChange;
 use proto::ids::{NodeId, RequestId};
-use proto::members::ClusterChange;
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
 use crate::faults::Fault;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logic::seam::limits::CACHE_TTL_US;
+use logic::io::limits::CACHE_TTL_US;
+use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode};
 use proto::ids::{LogIndex, NodeId};
-use proto::members::{ClusterChange, ClusterSettings, LeaveMode};
 
 use crate::disk::{CoreDisk, GroupDisk};
 use crate::faults::{Fault, FaultMask};

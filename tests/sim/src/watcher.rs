@@ -4,9 +4,9 @@
 //! - A track lasts until it is closed.
 //! - No image arrives that is plain, or sealed for a key whose replacement was confirmed before the image was sent.
 
-use client::sender::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
-use client::session::{RequestKey, Routing, SessionAction};
-use logic::seam::io::ConnId;
+use client::connecting::actions::{RequestKey, Routing, SessionAction};
+use client::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
+use logic::io::events::ConnId;
 use proto::client::{ChunkHead, ClientReply, ClientRequest};
 use proto::description::Details;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};

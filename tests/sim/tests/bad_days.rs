@@ -1,6 +1,6 @@
 //! Lasting cuts, a node that is rolled back, what health says, unequal nodes, history, and routes.
 
-use logic::seam::mutant::with_tiny_pages;
+use logic::io::mutant::with_tiny_pages;
 use sim::cuts::NetworkCut;
 use sim::faults::{Fault, FaultMask};
 use sim::links::LinkedClusters;

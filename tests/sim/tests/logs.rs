@@ -6,7 +6,7 @@ use std::io::Read;
 
 use flate2::read::GzDecoder;
 use logic::group::state::State;
-use logic::seam::mutant::with_tiny_pages;
+use logic::io::mutant::with_tiny_pages;
 use proto::checksum::crc64;
 use proto::codec::decode_record;
 use proto::ids::LogIndex;

@@ -1,6 +1,6 @@
 //! Logs and snapshots that rot on disk while their node runs.
 
-use logic::seam::mutant::with_tiny_pages;
+use logic::io::mutant::with_tiny_pages;
 use sim::scenario::{Run, RunLimits, plan};
 use sim::world::WorldPlan;
 

@@ -7,11 +7,11 @@ use std::collections::{BTreeSet, HashSet};
 
 use archive::{Archive, Bytes, Damage, IndexRow, WriteOutcome, WriteOutcomes};
 use client::{Client, ClientError, FoundImage, Query};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use proto::timelines::Timelines;
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
-use terminal::steps::ProgressMeter;
+use terminal::progress::ProgressMeter;
 use terminal::table::counted;
 
 use crate::access::archives;

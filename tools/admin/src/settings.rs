@@ -2,8 +2,8 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use proto::cluster_change::ClusterSettings;
 use proto::limits::IMAGE_BYTES_MAX;
-use proto::members::ClusterSettings;
 use units::SECONDS;
 
 /// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use archive::{Archive, ArchiveLocation, ArchiveStore, Bytes, Error, IndexRow, ListedObject, NewObject, OpenMode};
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
-use proto::finding::FoundImage;
 use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex};
+use proto::query::FoundImage;
 use proto::timelines::{Timeline, Timelines};
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;

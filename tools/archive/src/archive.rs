@@ -6,19 +6,19 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use proto::checksum::crc32;
-use proto::finding::Query;
+use proto::query::Query;
 use serde_json::Value;
 
 use crate::erasure_list;
 use crate::error::{Damage, Error};
-use crate::merging::{self, Merger};
+use crate::merger::{self, Merger};
 use crate::names::{Day, ERASED, INDEX, MARKER, ObjectName};
 use crate::parallel::in_parallel;
-use crate::reading::ObjectReader;
+use crate::reader::ObjectReader;
 use crate::row::IndexRow;
 use crate::search::IndexSearch;
 use crate::store::{ArchiveLocation, ArchiveStore, NewObject, OpenMode};
-use crate::writing::{BatchWriter, WriteOutcome, WriteOutcomes};
+use crate::writer::{BatchWriter, WriteOutcome, WriteOutcomes};
 
 const FORMAT: &str = "heliograph-archive";
 const VERSION: u64 = 1;
@@ -53,7 +53,7 @@ impl Archive {
             is_new: false,
             reader: ObjectReader::default(),
             writer: BatchWriter::default(),
-            merged_bytes_max: merging::BYTES_MAX.into(),
+            merged_bytes_max: merger::BYTES_MAX.into(),
         };
         if mode == OpenMode::Create && archive.is_empty()? {
             archive.is_new = true;

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::finding::Query;
+use proto::query::Query;
 
 use crate::error::Error;
 use crate::index::IndexFile;

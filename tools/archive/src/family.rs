@@ -8,8 +8,8 @@ mod members;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use proto::description::Details;
-use proto::finding::Query;
 use proto::ids::{ImageId, LogIndex};
+use proto::query::Query;
 
 use self::members::{Contradiction, FamilyMember, Pictures};
 use crate::archive::Archive;

@@ -16,7 +16,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::writer::SerializedFileWriter;
 use proto::checksum::crc64;
-use proto::finding::Query;
+use proto::query::Query;
 use serde::{Deserialize, Serialize};
 
 use self::label_filter::LabelFilter;

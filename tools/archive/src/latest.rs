@@ -3,15 +3,15 @@
 //! The stages of a picture have one checksum, and may lie years apart. So they are sorted into parts by checksum, on
 //! disk if they are many, and each part is judged alone.
 
-mod parts;
+mod partitions;
 mod rule;
 
 use std::collections::HashSet;
 use std::io;
 
-use proto::finding::Query;
+use proto::query::Query;
 
-use self::parts::{PARTITIONS, Partitions};
+use self::partitions::{PARTITIONS, Partitions};
 use self::rule::StageRule;
 use crate::archive::Archive;
 use crate::error::{Damage, Error};
@@ -115,7 +115,7 @@ fn near<'a>(search: IndexSearch<'a>, checksums: Option<&HashSet<u64>>) -> IndexS
 }
 
 fn no_temporary_space(error: io::Error) -> Error {
-    let bytes = parts::CANDIDATE_BYTES;
+    let bytes = partitions::CANDIDATE_BYTES;
     Error::Folder(format!(
         "--latest needs a temporary file of {bytes} bytes for each row and label: {error}; set TMPDIR to a folder"
     ))

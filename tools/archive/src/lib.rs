@@ -4,12 +4,12 @@
 //! | file | has |
 //! |---|---|
 //! | `archive` | opening |
-//! | `writing`, `reading` | writing a batch, and reading an image |
+//! | `writer`, `reader` | writing a batch, and reading an image |
 //! | `store` | buckets and folders |
 //! | `names`, `row`, `index`, `erasure_list` | the stored format |
 //! | `cursor`, `search` | rows in order, each once |
 //! | `stages`, `latest`, `family` | which rows are one picture: for `--latest`, and for an erasure |
-//! | `merging` | replacing index files, also to erase |
+//! | `merger` | replacing index files, also to erase |
 //! | `verification` | checking every byte |
 
 mod archive;
@@ -19,16 +19,16 @@ mod error;
 mod family;
 mod index;
 mod latest;
-mod merging;
+mod merger;
 mod names;
 mod parallel;
-mod reading;
+mod reader;
 mod row;
 mod search;
 mod stages;
 mod store;
 mod verification;
-mod writing;
+mod writer;
 
 pub use bytes::Bytes;
 
@@ -42,4 +42,4 @@ pub use self::row::IndexRow;
 pub use self::search::IndexSearch;
 pub use self::store::{ArchiveLocation, ArchiveStore, ListedObject, NewObject, OpenMode};
 pub use self::verification::{VerifyFinding, verify};
-pub use self::writing::{WriteOutcome, WriteOutcomes};
+pub use self::writer::{WriteOutcome, WriteOutcomes};

@@ -11,8 +11,8 @@ use std::ops::RangeInclusive;
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, date};
 use jiff::tz::Offset;
-use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
+use proto::query::FoundImage;
 
 pub const MARKER: &str = "archive.json";
 pub const IMAGES: &str = "images";

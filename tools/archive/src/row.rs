@@ -5,12 +5,12 @@ pub(crate) mod records;
 use std::ops::RangeInclusive;
 
 use client::Job;
-use client::shell::worker::INPUT_LABEL;
+use client::working::worker::INPUT_LABEL;
 use proto::description::Description;
-use proto::finding::{Fate, FoundImage, Query, Whereabouts};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq};
+use proto::query::{Fate, FoundImage, Query, Whereabouts};
 use proto::routes::has_type;
-use proto::spelling::{case_folded, path_matches};
+use proto::text_matching::{case_folded, path_matches};
 use proto::timelines::Timelines;
 
 use self::records::LineageRecords;

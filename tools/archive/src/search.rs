@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use proto::finding::Query;
+use proto::query::Query;
 
 use crate::cursor::MergeCursor;
 use crate::erasure_list::{self, ErasedSet};

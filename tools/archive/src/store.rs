@@ -1,14 +1,14 @@
 //! Where an archive is: a bucket or a folder.
 
-mod answers;
 mod bucket;
 mod connector;
-mod evidence;
+mod failures;
 mod folder;
-mod line;
 mod location;
 mod requests;
+mod response_validator;
 mod settings;
+mod upload_limiter;
 
 pub use self::location::ArchiveLocation;
 pub use self::requests::{ArchiveStore, ListedObject, NewObject, OpenMode};

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::thread;
 use std::time::Duration;
 
-use proto::finding::Query;
+use proto::query::Query;
 
 use crate::archive::Archive;
 use crate::erasure_list::{self, ErasedSet};

@@ -6,7 +6,7 @@ use disk::chunk_files::{ChunkOpenError, FoundChunkFile};
 use disk::{ChunkFiles, DataDirView, FileRepair};
 use logic::image::store::slot::Slot;
 use logic::image::store::space::DriveSpace;
-use logic::seam::io::FilesystemSpace;
+use logic::io::events::FilesystemSpace;
 use proto::ids::CoreId;
 
 use crate::error::FileFault;

@@ -9,7 +9,7 @@ use disk::PageFolder;
 use disk::log_files::SegmentMap;
 use logic::group::snapshot::{SnapshotHeader, check_copy, files_of, load};
 use logic::group::state::State;
-use logic::seam::io::{PageFile, SnapshotFile};
+use logic::io::events::{PageFile, SnapshotFile};
 use proto::ids::ClusterId;
 
 use crate::directory::{is_live, part_of};

@@ -10,7 +10,7 @@ use gateway::{GatewayConfig, GatewaySettings, PlainHttp, RunningGateway, serve_s
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 
-use crate::port::{ListenOptions, OFF, PORTS};
+use crate::listeners::{ListenOptions, OFF, PORTS};
 use crate::sizes::GatewaySizing;
 use crate::{metrics, refusals};
 

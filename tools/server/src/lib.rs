@@ -4,10 +4,10 @@
 
 pub mod disks;
 pub mod gateways;
+pub mod listeners;
 mod metrics;
 mod owners;
-pub mod port;
+mod readiness;
 mod refusals;
-mod service;
 pub mod sizes;
 pub mod startup;

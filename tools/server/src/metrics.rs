@@ -23,10 +23,10 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use proto::client::{CoreStatus, DriveStatus, NodeStatus, RaftRole};
 use proto::condition::NodeCondition;
-use proto::counts::{Histogram, NodeCounters};
-use proto::error::Refusal;
+use proto::counters::{Histogram, NodeCounters};
 use proto::links::link_of;
-use terminal::moment::now_ms;
+use proto::refusal::Refusal;
+use terminal::utc_time::now_ms;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::InboxMetrics;
@@ -237,7 +237,7 @@ mod tests {
     use proto::client::{DriveStatus, NodeStatus};
     use proto::condition::NodeCondition;
     use proto::discards::DiscardReason;
-    use proto::error::Refusal;
+    use proto::refusal::Refusal;
 
     #[test]
     fn histogram_adds_up_and_reasons_are_labels() {

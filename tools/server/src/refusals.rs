@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use client::Options;
-use client::shell::InProcessNode;
+use client::connecting::in_process::InProcessNode;
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway::refusals";

@@ -7,7 +7,7 @@ use node::config::Flags;
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle};
 use terminal::exit::{Cause, Failure, with_salvage_remedy};
 
-use crate::{gateways, owners, service};
+use crate::{gateways, owners, readiness};
 
 /// The checked configuration of a node. Flags override the file.
 pub fn configuration(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, Failure> {
@@ -31,7 +31,7 @@ pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
         take: http.handover_sink(),
         traffic: gateway::take_traffic,
     });
-    service::notify_when_ready(&config);
+    readiness::notify_when_ready(&config);
     let Err(error) = node::run_with_handover(config, stop, handover) else { return Ok(()) };
     let is_of_files = matches!(error, NodeError::Data { .. } | NodeError::Recovery { .. } | NodeError::Fatal { .. });
     if (is_of_files || matches!(error, NodeError::Machine { .. }))

@@ -4,13 +4,14 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::file_name::{printable, printable_path};
-use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError, sidecar};
+use client::files::file_name::{printable, printable_path};
+use client::files::sidecar;
+use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
 use serde_json::Value;
 use terminal::exit::{Cause, Failure, send_failure};
 
 use crate::request::InputOptions;
-use crate::writing::{ObservedFile, WriteState, WriterCheck};
+use crate::writers::{ObservedFile, WriteState, WriterCheck};
 
 /// What a line of output is about. It is shown with its whole path.
 #[derive(Clone)]

@@ -5,8 +5,8 @@
 #[macro_use]
 extern crate terminal;
 
+pub mod idempotency;
 pub mod image;
-pub mod keyed;
 pub mod request;
 pub mod selection;
-pub mod writing;
+pub mod writers;

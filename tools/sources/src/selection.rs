@@ -10,8 +10,8 @@ use std::io::{self, BufRead, BufReader, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
 
-use client::file_name::{name_as_text, printable, printable_path, safe_name};
-use client::sidecar;
+use client::files::file_name::{name_as_text, printable, printable_path, safe_name};
+use client::files::sidecar;
 use proto::limits::IMAGE_BYTES_MAX;
 use splitter::{SkipReason, SkippedRun, Splitter, StreamPiece};
 use terminal::exit::{Cause, Failure, watch_failure};
@@ -20,7 +20,7 @@ use watch::Patterns;
 
 use crate::image::{ImageName, InputData, InputImage};
 use crate::request::InputOptions;
-use crate::writing::ObservedFile;
+use crate::writers::ObservedFile;
 
 /// The argument that means standard input, as everywhere.
 const STDIN: &str = "-";

@@ -8,7 +8,7 @@
 
 use memchr::memmem;
 
-use crate::reading::StreamView;
+use crate::stream::StreamView;
 
 /// Parts may be nested, and a camera may choose another boundary when it is asked again.
 const KNOWN_MAX: usize = 4;

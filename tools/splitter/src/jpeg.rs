@@ -11,8 +11,8 @@ use std::ops::Range;
 
 use memchr::{memchr2, memmem};
 
-use crate::announced::EmbeddedImages;
-use crate::reading::{PNG_START, ScanResult, StreamView};
+use crate::embedded::EmbeddedImages;
+use crate::stream::{PNG_START, ScanResult, StreamView};
 
 const PROGRESSIVE: u8 = 0xc2;
 const HUFFMAN_TABLES: u8 = 0xc4;

@@ -3,29 +3,29 @@
 //! | file | has |
 //! |---|---|
 //! | `jpeg`, `png` | where one picture ends |
-//! | `embedded`, `photo` | the further pictures that belong to a JPEG |
+//! | `embedded`, `multi_picture` | the further pictures that belong to a JPEG |
 //! | `boundaries`, `multipart` | where a part of a network camera's stream ends; the text between its frames |
 //! | `trailers` | what a camera appends to every frame |
-//! | `reading` | looking at bytes that may not have come yet |
+//! | `stream` | looking at bytes that may not have come yet |
 //!
 //! In all of them, `None` from a step means that it needs more bytes.
 
-mod announced;
 mod boundaries;
+mod embedded;
 mod jpeg;
+mod multi_picture;
 mod multipart;
-mod photo;
 mod png;
-mod reading;
+mod stream;
 mod trailers;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-pub use self::reading::{FRAME_BYTES_MAX, SkipReason, SkippedRun};
+pub use self::stream::{FRAME_BYTES_MAX, SkipReason, SkippedRun};
 pub use self::trailers::TRAILER_GROWTH_BYTES_MAX;
+use crate::multi_picture::MultiPictureJpeg;
 use crate::multipart::{Multipart, preamble_bytes};
-use crate::photo::MultiPictureJpeg;
-use crate::reading::{JPEG_END, JPEG_START, PADDING, PNG_START, StreamView};
+use crate::stream::{JPEG_END, JPEG_START, PADDING, PNG_START, StreamView};
 use crate::trailers::Trailers;
 
 /// A longer run of skipped bytes is reported in parts.

@@ -5,7 +5,7 @@
 use memchr::{memchr2, memchr2_iter, memmem};
 
 use crate::boundaries::Boundaries;
-use crate::reading::{JPEG_START, PNG_START, StreamView};
+use crate::stream::{JPEG_START, PNG_START, StreamView};
 
 /// Of a header, and of all text before the first boundary.
 const TEXT_BYTES_MAX: usize = 64 << 10;

@@ -2,7 +2,7 @@
 
 use proto::checksum::crc32;
 
-use crate::reading::{FRAME_BYTES_MAX, PNG_START, ScanResult, StreamView};
+use crate::stream::{FRAME_BYTES_MAX, PNG_START, ScanResult, StreamView};
 
 pub struct PngScanner {
     at: usize,

@@ -1,6 +1,6 @@
 //! Tells the few bytes that some cameras append to every frame, such as a counter, from bytes that were lost.
 
-use crate::reading::{SkipReason, SkippedRun, StreamView};
+use crate::stream::{SkipReason, SkippedRun, StreamView};
 
 const TRAILER_BYTES_MAX: u64 = 4096;
 /// Two trailers may differ by so much, since numbers in a text grow longer.

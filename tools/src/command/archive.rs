@@ -2,8 +2,8 @@
 
 mod arguments;
 mod known;
-mod refilling;
-mod verifying;
+mod refill;
+mod verify;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use client::{Client, ClientError, Options, Worker};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 use workers::archiver::jobs::{Archiver, ArchiverSettings};
+use workers::archiver::maintenance::IndexMaintenance;
 use workers::archiver::progress::{ArchiverProgress, ProgressReporter, ReportOptions};
-use workers::archiver::upkeep::IndexMaintenance;
 
 pub use self::arguments::ArchiveArguments;
 use crate::process::signals::{self, SecondSignal};
@@ -39,10 +39,10 @@ pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
         return known::list(arguments);
     }
     match (&arguments.verify, &arguments.name, &arguments.to) {
-        (Some(address), ..) => verifying::run(address, arguments),
+        (Some(address), ..) => verify::run(address, arguments),
         (None, Some(pool), Some(address)) if arguments.refill => {
             check_mounted(&ArchiveLocation::parse(address.as_os_str())?)?;
-            refilling::run(arguments, pool, address)
+            refill::run(arguments, pool, address)
         }
         (None, Some(pool), Some(address)) => archive_pool(arguments, pool, address),
         _ => unreachable!("clap requires them"),

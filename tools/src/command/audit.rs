@@ -8,8 +8,8 @@ use client::AuditEvent;
 use proto::audit::AuditAction;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
+use terminal::local_time;
 use terminal::table::{Table, counted, grouped};
-use terminal::when;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -56,7 +56,7 @@ pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
         note!(
             "The cluster has forgotten {} up to {}. The nodes' logs have them.",
             counted(trail.forgotten, "event"),
-            when::format(trail.forgotten_ms)
+            local_time::format(trail.forgotten_ms)
         );
     }
     let events = trail.events.iter().filter(|event| {
@@ -78,7 +78,7 @@ pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
 fn row_of(event: &AuditEvent) -> Vec<String> {
     let images = if event.images > 0 { grouped(event.images) } else { String::new() };
     let cells = [
-        &when::format(event.time_ms),
+        &local_time::format(event.time_ms),
         &event.by.name,
         &event.by.key,
         &event.action,

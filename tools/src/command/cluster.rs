@@ -3,25 +3,25 @@
 mod arguments;
 mod maintenance;
 #[cfg(feature = "engine")]
-mod taking_back;
+mod take_back;
 
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use admin::access::connect::{self, Nodes, StallMonitor};
-use admin::inboxes::pages::warn_if_outdated;
-use admin::inboxes::rules;
-use admin::inboxes::tightening::{
+use admin::inboxes::limit_changes::{
     GRACE, LimitStart, explain_cluster_limits, explain_default_retention, note_grace, postponed_of,
 };
+use admin::inboxes::pages::warn_if_outdated;
+use admin::inboxes::rules;
 use admin::settings;
 use admin::status::survey;
 use client::health::StopBlocker;
 use client::{Client, Rules};
 use proto::client::NodeStatus;
+use proto::cluster_change::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::ids::NodeId;
-use proto::members::{ClusterChange, ClusterSettings, LeaveMode, SeatChange};
 use proto::ring::Member;
 use proto::versions::Version;
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         }
         ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
         #[cfg(feature = "engine")]
-        ClusterCommand::TakeBack { directories, nodes } => taking_back::run(nodes, directories),
+        ClusterCommand::TakeBack { directories, nodes } => take_back::run(nodes, directories),
         ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }
 }

@@ -4,15 +4,15 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
+use admin::definitions::current::CurrentDefinitions;
+use admin::definitions::desired::DesiredDefinitions;
 use admin::definitions::links::RemoteClusters;
 use admin::definitions::plan::ApplyPlan;
-use admin::definitions::present::CurrentDefinitions;
 use admin::definitions::step::StepOutcome;
-use admin::definitions::wanted::DesiredDefinitions;
-use admin::definitions::{consent, limits, text};
+use admin::definitions::{export, limits, risks};
 use admin::secret_file::{StagedFile, file_failure};
 use clap::{Args, Subcommand};
-use client::text_file;
+use client::files::text_file;
 use serde_json::json;
 use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
@@ -88,7 +88,7 @@ fn export(arguments: &ExportArguments) -> Result<(), Failure> {
     let (_monitor, mut client) = connect::monitored(&arguments.nodes)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
     let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
-    let text = text::to_toml(&current);
+    let text = export::to_toml(&current);
     match &arguments.out {
         Some(path) => {
             // A nightly export must not replace the only record of a lost cluster with that of its empty successor.
@@ -116,7 +116,7 @@ fn former_export(path: &Path) -> Result<DesiredDefinitions, Failure> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         text => text.map_err(file_failure(path))?,
     };
-    let is_replaceable = text.trim().is_empty() || text.starts_with(text::HEADER);
+    let is_replaceable = text.trim().is_empty() || text.starts_with(export::HEADER);
     match DesiredDefinitions::parse(path, text) {
         Err(_) if !is_replaceable => Err(irreplaceable(path, "is not a file of definitions")),
         parsed => Ok(parsed.unwrap_or_default()),
@@ -141,9 +141,9 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     let remotes = RemoteClusters::query(&desired, &current)?;
     let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune)?;
     limits::check(&plan, &current, &options)?;
-    consent::check_own_key(&plan, &options)?;
+    risks::check_own_key(&plan, &options)?;
     show(&plan, arguments.json);
-    let risks = consent::risks(&mut client, &plan, &current)?.join("; ");
+    let risks = risks::risks(&mut client, &plan, &current)?.join("; ");
     if !risks.is_empty() && arguments.dry_run {
         note!("This needs your consent: {risks}.");
     } else if !risks.is_empty() {

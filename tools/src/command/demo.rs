@@ -78,7 +78,7 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
 }
 
 fn warn_if_unoptimised() {
-    if !logic::seam::profile::IS_RELEASE_BUILD {
+    if !logic::io::profile::IS_RELEASE_BUILD {
         note!("this build is unoptimised, so these times are not those of a release: for those, build with --release");
     }
 }

@@ -4,7 +4,7 @@
 mod archived;
 mod arguments;
 mod named;
-mod question;
+mod prompt;
 mod report;
 
 use admin::access::connect;

@@ -2,7 +2,7 @@
 
 #[cfg(feature = "engine")]
 mod archived;
-mod saving;
+mod save;
 mod source;
 
 use std::path::{Path, PathBuf};
@@ -11,15 +11,15 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::{self, Filters, parse_label_key};
 use admin::inboxes::history::{self, PagedSearch};
 use clap::Args;
-use client::file_name::printable_path;
+use client::files::file_name::printable_path;
 use client::{Fate, FoundImage, Layout, Whereabouts};
 use serde_json::json;
 use terminal::details::{self, SidecarFormat};
 use terminal::exit::{Cause, Failure, is_output_closed};
+use terminal::local_time;
 use terminal::table::{Table, counted, grouped};
-use terminal::when;
 
-use self::saving::ImageSaver;
+use self::save::ImageSaver;
 use self::source::{ClusterSearch, SearchSource};
 
 /// A longer list is printed as several tables.
@@ -210,7 +210,7 @@ fn row_of(source: &dyn SearchSource, image: &FoundImage, at: &Whereabouts) -> Ve
         if at.place.0 > 0 { at.place.to_string() } else { "-".to_owned() },
         image.image.to_string(),
         state,
-        when::format(image.accepted_ms),
+        local_time::format(image.accepted_ms),
         details::sender(&image.sender, image.description.details()),
         image.description.shown().to_owned(),
         grouped(image.fingerprint.length),

@@ -10,7 +10,7 @@ use admin::access::connect::{self, Nodes};
 use clap::Args;
 use node::NodeConfig;
 use server::gateways;
-use server::port::ListenOptions;
+use server::listeners::ListenOptions;
 use terminal::exit::{Cause, Failure};
 
 use crate::process::signals::{SecondSignal, on_stop};

@@ -3,26 +3,26 @@
 mod arguments;
 mod client_files;
 mod former_keys;
-mod listing;
+mod list;
 mod s3;
 
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
 use admin::keys::authority::KeyFolder;
+use admin::keys::display::{RESTRICTION_SUFFIX, rights, short_id};
 use admin::keys::key_file::trusts_any;
 use admin::keys::twin::twin_of;
-use admin::keys::wording::{RESTRICTION_SUFFIX, rights, short_id};
 use client::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
+use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::ids::{NodeId, RequestId};
-use proto::members::ClusterChange;
+use proto::key_restrictions::SIGN_IN_NAME;
 use proto::name::check_name;
-use proto::terms::SIGN_IN_NAME;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
+use terminal::utc_time::now_ms;
 
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
@@ -36,7 +36,7 @@ pub fn run(command: &KeysCommand) -> Result<(), Failure> {
         KeysCommand::Node { nodes, hosts, dir, days } => node(&KeyFolder::open(dir)?, nodes, hosts.as_deref(), *days),
         KeysCommand::Gateway { hosts, dir, days } => gateway(&KeyFolder::open(dir)?, hosts, *days),
         KeysCommand::Client(arguments) => client(arguments),
-        KeysCommand::List { nodes, json } => listing::list(&mut Client::new(administrator(nodes)?.0)?, *json),
+        KeysCommand::List { nodes, json } => list::list(&mut Client::new(administrator(nodes)?.0)?, *json),
         KeysCommand::Revoke { keys, file, nodes } => revoke(nodes, keys, file),
         KeysCommand::Renew { authority, dir, days } => renew(KeyFolder::open(dir)?, *authority, *days),
     }

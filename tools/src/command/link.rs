@@ -9,16 +9,17 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::warn_if_outdated;
 use admin::status::survey;
 use clap::{Args, Subcommand};
-use client::{Client, ClientError, find_link, text_file, warn_if_public};
+use client::files::text_file;
+use client::{Client, ClientError, find_link, warn_if_public};
 use proto::client::RelayStatus;
-use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction, is_outbox, link_of, set_aside_prefix};
+use proto::refusal::Refusal;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::{age, now_ms};
 use terminal::table::{Table, counted, grouped};
+use terminal::utc_time::{age, now_ms};
 
 /// While images wait, their rate is measured for so long.
 const RATE_TIME: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::{age, now_ms};
 use terminal::table::{Table, counted, grouped};
+use terminal::utc_time::{age, now_ms};
 
 /// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into memory.
 const ROWS_MAX: usize = 10_000;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use admin::access::sending;
+use admin::migration::inboxes;
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
 use client::{Description, ImageSource};
 use inspect::format1::{self, Format1Image, Format1Inbox, OldCluster, OldImageBytes};
@@ -44,7 +44,7 @@ pub fn run(arguments: &MigrateArguments) -> Result<(), Failure> {
     if !arguments.json {
         say!("{}", counts.table(&old, if arguments.dry_run { "intact" } else { "migrated" }).render());
     }
-    sending::check_finished("the migration", &failures)?;
+    inboxes::check_finished("the migration", &failures)?;
     match (arguments.dry_run, arguments.json) {
         (true, _) => {}
         (false, true) => note!("{FOR_RECEIVERS}"),
@@ -92,7 +92,7 @@ fn migrate(
         }),
         on_image: Box::new(|number, position, outcome| report.on_image(number, position, outcome)),
     };
-    if arguments.dry_run { sending::dry_run(&source) } else { sending::send(&source, &arguments.destination) }
+    if arguments.dry_run { inboxes::dry_run(&source) } else { inboxes::send(&source, &arguments.destination) }
 }
 
 fn old_inbox(inbox: &Format1Inbox) -> OldInbox {

@@ -14,8 +14,8 @@ use proto::inboxes::WaitingImage;
 use serde_json::json;
 use terminal::details;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::{self, age};
 use terminal::table::{Table, counted, grouped};
+use terminal::utc_time::{self, age};
 
 use crate::output::new_file::NewFile;
 
@@ -80,7 +80,7 @@ pub fn run(arguments: &PeekArguments) -> Result<(), Failure> {
 }
 
 fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Result<(), Failure> {
-    let now_ms = moment::now_ms();
+    let now_ms = utc_time::now_ms();
     let mut page = client.waiting(&arguments.name, InboxSeq(0), true)?;
     let inbox = page.inbox.clone();
     if arguments.failed {

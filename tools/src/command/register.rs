@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::history;
+use admin::inboxes::limit_changes::{DeletionEstimate, GRACE, LimitStart, note_grace, postponed_of};
 use admin::inboxes::retention::{self, RetentionArguments};
 use admin::inboxes::rules::{self, RuleArguments};
-use admin::inboxes::tightening::{DeletionEstimate, GRACE, LimitStart, note_grace, postponed_of};
 use admin::secret_file::{StagedFile, file_failure, make_folder};
 use clap::Args;
 use client::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
-use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;
+use proto::refusal::Refusal;
 use seal::Keys;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};

@@ -1,9 +1,9 @@
 //! `helio route`: names to which senders send, and whose rules choose the inboxes.
 
 mod add;
+mod dry_run;
 mod list;
 pub mod remove;
-mod trial;
 
 use clap::Subcommand;
 use terminal::exit::Failure;
@@ -17,7 +17,7 @@ pub enum RouteCommand {
     /// Remove rules, the default, or a whole route
     Remove(remove::RemoveArguments),
     /// Say which inboxes would get an image, without sending it
-    Test(trial::TestArguments),
+    Test(dry_run::TestArguments),
 }
 
 /// Runs one of the subcommands.
@@ -26,6 +26,6 @@ pub fn run(command: &RouteCommand) -> Result<(), Failure> {
         RouteCommand::Add(arguments) => add::run(arguments),
         RouteCommand::List(arguments) => list::run(arguments),
         RouteCommand::Remove(arguments) => remove::run(arguments),
-        RouteCommand::Test(arguments) => trial::run(arguments),
+        RouteCommand::Test(arguments) => dry_run::run(arguments),
     }
 }

@@ -8,13 +8,13 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use admin::access::sending::{self, DestinationArguments, check_outside};
+use admin::migration::inboxes::{self, DestinationArguments, check_outside};
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
 use clap::Args;
 use client::{Description, Details, ImageSource};
+use inspect::salvage::catalog::InboxCopy;
 use inspect::salvage::directory::{self, SalvageDirectory};
-use inspect::salvage::history::InboxCopy;
-use inspect::salvage::remains::{Salvage, SalvageScope, SalvagedInbox, UNKNOWN, label_of};
+use inspect::salvage::inventory::{Salvage, SalvageScope, SalvagedInbox, UNKNOWN, label_of};
 use proto::limits::NAME_BYTES_MAX;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
@@ -80,9 +80,9 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
         on_image: Box::new(|number, position, outcome| _ = report.on_image(number, position, outcome, None)),
     };
     let failures = match &arguments.out {
-        _ if arguments.dry_run => sending::dry_run(&source())?,
+        _ if arguments.dry_run => inboxes::dry_run(&source())?,
         Some(out) => write(&remains, &directories, out, &report).map(|()| Vec::new())?,
-        None => sending::send(&source(), &arguments.destination).map_err(|failure| {
+        None => inboxes::send(&source(), &arguments.destination).map_err(|failure| {
             Failure::new(
                 failure.cause,
                 format!("{failure}. To save the pictures into a folder instead, add --out FOLDER"),
@@ -112,7 +112,7 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
         remains.routes.iter().for_each(|route| note!("  {}", text_of_route(route)));
     }
     let verdict = report.finish(if arguments.dry_run { "intact" } else { "saved" });
-    sending::check_finished("the salvage", &failures).and(verdict)
+    inboxes::check_finished("the salvage", &failures).and(verdict)
 }
 
 fn write(

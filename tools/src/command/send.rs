@@ -3,8 +3,8 @@
 mod arguments;
 mod frames;
 mod receipts;
-mod tally;
-mod watching;
+mod report;
+mod watcher;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, 
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
+use sources::idempotency::{IMAGES_AHEAD, IdempotencyKeys, KeyLookup, ReservedNumber};
 use sources::image::InputImage;
-use sources::keyed::{IMAGES_AHEAD, IdempotencyKeys, KeyLookup, ReservedNumber};
 use sources::selection;
-use sources::writing::WriterCheck;
+use sources::writers::WriterCheck;
 use terminal::details;
 use terminal::exit::{Cause, Failure, send_failure};
 
 pub use self::arguments::SendArguments;
-use self::tally::SendReport;
+use self::report::SendReport;
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
@@ -39,7 +39,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         given = given.with_content_type(text).map_err(invalid)?;
     }
     if arguments.watching.watch {
-        return watching::run(arguments, given);
+        return watcher::run(arguments, given);
     }
     let options = connect::pinned_options_if_known(&arguments.nodes)?;
     if arguments.frames {

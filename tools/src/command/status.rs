@@ -14,8 +14,8 @@ use client::{Histories, Options, Retention, RouteStatus};
 use proto::ids::NodeId;
 use proto::versions::Version;
 use terminal::exit::Failure;
-use terminal::moment::now_ms;
 use terminal::table::{Table, counted, grouped};
+use terminal::utc_time::now_ms;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

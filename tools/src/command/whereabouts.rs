@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, PagedSearch};
 use clap::Args;
-use client::file_name::printable;
+use client::files::file_name::printable;
 use client::{Client, Fate, FoundImage, Query, Whereabouts};
-use proto::finding::RELATED_MAX;
 use proto::ids::{ImageId, LogIndex};
 use proto::links::is_remote;
+use proto::query::RELATED_MAX;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::table::counted;
-use terminal::{details, when};
+use terminal::{details, local_time};
 
 use crate::arguments::reference::{ImageReference, ReferenceArguments, at_records};
 
@@ -161,7 +161,7 @@ fn print(indent: &str, kind: &str, image: &FoundImage) {
         printable(image.description.shown()),
         counted(image.fingerprint.length, "byte"),
         details::sender(&image.sender, image.description.details()),
-        when::format(image.accepted_ms),
+        local_time::format(image.accepted_ms),
         copy.unwrap_or_default()
     );
     if image.is_damaged {
@@ -179,8 +179,8 @@ fn text_of(at: &Whereabouts) -> String {
         Fate::Gone => "received or deleted, and not retained".to_owned(),
         Fate::Deleted => "deleted before it was received".to_owned(),
         fate if at.since_ms == 0 => fate.to_string(),
-        fate @ (Fate::Waiting | Fate::Leased) => format!("{fate} since {}", when::format(at.since_ms)),
-        fate => format!("{fate} {}", when::format(at.since_ms)),
+        fate @ (Fate::Waiting | Fate::Leased) => format!("{fate} since {}", local_time::format(at.since_ms)),
+        fate => format!("{fate} {}", local_time::format(at.since_ms)),
     };
     let parts = [
         Some(fate),

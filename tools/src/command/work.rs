@@ -10,16 +10,16 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::connect::{self, StallMonitor};
-use client::file_name::printable;
+use client::files::file_name::printable;
 use client::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use proto::links::is_remote;
 use serde_json::json;
 use terminal::exit::{Cause, Failure, is_output_closed, send_failure};
 use terminal::table::counted;
-use workers::subprocess::collecting::{self, UnusableResult};
 use workers::subprocess::guard::ProcessGuard;
+use workers::subprocess::results::{self, UnusableResult};
 use workers::subprocess::scratch::{self, DownloadFile, ScratchFolder};
-use workers::subprocess::{child, running};
+use workers::subprocess::{child, supervisor};
 
 pub use self::arguments::WorkArguments;
 use crate::process::signals::{self, SecondSignal};
@@ -176,10 +176,10 @@ impl JobRunner<'_> {
         // The name of a sealed image is known only now.
         let input = scratch.path(&child::file_name(&job.head.name));
         std::fs::rename(scratch.path("partial"), &input)?;
-        std::fs::create_dir(scratch.path(collecting::OUTPUTS))?;
-        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create(collecting::PRINTED)).transpose()?;
+        std::fs::create_dir(scratch.path(results::OUTPUTS))?;
+        let result = (!self.arguments.result_to.is_empty()).then(|| scratch.create(results::PRINTED)).transpose()?;
         let output =
-            result.as_ref().map(|file| running::OutputCapture { file, bytes_max: self.worker.result_bytes_max() });
+            result.as_ref().map(|file| supervisor::OutputCapture { file, bytes_max: self.worker.result_bytes_max() });
         let task = child::Invocation {
             command: &self.arguments.command,
             job,
@@ -210,7 +210,7 @@ impl JobRunner<'_> {
             }
             return Ok(Some(self.worker.fail_with_summary(job, fault, &summary)?));
         }
-        match collecting::outcome(self.arguments.result_options(), &scratch, result.map(FileSource::of).transpose()?) {
+        match results::outcome(self.arguments.result_options(), &scratch, result.map(FileSource::of).transpose()?) {
             Ok(outcome) => self
                 .worker
                 .finish_behind(job, outcome, show)

@@ -7,8 +7,8 @@ use clap::Args;
 use client::{PoolActivity, WorkerActivity};
 use serde_json::{Value, json};
 use terminal::exit::Failure;
-use terminal::moment::age;
 use terminal::table::{Table, grouped};
+use terminal::utc_time::age;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use admin::secret_file::sync_parent;
-use client::drafts::DraftPermissions;
+use client::files::permissions::DraftPermissions;
 use tempfile::NamedTempFile;
 
 /// Dropping it removes it.

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use proto::audit;
 use terminal::exit::{Cause, Failure};
-use terminal::moment;
+use terminal::utc_time;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{FilterExt, Targets};
 use tracing_subscriber::fmt::MakeWriter;
@@ -140,9 +140,9 @@ fn write(lines: &Receiver<Vec<u8>>, counts: &LineCounts, out: &mut impl Write) {
 
 fn lost_lines_warning(lost: u64, is_torn: bool) -> Vec<u8> {
     let start = if is_torn { "\n" } else { "" };
-    let now = moment::now_ms();
+    let now = utc_time::now_ms();
     let why = "nobody read it, or its disk was full";
-    format!("{start}{}  WARN helio: {lost} lines of this log are lost: {why}\n", moment::format(now)).into_bytes()
+    format!("{start}{}  WARN helio: {lost} lines of this log are lost: {why}\n", utc_time::format(now)).into_bytes()
 }
 
 #[cfg(test)]

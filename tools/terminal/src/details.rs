@@ -1,8 +1,8 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
 use clap::ValueEnum;
-use client::file_name::{printable, safe_name};
-use client::utc;
+use client::files::file_name::{printable, safe_name};
+use client::files::utc;
 use client::{Description, Details, DetailsError};
 use proto::history::ERASED_TYPE;
 use seal::Inside;

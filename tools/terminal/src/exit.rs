@@ -5,10 +5,10 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use client::file_name::printable;
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
+use client::files::file_name::printable;
 use client::{ClientError, SendError};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// Why a command did not succeed.

@@ -21,7 +21,7 @@ macro_rules! note {
 pub mod consent;
 pub mod details;
 pub mod exit;
-pub mod moment;
-pub mod steps;
+pub mod local_time;
+pub mod progress;
 pub mod table;
-pub mod when;
+pub mod utc_time;

@@ -1,6 +1,6 @@
 //! Tables and numbers for people.
 
-use client::file_name::printable;
+use client::files::file_name::printable;
 use console::{Alignment, measure_text_width, pad_str};
 
 /// Columns as wide as their widest cell. A column whose cells all begin with a digit is aligned to the right.

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Image, MemorySource, Options, Query, SendError, Sender};
 use hdrhistogram::Histogram;
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use super::images::ImageGenerator;
 use super::store::ClusterSample;
 use crate::failure::failed;
 use crate::harness::testbed::TIMEOUT;
 use crate::report::numbers::{histogram, record};
-use crate::traffic::line::GatewayConnection;
+use crate::traffic::gateway_connection::GatewayConnection;
 use crate::traffic::receiving::InboxReader;
 
 /// Each retains half of the store. Once that is full, the first one gets four images of five.

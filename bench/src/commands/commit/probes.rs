@@ -5,9 +5,9 @@ use std::io;
 use std::time::Duration;
 
 use client::Options;
+use client::connecting::actions::ConnectFailure;
+use client::connecting::connection::Connection;
 use client::limits::CONNECT_US_MAX;
-use client::session::ConnectFailure;
-use client::shell::connection::Connection;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{NodeId, RequestId};
 

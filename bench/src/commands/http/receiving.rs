@@ -11,13 +11,13 @@ use proto::checksum::crc64;
 use proto::ids::InboxSeq;
 use serde_json::Value;
 
-use super::turns::{TrialResult, fill};
+use super::sending::{TrialResult, fill};
 use crate::failure::failed;
 use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};
 use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
 use crate::traffic::audit::ArrivalTally;
-use crate::traffic::line::GatewayConnection;
+use crate::traffic::gateway_connection::GatewayConnection;
 use crate::traffic::sending::Workload;
 
 /// Images a second while latencies are measured.

@@ -2,7 +2,7 @@
 
 use logic::image::store::layout::FILE_BLOCKS;
 use logic::image::store::slot::{Slot, blocks_for};
-use logic::seam::io::{ChunkFileIndex, Claim, CoreNote, Extent, FileId, Input, Now};
+use logic::io::events::{ChunkFileIndex, Claim, CoreNote, Extent, FileId, Input, Now};
 use logic::shard::Shard;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 

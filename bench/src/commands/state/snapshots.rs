@@ -11,7 +11,7 @@ use disk::PageFolder;
 use logic::group::log::SnapshotId;
 use logic::group::snapshot::{Catalog, SnapshotBase, SnapshotWriter, WriteStep, load};
 use logic::group::state::State;
-use logic::seam::io::SnapshotFile;
+use logic::io::events::SnapshotFile;
 use proto::ids::{ClusterId, LogIndex, Term};
 use tempfile::TempDir;
 

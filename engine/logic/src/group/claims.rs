@@ -13,11 +13,11 @@ use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
 
 use crate::group::state::{ApplyOutcome, ImageTable, State};
-use crate::seam::context::Context;
-use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect, RepairPriority};
-use crate::seam::limits::{CLAIMS_MAX, REPORT_INTERVAL_US};
-use crate::seam::mutant::{Mutant, sized};
-use crate::seam::small_map::SmallMap;
+use crate::io::context::Context;
+use crate::io::events::{Claim, ClaimChange, CoreNote, Effect, RepairPriority};
+use crate::io::limits::{CLAIMS_MAX, REPORT_INTERVAL_US};
+use crate::io::mutant::{Mutant, sized};
+use crate::io::small_map::SmallMap;
 
 /// Tells this node's cores which images the replicated state still needs.
 pub(super) struct ClaimNotifier {

@@ -6,8 +6,8 @@ use proto::rules::Rules;
 
 use super::{ClaimNotifier, Context, CoreNote, Effect, Incarnation, NodeId, RecordBody};
 use crate::group::state::PoolFeed;
-use crate::seam::io::Now;
-use crate::seam::mutant::with_tiny_pages;
+use crate::io::events::Now;
+use crate::io::mutant::with_tiny_pages;
 
 #[test]
 fn walk_never_claims_what_was_freed_since_it_began() {

@@ -9,9 +9,9 @@ use crate::group::Group;
 use crate::group::consensus::RecoveryPlan;
 use crate::group::log::SEGMENT_BYTES_DEFAULT;
 use crate::group::membership::identity::{IdentityError, IdentityState, NodeIdentity};
-use crate::seam::io::{Now, Ticket};
-use crate::seam::limits::TICK_US;
-use crate::seam::start::{GroupOnDisk, ShardConfig, StartMode};
+use crate::io::events::{Now, Ticket};
+use crate::io::limits::TICK_US;
+use crate::io::start::{GroupOnDisk, ShardConfig, StartMode};
 
 /// What the next start will do with the files of the group.
 #[derive(Clone, Debug, PartialEq, Eq)]

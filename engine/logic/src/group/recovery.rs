@@ -11,9 +11,9 @@ use crate::group::snapshot::{
     Catalog, KeptSnapshot, LoadError, LoadedSnapshot, SnapshotHeader, SnapshotManager, files_of,
 };
 use crate::group::state::{ApplyOutcome, State};
-use crate::seam::io::PageFile;
-use crate::seam::mutant::Mutant;
-use crate::seam::start::{GroupOnDisk, ShardConfig, ShardStartError};
+use crate::io::events::PageFile;
+use crate::io::mutant::Mutant;
+use crate::io::start::{GroupOnDisk, ShardConfig, ShardStartError};
 
 /// The remedy for a directory that lost something. For messages.
 pub(super) const TEXT_OF_REMEDY: &str = "restore the directory as it was. If that is impossible, start the node with \

@@ -22,12 +22,13 @@
 //! |---|---|
 //! | `views` | answers, which change nothing |
 //! | `transactions` | records that change several parts |
-//! | `deeds` | what the audit trail says about a record |
+//! | `audit_steps` | what the audit trail says about a record |
 //! | `persist` | snapshots |
 //! | `mutants` | wrong decisions that the simulator must find |
 
+mod audit_steps;
+mod audit_trail;
 mod cluster;
-mod deeds;
 mod history;
 mod images;
 mod inboxes;
@@ -38,7 +39,6 @@ mod pools;
 mod routing;
 mod sessions;
 mod shared;
-mod trail;
 mod transactions;
 mod views;
 
@@ -50,6 +50,7 @@ use proto::ring::Ring;
 use proto::snapshot::ImageItem;
 use proto::versions::Version;
 
+pub use self::audit_trail::AuditTrail;
 pub use self::cluster::{ChecksumChain, ClusterState, LogMatch, MemberTable, TimelineList};
 pub use self::history::RetainedImages;
 pub use self::images::ImageTable;
@@ -66,7 +67,6 @@ use self::sessions::Deduplication;
 pub use self::sessions::{SessionTable, content_checksum, earlier_content_checksum, with_input};
 use self::shared::ApplyContext;
 pub use self::shared::{ApplyOutcome, ApplyRule, Freed};
-pub use self::trail::AuditTrail;
 pub use self::transactions::{AcceptanceStatus, CopyNeed, is_a_pool_text, not_a_pool_text, returned_image_id};
 pub(crate) use self::views::FetchedDescriptions;
 pub use self::views::{ImageScan, KnownImage, Recipients, StateReader};
@@ -74,7 +74,7 @@ pub use self::views::{ImageScan, KnownImage, Recipients, StateReader};
 pub(crate) use self::{persist::RecordGenerator, transactions::TestCluster};
 #[cfg(test)]
 pub(crate) use self::{persist::debug_dump, transactions::PoolFeed};
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// The replicated state.
 #[derive(Clone, Debug, Default)]
@@ -107,7 +107,10 @@ impl State {
         self.deduplication.sweep(self.log_time_ms);
         self.apply_due_postponed();
         let State { cluster, keys, images, inboxes, history, routes, .. } = &*self;
-        let step = deeds::audit_step(&deeds::StateBefore { cluster, keys, images, inboxes, history, routes }, record);
+        let step = audit_steps::audit_step(
+            &audit_steps::StateBefore { cluster, keys, images, inboxes, history, routes },
+            record,
+        );
         let outcome = self.dispatch(index, record);
         if let Some(step) = step.and_then(|step| step.with_outcome(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");

@@ -1,7 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
@@ -9,6 +8,7 @@ use proto::ids::{
 use proto::inboxes::{InboxDropped, InboxStatus};
 use proto::limits::{DROP_IMAGES_MAX, INBOXES_MAX, SESSION_WINDOW};
 use proto::record::{Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 
 use super::{AcceptanceStatus, ApplyOutcome, State, content_checksum};
@@ -425,7 +425,7 @@ fn key_is_shown_the_inboxes_that_it_may_read_page_by_page() {
             assert!(found.iter().eq(expected), "{patterns:?} {prefix:?}: {found:?}");
         }
     }
-    for number in 0..crate::seam::limits::LIST_SCAN_NAMES_MAX {
+    for number in 0..crate::io::limits::LIST_SCAN_NAMES_MAX {
         feed.register(&format!("other-{number}"));
     }
     assert_eq!(feed.state.readable_after(&grant(&["*-x"]), "", ""), None, "a search has a bound");

@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::audit::{ADMIN_NAME, ANONYMOUS_NAME, Author};
-use proto::class::{Freshness, RequestKind};
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use proto::condition::NodeCondition;
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::grants::Grant;
-use proto::guide::HomeInfo;
+use proto::home_info::HomeInfo;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
+use proto::key_restrictions::{KeyRestrictions, Secret, SignIn, SignInStep};
 use proto::limits::{PROTOCOL_VERSION_MAX, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderReply, LeaderRequest};
-use proto::terms::{KeyRestrictions, Secret, SignIn, SignInStep};
+use proto::refusal::Refusal;
+use proto::request_class::{Freshness, RequestKind};
 use proto::versions::{VersionReport, mismatch};
 
+use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER_TEXT, RecentRefusals};
 use crate::image::rights::{check_right, check_terms, grant_of, key_of, redact_status, visible_status};
-use crate::image::shares::{QuotaOwner, Quotas};
-use crate::image::strangers::UnknownKeys;
-use crate::seam::context::Context;
-use crate::seam::io::{Caller, ConnId, CoreNote};
-use crate::seam::limits::CONNECTIONS_MAX;
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
-use crate::seam::view::GrantMap;
+use crate::image::unknown_keys::UnknownKeys;
+use crate::io::context::Context;
+use crate::io::events::{Caller, ConnId, CoreNote};
+use crate::io::limits::CONNECTIONS_MAX;
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
+use crate::io::view::GrantMap;
 
 const KEY_UNVERIFIED_TEXT: &str =
     "this node cannot tell what the key allows until it has caught up with a leader; try again";

@@ -17,7 +17,6 @@ use std::ops::Bound;
 
 use proto::client::{ClientReply, ImageHead};
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{
     CoreAddress, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId,
 };
@@ -25,21 +24,22 @@ use proto::inboxes::PlacedImage;
 use proto::limits::{ACKS_MAX, BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::links::is_outbox;
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
+use proto::refusal::Refusal;
 
 use crate::image::holder::HolderStage;
-use crate::image::shares::QuotaOwner;
+use crate::image::quotas::QuotaOwner;
 use crate::image::store::chunks::ReadPurpose;
 use crate::image::store::layout::chunk_length;
-use crate::seam::context::Context;
-use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
-use crate::seam::limits::{
+use crate::io::context::Context;
+use crate::io::events::{Body, ConnId, CoreNote, Effect, InboxEntry, PeekedChunk};
+use crate::io::limits::{
     ACK_BATCH_IMAGES, ACK_INTERVAL_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_RETRY_US,
     FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, FETCHES_MAX, HOME_CHECKS_MAX, NOTICE_RETRY_US, PEEKS_MAX,
     PEEKS_PER_CLIENT_MAX, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, RELAY_WINDOW,
 };
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
-use crate::seam::stalls::StallDetector;
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
+use crate::io::stalls::StallDetector;
 
 const SUPERSEDED_TEXT: &str = "a newer session of this inbox took over";
 

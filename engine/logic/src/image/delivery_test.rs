@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::{Description, Details};
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     RequestId, RingEpoch, Sequence, SessionId,
 };
 use proto::inboxes::{PlacedImage, WaitingImage};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::refusal::Refusal;
 use proto::ring::{Member, Ring, core_of};
 
 use proto::peer::{LeaderRequest, PeerMessage};
@@ -19,14 +19,14 @@ use proto::versions::Version;
 use crate::group::forecast::offline_config;
 use crate::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
 use crate::image::store::slot::Slot;
-use crate::seam::io::{
+use crate::io::events::{
     Body, BufId, Caller, ConnId, CoreNote, Effect, FilesystemSpace, InboxEntry, Input, Now, PeekedChunk, View,
 };
-use crate::seam::io::{Claim, Extent, FileId};
-use crate::seam::limits::{
+use crate::io::events::{Claim, Extent, FileId};
+use crate::io::limits::{
     FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, HOME_CHECKS_MAX, PEEKS_PER_CLIENT_MAX, QUERIES_PER_SECOND,
 };
-use crate::seam::start::{ChunkFileIndex, ShardConfig, ShardOnDisk};
+use crate::io::start::{ChunkFileIndex, ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
 const CONN: ConnId = ConnId(1);

@@ -14,36 +14,36 @@
 //! |---|---|
 //! | `object` | the chunks of an image |
 //! | `packed`, `packing` | images that nothing is happening to, as rows |
-//! | `wholes` | one report to each ingest for all that a write has finished |
-//! | `scrub`, `walk` | finds damaged bytes; in which order it reads |
+//! | `batch_reports` | one report to each ingest for all that a write has finished |
+//! | `scrub`, `scrub_order` | finds damaged bytes; in which order it reads |
 //! | `sample` | tries each drive when the leader asks |
 //! | `repair`, `repair_queue` | fetches them from other holders |
-//! | `agenda`, `throttle` | in which order; as fast as the senders allow |
+//! | `repair_order`, `throttle` | in which order; as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
 //! | `erase_schedule` | when the free blocks are overwritten after an erasure |
 //! | `startup_cleanup` | when the room is known after a start |
 //! | `moves`, `moving` | moves chunks to make room |
-//! | `siblings`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
+//! | `siblings`, `replacement` | the free space of the other cores; a full holder leaves an image to another node |
 
-mod agenda;
+mod batch_reports;
+mod erase_schedule;
 mod faults;
 mod moves;
 mod moving;
-mod neighbours;
 mod object;
-mod overwriting;
 mod packed;
 mod packing;
 mod repair;
+mod repair_order;
 mod repair_queue;
+mod replacement;
 mod sample;
 mod scrub;
-mod settling;
+mod scrub_order;
+mod sibling_cores;
 mod spares;
+mod startup_cleanup;
 mod throttle;
-mod walk;
-mod wholes;
-mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -52,33 +52,33 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::peer::{LeaderRequest, PeerMessage};
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
+use self::erase_schedule::EraseSchedule;
 use self::moves::ChunkMoves;
-use self::neighbours::SiblingCores;
 use self::object::{StoredChunk, StoredObject};
-use self::overwriting::EraseSchedule;
 use self::packed::PackedObjects;
 pub(crate) use self::repair::is_repair_request;
 use self::repair_queue::Repairs;
 use self::sample::DriveSample;
 use self::scrub::ChunkScrubber;
-use self::settling::StartupCleanup;
+use self::sibling_cores::SiblingCores;
 use self::spares::Spares;
+use self::startup_cleanup::StartupCleanup;
 use self::throttle::RepairThrottle;
 use crate::image::store::chunks::{ChunkId, ChunkReadError, ChunkStore, ReadPurpose};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
-use crate::seam::context::Context;
-use crate::seam::io::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
-use crate::seam::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL_US};
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::LeaderCallPurpose;
-use crate::seam::start::ShardConfig;
+use crate::io::context::Context;
+use crate::io::events::{Body, ChunkFileIndex, Claim, CoreNote, CoreSpace, Now, Ticket};
+use crate::io::limits::{PARTIAL_IMAGES_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX, UNDECIDED_SCAN_INTERVAL_US};
+use crate::io::mutant::Mutant;
+use crate::io::requests::LeaderCallPurpose;
+use crate::io::start::ShardConfig;
 
 /// The objects on one core's disk.
 pub(crate) struct HolderStage {
@@ -295,7 +295,7 @@ impl HolderStage {
     fn report_complete(&self, cx: &mut Context<'_>, object: ObjectId) {
         let known = &self.objects[&object];
         if let Some(ingest) = known.ingest.filter(|_| known.is_whole && known.is_batched) {
-            wholes::report(cx, ingest, object);
+            batch_reports::report(cx, ingest, object);
         }
         if !known.is_batched || known.is_queried {
             self.report_to_leader(cx, object);

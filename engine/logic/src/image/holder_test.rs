@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use proto::error::Refusal;
 use proto::ids::{
     CoreAddress, CoreId, Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, RingEpoch, Sequence,
     SessionId,
 };
 use proto::peer::PeerMessage;
+use proto::refusal::Refusal;
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 
 use crate::group::forecast::offline_config;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::slot::Slot;
-use crate::seam::io::{
+use crate::io::events::{
     Body, BufId, ChunkFileIndex, Claim, ClaimChange, CoreNote, CoreSpace, DiskError, DriveId, DriveScanResult, Effect,
     Extent, FileId, FilesystemSpace, Input, Now, View,
 };
-use crate::seam::limits::{PROBE_READS, REPAIR_QUEUE_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
-use crate::seam::start::{ShardConfig, ShardOnDisk};
+use crate::io::limits::{PROBE_READS, REPAIR_QUEUE_MAX, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
+use crate::io::start::{ShardConfig, ShardOnDisk};
 use crate::shard::Shard;
 
 /// A core on a full disk. Changes of files are done at once; reads and writes wait in `effects`.

@@ -17,40 +17,40 @@
 //!
 //! To the client: a `Begin` that resumes is answered by one `BeginAnswer`. Any other one means "go back to there".
 
-mod repeats;
+mod retransmits;
 mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, CoreId, Holder, ImageId, NodeId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{Lane, LeaderReply};
+use proto::refusal::Refusal;
 
-use self::repeats::Retransmits;
+use self::retransmits::Retransmits;
 use self::upload::IngestUpload;
 pub(crate) use self::upload::StoreProgress;
-use crate::image::batching::IntentBatcher;
-use crate::image::crowding::HolderBacklogs;
-use crate::image::detours::CoreRedirects;
-use crate::image::placing::ImagePlacement;
+use crate::image::backlogs::HolderBacklogs;
+use crate::image::batches::IntentBatcher;
+use crate::image::core_redirects::CoreRedirects;
+use crate::image::hedged_writes::HedgePolicy;
+use crate::image::placement::ImagePlacement;
+use crate::image::quotas::{QuotaOwner, Quotas};
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER_TEXT, RecentRefusals};
-use crate::image::rivals::HedgePolicy;
-use crate::image::shares::{QuotaOwner, Quotas};
-use crate::seam::context::Context;
-use crate::seam::io::{Body, ConnId, Effect, Now};
-use crate::seam::lanes::Suspicion;
-use crate::seam::limits::{
+use crate::io::context::Context;
+use crate::io::events::{Body, ConnId, Effect, Now};
+use crate::io::lanes::Suspicion;
+use crate::io::limits::{
     BATCH_CONCURRENT_UPLOADS_MIN, IDLE_TIMEOUT_UNDER_LOAD_US, INGEST_UPLOADS_MAX, REPORT_INTERVAL_US, STALL_TIMEOUT_US,
     TICK_US, UPLOADS_PER_CLIENT_MAX,
 };
-use crate::seam::mutant::sized;
-use crate::seam::requests::RequestOutcome;
-use crate::seam::stalls::StallDetector;
-use crate::seam::view::data_cores;
+use crate::io::mutant::sized;
+use crate::io::requests::RequestOutcome;
+use crate::io::stalls::StallDetector;
+use crate::io::view::data_cores;
 
 /// The images that pass through this core.
 #[derive(Debug, Default)]

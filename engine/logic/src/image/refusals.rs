@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use proto::condition::RECENT_REFUSALS_SECONDS;
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 pub(super) const NO_LEADER_TEXT: &str = "no leader: fewer than a majority of the voters can be reached";
 

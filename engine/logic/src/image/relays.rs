@@ -13,10 +13,10 @@ use proto::client::RelayStatus;
 use proto::links::{OUTBOXES, RelayTask, outbox};
 use proto::peer::PeerMessage;
 
-use crate::seam::context::Context;
-use crate::seam::io::Effect;
-use crate::seam::limits::{RELAY_HELP_US, RELAY_HELPERS};
-use crate::seam::mutant::Mutant;
+use crate::io::context::Context;
+use crate::io::events::Effect;
+use crate::io::limits::{RELAY_HELP_US, RELAY_HELPERS};
+use crate::io::mutant::Mutant;
 
 /// The relays of one core.
 #[derive(Debug, Default)]

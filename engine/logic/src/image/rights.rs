@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use proto::class::{RequestClass, RequestKind, Right};
 use proto::client::{Begin, NodeStatus};
 use proto::grants::{Grant, HIDDEN_LINK_ERROR_TEXT, KeyId};
 use proto::inboxes::InboxStatus;
-use proto::terms::KeyRestrictions;
+use proto::key_restrictions::KeyRestrictions;
+use proto::request_class::{RequestClass, RequestKind, Right};
 
-use crate::seam::io::{Caller, Now};
-use crate::seam::view::GrantMap;
+use crate::io::events::{Caller, Now};
+use crate::io::view::GrantMap;
 
 /// By what the cluster knows a caller; `None` without keys.
 pub(crate) fn key_of(caller: Caller) -> Option<KeyId> {

@@ -8,7 +8,7 @@ use proto::ids::{ImageId, InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 
 use super::{check_right, grant_of, redact_status};
-use crate::seam::io::{Caller, Now};
+use crate::io::events::{Caller, Now};
 
 fn names(patterns: &[&str]) -> Vec<String> {
     patterns.iter().map(|&name| name.to_owned()).collect()
@@ -81,12 +81,12 @@ fn key_allows_what_its_grant_names() {
     check(&search("other"), [false; 3]);
     let postpone = |name: &str, inbox| {
         let postponement =
-            proto::postponing::Postponement { name: name.into(), inbox, change: Default::default(), delay_ms: 1 };
+            proto::postponed_limits::Postponement { name: name.into(), inbox, change: Default::default(), delay_ms: 1 };
         ClientRequest::Postpone { request, postponement }
     };
     check(&postpone("gallery", InboxId(5)), [false, true, false]);
     check(&postpone("other", InboxId(5)), [false; 3]);
-    check(&postpone("gallery", proto::postponing::ALL_INBOXES), [false; 3]);
+    check(&postpone("gallery", proto::postponed_limits::ALL_INBOXES), [false; 3]);
     check(&register("gallery"), [false, true, false]);
     check(&register("camera-1"), [false, false, false]);
     check(&open("gallery"), [false, true, false]);

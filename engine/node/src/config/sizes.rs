@@ -1,7 +1,7 @@
 //! The sizes of a node that follow from its machine, unless they are set.
 
 use disk::DataDirView;
-use disk::capacity::MachineResources;
+use disk::resources::MachineResources;
 
 use super::{CONNECTIONS_MAX_BOUND, ConfigError, NodeConfig, check_range, invalid_value};
 use crate::limits::CORE_BUFFER_BYTES;

@@ -17,7 +17,7 @@ use std::rc::Rc;
 use disk::{ChunkBuffer, Lender, LentBuffer, Permit};
 use link::CreditGuard;
 
-use logic::seam::io::{Body, BufId};
+use logic::io::events::{Body, BufId};
 
 /// The buffers of one core.
 #[derive(Default)]
@@ -259,7 +259,7 @@ mod tests {
     use disk::BufferPool;
     use link::CreditMeter;
 
-    use logic::seam::io::Body;
+    use logic::io::events::Body;
 
     use super::{BufferCounts, BufferPurpose, Buffers, FilledBuffer};
 

@@ -10,7 +10,7 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 
-use logic::seam::io::Now;
+use logic::io::events::Now;
 
 /// Gives each step its time: monotonic microseconds since the clock was made, and the wall clock.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use logic::seam::discards;
+use logic::io::discards;
 use proto::discards::{DiscardReason, Discards};
 
 /// Clones share the counts.

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use disk::chunk_scan::ChunkScan;
 
-use logic::seam::io::Ticket;
-use logic::seam::limits::TICK_US;
+use logic::io::events::Ticket;
+use logic::io::limits::TICK_US;
 
 use crate::core::buffers::BufferUse;
-use crate::core::reads::ReadWatchdog;
+use crate::core::read_watchdog::ReadWatchdog;
 use crate::limits::DRIVE_HANGS_US;
 
 /// One drive, as one core uses it.

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use link::Notify;
-use logic::seam::io::Input;
+use logic::io::events::Input;
 
 use crate::limits::QUEUED_INPUTS_MAX;
 
@@ -74,7 +74,7 @@ mod tests {
     use std::collections::VecDeque;
     use std::rc::Rc;
 
-    use logic::seam::io::{ConnId, Input};
+    use logic::io::events::{ConnId, Input};
 
     use super::InputQueue;
     use crate::limits::QUEUED_INPUTS_MAX;

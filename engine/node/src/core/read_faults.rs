@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use disk::DataDirView;
-use logic::seam::io::DriveId;
+use logic::io::events::DriveId;
 use proto::condition::{FAULTS_MAX, FailedDrive};
 
 /// Shared by all cores. Only faults take its lock.

@@ -1,14 +1,14 @@
-//! The connections between logic and the relays of a core (`crate::relaying`), which have no sockets.
+//! The connections between logic and the relays of a core (`crate::relays`), which have no sockets.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use client::session::ConnectionInput;
+use client::connecting::actions::ConnectionInput;
 use link::OutBody;
 
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::ClientReply;
 use proto::links::RelayTask;
 

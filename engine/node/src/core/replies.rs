@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use link::{OutBody, SendQueue, SendQueueError};
 
-use logic::seam::io::ConnId;
+use logic::io::events::ConnId;
 use proto::client::ClientReply;
 use proto::codec::{Encoder, encode_body_prefix, encode_client_reply};
 use proto::frame::BodyPrefix;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use disk::FairSemaphore;
 
-use logic::seam::io::Caller;
-use logic::seam::view::KeyTerms;
+use logic::io::events::Caller;
+use logic::io::view::KeyTerms;
 use proto::grants::KeyId;
 
 /// The connections of each client, on all cores: the workers of one pool may all come to the same. Clones share the counts.
@@ -112,8 +112,11 @@ mod tests {
         assert!(shares.take(one).is_err_and(|why| why.starts_with("more than 2 connections")));
         assert!(shares.take(other).is_ok_and(|share| share.is_some()));
         assert!(shares.take(Caller::Anyone).is_ok_and(|share| share.is_none()));
-        let derived =
-            proto::terms::KeyRestrictions { key: KeyId([3; 32]), parent: Some(KeyId([1; 32])), ..Default::default() };
+        let derived = proto::key_restrictions::KeyRestrictions {
+            key: KeyId([3; 32]),
+            parent: Some(KeyId([1; 32])),
+            ..Default::default()
+        };
         shares.on_restrictions(Arc::new([(derived.key, derived)].into()));
         assert!(shares.take(Caller::Client(derived.key)).is_err());
         drop(held);

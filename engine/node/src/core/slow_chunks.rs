@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use disk::ChunkBuffer;
 use link::{Notify, SendQueue};
 
-use logic::seam::io::{Caller, ConnId};
+use logic::io::events::{Caller, ConnId};
 use proto::frame::BodyPrefix;
 use proto::ids::ImageId;
 

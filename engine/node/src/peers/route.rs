@@ -13,14 +13,14 @@ use std::rc::Rc;
 
 use link::{MeshError, OutBody, SendQueueError};
 
-use logic::seam::io::{Body, CoreNote, Input};
+use logic::io::events::{Body, CoreNote, Input};
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
 use crate::core::buffers::BufferPurpose;
-use crate::core::parcels::CoreMessage;
-use crate::core::waiting::OverflowMessage;
+use crate::core::core_messages::CoreMessage;
+use crate::core::overflow::OverflowMessage;
 use crate::core::{Core, MeshItem};
 
 /// `Effect::Send`.

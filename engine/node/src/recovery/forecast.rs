@@ -11,7 +11,7 @@ use logic::group::consensus::RecoveryPlan;
 use logic::group::forecast;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
-use crate::recovery::found::GroupRecoveryFiles;
+use crate::recovery::group_files::GroupRecoveryFiles;
 
 /// What a start on this directory will do, with a configuration that matches it.
 #[derive(Debug)]

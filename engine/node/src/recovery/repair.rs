@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use disk::drives::{self, DriveOptions};
 use disk::log_device::FlushMethod;
 use disk::{ChunkFiles, DataDir, DataDirView, LogDevice, SmallFiles};
-use logic::group::mending::OfflineRepair;
-use logic::seam::io::{Effect, Input, LogFile};
-use logic::seam::start::ShardStartError;
+use logic::group::offline_repair::OfflineRepair;
+use logic::io::events::{Effect, Input, LogFile};
+use logic::io::start::ShardStartError;
 use proto::ids::CoreId;
 
 use crate::config::SEGMENT_BYTES_DEFAULT;
 use crate::error::NodeError;
-use crate::recovery::found::GroupRecoveryFiles;
+use crate::recovery::group_files::GroupRecoveryFiles;
 
 /// Describes what a start would change in the files of `path`, in order. Changes nothing. Fails if a process uses them,
 /// or if the start would refuse. Blocking.

@@ -3,17 +3,17 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use logic::seam::io::Effect;
+use logic::io::events::Effect;
 use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 
 use crate::core::buffers::BufferPurpose;
-use crate::core::reads::ChunkRead;
+use crate::core::read_watchdog::ChunkRead;
 use crate::core::relays::RelayRegistry;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::error::NodeError;
 use crate::peers::route;
-use crate::relaying;
+use crate::relays;
 use crate::storage::{self, drives};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
@@ -51,10 +51,10 @@ fn execute_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
                 core.discarded.count(DiscardReason::ClientGone);
             }
         }
-        Effect::ClientClose { conn } if RelayRegistry::is_relay(conn) => relaying::close(core, conn),
+        Effect::ClientClose { conn } if RelayRegistry::is_relay(conn) => relays::close(core, conn),
         Effect::ClientClose { conn } => core.replies.close(conn),
         Effect::ThrottleClient { conn } => core.replies.throttle(conn),
-        Effect::Relays { relays } => relaying::run(core, relays),
+        Effect::Relays { relays } => relays::run(core, relays),
         Effect::Send { to, lane, message, body } => route::send(core, to, lane, message, body),
         Effect::Notify { core: to, note } => route::send_note(core, to, note),
         Effect::Release { buf } => core.buffers.release(buf),

@@ -6,9 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use disk::{DataDir, generations};
-use logic::seam::io::DriveId;
+use logic::io::events::DriveId;
 
-use crate::core::hanging::WriteWatchdog;
+use crate::core::write_watchdog::WriteWatchdog;
 use crate::error::NodeError;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use disk::error::is_no_descriptor;
 use disk::last_start;
-use logic::seam::io::{DriveId, Input, MachineFaults};
+use logic::io::events::{DriveId, Input, MachineFaults};
 use proto::condition::FAULTS_MAX;
 
 use crate::core::Core;
@@ -71,7 +71,7 @@ fn log_and_snapshot_paths(core: &Core) -> BTreeSet<PathBuf> {
 /// again. Blocking.
 fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
     // Chunk files are written again and again.
-    let is_refused = |path: &PathBuf| disk::reading::is_refused(path, !own.contains(path));
+    let is_refused = |path: &PathBuf| disk::file_reads::is_refused(path, !own.contains(path));
     let permitted: Vec<PathBuf> = faults.forbidden().into_iter().filter(|path| !is_refused(path)).collect();
     faults.forget_forbidden(&permitted);
     own.iter().filter(|path| is_refused(path)).for_each(|path| faults.note_forbidden(DriveId(0), path.clone()));

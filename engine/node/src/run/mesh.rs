@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use logic::seam::io::{Body, Input};
+use logic::io::events::{Body, Input};
 use proto::discards::DiscardReason;
 use proto::ids::CoreId;
 use proto::peer::Lane;
 
 use crate::clients;
 use crate::core::buffers::FilledBuffer;
-use crate::core::parcels::CoreMessage;
+use crate::core::core_messages::CoreMessage;
 use crate::core::{Core, MeshItem};
 use crate::limits::OVERFLOW_MESSAGES_MAX;
 use crate::peers::{self, route};

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use link::{SocketTraffic, sleep, yield_to_io};
 
-use logic::seam::io::{Effect, Input};
-use logic::seam::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
-use logic::seam::traffic::NetworkBytes;
+use logic::io::events::{Effect, Input};
+use logic::io::limits::{DISK_HANG_TIMEOUT_US, TICK_US};
+use logic::io::traffic::NetworkBytes;
 use logic::shard::Shard;
 use proto::discards::{DiscardReason, Discards};
 use proto::ids::CoreId;

@@ -22,44 +22,44 @@ use link::{
 use logic::group::consensus::RecoveryPlan;
 use logic::group::forecast::StartForecast;
 use logic::group::snapshot::LoadedSnapshot;
-use logic::seam::io::{Effect, Input, Now, PacketTestResult};
-use logic::seam::start::{ShardConfig, StartMode};
+use logic::io::events::{Effect, Input, Now, PacketTestResult};
+use logic::io::start::{ShardConfig, StartMode};
 use logic::shard::{RecoveredGroup, Shard};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, Incarnation, NodeId};
 use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
 use proto::peer::Lane;
+use proto::refusal::Refusal;
 
 use crate::clients;
-use crate::clients::guests::{Handover, report_traffic};
+use crate::clients::handover::{Handover, report_traffic};
+use crate::core::balancer::CoreBalancer;
+use crate::core::buffer_pools::BufferPools;
 use crate::core::buffers::Buffers;
 use crate::core::clock::CoreClock;
-use crate::core::dealer::CoreBalancer;
+use crate::core::core_messages::CoreMessageQueues;
 use crate::core::discards::DiscardCounter;
 use crate::core::drives::CoreDrive;
-use crate::core::ending::NodeShutdown;
-use crate::core::hanging::WriteWatchdog;
+use crate::core::file_creations::FileCreations;
 use crate::core::inputs::InputQueue;
-use crate::core::new_files::FileCreations;
-use crate::core::parcels::CoreMessageQueues;
-use crate::core::pools::BufferPools;
+use crate::core::overflow::OverflowQueues;
 use crate::core::queue::TaskQueue;
 use crate::core::read_faults::ReadFaults;
 use crate::core::relays::RelayRegistry;
 use crate::core::replies::ClientReplies;
 use crate::core::shares::{ClientShares, ConnectionCounts};
+use crate::core::shutdown::NodeShutdown;
 use crate::core::slow_chunks::SlowChunks;
-use crate::core::waiting::OverflowQueues;
+use crate::core::write_watchdog::WriteWatchdog;
 use crate::core::{ClusterMembership, Core, GroupFiles, MeshItem};
 use crate::cpus;
 use crate::error::NodeError;
 use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, OPERATIONS_DRAIN_TIMEOUT, REPLY_DRAIN_TIMEOUT};
 use crate::peers::{self, route};
-use crate::recovery::found::GroupRecoveryFiles;
+use crate::recovery::group_files::GroupRecoveryFiles;
 use crate::run::effects::execute;
-use crate::run::loading::LoadingResponder;
+use crate::run::loading_responder::LoadingResponder;
 use crate::run::store::StoreRecoveryFiles;
-use crate::run::{machine_watch, mesh, missing, peer_limit, shard_loop};
+use crate::run::{machine_watch, mesh, peer_limit, shard_loop, startup_warnings};
 use crate::setup::clones::CloneCheck;
 use crate::storage::{self, snapshots};
 
@@ -164,7 +164,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let identity = PeerIdentity { source: me, cluster, incarnation: Incarnation::default(), boot_id };
     let discarded = DiscardCounter::default();
     let overflow = Rc::new(OverflowQueues::new(discarded.clone()));
-    let reached = missing::ReachedNodes::default();
+    let reached = startup_warnings::ReachedNodes::default();
     let peers = Peers::new(identity, keys.clone(), peer_events(inputs.clone(), overflow.clone(), reached.clone()));
     let upload_bytes = CLIENT_BUFFER_BYTES * u64::from(client_percent) / 100;
     let shares = ClientShares::new(connections, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
@@ -216,7 +216,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         core.spawn_background("machine", machine_watch::watch(core.clone(), key_file));
         core.spawn_background(
             "missing",
-            missing::warn(core.clone(), config.members, reached, config.start_mode != StartMode::Bootstrap),
+            startup_warnings::warn(core.clone(), config.members, reached, config.start_mode != StartMode::Bootstrap),
         );
     }
     for input in files.store.hand_over(&core) {
@@ -335,7 +335,7 @@ fn log_recovery_plan(StartForecast { plan, unusable_snapshots }: &StartForecast)
 fn peer_events(
     inputs: Rc<InputQueue>,
     overflow: Rc<OverflowQueues>,
-    reached: missing::ReachedNodes,
+    reached: startup_warnings::ReachedNodes,
 ) -> impl Fn(PeerEvent) {
     let refused: RefCell<HashMap<NodeId, Refusal>> = RefCell::default();
     move |event| match event {

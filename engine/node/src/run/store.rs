@@ -13,8 +13,8 @@ use disk::error::is_device_fault;
 use disk::{ChunkFiles, DataDir, DataDirView, FileRepair};
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId, FilesystemSpace, Input, Now};
-use logic::seam::start::{DriveInfo, ShardConfig};
+use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId, FilesystemSpace, Input, Now};
+use logic::io::start::{DriveInfo, ShardConfig};
 use logic::shard::RecoveredStore;
 
 use crate::core::Core;
@@ -62,8 +62,10 @@ impl StoreRecoveryFiles {
         now: Now,
     ) -> Result<(StoreRecoveryFiles, RecoveredStore), NodeError> {
         let core = config.address.core;
-        let mut found =
-            StoreRecoveryFiles { bookmark: disk::bookmark::read(dir.view(), core), ..StoreRecoveryFiles::default() };
+        let mut found = StoreRecoveryFiles {
+            bookmark: disk::scrub_bookmark::read(dir.view(), core),
+            ..StoreRecoveryFiles::default()
+        };
         let drives = drive_starts(dir.view())?;
         let bytes_max = START_TABLE_BYTES / drives.len();
         let firsts: Vec<_> = thread::scope(|scope| {

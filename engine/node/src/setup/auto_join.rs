@@ -10,9 +10,9 @@ use client::KeySource;
 use proto::ids::ClusterId;
 
 use crate::config::NodeConfig;
-use crate::core::ending::NodeShutdown;
+use crate::core::shutdown::NodeShutdown;
 use crate::error::NodeError;
-use crate::setup::beginning;
+use crate::setup::first_start;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -38,7 +38,7 @@ pub(crate) fn choose(config: &mut NodeConfig) {
 pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: NodeShutdown) {
     thread::spawn(move || {
         let mut found_at = None;
-        while !ending.is_due() && !beginning::is_member(&config.data) {
+        while !ending.is_due() && !first_start::is_member(&config.data) {
             match found_at {
                 None => found_at = find_cluster(&config).map(|_| Instant::now()),
                 Some(at) if at.elapsed() < FORMING => {}

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_lite::future::zip;
 use link::{DialError, ExpectedPeer, TlsKeys, with_timeout};
-use logic::seam::start::{InitialMember, ShardConfig};
+use logic::io::start::{InitialMember, ShardConfig};
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello};

@@ -13,12 +13,12 @@ use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
-use crate::clients::asking;
+use crate::clients::requests;
 use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT, advertise};
 use crate::core::{Core, MeshItem};
 use crate::error::NodeError;
 use crate::limits::{DISCOVERY_INTERVAL, DISCOVERY_TIMEOUT};
-use crate::setup::beginning;
+use crate::setup::first_start;
 use crate::stop::StopHandle;
 
 /// How long the cluster may take to answer. A service manager starts the node again after that.
@@ -40,7 +40,7 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
     let address = config.join.clone();
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    let was_started = config.rejoin || beginning::was_started(&config.data);
+    let was_started = config.rejoin || first_start::was_started(&config.data);
     loop {
         let error = match client::status_of(&address, key.as_ref(), ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
             // A node that was started before may have joined without hearing of it.
@@ -119,8 +119,8 @@ pub(super) async fn status_at(keys: Option<&TlsKeys>, address: &str, cluster: Cl
     let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
     let hello =
         ClientRequest::Hello { version_min, version_max, cluster, target: CoreSelector::Any, credentials: Vec::new() };
-    asking::ask(&connection, &mut reader, &hello).await.ok()?;
-    match asking::ask(&connection, &mut reader, &ClientRequest::Status { request: RequestId(1) }).await {
+    requests::ask(&connection, &mut reader, &hello).await.ok()?;
+    match requests::ask(&connection, &mut reader, &ClientRequest::Status { request: RequestId(1) }).await {
         Ok(ClientReply::Status { status, .. }) => Some(status),
         _ => None,
     }

@@ -11,7 +11,7 @@ use disk::drives::DriveOptions;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
 use logic::group::forecast::{RejoinPlan, forecast_rejoin, held_images};
 use logic::group::membership::bootstrap::voters_of;
-use logic::seam::start::GroupOnDisk;
+use logic::io::start::GroupOnDisk;
 use proto::ids::{CoreId, NodeId};
 use proto::timelines::TimelinePosition;
 

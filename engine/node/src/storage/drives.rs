@@ -9,8 +9,8 @@ use std::thread;
 use disk::chunk_files::ChunkOpenError;
 use disk::chunk_scan::ChunkScan;
 
-use logic::seam::io::{ChunkFileIndex, DriveId, DriveScanResult, FileId, Input};
-use logic::seam::limits::TICK_US;
+use logic::io::events::{ChunkFileIndex, DriveId, DriveScanResult, FileId, Input};
+use logic::io::limits::TICK_US;
 
 use crate::core::Core;
 use crate::core::buffers::BufferUse;

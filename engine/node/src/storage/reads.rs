@@ -8,13 +8,13 @@ use disk::ChunkBuffer;
 use link::yield_to_io;
 
 use logic::image::store::layout::drive_of;
-use logic::seam::io::{DiskError, DriveId, Extent, Input, SegmentId, SnapshotFile, Ticket};
-use logic::seam::limits::SMALL_CHUNK_BLOCKS;
+use logic::io::events::{DiskError, DriveId, Extent, Input, SegmentId, SnapshotFile, Ticket};
+use logic::io::limits::SMALL_CHUNK_BLOCKS;
 use proto::checksum::ChunkChecksums;
 
 use crate::core::Core;
 use crate::core::buffers::FilledBuffer;
-use crate::core::reads::{ChunkRead, ReadId, ReadTarget};
+use crate::core::read_watchdog::{ChunkRead, ReadId, ReadTarget};
 use crate::limits::{DRIVE_HANGS_US, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
 
 /// Reads chunks. Small ones that follow each other on disk share a request.
@@ -154,7 +154,7 @@ async fn checksums(chunk: &ChunkBuffer, length: u32) -> (u32, u64) {
 
 #[cfg(test)]
 mod tests {
-    use logic::seam::io::FileId;
+    use logic::io::events::FileId;
 
     use super::*;
 

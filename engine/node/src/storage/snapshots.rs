@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use disk::DataDirView;
-use logic::seam::io::Input;
+use logic::io::events::Input;
 
 use crate::core::{Core, SnapshotChange};
 use crate::storage::fatal;

@@ -1,8 +1,8 @@
 use proto::client::{CoreStatus, RelayStatus};
+use proto::cluster_change::ClusterSettings;
 use proto::condition::FailedDrive;
 use proto::copies::HolderSet;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, RingEpoch};
-use proto::members::ClusterSettings;
 use proto::ring::{Member, Ring};
 
 use super::*;
@@ -208,9 +208,9 @@ fn nodes_that_were_not_asked_are_neither_blamed_nor_relied_on() {
 
 #[test]
 fn long_numbers_are_grouped_and_long_lists_are_cut() {
-    let counts = [1, 100, 1000, 123_456_789].map(|count| words::counted(count, "day"));
+    let counts = [1, 100, 1000, 123_456_789].map(|count| wording::counted(count, "day"));
     assert_eq!(counts, ["1 day", "100 days", "1,000 days", "123,456,789 days"]);
-    assert!(words::node_list(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
+    assert!(wording::node_list(&(1..=20).map(NodeId).collect::<Vec<_>>()).ends_with("n8 and 12 more"));
 }
 
 #[test]

@@ -8,8 +8,8 @@ use proto::links::link_of;
 use proto::reasons::Reason;
 use proto::ring::Member;
 
-use super::findings::Observations;
-use super::trouble::{HealthIssue, HealthState, SlowCause};
+use super::issue::{HealthIssue, HealthState, SlowCause};
+use super::observations::Observations;
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;

@@ -10,7 +10,6 @@ use std::thread::JoinHandle;
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector, ImageHead, NodeStatus};
 use proto::codec::{Encoder, decode_client_request, encode_client_reply};
-use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RingEpoch,
@@ -18,6 +17,7 @@ use proto::ids::{
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxStatus, WaitingPage};
 use proto::limits::{CHUNK_BYTES_MAX, UPLOAD_CREDIT_BYTES};
+use proto::refusal::Refusal;
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 

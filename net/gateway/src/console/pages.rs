@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Gateway;
+use crate::shared::gateway::Gateway;
 use crate::shared::problem::{Path, Problem};
 
 /// Only this site's own files run, and no other site may show them in a frame.

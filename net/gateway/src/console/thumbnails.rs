@@ -7,7 +7,7 @@
 
 mod cache;
 mod decoder;
-mod maker;
+mod service;
 
 use std::sync::Arc;
 
@@ -24,13 +24,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub use self::decoder::ThumbnailDecoder;
-use self::maker::Thumbnails;
+use self::service::Thumbnails;
 use crate::shared::callers;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Path, Problem, Query};
 use crate::shared::sizes::GatewaySizes;
-use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// Part of the ETag. Raise it when pictures come out differently, or browsers keep showing the old ones.
 const RENDERING: u32 = 2;

@@ -16,7 +16,7 @@ use utoipa_axum::routes;
 
 use super::history::selection::parse_time_ms;
 use crate::shared::callers;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::problem::{Problem, Query, quoted};
 
 /// The routes of this file.

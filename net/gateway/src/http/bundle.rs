@@ -9,17 +9,17 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use proto::batches::LEASE_BATCH_IMAGES_MAX;
+use proto::lease_batches::LEASE_BATCH_IMAGES_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use utoipa::ToSchema;
 
 use crate::http::send::Receipt;
 use crate::shared::body::content::Content;
-use crate::shared::door::Gateway;
+use crate::shared::body_files::BodyFiles;
+use crate::shared::gateway::Gateway;
 use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTES_MAX};
 use crate::shared::problem::{Notes, Problem, ProblemReason};
-use crate::shared::room::BodyFiles;
 use crate::shared::spool::{InMemory, Spool, SpooledImage};
 
 /// The bytes after the list.

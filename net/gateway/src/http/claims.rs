@@ -18,7 +18,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
-use client::session::SessionFailure;
+use client::connecting::actions::SessionFailure;
 use client::{AsyncInboxClaim, ClientError};
 use futures_lite::{Stream, StreamExt, stream};
 use proto::ids::{InboxId, InboxSeq};
@@ -29,11 +29,11 @@ use utoipa_axum::routes;
 
 use crate::http::watch::InboxWatch;
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::limits::CLAIM_GAP;
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem, ProblemReason, Query};
-use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
 const CONFIRM_EVERY: Duration = Duration::from_secs(1);

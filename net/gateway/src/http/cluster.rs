@@ -12,7 +12,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::KEY_CHECK_TIMEOUT;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;

@@ -25,12 +25,12 @@ use utoipa_axum::routes;
 use crate::http::watch::InboxWatch;
 use crate::shared::callers;
 use crate::shared::description::label_filter;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::limits::{EVENTS_GAP, RIGHTS_TTL, WATCH_RETRY_DELAY};
 use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::proof::AckCoverage;
-use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
 const HEARTBEAT: Duration = Duration::from_secs(15);

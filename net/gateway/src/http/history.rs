@@ -1,20 +1,20 @@
 //! The routes that also see retained images. `read` has the one for their bytes.
 
-mod deleting;
-mod erasing;
-mod everywhere;
+mod deletion;
+mod erasure;
 mod find;
+mod find_everywhere;
 mod locate;
 mod replay;
 mod retention;
 pub(super) mod selection;
-mod undoing;
+mod undo;
 
 use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 
-use crate::shared::door::Gateway;
+use crate::shared::gateway::Gateway;
 
 /// Its routes.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
@@ -22,8 +22,8 @@ pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
         .merge(locate::routes())
         .merge(replay::routes())
         .merge(retention::routes())
-        .merge(deleting::routes())
-        .merge(everywhere::routes())
-        .merge(erasing::routes())
-        .merge(undoing::routes())
+        .merge(deletion::routes())
+        .merge(find_everywhere::routes())
+        .merge(erasure::routes())
+        .merge(undo::routes())
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::cluster_identity::ClusterIdentity;
 use crate::shared::proof::{AckCoverage, ProofParams, check_reached, restored};
 use axum::Json;
 use axum::body::Body;
@@ -13,9 +13,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use client::ClientError;
 use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
-use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
+use proto::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::Number;
 use utoipa::{IntoParams, ToSchema};
@@ -28,12 +28,12 @@ use crate::shared::body::content::Content;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::{label_filter, labels_of};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, Image, ImagePage, InboxView};
 use crate::shared::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::shared::openapi::{LabelParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::viewer::{ExpectedInbox, Image, ImagePage, InboxView};
-use crate::shared::way::parse_receivers;
+use crate::shared::submission::parse_receivers;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::cluster_identity::ClusterIdentity;
 use crate::shared::proof::ProofParams;
 use axum::body::Body;
 use axum::extract::State;
@@ -13,8 +13,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use client::LeaseGrant;
-use proto::batches::{LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::ids::{ClusterId, InboxId, InboxSeq};
+use proto::lease_batches::{LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::pools::{GiveBackKind, InboxAction, InboxChanged, PLACES_MAX, truncate_reason};
 use proto::workers::{WorkerInfo, name_error};
 use serde::{Deserialize, Serialize};
@@ -24,14 +24,14 @@ use utoipa_axum::routes;
 
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::hangup::Hangup;
+use crate::shared::ignored_input::NoIgnoredInput;
+use crate::shared::inbox_view::{ExpectedInbox, Image, InboxView};
 use crate::shared::limits::LEASE_WAIT_MS_MAX;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::reader::small_images;
-use crate::shared::unread::NoIgnoredInput;
-use crate::shared::viewer::{ExpectedInbox, Image, InboxView};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

@@ -14,12 +14,12 @@ use proto::inboxes::WaitingImage;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView, is_erased};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
-use crate::shared::viewer::{ExpectedInbox, InboxView, is_erased};
-use crate::shared::{callers, description, kinds};
+use crate::shared::{callers, description, media_types};
 
 /// Bytes of a file name that a header has as %XX.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
@@ -167,7 +167,7 @@ async fn serve(
     headers.typed_insert(AcceptRanges::bytes());
     headers.typed_insert(ContentLength(end - start));
     description::write_headers(&image.details, &mut headers, &notes);
-    let given = image.details.content_type().and_then(kinds::safe_image_type);
+    let given = image.details.content_type().and_then(media_types::safe_image_type);
     let name = utf8_percent_encode(&image.name, ESCAPED).to_string();
     let reader = ImageReader::new(view, image, (start, end));
     let reader = if scope == ReadScope::History { reader.with_history() } else { reader };

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::shell::worker::{Lineage, ResultChanges};
+use client::working::worker::{Lineage, ResultChanges};
 use client::{AsyncSender, PendingImage};
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
@@ -22,12 +22,12 @@ use crate::http::results::changes::parse_changes;
 use crate::http::results::{ResultParams, first_bytes, invalid};
 use crate::http::send::Receipt;
 use crate::shared::description::ResolvedDescription;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::spool::SpooledImage;
-use crate::shared::viewer::{ExpectedInbox, InboxView};
-use crate::shared::way::{Envelope, Submission, check_from};
+use crate::shared::submission::{Envelope, Submission, check_from};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

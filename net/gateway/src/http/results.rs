@@ -14,7 +14,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::Description;
-use client::shell::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
+use client::working::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -31,14 +31,14 @@ use crate::shared::body::parameters::Parameters;
 use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::ResolvedDescription;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::offload::offload;
 use crate::shared::openapi::{Binary, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::reader::ImageReader;
 use crate::shared::spool::{self, Spool, SpooledImage};
-use crate::shared::viewer::{ExpectedInbox, InboxView};
-use crate::shared::way::{Envelope, Submission};
+use crate::shared::submission::{Envelope, Submission};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 
 use crate::shared::callers;
 use crate::shared::description::labels_of;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Path, Problem};
 

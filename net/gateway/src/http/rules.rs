@@ -14,10 +14,10 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::ignored_input::IgnoredInput;
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::IgnoredInput;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

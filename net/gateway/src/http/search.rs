@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::cluster_identity::ClusterIdentity;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
@@ -19,12 +19,12 @@ use utoipa_axum::routes;
 use crate::http::rules::Standing;
 use crate::shared::callers;
 use crate::shared::description::label_filter;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, Image, InboxView, text_bytes};
 use crate::shared::limits::{LIST_MAX, LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::proof::AckCoverage;
-use crate::shared::viewer::{ExpectedInbox, Image, InboxView, text_bytes};
 
 /// Characters of `path`. Any so many fit into the bytes of a path.
 const TEXT_MAX: usize = 256;

@@ -6,8 +6,8 @@
 //! Nothing is sent before the whole body has arrived and was found right. Until then a request has no session and no permit, and
 //! keeps its turn only for a moment.
 
+mod admission;
 mod form;
-mod turn;
 
 use std::sync::Arc;
 
@@ -20,8 +20,8 @@ use utoipa::ToSchema;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
+use self::admission::AdmissionPermit;
 use self::form::{ImageForm, SendParams};
-use self::turn::AdmissionPermit;
 use crate::shared::body::content::Content;
 use crate::shared::body::head;
 use crate::shared::body::parameters::Parameters;
@@ -29,12 +29,12 @@ use crate::shared::body::parts::{self, Parts};
 use crate::shared::budgets::{self, ADMISSION};
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::{ExplicitDetails, FileHints, ResolvedDescription};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::{ADMISSION_HOLD_READING, ADMISSION_HOLD_SENDING, ADMISSION_TIMEOUT};
 use crate::shared::openapi::{Binary, DescriptionParams, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::{self, Spool, SpooledImage};
-use crate::shared::way::{self, Envelope, Submission};
+use crate::shared::submission::{self, Envelope, Submission};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {
@@ -231,7 +231,7 @@ async fn send_after(
 /// The request's idempotency key.
 pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let key = head::single(headers, "idempotency-key")?;
-    key.as_deref().map(|key| way::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
+    key.as_deref().map(|key| submission::check_key(if key.is_ascii() { key } else { "" })).transpose()?;
     Ok(key)
 }
 

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use client::{AsyncSender, PendingImage, SendError};
 use futures_lite::future::{or, pending};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
@@ -20,13 +20,13 @@ use crate::http::bundle::{Answer, Answers, Bundle, uri_of};
 use crate::http::send::Receipt;
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::{ExplicitDetails, FileHints};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
 use crate::shared::limits::BUNDLE_IMAGE_TIMEOUT;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Problem, Query};
 use crate::shared::refusals::RequestPurpose;
 use crate::shared::spool::SpooledImage;
-use crate::shared::way::{Envelope, Submission, check_from};
+use crate::shared::submission::{Envelope, Submission, check_from};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

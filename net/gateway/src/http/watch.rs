@@ -7,9 +7,9 @@ use proto::ids::InboxSeq;
 use proto::inboxes::WaitingPage;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::shared::inbox_view::InboxView;
 use crate::shared::limits::WATCH_RETRY_DELAY;
-use crate::shared::viewer::InboxView;
-use crate::shared::waiting::WaitPermit;
+use crate::shared::wait_budget::WaitPermit;
 
 /// The images that come after a place, page by page.
 pub struct InboxWatch {

@@ -8,10 +8,10 @@ use proto::ids::InboxSeq;
 use proto::name::{check_prefix, check_receiver};
 use serde::Deserialize;
 
-use super::call::S3Request;
 use super::fault::Fault;
 use super::payload::{self, ChecksumScope};
 use super::put;
+use super::request::S3Request;
 use super::xml::{Xml, format_time};
 
 const BUCKETS_MAX: usize = 10_000;

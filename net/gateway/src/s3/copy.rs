@@ -2,18 +2,18 @@
 
 use axum::response::Response;
 use percent_encoding::percent_decode_str;
+use proto::dedup::{DEDUP_WINDOW_MS, stable_details};
 use proto::inboxes::WaitingImage;
-use proto::slips::{DEDUP_WINDOW_MS, stable_details};
 
-use super::call::S3Request;
+use super::checksums::{self, FULL_OBJECT, STORED};
 use super::fault::Fault;
 use super::object::{self, ObjectLookup};
 use super::put;
-use super::sums::{self, FULL_OBJECT, STORED};
+use super::request::S3Request;
 use super::xml::{Xml, format_time, now_ms};
+use crate::shared::inbox_view::InboxView;
 use crate::shared::reader::ImageReader;
 use crate::shared::spool::{Spool, SpooledImage};
-use crate::shared::viewer::InboxView;
 
 const SOURCE: &str = "x-amz-copy-source";
 
@@ -33,7 +33,8 @@ pub async fn copy(mut request: S3Request) -> Result<Response, Fault> {
         accepted_ms = now_ms();
     }
     let mut xml = Xml::new("CopyObjectResult");
-    xml.add(&sums::element(STORED), sums::text_of(&sums::stored(object.fingerprint))).add("ChecksumType", FULL_OBJECT);
+    xml.add(&checksums::element(STORED), checksums::text_of(&checksums::stored(object.fingerprint)))
+        .add("ChecksumType", FULL_OBJECT);
     Ok(xml.add("ETag", format!("\"{}\"", object.etag)).add("LastModified", format_time(accepted_ms)).finish())
 }
 

@@ -6,26 +6,26 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use proto::dedup::{WITHDRAWAL_LEASE, replaced_under};
 use proto::ids::InboxId;
 use proto::pools::{InboxAction, PLACES_MAX};
-use proto::slips::{WITHDRAWAL_LEASE, replaced_under};
 use proto::timelines::ImageProof;
 use proto::workers::WorkerInfo;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 
-use super::call::S3Request;
-use super::choice::{DeleteChoice, DeleteEvidence, LastUpload};
+use super::delete_choice::{DeleteChoice, DeleteEvidence, LastUpload};
 use super::fault::Fault;
 use super::folders;
 use super::get::precondition_failed;
-use super::history::DeleteOutcome;
+use super::key_activity::DeleteOutcome;
+use super::key_index::KeyIndex;
 use super::payload::{self, ChecksumScope};
 use super::rclone;
-use super::shelf::KeyIndex;
+use super::request::S3Request;
 use super::xml::Xml;
-use crate::shared::viewer::InboxView;
+use crate::shared::inbox_view::InboxView;
 
 const KEYS_MAX: usize = 1000;
 /// Those of DeleteObject. DeleteObjects has them in its body.

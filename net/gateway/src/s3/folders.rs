@@ -8,8 +8,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use proto::checksum::session_key;
 
-use super::call::{S3Request, etag_header};
 use super::fault::Fault;
+use super::request::{S3Request, etag_header};
 use super::xml::{now_ms, time_of};
 
 const MARKERS_MAX: usize = 4096;

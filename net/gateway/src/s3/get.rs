@@ -10,16 +10,16 @@ use headers::{
 };
 use proto::timelines::ImageProof;
 
-use super::call::{S3Request, etag_header};
+use super::checksums;
+use super::encoded_words::encoded;
 use super::fault::Fault;
 use super::object::{self, ObjectInfo, ObjectLookup, format_mtime};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
-use super::sums;
-use super::words::encoded;
+use super::request::{S3Request, etag_header};
 use super::xml::time_of;
+use crate::shared::inbox_view::is_erased;
 use crate::shared::reader::{ImageReader, ReadScope, open, requested_range};
-use crate::shared::viewer::is_erased;
 
 const PART: &str = "partNumber";
 /// Parameters that replace a header of the answer.
@@ -107,7 +107,7 @@ fn response_head(request: &S3Request, object: &ObjectInfo) -> Result<(StatusCode
     }
     if range.is_none() && request.amz_values().any(|(name, value)| name == "x-amz-checksum-mode" && value == b"ENABLED")
     {
-        sums::describe_object(&mut headers, object.fingerprint);
+        checksums::describe_object(&mut headers, object.fingerprint);
     }
     let (status, (start, end)) = match part.or(range) {
         None => (StatusCode::OK, (0, length)),

@@ -7,11 +7,11 @@ use std::time::Instant;
 use axum::http::Method;
 use client::ClientError;
 use proto::checksum::session_key;
-use proto::error::Refusal;
 use proto::name::check_name;
+use proto::refusal::Refusal;
 
-use super::call::S3Request;
 use super::fault::Fault;
+use super::request::S3Request;
 use crate::shared::domains::host_name;
 use crate::shared::problem::quoted;
 

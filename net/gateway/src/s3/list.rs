@@ -5,10 +5,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proto::timelines::ImageProof;
 
-use super::call::S3Request;
+use super::checksums::{FULL_OBJECT, STORED};
 use super::fault::Fault;
-use super::shelf::{IndexedImages, etag_of};
-use super::sums::{FULL_OBJECT, STORED};
+use super::key_index::{IndexedImages, etag_of};
+use super::request::S3Request;
 use super::xml::{Xml, format_time};
 
 const KEYS_MAX: usize = 1000;

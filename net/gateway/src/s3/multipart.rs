@@ -16,11 +16,11 @@ use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;
 use serde::Deserialize;
 
-use super::call::S3Request;
+use super::checksums::{self, COMPOSITE, FULL_OBJECT, STORED, TYPE_HEADER};
 use super::fault::Fault;
 use super::payload::{self, ChecksumScope};
 use super::put;
-use super::sums::{self, COMPOSITE, FULL_OBJECT, STORED, TYPE_HEADER};
+use super::request::S3Request;
 use super::uploads::{CompletedUpload, MultipartUpload, UploadChecksum, UploadTarget, UploadedPart, no_such_upload};
 use super::xml::{Xml, format_time, now_ms};
 use crate::shared::checksums::RunningChecksum;
@@ -60,7 +60,7 @@ pub async fn begin(request: S3Request) -> Result<Response, Fault> {
 /// The one that a new upload asks for.
 fn checksum_of(request: &S3Request) -> Result<Option<UploadChecksum>, Fault> {
     let Some(algorithm) = request.header(ALGORITHM_HEADER)?.map(str::to_lowercase) else { return Ok(None) };
-    sums::begin(&algorithm)?;
+    checksums::begin(&algorithm)?;
     let is_composite = match request.header(TYPE_HEADER)? {
         None => algorithm != STORED,
         Some(COMPOSITE) => true,
@@ -95,7 +95,7 @@ pub async fn add_part(request: S3Request, id: &str, body: Body) -> Result<Respon
     let (bytes, sums) = payload::spool(&request, body, bytes_max, wanted.as_deref()).await?;
     request.check_sending().await?;
     let mut headers = put::confirm(&request, &sums);
-    wanted.iter().for_each(|algorithm| sums::add_header(&mut headers, algorithm, &sums[algorithm]));
+    wanted.iter().for_each(|algorithm| checksums::add_header(&mut headers, algorithm, &sums[algorithm]));
     let part = Arc::new(UploadedPart { bytes, sums, arrived_ms: now_ms(), _permit: permit });
     uploads.with(id, &subject, |upload| {
         check(upload, part.bytes.fingerprint.length).map(|()| upload.parts.insert(number, part))
@@ -117,7 +117,7 @@ pub async fn list_parts(request: &S3Request, id: &str) -> Result<Response, Fault
             let (etag, bytes) = (format!("\"{}\"", hex::encode(&part.sums["md5"])), part.bytes.fingerprint.length);
             xml.group("Part", |xml| {
                 if let Some(UploadChecksum { algorithm, .. }) = &upload.checksum {
-                    xml.add(&sums::element(algorithm), sums::text_of(&part.sums[algorithm]));
+                    xml.add(&checksums::element(algorithm), checksums::text_of(&part.sums[algorithm]));
                 }
                 xml.add("PartNumber", number)
                     .add("LastModified", format_time(part.arrived_ms))
@@ -158,7 +158,7 @@ pub async fn complete(request: S3Request, id: &str, body: Body) -> Result<Respon
     };
     let mut xml = Xml::new("CompleteMultipartUploadResult");
     xml.add("Location", request.location()).add("Bucket", &request.bucket).add("Key", &request.key);
-    xml.add(&sums::element(&checksum.algorithm), sum).add("ChecksumType", checksum.kind());
+    xml.add(&checksums::element(&checksum.algorithm), sum).add("ChecksumType", checksum.kind());
     Ok(xml.add("ETag", format!("\"{etag}\"")).finish())
 }
 
@@ -170,7 +170,7 @@ async fn send(request: &S3Request, upload: MultipartUpload, listed: &CompleteBod
     let checksum =
         upload.checksum.or(verified).unwrap_or(UploadChecksum { algorithm: STORED.to_owned(), is_composite: false });
     let sum = match joined.sum_of_sums(&checksum.algorithm)? {
-        Some(sum) if checksum.is_composite => format!("{}-{count}", sums::text_of(&sum)),
+        Some(sum) if checksum.is_composite => format!("{}-{count}", checksums::text_of(&sum)),
         _ => joined.sum_of_bytes(&checksum.algorithm).await?,
     };
     put::send(request, upload.details, SpooledImage { fingerprint: joined.fingerprint(), source: joined }, &etag)
@@ -210,8 +210,9 @@ fn choose(listed: &CompleteBody, parts: &BTreeMap<u16, Arc<UploadedPart>>) -> Re
                 .filter(|(_, claim)| !claim.is_empty())
                 .filter_map(|(name, claim)| Some((name.strip_prefix("Checksum")?.to_lowercase(), claim)));
             fields.get("ETag").is_some_and(|etag| etag.trim().trim_matches('"') == hex::encode(&part.sums["md5"]))
-                && claims
-                    .all(|(algorithm, claim)| part.sums.get(&algorithm).is_some_and(|sum| sums::text_of(sum) == *claim))
+                && claims.all(|(algorithm, claim)| {
+                    part.sums.get(&algorithm).is_some_and(|sum| checksums::text_of(sum) == *claim)
+                })
         };
         let wrong = || Fault::bad("InvalidPart", format!("part {number} was not uploaded with that ETag and checksum"));
         chosen.push(parts.get(&number).filter(is_meant).ok_or_else(wrong)?.clone());
@@ -226,11 +227,11 @@ async fn check_whole(request: &S3Request, joined: &Arc<JoinedParts>) -> Result<O
     }
     let mut verified = None;
     for name in request.head.headers.keys() {
-        let Some(algorithm) = sums::named_by(name.as_str()) else { continue };
+        let Some(algorithm) = checksums::named_by(name.as_str()) else { continue };
         let claim = request.header(name.as_str())?.and_then(|claim| claim.split('-').next()).unwrap_or_default();
-        let is_composite = joined.sum_of_sums(algorithm)?.is_some_and(|sum| sums::text_of(&sum) == claim);
+        let is_composite = joined.sum_of_sums(algorithm)?.is_some_and(|sum| checksums::text_of(&sum) == claim);
         if !is_composite && joined.sum_of_bytes(algorithm).await? != claim {
-            return Err(sums::wrong(algorithm));
+            return Err(checksums::wrong(algorithm));
         }
         verified = Some(UploadChecksum { algorithm: algorithm.to_owned(), is_composite });
     }
@@ -254,7 +255,7 @@ impl JoinedParts {
 
     /// `None` if a part came without one.
     fn sum_of_sums(&self, algorithm: &str) -> Result<Option<Vec<u8>>, Fault> {
-        let mut sum = sums::begin(algorithm)?;
+        let mut sum = checksums::begin(algorithm)?;
         Ok(self
             .0
             .iter()
@@ -265,11 +266,11 @@ impl JoinedParts {
     /// In base64.
     async fn sum_of_bytes(self: &Arc<JoinedParts>, algorithm: &str) -> Result<String, Fault> {
         if algorithm == STORED {
-            return Ok(sums::text_of(&sums::stored(self.fingerprint())));
+            return Ok(checksums::text_of(&checksums::stored(self.fingerprint())));
         }
-        let sum = sums::begin(algorithm)?;
+        let sum = checksums::begin(algorithm)?;
         let joined = self.clone();
-        Ok(sums::text_of(&offload(move || joined.sum(sum)).await?.map_err(spool::no_space)?))
+        Ok(checksums::text_of(&offload(move || joined.sum(sum)).await?.map_err(spool::no_space)?))
     }
 
     /// May block.

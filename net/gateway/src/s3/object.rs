@@ -1,15 +1,15 @@
 //! What a client finds under a key when it does not ask for the bytes.
 
 use client::Details;
+use proto::dedup::DedupRecord;
 use proto::ids::Fingerprint;
 use proto::inboxes::WaitingImage;
-use proto::slips::DedupRecord;
 use proto::timelines::ImageProof;
 
-use super::call::S3Request;
 use super::fault::Fault;
-use super::shelf::{IndexedImages, KeyIndex, etag_of};
-use crate::shared::viewer::{InboxView, is_erased};
+use super::key_index::{IndexedImages, KeyIndex, etag_of};
+use super::request::S3Request;
+use crate::shared::inbox_view::{InboxView, is_erased};
 
 /// What headers say of an image.
 pub struct ObjectInfo {

@@ -4,9 +4,9 @@
 
 use axum::http::Method;
 
-use super::call::S3Request;
 use super::copy;
 use super::fault::Fault;
+use super::request::S3Request;
 
 /// All that the endpoint serves, except forms: their credentials are in the body, so `post` reads that first.
 #[derive(Clone, Copy)]

@@ -12,11 +12,11 @@ use proto::checksum::CRC64_EMPTY;
 use proto::ids::Fingerprint;
 use serde::de::DeserializeOwned;
 
-use super::call::S3Request;
+use super::checksums::{self, Sums};
 use super::chunks::Chunks;
 use super::fault::Fault;
+use super::request::S3Request;
 use super::signature::PAYLOAD_HEADER;
-use super::sums::{self, Sums};
 use crate::shared::budgets::DOCUMENTS;
 use crate::shared::checksums::RunningChecksum;
 use crate::shared::spool::{self, Spool, SpooledImage};
@@ -53,7 +53,7 @@ pub async fn spool(
 ) -> Result<(SpooledImage, Sums), Fault> {
     let mut payload = S3Payload::open(request, body, bytes_max, ChecksumScope::Body)?;
     if let Some(algorithm) = wanted {
-        payload.sums.insert(algorithm.to_owned(), sums::begin(algorithm)?);
+        payload.sums.insert(algorithm.to_owned(), checksums::begin(algorithm)?);
     }
     let mut spool = Spool::new(&request.s3.gateway.body_files, payload.announced.unwrap_or(0));
     while let Some(piece) = payload.next().await? {
@@ -160,17 +160,17 @@ impl S3Payload {
         }
         let named = request.head.headers.iter().filter_map(|(name, value)| match name.as_str() {
             "content-md5" => Some(("md5", value)),
-            name => sums::named_by(name).filter(|_| checksums == ChecksumScope::Body).zip(Some(value)),
+            name => checksums::named_by(name).filter(|_| checksums == ChecksumScope::Body).zip(Some(value)),
         });
         let claims: Vec<_> = named
             .map(|(algorithm, value)| (algorithm.to_owned(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
             .collect();
         let trailing: Vec<_> =
-            list("x-amz-trailer")?.map(|name| sums::named_by(&name).unwrap_or(&name).to_owned()).collect();
+            list("x-amz-trailer")?.map(|name| checksums::named_by(&name).unwrap_or(&name).to_owned()).collect();
         let algorithms = claims.iter().map(|(algorithm, _)| algorithm).chain(&trailing).map(String::as_str);
         let algorithms = algorithms.chain(["md5"]).chain(signed.as_ref().map(|_| "sha256"));
         let sums = algorithms
-            .map(|algorithm| Ok((algorithm.to_owned(), sums::begin(algorithm)?)))
+            .map(|algorithm| Ok((algorithm.to_owned(), checksums::begin(algorithm)?)))
             .collect::<Result<_, Fault>>()?;
         Ok(S3Payload {
             body,
@@ -216,7 +216,7 @@ impl S3Payload {
         if self.announced.is_some_and(|length| length != self.length) {
             return Err(cut("it has another length than was announced"));
         }
-        let names = trailers.iter().map(|(name, _)| sums::named_by(name));
+        let names = trailers.iter().map(|(name, _)| checksums::named_by(name));
         if !names.eq(self.trailing.iter().map(|algorithm| Some(algorithm.as_str()))) {
             return Err(Fault::bad(
                 "MalformedTrailerError",
@@ -231,8 +231,8 @@ impl S3Payload {
                 "the bytes are not those that were signed, and nothing was stored",
             ));
         }
-        match self.claims.iter().find(|(algorithm, claim)| *claim != sums::text_of(&sums[algorithm])) {
-            Some((algorithm, _)) => Err(sums::wrong(algorithm)),
+        match self.claims.iter().find(|(algorithm, claim)| *claim != checksums::text_of(&sums[algorithm])) {
+            Some((algorithm, _)) => Err(checksums::wrong(algorithm)),
             None => Ok(sums),
         }
     }

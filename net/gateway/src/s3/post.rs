@@ -10,8 +10,8 @@ use futures_lite::stream;
 use percent_encoding::utf8_percent_encode;
 use proto::limits::IMAGE_BYTES_MAX;
 
-use super::call::{S3Request, S3State};
 use super::fault::Fault;
+use super::request::{S3Request, S3State};
 use super::signature::ESCAPED;
 use super::xml::Xml;
 use super::{payload, policy, put};

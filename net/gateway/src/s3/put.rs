@@ -5,15 +5,15 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use client::{Description, Details, DetailsError};
 
-use super::call::{S3Request, etag_header};
+use super::checksums::{self, Sums};
+use super::encoded_words::decoded;
 use super::fault::Fault;
 use super::folders;
 use super::payload;
-use super::sums::{self, Sums};
-use super::words::decoded;
+use super::request::{S3Request, etag_header};
 use crate::shared::description::ResolvedDescription;
 use crate::shared::spool::SpooledImage;
-use crate::shared::way::{Envelope, Submission};
+use crate::shared::submission::{Envelope, Submission};
 
 pub const META: &str = "x-amz-meta-";
 /// The label in which rclone and s3fs have a file's time, in seconds since 1970.
@@ -37,7 +37,7 @@ pub async fn accept(
     sums: &Sums,
 ) -> Result<HeaderMap, Fault> {
     let mut headers = confirm(request, sums);
-    sums::describe_object(&mut headers, image.fingerprint);
+    checksums::describe_object(&mut headers, image.fingerprint);
     send(request, details, image, &hex::encode(&sums["md5"])).await?;
     Ok(headers)
 }
@@ -124,7 +124,7 @@ pub async fn check_not_sealed(request: &S3Request) -> Result<(), Fault> {
 pub fn confirm(request: &S3Request, sums: &Sums) -> HeaderMap {
     let mut headers = HeaderMap::from_iter(etag_header(&hex::encode(&sums["md5"])));
     for (algorithm, sum) in sums {
-        let name = HeaderName::try_from(sums::header(algorithm)).expect("`Sum` knows the algorithm");
+        let name = HeaderName::try_from(checksums::header(algorithm)).expect("`Sum` knows the algorithm");
         if request.head.headers.contains_key(&name)
             || request
                 .head
@@ -132,7 +132,7 @@ pub fn confirm(request: &S3Request, sums: &Sums) -> HeaderMap {
                 .get("x-amz-trailer")
                 .is_some_and(|own| own.as_bytes().eq_ignore_ascii_case(name.as_ref()))
         {
-            sums::add_header(&mut headers, algorithm, sum);
+            checksums::add_header(&mut headers, algorithm, sum);
         }
     }
     headers

@@ -3,8 +3,8 @@
 
 use axum::http::{HeaderMap, HeaderValue, header};
 
-use super::call::S3Request;
 use super::object::{ObjectInfo, format_mtime};
+use super::request::S3Request;
 
 /// More than the precision with which rclone compares times on Linux, macOS and Windows.
 const OFFSET_NS: i64 = 1000;

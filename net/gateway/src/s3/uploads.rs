@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use client::Details;
+use proto::dedup::DEDUP_WINDOW_MS;
 use proto::ids::NodeId;
-use proto::slips::DEDUP_WINDOW_MS;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::checksums::{COMPOSITE, FULL_OBJECT, Sums};
 use super::fault::Fault;
-use super::sums::{COMPOSITE, FULL_OBJECT, Sums};
 use super::xml::{Xml, now_ms};
 use crate::shared::spool::SpooledImage;
 use crate::shared::uploads::{Expiring, UploadTable};

@@ -16,7 +16,7 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::ReportSource;
+use crate::shared::gateway::ReportSource;
 use crate::shared::offload::offload;
 use crate::shared::problem::{Problem, Query};
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use client::{KeyError, KeySource, read_key_file};
-use proto::tunnel::{ANY_NODE, has_name};
+use proto::tls::{ANY_NODE, has_name};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, kx_group};
@@ -170,7 +170,7 @@ impl CertificateSource {
 
     fn load(&self) -> Result<Arc<CertifiedKey>, CertificateError> {
         let text = match self {
-            CertificateSource::Node(KeySource::Text(text)) => client::text_file::plain(text),
+            CertificateSource::Node(KeySource::Text(text)) => client::files::text_file::plain(text),
             CertificateSource::Node(KeySource::File(path)) | CertificateSource::Files { chain: path, .. } => {
                 read(path)?
             }

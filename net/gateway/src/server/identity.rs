@@ -9,8 +9,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use client::shell::InProcessNode;
-use proto::error::Refusal;
+use client::connecting::in_process::InProcessNode;
+use proto::refusal::Refusal;
 
 use crate::server::probes::{self, Readiness, ServedCluster};
 use crate::shared::problem::{Problem, ProblemReason};

@@ -15,8 +15,8 @@ use client::health::is_ready_for_clients;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
-use proto::error::Refusal;
 use proto::ids::ClusterId;
+use proto::refusal::Refusal;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -25,7 +25,7 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::ReportSource;
+use crate::shared::gateway::ReportSource;
 use crate::shared::limits::{LOCAL_QUERY_TIMEOUT, PROBE_NODES_MAX, PROBE_TIMEOUT, READY_FRESH, READY_STALE};
 use crate::shared::offload::offload;
 use crate::shared::problem::{Problem, Query};

@@ -14,7 +14,7 @@ use headers::{Connection, HeaderMapExt};
 use hyper::body::{Frame, Incoming, SizeHint};
 use tower::ServiceExt;
 
-use super::line::HttpConnection;
+use super::connection::HttpConnection;
 use crate::server::probes;
 use crate::shared::problem::Problem;
 use crate::shared::refusals::RequestPurpose;

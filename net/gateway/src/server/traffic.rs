@@ -28,7 +28,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::take_traffic;
-    use crate::server::line::{HttpConnection, TimedSocket};
+    use crate::server::connection::{HttpConnection, TimedSocket};
 
     #[test]
     fn bytes_of_clients_are_counted() -> std::io::Result<()> {

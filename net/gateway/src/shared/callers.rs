@@ -1,38 +1,38 @@
 //! Who asks: each key has its own connections to the cluster, which judges what that key may do.
 
-mod kept;
-mod queries;
+mod idle_pool;
+mod query_connections;
 mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::cluster_identity::ClusterIdentity;
 use axum::http::{HeaderMap, StatusCode, header};
-use client::credentials::TOKEN_BYTES;
-use client::session::SessionFailure;
-use client::shell::ClusterAffinity;
+use client::connecting::actions::SessionFailure;
+use client::connecting::affinity::ClusterAffinity;
+use client::connecting::credentials::TOKEN_BYTES;
 use client::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
 use proto::client::NodeStatus;
-use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::IMAGE_BYTES_MAX;
+use proto::refusal::Refusal;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use self::kept::IdlePool;
-use self::queries::QueryConnections;
+use self::idle_pool::IdlePool;
+use self::query_connections::QueryConnections;
 use self::watches::{SharedWatches, WatchResult};
 use crate::shared::limits::{
     CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, CLUSTER_TIMEOUT, FETCHES_PER_KEY, IMAGES_PER_SESSION, KEY_FILE_TTL,
     LIMIT_TTL, QUERY_CONNECTIONS_MAX, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX,
     WAITS_PER_CONNECTION, WATCH_WAIT,
 };
-use crate::shared::pace::SharedWindow;
 use crate::shared::problem::Problem;
+use crate::shared::send_window::SharedWindow;
 use crate::shared::sizes::GatewaySizes;
 
 /// All who asked lately.

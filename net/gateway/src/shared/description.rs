@@ -6,18 +6,18 @@
 //! ```
 //! Clients send what is `FileHints` without being told to, and did so before images had details. So none of it makes a request fail.
 
-mod shown;
+mod response;
 
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::time::UNIX_EPOCH;
 
 use axum::http::{HeaderMap, Uri, header};
-use client::utc;
+use client::files::utc;
 use client::{Description, Details};
 use percent_encoding::percent_decode_str;
 
-pub use self::shown::{Shown, labels_of, write_headers};
+pub use self::response::{Shown, labels_of, write_headers};
 use crate::shared::problem::{Notes, Problem, quoted};
 
 /// The parameters of a query that describe an image.

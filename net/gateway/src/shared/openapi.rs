@@ -17,9 +17,9 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::door::Gateway;
-use crate::shared::parameters;
+use crate::shared::gateway::Gateway;
 use crate::shared::problem::Notes;
+use crate::shared::query_check;
 
 /// Declares types that stand for a shared schema in annotations.
 macro_rules! schemas {
@@ -213,7 +213,7 @@ async fn check_query_and_write_notes(
     let known = Vec::from_iter(in_query.filter_map(|known| known["name"].as_str()));
     // The router answers a request for a route that does not exist.
     if !operation.is_null()
-        && let Err(problem) = parameters::check(&request, &known, &notes)
+        && let Err(problem) = query_check::check(&request, &known, &notes)
     {
         return problem.into_response();
     }

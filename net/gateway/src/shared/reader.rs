@@ -5,7 +5,7 @@
 
 use std::ops::Bound;
 
-use crate::shared::cluster_name::ClusterIdentity;
+use crate::shared::cluster_identity::ClusterIdentity;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use futures_lite::{Stream, stream};
@@ -18,11 +18,11 @@ use proto::limits::CHUNK_BYTES_MAX;
 use tokio::time::timeout;
 
 use crate::shared::budgets::FETCHES;
-use crate::shared::kinds;
+use crate::shared::inbox_view::InboxView;
 use crate::shared::limits::CLUSTER_TIMEOUT;
+use crate::shared::media_types;
 use crate::shared::problem::Problem;
 use crate::shared::spool::InMemory;
-use crate::shared::viewer::InboxView;
 
 /// While the memory for images is used up, a reader keeps only so much of a chunk, and fetches it again for the rest.
 const SCARCE_BYTES: usize = 32 << 10;
@@ -139,7 +139,7 @@ impl ImageReader {
             Some(chunk) => chunk,
             None => self.fetch(0).await?,
         };
-        let kind = kinds::sniff_image_type(&chunk);
+        let kind = media_types::sniff_image_type(&chunk);
         if self.at >= CHUNK_BYTES_MAX as u64 {
             drop(chunk);
             chunk = self.fetch(self.at).await?;

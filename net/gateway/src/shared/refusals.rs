@@ -2,8 +2,8 @@
 
 use axum::http::{Method, Request, StatusCode};
 use axum::response::Response;
-use client::shell::InProcessNode;
-use proto::error::Refusal;
+use client::connecting::in_process::InProcessNode;
+use proto::refusal::Refusal;
 
 /// Whether an error counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

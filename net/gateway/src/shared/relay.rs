@@ -27,7 +27,7 @@ use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Member;
-use proto::tunnel::node_name;
+use proto::tls::node_name;
 use proto::versions::Version as Protocol;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

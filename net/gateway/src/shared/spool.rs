@@ -16,11 +16,11 @@ use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use tokio::sync::SemaphorePermit;
 
+use crate::shared::body_files::{BodyFile, BodyFiles};
 use crate::shared::budgets::{self, MEMORY, WRITES};
 use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
-use crate::shared::room::{BodyFile, BodyFiles};
 
 /// A buffer grows to so many times the bytes that it has.
 const GROWTH: usize = 4;

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::wish::single;
+use super::upload_spec::single;
 use crate::shared::checksums::{Algorithm, RunningChecksum};
 use crate::shared::problem::Problem;
 

@@ -146,7 +146,7 @@ mod tests {
     use axum::body::Body;
 
     use super::*;
-    use crate::tus::wish::UploadSpec;
+    use crate::tus::upload_spec::UploadSpec;
 
     /// Leaves 1,000 bytes for uploads.
     const FREE_BYTES: u64 = 2000;
@@ -155,7 +155,7 @@ mod tests {
         let upload = TusUpload::new(
             None,
             UploadSpec { length, ..UploadSpec::default() },
-            Arc::new(crate::shared::room::BodyFiles::standalone(std::env::temp_dir())).file(0).unwrap(),
+            Arc::new(crate::shared::body_files::BodyFiles::standalone(std::env::temp_dir())).file(0).unwrap(),
         );
         let name = table.new_name().unwrap();
         table.add(&name, client.to_owned(), Arc::new(upload), FREE_BYTES).map_err(|problem| problem.status)?;

@@ -20,12 +20,12 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
 use super::checksum::PatchChecksum;
-use super::wish::UploadSpec;
+use super::upload_spec::UploadSpec;
 use crate::shared::body::plain::check_plain_trailers;
+use crate::shared::body_files::BodyFile;
 use crate::shared::limits::CLUSTER_TIMEOUT;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
-use crate::shared::room::BodyFile;
 use crate::shared::spool::{self, SpooledImage};
 
 /// An upload that was created here.

@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used)]
 
 mod bodies;
-mod breaths;
 mod hostile;
-mod links;
-mod listening;
+mod listener;
 mod meshes;
-mod outboxes;
+mod peers;
+mod send_queues;
 mod support;
+mod yield_budget;

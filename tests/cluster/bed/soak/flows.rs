@@ -15,12 +15,12 @@ use proto::ids::InboxSeq;
 use proto::links::inbox_for;
 use proto::ring::Ring;
 
+use super::backlogs::{self, Backlogs, WaitingImages};
 use super::meter::{Meter, Route};
 use super::routes::{self, Receiver, Web};
-use super::shelves::{self, Backlogs, WaitingImages};
 use crate::hosts::Site;
+use crate::images::judge;
 use crate::nodes::{CLIENT_PORT, Nodes, User, name_at};
-use crate::pictures::judge;
 
 const ROUND: Duration = Duration::from_millis(400);
 /// A flow that is behind catches up with rounds of this many images.
@@ -168,7 +168,7 @@ impl Flow<'_> {
         let web = Web::new(&self.user, self.node)?;
         let mut client = Client::new(self.fixed()).map_err(problem("client"))?;
         self.rounds(meter, "browse", |round, _| {
-            let backlog = shelves::lock(backlog);
+            let backlog = backlogs::lock(backlog);
             let before = round * 2 % backlog.ledger.sent().len();
             let since = Instant::now();
             let peeked = routes::peek(meter, &mut client, &backlog.name, InboxSeq(before as u64))?;

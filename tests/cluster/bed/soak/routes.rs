@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::HTTP_ADDRESS;
 use super::meter::{Meter, Route};
 use crate::nodes::{TIMEOUT, User};
-use crate::{ensure, pictures};
+use crate::{ensure, images};
 
 /// Between two attempts at a request.
 const RETRY_GAP: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ pub fn send(
     let mut in_flight = Vec::new();
     let mut since = Instant::now();
     for &length in lengths {
-        let number = pictures::make(&mut ledger, length, &receivers);
+        let number = images::make(&mut ledger, length, &receivers);
         let sent = &ledger.sent()[number];
         let source = Arc::new(MemorySource(sent.bytes.clone()));
         in_flight.push(
@@ -86,7 +86,7 @@ impl Receiver {
                 at: since,
             });
         }
-        meter.on_checked(pictures::judge(ledger, name, self.upto, &received))?;
+        meter.on_checked(images::judge(ledger, name, self.upto, &received))?;
         self.upto.0 += received.len() as u64;
         let since = Instant::now();
         let is_flushed = self.inbox.flush(TIMEOUT).map_err(problem(name))?;
@@ -132,7 +132,7 @@ impl Web {
     pub fn send(&self, meter: &Meter, to: &str, lengths: &[usize]) -> Result<Ledger, Problem> {
         let mut ledger = Ledger::new();
         for &length in lengths {
-            let number = pictures::make(&mut ledger, length, &[to.to_owned()]);
+            let number = images::make(&mut ledger, length, &[to.to_owned()]);
             let sent = &ledger.sent()[number];
             let line = format!("POST /v1/images?from=web-{}&to={to}&name={}", self.node, sent.name);
             self.ask(meter, Route::HttpSend, &line, Some(&sent.name), &sent.bytes)?;

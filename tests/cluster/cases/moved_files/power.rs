@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cluster::files::files;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-use super::site::{RECORD, Step};
+use super::fixture::{RECORD, Step};
 
 /// The two extremes of a disk that reorders its writes.
 #[derive(Clone, Copy)]

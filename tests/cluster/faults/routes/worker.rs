@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::mpsc::channel;
 use std::{io, thread};
 
-use client::shell::worker::{Outcome, Output};
+use client::working::worker::{Outcome, Output};
 use client::{Fault, Job, KeySource, Options, Worker};
 use cluster::{Cluster, NodeProcess, Problem, problem};
 

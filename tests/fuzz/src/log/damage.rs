@@ -4,7 +4,7 @@ use logic::group::log::layout::{
     ENTRY_HEADER_BYTES, EntryHeader, EntryKind, Position, SEGMENT_HEADER_BYTES, SegmentHeader, encode_entry,
 };
 use logic::group::log::{ROUNDS_BYTES, Reader, RoundRecord};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use proto::ids::{LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 

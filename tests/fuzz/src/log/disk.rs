@@ -8,7 +8,7 @@ use logic::group::log::rounds::ROUNDS_SLOTS;
 use logic::group::log::{
     Log, LogConfig, Position, ROUNDS_BYTES, Reader, RecoverError, RecoverInput, RoundRecord, StoreId,
 };
-use logic::seam::io::{LogFile, LogWrite, SegmentId};
+use logic::io::events::{LogFile, LogWrite, SegmentId};
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 use raft::eraftpb::Entry;

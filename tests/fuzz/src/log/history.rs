@@ -2,7 +2,7 @@
 
 use logic::group::log::layout::{EntryKind, Found, SEGMENT_HEADER_BYTES};
 use logic::group::log::{LogFlush, Reader};
-use logic::seam::io::{LogFile, LogWrite, SegmentId};
+use logic::io::events::{LogFile, LogWrite, SegmentId};
 
 use super::disk::Disk;
 

@@ -8,10 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::worker::PoolRequest;
+use client::working::PoolRequest;
 use client::{Job, LeaseGrant};
-use proto::batches::lease_ids;
 use proto::ids::InboxSeq;
+use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction};
 
 /// Checks a worker's requests against what its function has done.

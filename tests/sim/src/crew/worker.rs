@@ -5,19 +5,19 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use client::administering::session::Rpc;
+use client::connecting::actions::Routing;
 use client::limits::RENEWAL_POLL_INTERVAL;
-use client::request::Rpc;
-use client::session::Routing;
-use client::worker::{
+use client::working::{
     Goal, JobActivity, JobEnd, JobPermit, PoolRequest, PrefetchAction, RetryDecision, Signals, WorkerAction,
     WorkerMutant, WorkerSession, WorkerStatus,
 };
 use client::{Batching, ClientError, Ending, Job, LeaseGrant, SendError};
-use proto::error::Refusal;
 use proto::history::ERASED_TYPE;
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
+use proto::refusal::Refusal;
 
 use super::ledger::WorkerChecks;
 use super::{ATTEMPT_MS, POOLS, PipelineShared};

@@ -1,9 +1,9 @@
 //! What clients are told about history must agree with the model.
 
 use proto::client::ImageHead;
-use proto::finding::{Fate, Findings, FoundImage, Query};
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxSeq, LogIndex};
+use proto::query::{Fate, Findings, FoundImage, Query};
 
 use super::model::{HistoryModel, ModelImage, Stay};
 use crate::query_checks::meaning;

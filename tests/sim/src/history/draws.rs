@@ -2,13 +2,13 @@
 //!
 //! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Oracle`.
 
-use client::request::Rpc;
-use proto::finding::{Fate, Query};
+use client::administering::session::Rpc;
 use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, OriginalImage, Retention};
 use proto::ids::{InboxId, LogIndex};
 use proto::inboxes::InboxDrop;
 use proto::pools::{InboxAction, InboxChange};
-use proto::postponing::DeletionPreview;
+use proto::postponed_limits::DeletionPreview;
+use proto::query::{Fate, Query};
 use proto::rules::Rules;
 
 use super::model::{ModelImage, Place};

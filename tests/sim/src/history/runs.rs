@@ -1,10 +1,10 @@
 //! How history ends in every run, and directed schedules. Those need tiny pages.
 
 use proto::client::ClientRequest;
-use proto::finding::Query;
+use proto::cluster_change::ClusterChange;
 use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryChange, Retention};
 use proto::ids::{InboxId, InboxSeq, RequestId};
-use proto::members::ClusterChange;
+use proto::query::Query;
 use proto::rules::Rules;
 use proto::versions::Version;
 

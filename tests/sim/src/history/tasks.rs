@@ -1,12 +1,12 @@
 //! What the historian does, question by question, and what must hold for each answer.
 
-use client::request::{Rpc, RpcReply};
+use client::administering::session::{Rpc, RpcReply};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
-use proto::error::Refusal;
-use proto::finding::Query;
 use proto::history::{ForwardRequest, Forwarded, HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
+use proto::query::Query;
+use proto::refusal::Refusal;
 use proto::rules::Rules;
 
 use super::model::{HistoryModel, Place};

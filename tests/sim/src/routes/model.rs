@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use logic::group::state::{AcceptanceStatus, ApplyOutcome, State, content_checksum, with_input};
 use proto::client::Begin;
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
 use proto::links::is_outbox;
 use proto::record::{Ready, RecordBody};
+use proto::refusal::Refusal;
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::versions::Version;
 

@@ -45,7 +45,7 @@ fn parts_of_the_state_name_only_what_all_share() {
         for named in named {
             let is_allowed = match folder_of(named) {
                 Some(other) => other == part || other == "shared",
-                None => named.first().is_some_and(|first| first == "seam"),
+                None => named.first().is_some_and(|first| first == "io"),
             };
             assert!(is_allowed, "{}", text_of(&[path.clone(), named.clone()]));
         }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// The files that read `HELIO_FULL`, and the arguments of cargo that run their tests.
 const FULL_FORMS: [(&str, &[&str]); 3] = [
-    ("net/client/src/shell/receiving/naming_test.rs", &["--lib naming_test"]),
+    ("net/client/src/receiving/naming_test.rs", &["--lib naming_test"]),
     ("tests/cluster/cases/setup.rs", &["--test features", "--test cluster", "--test fulldisk"]),
     ("tests/sim/tests/", &["--test worlds"]),
 ];

@@ -7,7 +7,7 @@ use crate::source::{self, Source, has_word, root, sources};
 /// Folders and files that may contain `unsafe`. Generated code is always allowed.
 const UNSAFE_ALLOWED: &[&str] = &[
     "engine/disk/src/",
-    "net/client/src/writers.rs",
+    "net/client/src/files/writers.rs",
     "net/link/src/",
     "proto/src/checksum/wide.rs",
     "tools/src/process/name_service.rs",
@@ -78,7 +78,7 @@ fn top_level_has_only_the_chosen_folders_and_documents() {
 fn logic_has_no_clock_file_socket_thread_async_or_random_order() {
     let mut findings = Vec::new();
     // The switch for planted mistakes is thread-local, but no part of the product.
-    for file in sources("engine/logic/src").iter().filter(|file| !file.path.ends_with("seam/mutant.rs")) {
+    for file in sources("engine/logic/src").iter().filter(|file| !file.path.ends_with("io/mutant.rs")) {
         // Tests of logic may use what they like.
         for (at, line) in file.code_without_tests().lines().enumerate() {
             for word in LOGIC_FORBIDDEN.iter().filter(|word| has_word(line, word)) {

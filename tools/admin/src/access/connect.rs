@@ -177,7 +177,7 @@ pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<
 
 /// The private keys in such a file.
 pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
-    let text = client::text_file::read(path).map_err(file_failure(path))?;
+    let text = client::files::text_file::read(path).map_err(file_failure(path))?;
     client::warn_if_public(path);
     seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use client::Options;
-use client::folder::shell_quote;
+use client::files::folder::shell_quote;
 use proto::checksum::crc64;
 use proto::ids::ClusterId;
 use tempfile::NamedTempFile;
@@ -75,7 +75,7 @@ fn pin_files(folder: &Path, options: &Options) -> Vec<PathBuf> {
 }
 
 fn read(pin_file: &Path) -> Option<ClusterId> {
-    parse_id(client::text_file::read(pin_file).ok()?.trim())
+    parse_id(client::files::text_file::read(pin_file).ok()?.trim())
 }
 
 fn write(folder: &Path, pin_file: &Path, cluster: ClusterId) -> io::Result<()> {

@@ -4,5 +4,3 @@
 pub mod archives;
 pub mod connect;
 mod known_clusters;
-#[cfg(feature = "engine")]
-pub mod sending;

@@ -7,16 +7,16 @@ use std::collections::BTreeMap;
 use client::{Options, Route, Rules};
 use proto::capacity::ITEM_COST_BYTES;
 use proto::client::ClientRequest;
+use proto::cluster_change::ClusterChange;
 use proto::ids::{InboxId, RequestId};
 use proto::limits::{GRANTS_MAX, LINKS_MAX};
 use proto::links::{LinkAction, LinkChange, OUTBOXES};
-use proto::members::ClusterChange;
 use proto::pools::{InboxAction, InboxChange, POOLS_MAX};
 use proto::routes::ROUTES_MAX;
 use terminal::exit::{Cause, Failure};
 
+use super::current::CurrentDefinitions;
 use super::plan::ApplyPlan;
-use super::present::CurrentDefinitions;
 use super::step::{ApplyStep, change_between};
 use crate::status::survey;
 

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, ClientError, Credentials, KeySource, Options, find_link, text_file, warn_if_public};
-use proto::error::Refusal;
+use client::files::text_file;
+use client::{Client, ClientError, Credentials, KeySource, Options, find_link, warn_if_public};
 use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::{Link, link_of};
+use proto::refusal::Refusal;
 use terminal::exit::{Cause, Failure};
 
-use super::present::CurrentDefinitions;
-use super::wanted::{DesiredDefinitions, DesiredLink};
+use super::current::CurrentDefinitions;
+use super::desired::{DesiredDefinitions, DesiredLink};
 
 /// For each address of another cluster.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,20 +2,20 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `present` | reads what a cluster has |
-//! | `text` | writes that as TOML |
-//! | `fields`, `wanted` | read a file |
+//! | `current` | reads what a cluster has |
+//! | `export` | writes that as TOML |
+//! | `table_reader`, `desired` | read a file |
 //! | `plan`, `links` | compare the two, and refuse what cannot work |
 //! | `limits` | refuses a plan that the cluster has no room for |
-//! | `consent` | finds what cannot be undone |
+//! | `risks` | finds what cannot be undone |
 //! | `step` | makes one change |
 
-pub mod consent;
-mod fields;
+pub mod current;
+pub mod desired;
+pub mod export;
 pub mod limits;
 pub mod links;
 pub mod plan;
-pub mod present;
+pub mod risks;
 pub mod step;
-pub mod text;
-pub mod wanted;
+mod table_reader;

@@ -9,16 +9,16 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use client::{Route, RouteRule, Rules};
+use proto::cluster_change::ClusterSettings;
 use proto::grants::Grant;
 use proto::links::{LinkAction, is_remote, link_of};
-use proto::members::ClusterSettings;
 use terminal::exit::{Cause, Failure};
 
+use super::current::{CurrentDefinitions, InboxDefinition, KeyDefinition};
+use super::desired::DesiredDefinitions;
+use super::export::{self, differences};
 use super::links::RemoteClusters;
-use super::present::{CurrentDefinitions, InboxDefinition, KeyDefinition};
 use super::step::{ApplyStep, change_between};
-use super::text::{self, differences};
-use super::wanted::DesiredDefinitions;
 use crate::routing::routes::conditions;
 use crate::settings;
 
@@ -85,7 +85,7 @@ impl<'a> ApplyPlan<'a> {
         plan.retain(current.retain_ms, longest_ms);
         for (name, link) in &remotes.links {
             let before = current.links.get(name).filter(|link| link.is_open);
-            let details = differences(&before.map(text::link_fields).unwrap_or_default(), &text::link_fields(link));
+            let details = differences(&before.map(export::link_fields).unwrap_or_default(), &export::link_fields(link));
             plan.push(
                 ChangeKind::on(before),
                 format!("link {name}"),
@@ -144,7 +144,7 @@ impl<'a> ApplyPlan<'a> {
 
     /// Names only what differs: a limit that was set no longer grows with the machines.
     fn set(&mut self, before: &ClusterSettings, after: &ClusterSettings) {
-        let details = differences(&text::settings_fields(before, None), &text::settings_fields(after, None));
+        let details = differences(&export::settings_fields(before, None), &export::settings_fields(after, None));
         if !details.is_empty() {
             let mut change = settings::difference(before, after);
             // Until `copies` is set, it follows `voters`.
@@ -158,7 +158,7 @@ impl<'a> ApplyPlan<'a> {
 
     fn retain(&mut self, before_ms: u64, after_ms: u64) {
         let [before, after] =
-            [before_ms, after_ms].map(|ms| text::settings_fields(&ClusterSettings::default(), Some(ms)));
+            [before_ms, after_ms].map(|ms| export::settings_fields(&ClusterSettings::default(), Some(ms)));
         if before_ms != after_ms {
             let details = differences(&before, &after);
             self.push(ChangeKind::PlannedChange, "settings".to_owned(), details, ApplyStep::DefaultRetention(after_ms));
@@ -177,12 +177,12 @@ impl<'a> ApplyPlan<'a> {
             if let Some(conflict) = self.inbox_conflict(name, before, &after) {
                 return Err(desired.failure(Cause::Refused, entry.offset, &format!("inbox {name}: {conflict}")));
             }
-            let fields = text::inbox_fields(&after);
-            let pruned = text::inbox_fields(&entry.applied_to(&after, true));
+            let fields = export::inbox_fields(&after);
+            let pruned = export::inbox_fields(&entry.applied_to(&after, true));
             let kept = fields.iter().filter(|field| !pruned.contains(field));
             self.kept.extend(kept.map(|(field, value)| format!("inbox {name}: {field} = {value}")));
             if before != Some(&after) {
-                let details = differences(&before.map(text::inbox_fields).unwrap_or_default(), &fields);
+                let details = differences(&before.map(export::inbox_fields).unwrap_or_default(), &fields);
                 self.push(
                     ChangeKind::on(before),
                     format!("inbox {name}"),
@@ -238,8 +238,8 @@ impl<'a> ApplyPlan<'a> {
             let mut details: Vec<String> = removed.map(|rule| format!("without {}", text_of_rule(rule))).collect();
             details.extend(after.rules.iter().filter(|rule| !before.rules.contains(rule)).map(text_of_rule));
             details.extend(differences(
-                &known.map(text::default_fields).unwrap_or_default(),
-                &text::default_fields(&after),
+                &known.map(export::default_fields).unwrap_or_default(),
+                &export::default_fields(&after),
             ));
             let step = ApplyStep::Route { name, desired: entry, has_inbox, prunes };
             self.push(ChangeKind::on(known), format!("route {name}"), details, step);
@@ -280,7 +280,7 @@ impl<'a> ApplyPlan<'a> {
     fn grant_keys(&mut self) -> Result<(), Failure> {
         let ApplyPlan { desired, current, .. } = *self;
         let fields_of =
-            |key: &KeyDefinition| [vec![("name", key.grant.name.clone())], text::rights_fields(key)].concat();
+            |key: &KeyDefinition| [vec![("name", key.grant.name.clone())], export::rights_fields(key)].concat();
         for (offset, key) in desired.keys.iter().filter(|(_, key)| !key.grant.is_revoked()) {
             let subject = subject_of(&key.grant);
             let before = current.keys.get(&key.grant.key);
@@ -295,7 +295,7 @@ impl<'a> ApplyPlan<'a> {
             } else if before != Some(&after) {
                 let details = match before {
                     Some(before) => differences(&fields_of(before), &fields_of(&after)),
-                    None => differences(&Vec::new(), &text::rights_fields(&after)),
+                    None => differences(&Vec::new(), &export::rights_fields(&after)),
                 };
                 self.push(ChangeKind::on(before), subject, details, ApplyStep::Key(after));
             }

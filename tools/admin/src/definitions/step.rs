@@ -4,15 +4,15 @@ use std::cell::OnceCell;
 use std::time::Duration;
 
 use client::{Client, ClientError, Route, Rules};
+use proto::cluster_change::{ClusterChange, ClusterSettings};
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction};
-use proto::members::{ClusterChange, ClusterSettings};
 use proto::reasons::Reason;
 use terminal::exit::{Cause, Failure};
 
-use super::present::{InboxDefinition, KeyDefinition};
-use super::wanted::DesiredRoute;
+use super::current::{InboxDefinition, KeyDefinition};
+use super::desired::DesiredRoute;
 
 pub enum ApplyStep<'a> {
     Settings(ClusterSettings),

@@ -6,9 +6,9 @@ use archive::{Archive, Damage, ErasureReach, Error, Family, IndexRow, ObjectName
 use client::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
-use terminal::steps::ProgressMeter;
+use terminal::progress::ProgressMeter;
 use terminal::table::counted;
+use terminal::utc_time::now_ms;
 
 use super::cluster::ClusterErasure;
 use super::counterparts;

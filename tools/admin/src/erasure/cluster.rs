@@ -6,7 +6,7 @@ use client::{Client, Erasure, FoundImage, Overturned, Query};
 use proto::archives::KnownArchive;
 use proto::ids::ImageId;
 use terminal::exit::Failure;
-use terminal::steps::ProgressMeter;
+use terminal::progress::ProgressMeter;
 use terminal::table::counted;
 
 use super::request::ErasureOptions;

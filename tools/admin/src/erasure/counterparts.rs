@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use archive::{Family, IndexRow, ObjectName};
-use client::shell::worker::INPUT_LABEL;
+use client::working::worker::INPUT_LABEL;
 use client::{FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::WAITING_PAGE;

@@ -10,7 +10,7 @@ use proto::limits::PATH_BYTES_MAX;
 use proto::name::{check_internal_name, check_name};
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
-use terminal::{details, when};
+use terminal::{details, local_time};
 
 use super::history;
 
@@ -75,17 +75,17 @@ impl Filters {
             .into_iter()
             .flatten()
             .map(String::as_str)
-            .find(|text| when::is_relative(text))
+            .find(|text| local_time::is_relative(text))
     }
 
     /// For erasing: refuses an end that may have been meant as a much earlier time.
     pub fn check_ends(&self) -> Result<(), Failure> {
         for (flag, text) in [("--until", &self.until), ("--modified-until", &self.modified_until)] {
             let Some(text) = text else { continue };
-            if let Some(ambiguity) = when::ambiguity(text) {
+            if let Some(ambiguity) = local_time::ambiguity(text) {
                 return Err(Failure::new(Cause::Usage, format!("{flag} '{text}': {ambiguity}")));
             }
-            if when::units_of(text).eq(["m"]) {
+            if local_time::units_of(text).eq(["m"]) {
                 note!("{flag} '{text}': m means minutes. For months, write days, as in 180d.");
             }
         }
@@ -198,7 +198,8 @@ pub fn echo_times(name: &str, query: &Query) {
         [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
     for (what, since_ms, until_ms) in ranges {
         let ends = [("since", since_ms), ("before", until_ms)].into_iter();
-        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::format(ms?)))).collect();
+        let ends: Vec<String> =
+            ends.filter_map(|(word, ms)| Some(format!("{word} {}", local_time::format(ms?)))).collect();
         if !ends.is_empty() {
             note!("{name}: images {what} {}.", ends.join(" and "));
         }
@@ -214,7 +215,7 @@ fn explain_history_range(client: &mut Client, query: &Query) -> Result<(), Failu
         if has_range && query.since_ms < Some(oldest.accepted_ms as i64) {
             note!(
                 "{name}: the range begins before the oldest retained image, which was accepted {}.",
-                when::format(oldest.accepted_ms)
+                local_time::format(oldest.accepted_ms)
             );
         }
         return Ok(());
@@ -235,13 +236,13 @@ pub fn time_range(
     until: Option<&str>,
 ) -> Result<(Option<i64>, Option<i64>), Failure> {
     let read = |flag: &str, text: &str| {
-        let ms = when::now().and_then(|now| when::parse(text, &now));
+        let ms = local_time::now().and_then(|now| local_time::parse(text, &now));
         ms.map_err(|error| Failure::new(Cause::Usage, format!("{prefix}{flag} '{text}': {error}")))
     };
     let since_ms = since.map(|text| read("since", text)).transpose()?;
     let until_ms = until.map(|text| read("until", text)).transpose()?;
     if let Some((since_ms, until_ms)) = since_ms.zip(until_ms).filter(|(since_ms, until_ms)| since_ms >= until_ms) {
-        let [since, until] = [since_ms, until_ms].map(when::format);
+        let [since, until] = [since_ms, until_ms].map(local_time::format);
         let text = format!(
             "{prefix}until ({until}) must be later than {prefix}since ({since}); for a whole day, end with the next one"
         );

@@ -1,9 +1,9 @@
 //! What the commands ask about retained images, and how they print an image that was found.
 
 use client::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Query, Whereabouts};
-use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::name::check_name;
+use proto::refusal::Refusal;
 use serde_json::{Value, json};
 use terminal::details;
 

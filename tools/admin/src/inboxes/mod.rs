@@ -3,8 +3,8 @@
 pub mod failed;
 pub mod filters;
 pub mod history;
+pub mod limit_changes;
 pub mod pages;
 pub mod relatives;
 pub mod retention;
 pub mod rules;
-pub mod tightening;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use client::shell::worker::INPUT_LABEL;
+use client::working::worker::INPUT_LABEL;
 use client::{Client, ClientError, Details, Erasure, FoundImage, Query};
 use proto::description::OWN_LABELS;
 use proto::ids::{ImageId, LogIndex};

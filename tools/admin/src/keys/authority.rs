@@ -15,9 +15,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
-use client::{refuse_if_public, text_file};
+use client::files::text_file;
+use client::refuse_if_public;
 use proto::ids::NodeId;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, node_name};
+use proto::tls::{ADMINISTRATOR, ANY_NODE, node_name};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use client::{Client, ClientError, Description, Image, ImageSource, Options, Route, Rules, Sender};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
 use proto::links::is_remote;
+use proto::refusal::Refusal;
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 

@@ -8,23 +8,23 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use archive::{Archive, IndexRow, OpenMode};
-use client::shell::worker::INPUT_LABEL;
+use client::working::worker::INPUT_LABEL;
 use client::{Client, Query};
 use proto::checksum::session_key;
 use proto::ids::InboxSeq;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
-use terminal::steps::ProgressMeter;
+use terminal::local_time;
+use terminal::progress::ProgressMeter;
 use terminal::table::counted;
-use terminal::when;
+use terminal::utc_time::now_ms;
 
 use super::copies::CopyDetector;
 use super::journal::{JournalHeader, ReplayJournal};
-use super::repeats::{StageDetector, report_left_out};
 use super::replayer::random_key;
 use super::report::ReplayReport;
 use super::request::ReplayOptions;
+use super::stages::{StageDetector, report_left_out};
 use super::uploader::{ArchiveUploader, UploadOutcome};
 use crate::access::{archives, connect};
 use crate::inboxes::filters;
@@ -131,7 +131,7 @@ fn plan(
 }
 
 fn resume(plan: JournalHeader, journal: &mut ReplayJournal, client: &mut Client) -> Result<JournalHeader, Failure> {
-    note!("Continuing the replay of {}. --restart gives it up.", when::format(plan.began_ms));
+    note!("Continuing the replay of {}. --restart gives it up.", local_time::format(plan.began_ms));
     let timelines = client.timelines()?;
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         note!("The cluster was restored since, so it is asked again about each image.");

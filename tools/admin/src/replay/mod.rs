@@ -6,10 +6,10 @@ mod backfill;
 #[cfg(feature = "engine")]
 mod copies;
 mod journal;
-mod repeats;
 mod replayer;
 mod report;
 mod request;
+mod stages;
 #[cfg(feature = "engine")]
 mod uploader;
 

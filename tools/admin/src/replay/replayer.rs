@@ -3,27 +3,27 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::shell::replay_plan::ReplayPlan;
+use client::administering::replay_plan::ReplayPlan;
 use client::{Client, ClientError, Fate, Forward, Query, Replay};
 use proto::checksum::session_key;
-use proto::error::Refusal;
 use proto::history::Forwarded;
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;
 use proto::pools::PLACES_MAX;
+use proto::refusal::Refusal;
 use proto::timelines::{TimelinePosition, Timelines};
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
-use terminal::steps::ProgressMeter;
+use terminal::local_time;
+use terminal::progress::ProgressMeter;
 use terminal::table::{counted, grouped};
-use terminal::when;
+use terminal::utc_time::now_ms;
 
 use super::journal::{JournalHeader, ReplayJournal};
-use super::repeats::{StageDetector, report_left_out};
 use super::report::ReplayReport;
 use super::request::ReplayOptions;
+use super::stages::{StageDetector, report_left_out};
 use crate::access::connect::{self, StallMonitor};
 use crate::inboxes::filters;
 use crate::routing::routes;
@@ -39,7 +39,7 @@ pub fn execute(mut replayer: Replayer<'_>, journals: &mut Vec<ReplayJournal>) ->
         Some(plan) => {
             note!(
                 "Continuing the replay of {}, with the images that it found then. --restart gives it up.",
-                when::format(plan.began_ms)
+                local_time::format(plan.began_ms)
             );
             plan
         }

@@ -9,14 +9,14 @@ use archive::{Archive, Error, IndexRow, ObjectName, in_parallel};
 use client::{
     Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
 };
-use proto::error::Refusal;
 use proto::name::check_receiver;
 use proto::reasons::Reason;
+use proto::refusal::Refusal;
 use proto::timelines::TimelinePosition;
 use serde_json::json;
 use terminal::details;
 use terminal::exit::{Cause, Failure, send_failure};
-use terminal::steps::ProgressMeter;
+use terminal::progress::ProgressMeter;
 
 use super::request::ReplayOptions;
 use crate::access::connect;

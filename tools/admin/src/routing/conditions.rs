@@ -4,7 +4,7 @@ use clap::Args;
 use client::RouteRule;
 use proto::name::check_prefix;
 use terminal::exit::{Cause, Failure};
-use terminal::{details, when};
+use terminal::{details, local_time};
 
 use crate::inboxes::filters::{parse_content_type, time_range};
 
@@ -41,7 +41,7 @@ impl Conditions {
         let until = self.modified_until.as_deref();
         let mut rule = RouteRule::to(targets);
         (rule.modified_since_ms, rule.modified_until_ms) = time_range("--modified-", since, until)?;
-        if let Some(time) = since.into_iter().chain(until).find(|time| when::is_relative(time)) {
+        if let Some(time) = since.into_iter().chain(until).find(|time| local_time::is_relative(time)) {
             let text =
                 format!("a rule's times do not move with the clock: write '{time}' as a date, like 2026-12-26T08:00");
             return Err(Failure::new(Cause::Usage, text));

@@ -1,11 +1,11 @@
 //! What the commands ask about routes, and a rule in words.
 
-use client::file_name::printable;
+use client::files::file_name::printable;
 use client::{Client, ClientError, RouteRule, RouteStatus};
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use terminal::exit::{Cause, Failure};
-use terminal::{details, moment};
+use terminal::{details, utc_time};
 
 /// The route of a name. Outboxes and receivers in other clusters have none here.
 pub fn lookup(client: &mut Client, name: &str) -> Result<Option<RouteStatus>, ClientError> {
@@ -33,7 +33,7 @@ pub fn no_inbox(name: &str) -> Failure {
 pub fn conditions(rule: &RouteRule) -> String {
     let pattern = |word: &str, text: &str| (!text.is_empty()).then(|| format!("{word} {text}"));
     let time = |word: &str, ms: i64| {
-        format!("modified {word} {}", u64::try_from(ms).map_or_else(|_| format!("{ms} ms"), moment::format))
+        format!("modified {word} {}", u64::try_from(ms).map_or_else(|_| format!("{ms} ms"), utc_time::format))
     };
     let parts = [
         pattern("from", &rule.sender),

@@ -2,7 +2,7 @@
 
 use client::health::{HealthIssue, RefusalCount, StopBlocker};
 use client::{Histories, Options};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use serde_json::{Value, json};
 
 use super::survey::{STATUS_TIMEOUT, Survey, collect_quickly};

@@ -8,7 +8,7 @@ use client::health::{Health, Observations};
 use client::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
 use proto::condition::NodeCondition;
-use proto::counts::FIRST_BUCKET_US;
+use proto::counters::FIRST_BUCKET_US;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
 use proto::reasons::Reason;
@@ -16,7 +16,7 @@ use proto::ring::Ring;
 use proto::versions::Version;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure, failure};
-use terminal::moment::now_ms;
+use terminal::utc_time::now_ms;
 
 use super::expiry::{days_until, first_expiry_ms, valid_until_ms};
 use super::repair::RepairEstimate;

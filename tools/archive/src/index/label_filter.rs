@@ -11,11 +11,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use client::shell::worker::INPUT_LABEL;
+use client::working::worker::INPUT_LABEL;
 use parquet::bloom_filter::Sbbf;
 use proto::checksum::crc64;
 use proto::ids::{ImageId, LogIndex};
-use proto::spelling::normalized;
+use proto::text_matching::normalized;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -159,7 +159,7 @@ pub fn hashes_of(rows: &[IndexRow]) -> Vec<u64> {
     hashes
 }
 
-/// Equal for all spellings that a search takes for one: see `proto::spelling::is_equivalent`.
+/// Equal for all spellings that a search takes for one: see `proto::text_matching::is_equivalent`.
 fn hash_of(key: &str, value: &str) -> u64 {
     crc64(format!("{key}={}", normalized(value).trim_end_matches(".0")).to_ascii_lowercase().as_bytes())
 }

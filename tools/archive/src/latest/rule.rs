@@ -7,8 +7,8 @@
 //! stage has is the picture's. The stage that decides it stands for the picture; if none has such a label, the last one
 //! does. Without a list, the newest stage stands for it that has the most labels of the filter.
 
-use proto::finding::Query;
-use proto::spelling::is_equivalent;
+use proto::query::Query;
+use proto::text_matching::is_equivalent;
 
 use crate::row::IndexRow;
 use crate::stages::{PictureStage, digest, inputs, newest, pictures};

@@ -1,7 +1,7 @@
 //! What the cluster itself knows of an image's descent. Unlike the label `input`, no replay or sender can carry it in.
 
-use proto::finding::FoundImage;
 use proto::ids::LogIndex;
+use proto::query::FoundImage;
 use proto::timelines::{TimelinePosition, Timelines};
 
 /// The log entries that accepted an image and those that it was made of. Timeline 0 stands for an unknown one.

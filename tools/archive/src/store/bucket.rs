@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use std::{iter, thread};
 
 use bytes::Bytes;
-use client::shell::worker::content_type_of;
+use client::working::worker::content_type_of;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3, AmazonS3ConfigKey, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
@@ -25,12 +25,12 @@ use object_store::{
 };
 use tokio::runtime::Runtime;
 
-use super::answers::{self, FailedResponse, FailureClass, StoreVerb, root_cause};
 use super::connector::BucketConnector;
-use super::evidence::ChecksumReturned;
-use super::line::UploadLimiter;
+use super::failures::{self, FailedResponse, FailureClass, StoreVerb, root_cause};
 use super::requests::{ArchiveStore, ListedObject, NewObject};
+use super::response_validator::ChecksumReturned;
 use super::settings;
+use super::upload_limiter::UploadLimiter;
 use crate::error::Error;
 use crate::names::{IMAGES, MARKER};
 
@@ -429,7 +429,8 @@ impl ArchiveStore for Bucket {
             let paths = some.iter().map(|name| self.path(name)).collect::<Result<Vec<_>, _>>()?;
             let attempt = async || {
                 let answers = self.writer.delete_stream(stream::iter(paths.clone()).map(Ok).boxed());
-                let mut failures = answers.filter_map(|answer| ready(answer.err().filter(|it| !answers::was_gone(it))));
+                let mut failures =
+                    answers.filter_map(|answer| ready(answer.err().filter(|it| !failures::was_gone(it))));
                 failures.next().await.map_or(Ok(()), |error| Err(error.into()))
             };
             self.runtime.block_on(self.request(

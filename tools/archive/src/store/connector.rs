@@ -9,7 +9,7 @@ use object_store::{ClientConfigKey as Key, ClientOptions};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 
-use super::evidence::ResponseValidator;
+use super::response_validator::ResponseValidator;
 use super::settings::is_on;
 
 const USER_AGENT: &str = concat!("heliograph/", env!("CARGO_PKG_VERSION"));

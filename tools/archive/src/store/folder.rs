@@ -14,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::folder::{KnownFolders, OpenFolder};
-use client::shell::sync_files;
+use client::files::folder::{KnownFolders, OpenFolder};
+use client::receiving::syncing::sync_all;
 
 use super::requests::{ArchiveStore, ListedObject, NewObject, OpenMode};
 use crate::error::Error;
@@ -85,7 +85,7 @@ impl FolderStore {
             paths.push(path);
             files.push(file);
         }
-        sync_files(&files)?;
+        sync_all(&files)?;
         paths.iter().zip(objects).try_for_each(|(path, object)| fs::rename(path, self.root.join(&object.name)))?;
         folders.iter().rev().try_for_each(|folder| sync_folder(&self.root.join(folder)))
     }

@@ -3,8 +3,8 @@
 use archive::{Archive, Bytes, Damage, Day, Error, IndexRow, IndexSearch, ObjectName, VerifyFinding};
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
-use proto::finding::Query;
 use proto::ids::ClusterId;
+use proto::query::Query;
 
 /// 2026-03-01 at 00:00 UTC.
 pub const START_MS: u64 = 1_772_323_200_000;

@@ -2,8 +2,8 @@
 
 use archive::{Bytes, LatestStages, ObjectName, OpenMode};
 use proto::checksum::crc64;
-use proto::finding::Query;
 use proto::ids::ClusterId;
+use proto::query::Query;
 
 use crate::hooked::{HookAction, HookedRequest, ListingMode};
 use crate::images::*;

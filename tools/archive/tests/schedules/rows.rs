@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use archive::{Archive, ObjectName, OpenMode};
 use proto::description::{Description, Details, OWN_LABELS};
-use proto::finding::Query;
 use proto::ids::ClusterId;
 use proto::limits::{WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX};
-use proto::spelling::is_equivalent;
+use proto::query::Query;
+use proto::text_matching::is_equivalent;
 
 use crate::hooked::{HookAction, HookedRequest, ListingMode, StoreCall};
 use crate::images::*;

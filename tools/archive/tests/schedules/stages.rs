@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use archive::{Archive, Bytes, Family, IndexRow, LatestStages, ObjectName, OpenMode};
 use proto::checksum::crc64;
 use proto::description::Description;
-use proto::finding::Query;
 use proto::ids::{ClusterId, ImageId, LogIndex};
+use proto::query::Query;
 
 use crate::hooked::{HookAction, HookedRequest, ListingMode};
 use crate::images::*;

@@ -8,7 +8,7 @@ use logic::group::log::layout::{
     ENTRY_ALIGN_BYTES, ENTRY_HEADER_BYTES, PAYLOAD_BYTES_MAX, SEGMENT_HEADER_BYTES, entry_bytes,
 };
 use logic::group::log::{DecodedEntry, EntryError, EntryKind, HeaderError, LogPosition, SegmentHeader, SegmentReader};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use proto::checksum::crc32;
 
 /// Bytes that are read at once.

@@ -14,7 +14,7 @@ use client::ImageSource;
 use disk::chunk_file_header::ChunkFileHeader;
 use logic::image::store::layout::{DATA_OFFSET, FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET};
 use logic::image::store::slot::{Slot, entries_in, signature_at};
-use logic::seam::io::FileId;
+use logic::io::events::FileId;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::{Fingerprint, ObjectId};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};

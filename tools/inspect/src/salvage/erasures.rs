@@ -9,7 +9,7 @@ use proto::history::OriginalImage;
 use proto::ids::ObjectId;
 use proto::record::RecordBody;
 
-use super::history::{DeliveryState, SalvageCatalog, input_of};
+use super::catalog::{DeliveryState, SalvageCatalog, input_of};
 use super::log::SalvagedLog;
 
 /// `held` are the objects of which the directory or its drives have chunks.

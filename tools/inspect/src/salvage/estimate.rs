@@ -12,7 +12,7 @@ use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 
-use super::history::{DeliveryState, InboxCopy, InboxCopyKey, SalvageCatalog};
+use super::catalog::{DeliveryState, InboxCopy, InboxCopyKey, SalvageCatalog};
 use super::log::SalvagedLog;
 
 /// What was counted for one inbox.

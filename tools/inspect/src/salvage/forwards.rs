@@ -8,7 +8,7 @@ use proto::ids::{InboxId, ObjectId};
 use proto::links::is_remote;
 use proto::record::RecordBody;
 
-use super::history::{DeliveryState, RecordedImage, SalvageCatalog};
+use super::catalog::{DeliveryState, RecordedImage, SalvageCatalog};
 use super::log::SalvagedLog;
 use crate::log::id_of_forward;
 

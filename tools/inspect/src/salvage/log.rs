@@ -7,7 +7,7 @@ use logic::group::log::{
     DecodedEntry, EntryError, EntryKind, LogPosition, ROUNDS_BYTES, RoundRecord, Rounds, SEGMENT_BYTES_MIN,
     SegmentHeader, SegmentReader,
 };
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use node::config::SEGMENT_BYTES_MAX;
 use proto::codec::decode_record;
 use proto::ids::Term;

@@ -9,16 +9,16 @@
 //! remains, owners            the images of all directories
 //! ```
 
+pub mod catalog;
 pub mod chunks;
 pub mod directory;
 mod erasures;
 mod estimate;
 pub mod files;
 mod forwards;
-pub mod history;
+pub mod inventory;
 mod log;
 mod owners;
-pub mod remains;
 mod replay;
 mod rows;
 mod snapshots;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use proto::ids::{Fingerprint, ObjectId};
 
+use super::catalog::InboxCopy;
 use super::chunks::SalvagedChunks;
-use super::history::InboxCopy;
 
 /// Several images may have had the same bytes. A picture counts as erased only if no other one is intact.
 pub fn find<'a>(copies: impl Iterator<Item = &'a mut InboxCopy>, chunks: &SalvagedChunks, erased: &BTreeSet<ObjectId>) {

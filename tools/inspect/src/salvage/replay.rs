@@ -7,7 +7,7 @@ use proto::ids::{LogIndex, ObjectId};
 use proto::record::{Ready, Record, RecordBody};
 use proto::snapshot::SnapshotPiece;
 
-use super::history::{DeliveryState, InboxCopy, SalvageCatalog};
+use super::catalog::{DeliveryState, InboxCopy, SalvageCatalog};
 use super::log::SalvagedLog;
 use super::snapshots::SnapshotFragments;
 use super::{estimate, forwards, rows};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proto::ids::InboxId;
 
-use super::history::{DeliveryState, RecordedImage, SalvageCatalog};
+use super::catalog::{DeliveryState, RecordedImage, SalvageCatalog};
 use super::snapshots::SnapshotFragments;
 
 pub fn add(catalog: &mut SalvageCatalog, later: &SnapshotFragments) {

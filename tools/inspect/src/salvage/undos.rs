@@ -10,7 +10,7 @@ use proto::history::HistoryAction;
 use proto::ids::LogIndex;
 use proto::record::RecordBody;
 
-use super::history::{DeliveryState, InboxCopy, RecordedInbox, SalvageCatalog};
+use super::catalog::{DeliveryState, InboxCopy, RecordedInbox, SalvageCatalog};
 use super::log::SalvagedLog;
 
 /// Adds what the records of one directory say, also before its snapshot and past its gaps.

@@ -3,19 +3,19 @@
 //! A `source` reads one directory. `merge` joins their logs, `snapshots` fills their gaps, and `trace` follows the
 //! image.
 
-pub mod life;
+pub mod events;
 pub mod merge;
 mod snapshots;
-pub mod witness;
+pub mod source;
 
 use std::path::PathBuf;
 
 use proto::ids::ImageId;
 
-use self::life::{EventKind, ImageTrace, LogLocation};
+use self::events::{EventKind, ImageTrace, LogLocation};
 use self::merge::{IndexRanges, MergeInput, merge};
 use self::snapshots::SnapshotQueue;
-use self::witness::TraceSource;
+use self::source::TraceSource;
 use crate::error::Error;
 
 /// The results.

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use proto::ids::LogIndex;
 
-use super::life::{ImageTrace, LogLocation};
-use super::witness::TraceSource;
+use super::events::{ImageTrace, LogLocation};
+use super::source::TraceSource;
 use crate::error::FileFault;
 
 /// The snapshots that are still to be used.

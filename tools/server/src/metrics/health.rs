@@ -8,7 +8,7 @@ use client::health::{Health, HealthState};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::condition::NodeCondition;
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use super::gauges::{gauge, signed};
 

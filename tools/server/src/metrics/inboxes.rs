@@ -8,7 +8,7 @@ use client::{Client, Histories, InboxHistory};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::inboxes::InboxStatus;
-use terminal::moment::now_ms;
+use terminal::utc_time::now_ms;
 
 use super::gauges::{gauge, signed};
 

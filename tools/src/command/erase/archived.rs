@@ -7,7 +7,7 @@ use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;
-use super::{question, report};
+use super::{prompt, report};
 
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query_of_archive()?;
@@ -27,7 +27,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
 }
 
 fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Result<(), Failure> {
-    question::print_kept(overturned);
+    prompt::print_kept(overturned);
     if let Some(expected) = arguments.at_most
         && images > expected
     {
@@ -37,6 +37,6 @@ fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Re
         );
         return Err(Failure::new(Cause::Refused, text));
     }
-    let prompt = question::text(images);
+    let prompt = prompt::text(images);
     require_consent(arguments.yes || arguments.dry_run || images == 0, &prompt, "nothing was erased")
 }

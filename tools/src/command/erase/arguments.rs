@@ -10,7 +10,7 @@ use client::{Erasure, Overturned, Query};
 use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 
-use super::question;
+use super::prompt;
 use crate::arguments::reference::ReferenceArguments;
 
 #[derive(Args, Debug)]
@@ -112,9 +112,9 @@ impl EraseArguments {
     }
 
     pub(super) fn require_consent(&self, erasure: &Erasure, overturned: &[Overturned]) -> Result<(), Failure> {
-        question::print_kept(overturned);
+        prompt::print_kept(overturned);
         self.check_count(erasure)?;
-        let prompt = question::text(erasure.distinct_images());
+        let prompt = prompt::text(erasure.distinct_images());
         require_consent(self.yes || self.dry_run || erasure.left() == 0, &prompt, "nothing was erased")
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::file_name::printable;
+use client::files::file_name::printable;
 use client::{Client, Erasure};
 use terminal::exit::{Cause, Failure};
 

@@ -2,7 +2,7 @@
 
 use admin::inboxes::history::PagedSearch;
 use client::{Client, ClientError, FoundImage};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use terminal::exit::{Cause, Failure};
 
 pub type ChunkSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), ClientError>;

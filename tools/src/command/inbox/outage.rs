@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::ClientError;
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 use terminal::exit::refusal_of;
 
 /// Between two tries, and between two looks at the stop flag.

@@ -4,14 +4,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use admin::keys::display::short_id;
 use admin::keys::key_file::{KeyFileContent, client_file, trusts_any};
-use admin::keys::wording::short_id;
 use admin::secret_file::{StagedFile, backup, file_failure};
-use client::{Credentials, text_file};
+use client::Credentials;
+use client::files::text_file;
 use node::keys::key_id;
 use proto::grants::KeyId;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::{self, now_ms};
+use terminal::utc_time::{self, now_ms};
 
 use super::s3;
 
@@ -32,7 +33,7 @@ impl<'a> ClientFiles<'a> {
         administrator: &'a Credentials,
     ) -> Result<ClientFiles<'a>, Failure> {
         former_key(path)?;
-        let comment = format!("Id: {}\nMade: {}\n", short_id(&key_id(token)), moment::format(now_ms()));
+        let comment = format!("Id: {}\nMade: {}\n", short_id(&key_id(token)), utc_time::format(now_ms()));
         let text = comment + &client_file(name, token, administrator.authorities());
         let key = StagedFile::new(path, text).map_err(file_failure(path))?;
         Ok(ClientFiles { path, name, administrator, key, credentials: None })

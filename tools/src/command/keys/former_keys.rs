@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::env;
 
 use admin::access::connect::{NODES_DEFAULT, Nodes};
-use admin::keys::wording::short_id;
+use admin::keys::display::short_id;
 use client::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
+use terminal::utc_time::now_ms;
 
 /// A key's rights.
 #[derive(Clone, Copy)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use admin::secret_file::{StagedFile, exists, file_failure};
-use client::credentials::TOKEN_BYTES;
+use client::connecting::credentials::TOKEN_BYTES;
 use gateway::S3Secret;
 use proto::grants::Grant;
 use proto::name::check_name;

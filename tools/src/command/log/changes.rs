@@ -3,7 +3,7 @@
 use admin::inboxes::rules;
 use proto::ids::InboxSeq;
 use proto::pools::{InboxAction, InboxChange};
-use proto::postponing::{ALL_INBOXES, Postponement};
+use proto::postponed_limits::{ALL_INBOXES, Postponement};
 use proto::workers::WorkerInfo;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ pub fn text_of(change: &InboxChange, worker: Option<&WorkerInfo>) -> String {
         InboxAction::Done { places } => format!("done at place {}", list(places)),
         InboxAction::GiveBack { lease, how, reason } => format!("lease {lease:016x} gives back ({how:?}): {reason:?}"),
         InboxAction::Retry { places } => format!("new attempts for place {}", list(places)),
-        InboxAction::Discard { places, is_received: true, lease: proto::slips::WITHDRAWAL_LEASE } => {
+        InboxAction::Discard { places, is_received: true, lease: proto::dedup::WITHDRAWAL_LEASE } => {
             format!("taken back by its sender at place {}", list(places))
         }
         InboxAction::Discard { places, is_received, lease } => {

@@ -2,18 +2,18 @@
 
 use std::sync::LazyLock;
 
-use admin::keys::wording::{self, rights};
+use admin::keys::display::{self, rights};
 use admin::settings::named;
 use clap::ValueEnum;
 use inspect::log::record_of;
 use logic::group::log::{DecodedEntry, EntryKind, SegmentHeader};
 use proto::capacity::NodeCapacity;
+use proto::cluster_change::{ClusterSettings, SeatChange};
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq};
+use proto::key_restrictions::{SignIn, SignInStep};
 use proto::links::LinkChange;
-use proto::members::{ClusterSettings, SeatChange};
 use proto::record::{HolderCopies, Record, RecordBody};
-use proto::terms::{SignIn, SignInStep};
 use proto::versions::{VersionRange, VersionReport};
 use serde_json::{Value, json};
 use terminal::details;
@@ -310,7 +310,7 @@ impl<'a> PrintableEntry<'a> {
             RecordBody::Grant(grant) if grant.is_revoked() => format!("{:?} of {} is revoked", grant.key, grant.name),
             RecordBody::Grant(grant) => format!("{:?} of {} {}", grant.key, grant.name, rights(grant)),
             RecordBody::Restrict(grant) => {
-                format!("{:?} of {} {}{}", grant.key, grant.name, rights(grant), wording::RESTRICTION_SUFFIX)
+                format!("{:?} of {} {}{}", grant.key, grant.name, rights(grant), display::RESTRICTION_SUFFIX)
             }
             RecordBody::SignIn(SignIn { step, key, by, .. }) => format!("sign-in with {key:?}: {step:?}, by {by:?}"),
             RecordBody::Revoke { key } => format!("{key:?} is revoked"),
@@ -433,9 +433,9 @@ impl<'a> PrintableEntry<'a> {
                 json!({ "node": node.0, "incarnation": incarnation.0 })
             }
             RecordBody::Voters { nodes } => json!({ "nodes": nodes.iter().map(|node| node.0).collect::<Vec<_>>() }),
-            RecordBody::Grant(grant) => wording::json_of(grant),
+            RecordBody::Grant(grant) => display::json_of(grant),
             RecordBody::Restrict(grant) => {
-                let mut fields = wording::json_of(grant);
+                let mut fields = display::json_of(grant);
                 fields["no_manage"] = json!(true);
                 fields
             }

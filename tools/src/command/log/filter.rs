@@ -10,7 +10,7 @@ use logic::group::state::returned_image_id;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId};
 use proto::record::{Ready, Record, RecordBody};
-use terminal::moment;
+use terminal::utc_time;
 
 use super::entry::{PrintableEntry, RecordKind};
 
@@ -37,10 +37,10 @@ pub struct FilterArguments {
     pub client: Option<String>,
     /// Only records from this time on, by the clock of the leader that wrote them: 2026-11-22T18:00:00Z, or seconds or
     /// milliseconds since 1970. Entries without a record (term, seal) have no time and are not shown.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = utc_time::parse)]
     pub since: Option<u64>,
     /// Only records up to this time, included.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = utc_time::parse)]
     pub until: Option<u64>,
 }
 

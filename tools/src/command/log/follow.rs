@@ -18,7 +18,7 @@ use inspect::log::segments::{LogFolder, no_segment, unreadable};
 use inspect::{FileFault, data_dir_at};
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{EntryError, LogPosition};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use terminal::exit::{Cause, Failure, printed};
 

@@ -3,7 +3,7 @@ use std::sync::atomic::AtomicBool;
 
 use logic::group::log::layout::SEGMENT_HEADER_BYTES;
 use logic::group::log::{EntryKind, LogPosition};
-use logic::seam::io::SegmentId;
+use logic::io::events::SegmentId;
 
 use super::{EntryFilter, EntryPrinter, LogTail};
 use crate::fake_log::FakeLog;

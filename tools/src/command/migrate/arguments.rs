@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use admin::access::sending::DestinationArguments;
+use admin::migration::inboxes::DestinationArguments;
 use clap::Args;
 
 #[derive(Args, Debug)]

@@ -8,9 +8,9 @@ use clap::Args;
 use client::{Client, Route, RouteRule, RouteStatus};
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
-use terminal::moment::{age, now_ms};
+use terminal::local_time;
 use terminal::table::{Table, counted, grouped};
-use terminal::when;
+use terminal::utc_time::{age, now_ms};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -118,7 +118,7 @@ fn text_of(status: &RouteStatus) -> String {
     let mut senders = Table::new(&["sender", "images", "last sent", "ago"]);
     for sender in &status.senders {
         let ago = age(now_ms().saturating_sub(sender.last_ms));
-        senders.row(vec![sender.name.clone(), grouped(sender.images), when::format(sender.last_ms), ago]);
+        senders.row(vec![sender.name.clone(), grouped(sender.images), local_time::format(sender.last_ms), ago]);
     }
     let counts = [counted(route.rules.len() as u64, "rule"), counted(status.senders.len() as u64, "sender")];
     let mut parts = vec![format!("{}: {}", route.name, counts.join(", "))];

@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use admin::secret_file::{exists, file_failure, make_folder};
-use client::drafts::DraftPermissions;
-use client::file_name::{safe_name, visible_path};
+use client::files::file_name::{safe_name, visible_path};
+use client::files::permissions::DraftPermissions;
 use client::{FileSource, ImageSource};
+use inspect::salvage::catalog::RecordedImage;
 use inspect::salvage::files::PIECE_BYTES;
-use inspect::salvage::history::RecordedImage;
-use inspect::salvage::remains::label_of;
+use inspect::salvage::inventory::label_of;
 use proto::checksum::ChunkChecksums;
 use proto::ids::{ClusterId, Fingerprint};
 use rustix::fs::{CWD, RenameFlags, renameat_with};

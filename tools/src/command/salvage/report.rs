@@ -4,8 +4,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::migration::transfer::TransferOutcome;
-use inspect::salvage::history::{DeliveryState, RecordedImage};
-use inspect::salvage::remains::{Salvage, UNKNOWN, label_of};
+use inspect::salvage::catalog::{DeliveryState, RecordedImage};
+use inspect::salvage::inventory::{Salvage, UNKNOWN, label_of};
 use proto::ids::ClusterId;
 use serde_json::{Value, json};
 use terminal::details;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use admin::access::connect::Nodes;
 use clap::{Args, ValueEnum};
+use client::files::sidecar::SidecarFields;
 use client::limits::RATE_MIN;
-use client::sidecar::SidecarFields;
 use client::{ClientError, Options, Sender};
 use sources::request::InputOptions;
 use terminal::details::SidecarFormat;
@@ -234,5 +234,5 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 
 /// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.
 fn parse_receiver_key(text: &str) -> Result<String, Infallible> {
-    Ok(client::text_file::plain(text).trim().to_owned())
+    Ok(client::files::text_file::plain(text).trim().to_owned())
 }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use admin::access::connect::StallMonitor;
 use client::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
-use proto::error::Refusal;
 use proto::name::check_file_name;
+use proto::refusal::Refusal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use sources::image::ImageName;
@@ -20,7 +20,7 @@ use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 
 use super::arguments::SendArguments;
-use super::tally::SendReport;
+use super::report::SendReport;
 use crate::process::signals::{self, SecondSignal};
 
 /// The frames under way have at most so many bytes, unless it is only one.

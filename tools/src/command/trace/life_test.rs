@@ -1,10 +1,10 @@
 use std::fmt::Write;
 
-use inspect::trace::life::{ImageTrace, LogLocation};
+use inspect::trace::events::{ImageTrace, LogLocation};
 use logic::group::state::State;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::record::{Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 
 use crate::command::trace::print::describe_event;

@@ -2,17 +2,17 @@
 
 use std::io::{self, Write};
 
-use inspect::trace::life::{EventKind, ImageTrace, LogLocation, TraceEvent, TracedReceiver, WaitingRecord};
-use inspect::trace::witness::{CoreChunks, TracedChunk};
+use inspect::trace::events::{EventKind, ImageTrace, LogLocation, TraceEvent, TracedReceiver, WaitingRecord};
+use inspect::trace::source::{CoreChunks, TracedChunk};
 use inspect::trace::{ComparedDirectory, TraceReport};
 use proto::description::{Description, Details};
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, Holder, NodeId};
 use proto::pools::PoolStage;
+use proto::refusal::Refusal;
 use serde_json::{Value, json};
 use terminal::exit::printable_lines;
 use terminal::table::{Table, counted, grouped};
-use terminal::{details, moment};
+use terminal::{details, utc_time};
 
 use super::arguments::TraceArguments;
 
@@ -31,7 +31,7 @@ pub fn print(arguments: &TraceArguments, report: &TraceReport) -> io::Result<()>
         for TraceEvent { at, kind } in &report.trace.events {
             let index = format!("{}{}", at.index, if at.is_committed { "" } else { "?" });
             table.row(vec![
-                moment::format(at.time_ms),
+                utc_time::format(at.time_ms),
                 index,
                 at.term.to_string(),
                 nodes(&at.nodes),
@@ -300,7 +300,7 @@ fn report_json(report: &TraceReport) -> Value {
 fn event_json(TraceEvent { at, kind: what }: &TraceEvent) -> Value {
     let LogLocation { index, term, is_committed, time_ms, nodes } = at;
     let mut event = json!({
-        "index": index, "term": term, "committed": is_committed, "time_ms": time_ms, "time": moment::format(*time_ms),
+        "index": index, "term": term, "committed": is_committed, "time_ms": time_ms, "time": utc_time::format(*time_ms),
         "nodes": nodes.iter().map(|node| node.0).collect::<Vec<_>>(), "text": describe_event(what),
     });
     let (kind, details) = match what {

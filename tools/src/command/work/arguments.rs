@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use admin::access::connect::Nodes;
 use clap::{ArgGroup, Args};
 use client::DetailsError;
-use client::shell::worker::{REMOVE_KEY, ResultChanges};
+use client::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::name::check_file_name;
 use terminal::exit::{Cause, Failure};
-use workers::subprocess::collecting::ResultOptions;
+use workers::subprocess::results::ResultOptions;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("receivers").args(["result_to", "outputs_to"]).multiple(true))]

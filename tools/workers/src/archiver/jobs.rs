@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use archive::{Archive, Error, IndexRow, ObjectName, WriteOutcome, WriteOutcomes};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
 use proto::activity::BATCH_GRACE_MS;
-use proto::batches::LEASE_BATCH_BYTES_MAX;
-use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
+use proto::lease_batches::LEASE_BATCH_BYTES_MAX;
+use proto::query::FoundImage;
 use terminal::exit::Failure;
 
+use super::maintenance::IndexMaintenance;
 use super::progress::ArchiverProgress;
-use super::upkeep::IndexMaintenance;
 
 /// How long a job waits for an image before it looks whether it should end.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -235,7 +235,7 @@ fn find_leased(client: &mut Client, pool: &str, jobs: &[Job]) -> Result<BTreeMap
     query.inbox = jobs[0].head.inbox;
     query.first = places().min().unwrap_or(0);
     query.last = places().max();
-    query.fates = proto::finding::Fate::Leased.bit();
+    query.fates = proto::query::Fate::Leased.bit();
     let mut found = BTreeMap::new();
     let mut rest = Some(query);
     while let Some(query) = rest {

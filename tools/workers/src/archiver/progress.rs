@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use archive::{ArchiveLocation, Damage, Error, WriteOutcome};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
 use terminal::table::counted;
+use terminal::utc_time::now_ms;
 use watch::MetricsFile;
 
 const WARN_INTERVAL: Duration = Duration::from_secs(60);

@@ -12,10 +12,10 @@ use client::{Fault, Job};
 use serde_json::{Map, Value};
 use terminal::details;
 
-use super::collecting::{LABELS, OUTPUTS};
 use super::guard::ProcessGuard;
-use super::running::{CommandEnd, OutputCapture, RunningCommand};
+use super::results::{LABELS, OUTPUTS};
 use super::scratch::ScratchFolder;
+use super::supervisor::{CommandEnd, OutputCapture, RunningCommand};
 
 /// `EX_DATAERR` of sysexits.h.
 const REJECTED: i32 = 65;

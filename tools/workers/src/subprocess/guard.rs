@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rustix::process::Pid;
 
-use super::killing;
+use super::process_groups;
 use super::scratch::{self, ScratchFolder};
 
 /// For the commands to end, and the worker's locks to be released.
@@ -110,13 +110,13 @@ pub fn run() {
     let last = io::stdin().lines().map_while(Result::ok).last().unwrap_or_default();
     // Group 1 would mean every process.
     let groups = last.split(' ').filter_map(|group| group.parse().ok()).filter(|group| *group > 1);
-    groups.filter_map(Pid::from_raw).for_each(killing::kill);
+    groups.filter_map(Pid::from_raw).for_each(process_groups::kill);
     let starting: Vec<String> =
         last.split(' ').filter_map(|word| word.strip_prefix(STARTING)).map(scratch::folder_name).collect();
     if !starting.is_empty() {
         // The pipe may close in the middle of `exec`, before the kernel shows the new environment.
         std::thread::sleep(SETTLE);
-        killing::groups_that_mention(&starting).into_iter().for_each(killing::kill);
+        process_groups::groups_that_mention(&starting).into_iter().for_each(process_groups::kill);
     }
     std::thread::sleep(SETTLE);
     scratch::sweep();

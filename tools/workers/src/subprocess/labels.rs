@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use client::shell::worker::{REMOVE_KEY, ResultChanges};
-use client::sidecar::{BYTES_MAX, labels_of_json};
-use client::text_file;
-use proto::spelling::is_same_value;
+use client::files::sidecar::{BYTES_MAX, labels_of_json};
+use client::files::text_file;
+use client::working::worker::{REMOVE_KEY, ResultChanges};
+use proto::text_matching::is_same_value;
 use serde_json::Value;
 
 /// These keys are no labels.

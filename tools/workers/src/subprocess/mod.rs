@@ -1,9 +1,9 @@
 //! Runs the user's command for each image, for `helio work`.
 
 pub mod child;
-pub mod collecting;
 pub mod guard;
-mod killing;
 mod labels;
-pub mod running;
+mod process_groups;
+pub mod results;
 pub mod scratch;
+pub mod supervisor;

@@ -17,7 +17,7 @@ use proto::peer::RaftMessage;
 
 use crate::group::consensus::settings::WAITING_MAX;
 use crate::group::log::vote::{LogLoss, Vote};
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// A Ready that was handed to the disk.
 #[derive(Debug)]

@@ -29,29 +29,29 @@ use proto::peer::{PeerMessage, RaftEntry, RaftMessage};
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState, Entry, Message, MessageType};
 use raft::{GetEntriesContext, ProgressState, RawNode, StateRole};
 
-use crate::group::consensus::distance::LatencySlack;
+use crate::group::consensus::commit_notices::{Audience, CommitNotices};
 use crate::group::consensus::durability::Durability;
-use crate::group::consensus::following::{self, Children, Upstream};
-use crate::group::consensus::hand_over::{LeaderTransfer, LogSpace};
-use crate::group::consensus::healing::{self, LogRepair, RepairReply};
-use crate::group::consensus::notices::{Audience, CommitNotices};
+use crate::group::consensus::failover::FastFailover;
+use crate::group::consensus::fan_out::{self, Children, Upstream};
+use crate::group::consensus::latency::LatencySlack;
+use crate::group::consensus::leader_transfer::{LeaderTransfer, LogSpace};
+use crate::group::consensus::log_repair::{self, LogRepair, RepairReply};
 use crate::group::consensus::observers::Observers;
-use crate::group::consensus::outlook::{self, RecoveryPlan};
 use crate::group::consensus::random::SplitMix64;
+use crate::group::consensus::recovery_plan::{self, RecoveryPlan};
 use crate::group::consensus::role::{self, FollowerRole, RaftRole, RequestSink, RoleBehavior, RoutedRequest};
 use crate::group::consensus::settings::{
     COMMITTED_ENTRIES_MAX, FRAMING_BYTES, ManagerConfig, UNCOMMITTED_BYTES_MAX, raft_config,
 };
-use crate::group::consensus::standing::{DroppedMessages, RaftStatus};
-use crate::group::consensus::succession::FastFailover;
-use crate::group::consensus::validate::{self, InvalidMessage, LocalView};
+use crate::group::consensus::status::{DroppedMessages, RaftStatus};
+use crate::group::consensus::validation::{self, InvalidMessage, LocalView};
 use crate::group::consensus::{convert, outgoing, report};
 use crate::group::log::vote::{LogLoss, Vote};
 use crate::group::log::{FetchId, LogFetch, LogRead, LogStore, SnapshotId};
-use crate::seam::io::{DiskError, Effect, Now, SegmentId, Ticket};
-use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use crate::io::events::{DiskError, Effect, Now, SegmentId, Ticket};
+use crate::io::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
 
 /// Only tickets of the manager have this bit, so they never equal those of the shard.
 pub const TICKET_SPACE: u64 = 1 << 62;
@@ -301,7 +301,7 @@ impl RaftManager {
         // A leader that hands over does not know who is unfit.
         let is_unfit_transferee =
             convert::kind_of(message.kind) == Some(MessageType::MsgTimeoutNow) && self.why_unfit().is_some();
-        let own = healing::log_end(&self.raw.raft);
+        let own = log_repair::log_end(&self.raw.raft);
         let is_muted = |repair: &mut LogRepair| !repair.admits(from, &mut message, (own, &self.voters));
         if is_unfit_transferee || self.log_repair.as_mut().is_some_and(is_muted) {
             self.dropped.stale += 1;
@@ -567,7 +567,7 @@ impl RaftManager {
             entry_bytes_max: self.log().payload_bytes_max() as usize,
             is_all_durable: self.is_all_durable(),
         };
-        validate::check(message, from, &facts)
+        validation::check(message, from, &facts)
     }
 
     /// Adopts the role that raft has after a step. Called after each step, so that no transition is missed.
@@ -717,7 +717,7 @@ impl RaftManager {
 
     fn may_campaign(&self) -> bool {
         self.log_repair.as_ref().is_none_or(|repair| {
-            let own = healing::log_end(&self.raw.raft);
+            let own = log_repair::log_end(&self.raw.raft);
             repair.may_elect(own, (own, &self.voters))
         })
     }
@@ -725,7 +725,7 @@ impl RaftManager {
     /// A member whose log ends at `last` asks how far this log goes. Returns the answer.
     pub fn on_repair_query(&mut self, from: NodeId, nonce: u64, last: LogIndex) -> Option<PeerMessage> {
         (!self.log().needs_fixup())
-            .then(|| healing::reply_to_query(&mut self.raw.raft, &self.voters, from, nonce, last))
+            .then(|| log_repair::reply_to_query(&mut self.raw.raft, &self.voters, from, nonce, last))
     }
 
     /// A voter answered `tick_log_repair`.
@@ -926,7 +926,7 @@ impl RaftManager {
             effects.extend(
                 self.upstream
                     .on_beat(parent, committed, own)
-                    .map(|from_scratch| following::follow_request(parent, own, from_scratch)),
+                    .map(|from_scratch| fan_out::follow_request(parent, own, from_scratch)),
             );
         }
     }
@@ -950,12 +950,12 @@ impl RaftManager {
 
     /// A parent passes committed entries on.
     pub fn on_passed(&mut self, from: NodeId, entries: Vec<RaftEntry>, effects: &mut Vec<Effect>) {
-        let bytes = entries.iter().map(|entry| following::bytes_of(&entry.data)).sum();
-        let Some(entries) = following::new_entries(&self.raw.raft, entries).filter(|_| self.is_participating()) else {
+        let bytes = entries.iter().map(|entry| fan_out::bytes_of(&entry.data)).sum();
+        let Some(entries) = fan_out::new_entries(&self.raw.raft, entries).filter(|_| self.is_participating()) else {
             return;
         };
         let changes_voters = entries.iter().any(|entry| voters_in(&entry.data).is_some());
-        if let Err(invalid) = following::append(&mut self.raw.raft, entries) {
+        if let Err(invalid) = fan_out::append(&mut self.raw.raft, entries) {
             self.dropped.invalid += 1;
             return tracing::warn!(node = %self.config.node, %from, %invalid, "entries refused");
         }
@@ -965,7 +965,7 @@ impl RaftManager {
         self.sync_role();
         let own = LogIndex(self.raw.raft.raft_log.committed);
         effects.extend(
-            self.upstream.on_passed(from, bytes).map(|from_scratch| following::follow_request(from, own, from_scratch)),
+            self.upstream.on_passed(from, bytes).map(|from_scratch| fan_out::follow_request(from, own, from_scratch)),
         );
     }
 }
@@ -995,7 +995,7 @@ impl RaftManager {
 
     /// What was found at start, and what the node will do about it.
     pub fn recovery_plan(&self) -> RecoveryPlan {
-        outlook::for_log(self.log().judgement(), self.durability.log_loss())
+        recovery_plan::for_log(self.log().judgement(), self.durability.log_loss())
     }
 
     /// The log.

@@ -16,11 +16,11 @@ use raft::{Raft, StateRole};
 
 use crate::group::consensus::outgoing;
 use crate::group::log::LogStore;
-use crate::seam::io::Effect;
-use crate::seam::limits::{
+use crate::io::events::Effect;
+use crate::io::limits::{
     CHILDREN_MAX, CHILDREN_OF_LEADER, HEARTBEAT_TICKS_LARGE_CLUSTER, HEARTBEAT_TICKS_OBSERVER, OBSERVER_SILENT_TICKS,
 };
-use crate::seam::small_map::SmallMap;
+use crate::io::small_map::SmallMap;
 
 /// What the leader knows of another member.
 #[derive(Clone, Copy, Debug, Default)]

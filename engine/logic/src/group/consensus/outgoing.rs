@@ -9,8 +9,8 @@ use proto::peer::{Lane, PeerMessage, RaftMessage};
 use raft::eraftpb::{Message, MessageType};
 
 use crate::group::consensus::convert;
-use crate::seam::io::Effect;
-use crate::seam::mutant::Mutant;
+use crate::io::events::Effect;
+use crate::io::mutant::Mutant;
 
 /// Prepares the messages of one Ready, in order.
 ///

@@ -21,12 +21,12 @@ use std::collections::VecDeque;
 use std::fmt;
 
 pub use proto::client::RaftRole;
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, NodeId, RequestId};
 use proto::peer::LeaderRequest;
+use proto::refusal::Refusal;
 
-use crate::seam::io::Now;
-use crate::seam::limits::REQUEST_HOPS;
+use crate::io::events::Now;
+use crate::io::limits::REQUEST_HOPS;
 
 /// How long a request waits for a leader before it is refused. Longer than an election usually takes, since the sender
 /// would only retry; shorter than a person's patience.

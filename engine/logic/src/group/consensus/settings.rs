@@ -10,7 +10,7 @@ use proto::limits::{RAFT_MESSAGE_BYTES_MAX, VOTERS_MAX};
 use raft::{Config, ReadOnlyOption};
 
 use crate::group::log::layout::PAYLOAD_BYTES_MAX;
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// Bytes of entries in one append message. Large enough to feed a lagging follower with few messages, small enough not
 /// to delay a heartbeat on the link by more than a fraction of a millisecond.

@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::activity::{ACTIVITY_PAGE, ActivityPage, BATCH_GRACE_MS, POOL_WORKERS_MAX, PoolActivity};
-use proto::batches::lease_ids;
 use proto::ids::{InboxId, InboxSeq};
+use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
 use proto::record::RecordBody;
 use proto::snapshot::AttemptedItem;
 use proto::workers::WorkerInfo;
 
-use super::last_minute::{JobCounts, SlidingWindow};
-use super::stopwatch::{JobEnd, JobTimer};
+use super::job_timer::{JobEnd, JobTimer};
+use super::sliding_window::{JobCounts, SlidingWindow};
 use crate::group::state::{ApplyOutcome, State};
-use crate::seam::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
+use crate::io::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
 /// How often leases are looked for that have ended without a word of their worker.
 const SWEEP_MS: u64 = 1000;

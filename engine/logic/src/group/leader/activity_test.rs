@@ -10,7 +10,7 @@ use proto::workers::WorkerInfo;
 
 use super::ActivityTracker;
 use crate::group::state::{PoolFeed, State};
-use crate::seam::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
+use crate::io::limits::{TIMED_JOBS_MAX, TIMED_WORKERS_MAX};
 
 /// A leader with one pool.
 struct PoolFixture {

@@ -7,45 +7,45 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::audit::Author;
-use proto::error::Refusal;
+use proto::cluster_change::{ClusterChange, LeaveMode};
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{
     CoreAddress, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, SessionId, Term,
 };
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
+use proto::intent_batches::IntentRun;
+use proto::key_restrictions::SignInStep;
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES};
-use proto::members::{ClusterChange, LeaveMode};
 use proto::peer::{Intent, Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{HolderCopies, Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
-use proto::runs::IntentRun;
-use proto::terms::SignInStep;
 use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, ProposeError, RequestSink, RoutedRequest, group_address};
 use crate::group::leader::activity::ActivityTracker;
 use crate::group::leader::answers::{Acceptances, ReplyTo, answer, refuse, refuse_all};
-use crate::group::leader::fence::CopyFence;
-use crate::group::leader::full_there::RemoteFullInboxes;
-use crate::group::leader::other_copies::{CopyChecks, text_of_doubted};
+use crate::group::leader::copy_checks::{CopyChecks, text_of_doubted};
+use crate::group::leader::copy_fence::CopyFence;
+use crate::group::leader::expiry::ExpiryScheduler;
+use crate::group::leader::history_trimmer::HistoryTrimmer;
+use crate::group::leader::idle_workers::IdleWorkers;
+use crate::group::leader::remote_full::RemoteFullInboxes;
+use crate::group::leader::replacements::ReplacementRequests;
 use crate::group::leader::rules;
 use crate::group::leader::runs::{RunImage, worst_case_intent};
-use crate::group::leader::tidying::ExpiryScheduler;
-use crate::group::leader::trimming::HistoryTrimmer;
 use crate::group::leader::undecided::{UndecidedImages, answer_to};
-use crate::group::leader::workers::IdleWorkers;
-use crate::group::leader::yielders::ReplacementRequests;
-use crate::group::membership::revoking::revoked_by;
+use crate::group::membership::revocations::revoked_by;
 use crate::group::state::{ApplyOutcome, Recipients, State, is_a_pool_text, unknown_receiver_text};
-use crate::seam::io::{Effect, Now};
-use crate::seam::limits::{
+use crate::io::events::{Effect, Now};
+use crate::io::limits::{
     PROPOSALS_MAX, PROPOSALS_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_CHANGE_TIMEOUT_US, TICK_US,
 };
-use crate::seam::load::ShardUsage;
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+use crate::io::usage::ShardUsage;
 
 const TEXT_OF_TOO_MANY_IMAGES: &str = "the leader has too many images under way; try again";
 const TEXT_OF_FOREIGN_SESSION: &str = "the image is in the session of another sender";

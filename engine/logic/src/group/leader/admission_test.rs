@@ -1,15 +1,15 @@
+use proto::cluster_change::ClusterChange;
 use proto::description::Description;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
     CoreAddress, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId, Term,
 };
+use proto::key_restrictions::{SignIn, SignInStep};
 use proto::limits::GRANTS_MAX;
-use proto::members::ClusterChange;
 use proto::peer::{Intent, LeaderRequest};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
-use proto::terms::{SignIn, SignInStep};
 use proto::versions::Version;
 use proto::workers::WorkerInfo;
 
@@ -17,7 +17,7 @@ use super::{Admitter, Proposer};
 use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
 use crate::group::leader::undecided::tests::cluster;
 use crate::group::state::{ApplyOutcome, PoolFeed, State};
-use crate::seam::io::Now;
+use crate::io::events::Now;
 
 /// What a leader proposes for a request, and how many answers it gives at once.
 fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
@@ -63,7 +63,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         image,
         low_water,
         fingerprint,
-        refusal: proto::error::Refusal::NoSpace,
+        refusal: proto::refusal::Refusal::NoSpace,
         text: String::new(),
         key: (!if_abandoned).then_some(1),
     };

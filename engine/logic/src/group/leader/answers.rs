@@ -1,14 +1,14 @@
 //! The leader's answers. Those that accept images wait until a whole batch of entries is applied, and share a message.
 
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, Holder, LogIndex, RequestId};
+use proto::intent_batches::{AcceptedBatch, BATCH_IMAGES_MAX};
 use proto::peer::{Lane, LeaderReply, PeerMessage};
-use proto::runs::{AcceptedBatch, BATCH_IMAGES_MAX};
+use proto::refusal::Refusal;
 
 use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
-use crate::seam::io::Effect;
-use crate::seam::small_map::SmallMap;
+use crate::io::events::Effect;
+use crate::io::small_map::SmallMap;
 
 /// Who waits for an answer.
 pub(super) type ReplyTo = (CoreAddress, RequestId);

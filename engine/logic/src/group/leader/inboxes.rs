@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use proto::activity::ActivityPage;
-use proto::error::Refusal;
 use proto::history::HistoryAction;
 use proto::ids::{InboxId, InboxSeq, NodeId};
 use proto::limits::BLOCK_BYTES;
 use proto::peer::{Intent, LeaderReply};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::RecordBody;
+use proto::refusal::Refusal;
 use proto::rules::LEASE_MS_MIN;
 use proto::timelines::ImageProof;
 use proto::workers::WorkerInfo;
@@ -17,11 +17,11 @@ use proto::workers::WorkerInfo;
 use super::admission::{Admitter, Proposer};
 use super::answers::{ReplyTo, answer, refuse};
 use super::rules::TEXT_OF_RESTORED;
-use crate::group::leader::workers::IdleWorker;
+use crate::group::leader::idle_workers::IdleWorker;
 use crate::group::state::{ApplyOutcome, State, not_a_pool_text};
-use crate::seam::io::{Effect, Now};
-use crate::seam::limits::{DONE_WAIT_US, IDLE_WORKER_TTL_US};
-use crate::seam::mutant::Mutant;
+use crate::io::events::{Effect, Now};
+use crate::io::limits::{DONE_WAIT_US, IDLE_WORKER_TTL_US};
+use crate::io::mutant::Mutant;
 
 impl Admitter<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.

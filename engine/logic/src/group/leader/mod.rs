@@ -8,67 +8,67 @@
 //! | `rules` | what every request must pass |
 //! | `proposer`, `undecided` | turns requests into records; images that wait for their bytes or their turn |
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
-//! | `inboxes`, `tidying` | judges changes of inboxes; when leases end and limits delete images |
-//! | `workers`, `roster` | workers that wait for an image; how well each does |
-//! | `activity`, `stopwatch`, `last_minute` | how fast pools are; the job time of one worker; sums over a minute |
-//! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
+//! | `inboxes`, `expiry` | judges changes of inboxes; when leases end and limits delete images |
+//! | `idle_workers`, `roster` | workers that wait for an image; how well each does |
+//! | `activity`, `job_timer`, `sliding_window` | how fast pools are; the job time of one worker; sums over a minute |
+//! | `forwards`, `history_trimmer` | judges forwards; when history is trimmed, and gives way to new images |
 //! | `remote_full` | clients of other clusters for whom no new images are accepted |
-//! | `rereplicator`, `yielders` | which nodes are gone, and who gets new copies; holders that want to be replaced |
-//! | `fence` | which reports of new copies are outdated |
-//! | `joining`, `copy_checks` | admits new and rejoining nodes; whose copies can be relied on |
+//! | `rereplicator`, `replacements` | which nodes are gone, and who gets new copies; holders that want to be replaced |
+//! | `copy_fence` | which reports of new copies are outdated |
+//! | `join_requests`, `copy_checks` | admits new and rejoining nodes; whose copies can be relied on |
 //! | `slow_nodes` | which nodes are slow, and when they have recovered |
-//! | `voting` | who should vote, and the next step towards that |
+//! | `voters` | who should vote, and the next step towards that |
 
 mod activity;
 pub mod admission;
 pub mod answers;
-mod copying;
-mod fence;
-mod forwarding;
-mod full_there;
+mod copy_checks;
+mod copy_fence;
+mod expiry;
+mod forwards;
+mod history_trimmer;
+mod idle_workers;
 mod inboxes;
-pub mod joining;
-mod last_minute;
-mod other_copies;
+mod job_timer;
+pub mod join_requests;
+mod remote_full;
+mod replacements;
+mod rereplication;
 mod roster;
 mod rules;
 mod runs;
-mod slowness;
-mod stopwatch;
-mod tidying;
-mod trimming;
+mod sliding_window;
+mod slow_nodes;
 mod undecided;
-mod voting;
-mod workers;
-mod yielders;
+mod voters;
 
 use proto::checksum::crc64;
+use proto::cluster_change::LeaveMode;
 use proto::codec::{Encoder, encode_record_with};
 use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId, Term};
-use proto::members::LeaveMode;
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 use proto::versions::Version;
 
 use self::admission::Proposer;
-use self::copying::Rereplicator;
-use self::joining::JoinContext;
-use self::slowness::SlowNodeDetector;
-use self::voting::VoterChange;
+use self::join_requests::JoinContext;
+use self::rereplication::Rereplicator;
+use self::slow_nodes::SlowNodeDetector;
+use self::voters::VoterChange;
 use crate::group::consensus::{RaftManager, RaftStatus, group_address};
-use crate::group::membership::gate::VersionGate;
-use crate::group::membership::heard::LastHeard;
 use crate::group::membership::identity::Membership;
+use crate::group::membership::last_heard::LastHeard;
+use crate::group::membership::version_gate::VersionGate;
 use crate::group::state::{ApplyOutcome, State};
-use crate::seam::context::Context;
-use crate::seam::io::Now;
-use crate::seam::limits::{
+use crate::io::context::Context;
+use crate::io::events::Now;
+use crate::io::limits::{
     DOWN_AFTER_US, ENABLE_AFTER_REMOVAL_US, MEMBERSHIP_CHECK_INTERVAL_US, REMOVED_GRACE_US, REQUEST_RETRY_US,
     STALE_HOLDER_SCAN_MAX,
 };
-use crate::seam::mutant::Mutant;
-use crate::seam::start::ShardConfig;
+use crate::io::mutant::Mutant;
+use crate::io::start::ShardConfig;
 
 /// The leader's in-memory state and background jobs. Every member has them, since it may lead at any time.
 #[derive(Default)]
@@ -255,7 +255,7 @@ impl LeaderDuties {
             return self.introduce(cx, raft_status, from.node, request);
         };
         let has_just_run = cx.now.mono_us <= leadership.silent_after_us(cluster.last_heard, from.node);
-        joining::answer_join_request(cx, cluster, &mut self.proposer, from, request, has_just_run);
+        join_requests::answer_join_request(cx, cluster, &mut self.proposer, from, request, has_just_run);
     }
 
     /// Passes a node's own request on to the leader, which may have joined after that node looked up the members.
@@ -337,7 +337,7 @@ impl Leadership {
         }
         let is_in_step = |node| manager.is_in_step(node);
         let (node, voters) = (cx.me.node, manager.voters());
-        let step = voting::VoterPlanner { node, state, voters, log_time_ms, is_in_step: &is_in_step }.next();
+        let step = voters::VoterPlanner { node, state, voters, log_time_ms, is_in_step: &is_in_step }.next();
         let is_free =
             |member: &Member| member.node != node && !voters.contains(&member.node) && state.is_removable(member);
         if let VoterChange::SetVoters(nodes) = &step {

@@ -8,7 +8,7 @@ use proto::ids::{InboxId, NodeId};
 use proto::pools::PLACES_MAX;
 use proto::workers::{RetryPolicy, WorkerInfo};
 
-use crate::seam::limits::IDLE_WORKERS_MAX;
+use crate::io::limits::IDLE_WORKERS_MAX;
 
 /// Workers with more failures in a row rank alike. Otherwise many bad images would put a sound worker behind a broken one.
 const RANK_MAX: u32 = 3;

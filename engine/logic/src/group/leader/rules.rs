@@ -6,19 +6,19 @@
 //! A key is judged by the name in a request. So a rule looks at the inbox with the request's id only if it has that
 //! name, or its refusal would tell of any inbox.
 
-use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::inboxes::InboxDrop;
 use proto::links::link_of;
 use proto::peer::LeaderRequest;
 use proto::pools::{InboxAction, InboxChange};
+use proto::refusal::Refusal;
 use proto::timelines::ImageProof;
 use proto::tracks::is_track;
 use proto::versions::Version;
 
 use crate::group::consensus::RoutedRequest;
 use crate::group::state::State;
-use crate::seam::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED};
+use crate::io::limits::{PROPOSALS_MAX, PROPOSALS_RESERVED};
 
 pub(super) const TEXT_OF_RESTORED: &str =
     "that place does not have the image that was read there: the cluster was restored from an older copy";

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use proto::ids::{Holder, ImageId, InboxId, Sequence};
+use proto::intent_batches::{IntentRun, IntentRunImage};
 use proto::limits::SESSION_WINDOW;
 use proto::peer::Intent;
 use proto::record::Ready;
-use proto::runs::{IntentRun, IntentRunImage};
 
 use crate::group::state::State;
 

@@ -3,25 +3,25 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use proto::cluster_change::ClusterSettings;
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{
     CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId, Term,
 };
-use proto::members::ClusterSettings;
+use proto::intent_batches::IntentRun;
 use proto::peer::{Intent, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::{Record, RecordBody};
-use proto::runs::IntentRun;
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
 use crate::group::consensus::{LogSpace, RequestSink, RoutedRequest};
 use crate::group::leader::admission::{Admitter, Proposer};
 use crate::group::leader::undecided::tests::cluster;
 use crate::group::state::State;
-use crate::seam::io::{Effect, Now};
-use crate::seam::limits::TICK_US;
-use crate::seam::load::ShardUsage;
+use crate::io::events::{Effect, Now};
+use crate::io::limits::TICK_US;
+use crate::io::usage::ShardUsage;
 
 const NOW: Now = Now { mono_us: 1, wall_ms: 1 };
 

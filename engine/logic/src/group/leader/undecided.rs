@@ -11,18 +11,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderReply};
 use proto::reasons::Reason;
 use proto::record::{Ready, RecordBody};
+use proto::refusal::Refusal;
 
 use crate::group::leader::answers::ReplyTo;
 use crate::group::state::{
     AcceptanceStatus, Recipients, State, content_checksum, earlier_content_checksum, with_input,
 };
-use crate::seam::limits::{INTENT_TTL_US, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER_US};
-use crate::seam::mutant::Mutant;
+use crate::io::limits::{INTENT_TTL_US, INTENTS_PER_IMAGE_MAX, UNDECIDED_MAX, WITHDRAW_AFTER_US};
+use crate::io::mutant::Mutant;
 
 /// Images whose acceptance waits for enough copies, or for their turn in a session.
 #[derive(Debug, Default)]

@@ -1,5 +1,4 @@
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, RequestId, Sequence,
     SessionId,
@@ -7,11 +6,12 @@ use proto::ids::{
 use proto::limits::{HOLDERS_MAX, SESSION_WINDOW};
 use proto::peer::Intent;
 use proto::record::{Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 
 use super::UndecidedImages;
 use crate::group::state::{ApplyOutcome, State};
-use crate::seam::limits::WITHDRAW_AFTER_US;
+use crate::io::limits::WITHDRAW_AFTER_US;
 
 const BYTES: Fingerprint = Fingerprint { length: 10, checksum: 1 };
 const NODES: u64 = HOLDERS_MAX as u64 + 2;

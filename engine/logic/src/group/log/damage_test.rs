@@ -9,7 +9,7 @@ use crate::group::log::recover::tests::{examined, ten_rounds};
 use crate::group::log::rounds::ROUNDS_BYTES;
 use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
-use crate::seam::io::SegmentId;
+use crate::io::events::SegmentId;
 
 /// The ring is damaged, and the last of ten rounds is lost as well. The node must not mistake the ring for one that was
 /// never written. After healing, the ring refers to nothing that is missing.

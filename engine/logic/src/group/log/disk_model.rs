@@ -12,11 +12,11 @@ use crate::group::log::layout::{LogConfig, StoreId};
 use crate::group::log::log::LogStore;
 use crate::group::log::recover::RecoverInput;
 use crate::group::log::rounds::ROUNDS_BYTES;
+use crate::group::log::scan::SnapshotId;
 use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::RecoverError;
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::SnapshotId;
-use crate::seam::io::{LogFile, LogWrite, SegmentId};
+use crate::io::events::{LogFile, LogWrite, SegmentId};
 
 pub const STORE: StoreId = StoreId { cluster: ClusterId(0xc1), nonce: 0x4e };
 

@@ -11,10 +11,10 @@ use proto::ids::LogIndex;
 use raft::GetEntriesContext;
 use raft::eraftpb::Entry;
 
+use crate::group::log::entry_index::EntrySpan;
 use crate::group::log::layout::{EntryCodec, EntryError, EntryKind, LogPosition};
-use crate::group::log::runs::EntrySpan;
 use crate::group::log::segments::Segments;
-use crate::seam::io::{DiskError, SegmentId};
+use crate::io::events::{DiskError, SegmentId};
 
 /// Reads at the same time.
 pub const FETCHES_RUNNING_MAX: usize = 4;

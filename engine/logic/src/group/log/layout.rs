@@ -44,8 +44,8 @@ use std::fmt;
 use proto::ids::{ClusterId, LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 
-use crate::seam::io::SegmentId;
-use crate::seam::limits::POSITION_MAX;
+use crate::io::events::SegmentId;
+use crate::io::limits::POSITION_MAX;
 
 /// Size of the segment header. Entries begin after it.
 pub const SEGMENT_HEADER_BYTES: u32 = SECTOR_BYTES as u32;

@@ -21,19 +21,19 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::util::limit_size;
 use raft::{Error, GetEntriesContext, RaftState, Result as RaftResult, Storage, StorageError};
 
+use crate::group::log::entry_index::TermIndex;
 use crate::group::log::fetch::{FetchError, FetchId, Fetches, LogFetch};
 use crate::group::log::layout::{SEGMENT_BYTES_MIN, SEGMENT_HEADER_BYTES, SegmentReader};
 use crate::group::log::recover::{ExaminedLog, RecoverInput, examine};
-use crate::group::log::runs::TermIndex;
+use crate::group::log::scan::SnapshotId;
 use crate::group::log::scrub::{Corruption, LogRead, LogScrub};
 use crate::group::log::segments::{LogFlush, LogStats, Segments};
 use crate::group::log::tail::{CACHE_ENTRIES_MAX, Tail};
 use crate::group::log::verdict::{LogFinding, LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::SnapshotId;
-use crate::seam::io::{DiskError, SegmentId};
-use crate::seam::limits::POSITION_MAX;
-use crate::seam::mutant::Mutant;
+use crate::io::events::{DiskError, SegmentId};
+use crate::io::limits::POSITION_MAX;
+use crate::io::mutant::Mutant;
 
 /// Counts the calls of `append` that appended something. The first is 1; 0 is "none".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

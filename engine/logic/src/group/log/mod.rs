@@ -1,9 +1,9 @@
 //! The raft log: its format on disk, its recovery at start, and its newest entries in memory.
 //!
 //! - `layout`, `rounds` and `vote` are the three file formats; the vote has a file of its own.
-//! - `walk` reads the log at start, `recover` judges it, and `verdict` has the possible results.
+//! - `scan` reads the log at start, `recover` judges it, and `verdict` has the possible results.
 //! - `log` is the running log, as raft sees it. It consists of `tail` (entries in memory), `segments` (entries on disk)
-//!   and `runs` (the position of each entry).
+//!   and `entry_index` (the position of each entry).
 //! - `fetch` reads old entries for followers that lag. `scrub` reads the whole log again to find corruption.
 //!
 //! All of it works on byte slices. The owner of the files carries out the writes.
@@ -14,10 +14,8 @@ mod damage_test;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 pub(crate) mod disk_model;
+mod entry_index;
 mod fetch;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod heal_test;
 pub mod layout;
 #[allow(clippy::module_inception, reason = "the running log is the log")]
 mod log;
@@ -27,9 +25,12 @@ mod range_test;
 mod recover;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
+mod repair_test;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod replace_test;
 pub mod rounds;
-mod runs;
+mod scan;
 mod scrub;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -47,7 +48,6 @@ mod storage_test;
 pub(crate) mod tail;
 mod verdict;
 pub mod vote;
-mod walk;
 
 pub use fetch::{FetchError, FetchId, LogFetch};
 pub use layout::{
@@ -57,7 +57,7 @@ pub use layout::{
 pub use log::{AppendSeq, Flushed, LogStore};
 pub use recover::{ExaminedLog, RecoverInput, examine};
 pub use rounds::{ROUNDS_BYTES, RoundRecord, Rounds};
+pub use scan::SnapshotId;
 pub use scrub::{Corruption, LogRead};
 pub use segments::{LogFlush, LogStats};
 pub use verdict::{DurabilityProof, IdentifierStatus, LogFault, LogFinding, LogVerdict, RecoverError};
-pub use walk::SnapshotId;

@@ -11,8 +11,8 @@ use crate::group::log::layout::{
 use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord, RoundSlot, Rounds};
 use crate::group::log::verdict::{LogVerdict, RecoverError};
-use crate::seam::io::SegmentId;
-use crate::seam::limits::{POSITION_MAX, POSITION_START_MAX};
+use crate::io::events::SegmentId;
+use crate::io::limits::{POSITION_MAX, POSITION_START_MAX};
 
 const SEGMENT: SegmentHeader = SegmentHeader {
     segment_bytes: 8192,

@@ -28,17 +28,17 @@ use std::collections::BTreeSet;
 use proto::ids::{LogIndex, Term};
 use proto::limits::SECTOR_BYTES;
 
+use crate::group::log::entry_index::{EntryIndex, TermIndex};
 use crate::group::log::layout::{
     EntryError, HeaderError, LogConfig, LogPosition, SEGMENT_HEADER_BYTES, SegmentReader, StoreId, used_bytes,
 };
 use crate::group::log::rounds::{Identifier, RoundRecord, Rounds};
-use crate::group::log::runs::{EntryIndex, TermIndex};
+use crate::group::log::scan::{LogScan, SegmentSlot, SnapshotId, TailEvidence};
 use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogFault, LogFinding, LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::{LogScan, SegmentSlot, SnapshotId, TailEvidence};
-use crate::seam::io::{LogFile, LogWrite, SegmentId};
-use crate::seam::limits::POSITION_START_MAX;
-use crate::seam::mutant::Mutant;
+use crate::io::events::{LogFile, LogWrite, SegmentId};
+use crate::io::limits::POSITION_START_MAX;
+use crate::io::mutant::Mutant;
 
 /// Most skipped round numbers that get a void record. A torn end skips one.
 const VOID_ROUNDS_MAX: usize = 16;

@@ -15,8 +15,8 @@ use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS, RoundRecord};
 use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::{DurabilityProof, IdentifierStatus, LogFault, LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
-use crate::seam::io::{LogFile, LogWrite, SegmentId};
-use crate::seam::profile::scaled;
+use crate::io::events::{LogFile, LogWrite, SegmentId};
+use crate::io::profile::scaled;
 
 /// Ten rounds of one entry each, all flushed, in one segment.
 pub(in crate::group::log) fn ten_rounds() -> (DiskModel, LogStore) {

@@ -6,11 +6,11 @@ use raft::Storage;
 use crate::group::log::disk_model::{DiskModel, ModelRandom, append_flushed, entry, start};
 use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS};
+use crate::group::log::scan::SnapshotId;
 use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::LogVerdict;
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::SnapshotId;
-use crate::seam::io::LogFile;
+use crate::io::events::LogFile;
 
 fn mark(index: u64, term: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(term) }

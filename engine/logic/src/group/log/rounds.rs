@@ -32,8 +32,8 @@ use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
 use crate::group::log::layout::{LogPosition, StoreId};
-use crate::seam::io::SegmentId;
-use crate::seam::limits::POSITION_MAX;
+use crate::io::events::SegmentId;
+use crate::io::limits::POSITION_MAX;
 
 /// Records in the ring. Only the newest few matter. With more records, a damaged sector is more likely an old one.
 pub const ROUNDS_SLOTS: u64 = 1024;

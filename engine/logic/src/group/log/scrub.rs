@@ -16,10 +16,10 @@ use crate::group::log::layout::{
     EntryCodec, EntryError, EntryKind, HeaderError, LogPosition, SEGMENT_HEADER_BYTES, SegmentHeader,
 };
 use crate::group::log::segments::Segments;
-use crate::seam::io::{DiskError, SegmentId};
-use crate::seam::limits::SCRUB_LOG_BYTES;
-use crate::seam::mutant::Mutant;
-use crate::seam::reread::ReadRetry;
+use crate::io::events::{DiskError, SegmentId};
+use crate::io::limits::SCRUB_LOG_BYTES;
+use crate::io::mutant::Mutant;
+use crate::io::read_retry::ReadRetry;
 
 /// How often a part that the system refuses is tried again, before the pass goes on with the next segment.
 const REFUSALS_MAX: u32 = 16;

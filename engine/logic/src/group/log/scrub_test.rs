@@ -6,12 +6,12 @@ use raft::{GetEntriesContext, Storage};
 use crate::group::log::disk_model::{DiskModel, ModelRandom, append_flushed, entry, start};
 use crate::group::log::layout::SEGMENT_HEADER_BYTES;
 use crate::group::log::log::LogStore;
+use crate::group::log::scan::SnapshotId;
 use crate::group::log::scrub::LogRead;
 use crate::group::log::verdict::LogVerdict;
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::SnapshotId;
-use crate::seam::io::{DiskError, LogFile};
-use crate::seam::profile::scaled;
+use crate::io::events::{DiskError, LogFile};
+use crate::io::profile::scaled;
 
 /// Small segments with entries of many lengths, some of them replaced by entries of later terms.
 fn random_log(random: &mut ModelRandom) -> (DiskModel, LogStore) {
@@ -149,7 +149,7 @@ fn part_deleted_while_it_is_read_is_not_corruption() {
         assert_eq!(log.take_scrub(), Some(next), "the same part is read again");
     }
     log.on_scrubbed(Err(DiskError::Unreadable));
-    for _ in 0..crate::seam::limits::READ_RETRIES_MAX {
+    for _ in 0..crate::io::limits::READ_RETRIES_MAX {
         assert!(log.is_unreadable() && log.corruption().is_none(), "only a lasting error has the part replaced");
         assert_eq!(log.take_scrub(), None, "not at once");
         (0..20).for_each(|_| log.tick_scrub());

@@ -8,7 +8,7 @@ use crate::group::log::log::LogStore;
 use crate::group::log::rounds::{ROUNDS_BYTES, ROUNDS_SLOTS};
 use crate::group::log::verdict::{LogVerdict, RecoverError};
 use crate::group::log::vote::LogLoss;
-use crate::seam::io::{LogFile, SegmentId};
+use crate::io::events::{LogFile, SegmentId};
 
 const SEGMENT_BYTES: u32 = 3 * BLOCK_BYTES as u32;
 /// Rounds that are examined one by one: more than a segment, and several sectors of the ring.

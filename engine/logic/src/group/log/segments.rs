@@ -10,15 +10,15 @@
 use proto::ids::{LogIndex, Term};
 use raft::eraftpb::Entry;
 
+use crate::group::log::entry_index::{EntryIndex, EntrySpan};
 use crate::group::log::layout::{
     EntryCodec, EntryHeader, EntryKind, LogConfig, LogPosition, PAYLOAD_BYTES_MAX, SEAL_BYTES, SEGMENT_FIRST,
     SEGMENT_HEADER_BYTES, SegmentHeader, entry_bytes,
 };
 use crate::group::log::recover::ExaminedLog;
 use crate::group::log::rounds::{ROUNDS_SLOTS, RoundRecord};
-use crate::group::log::runs::{EntryIndex, EntrySpan};
-use crate::group::log::walk::SnapshotId;
-use crate::seam::io::{DiskError, LogFile, LogWrite, SegmentId};
+use crate::group::log::scan::SnapshotId;
+use crate::io::events::{DiskError, LogFile, LogWrite, SegmentId};
 
 /// Bytes of entries in one flush. More entries wait for the next one, so that no flush takes long.
 pub const FLUSH_BYTES_MAX: u32 = 4 << 20;

@@ -5,10 +5,10 @@ use raft::{GetEntriesContext, Storage, StorageError};
 
 use crate::group::log::disk_model::{DiskModel, LogContent, ModelRandom, append_flushed, entry, start};
 use crate::group::log::log::LogStore;
+use crate::group::log::scan::SnapshotId;
 use crate::group::log::verdict::LogVerdict;
 use crate::group::log::vote::LogLoss;
-use crate::group::log::walk::SnapshotId;
-use crate::seam::profile::scaled;
+use crate::io::profile::scaled;
 
 fn mark(index: u64, term: u64) -> SnapshotId {
     SnapshotId { index: LogIndex(index), term: Term(term) }

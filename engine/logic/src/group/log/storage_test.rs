@@ -9,7 +9,7 @@ use crate::group::log::fetch::{FETCHES_RUNNING_MAX, FETCHES_WAITING_MAX, FetchEr
 use crate::group::log::log::{AppendSeq, LogStore};
 use crate::group::log::segments::FLUSH_BYTES_MAX;
 use crate::group::log::tail::CACHE_BYTES_MAX;
-use crate::seam::io::{DiskError, LogFile, SegmentId};
+use crate::io::events::{DiskError, LogFile, SegmentId};
 use proto::ids::{LogIndex, NodeId, Term};
 
 /// Entries with these terms from `first` on. Entry i has a payload of 10 * i bytes.

@@ -5,7 +5,7 @@ use std::fmt;
 use proto::ids::{LogIndex, Term};
 
 use crate::group::log::layout::{EntryError, HeaderError, LogPosition, StoreId};
-use crate::seam::io::SegmentId;
+use crate::io::events::SegmentId;
 
 /// State of the end of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

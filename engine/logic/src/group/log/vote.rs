@@ -21,7 +21,7 @@
 use proto::ids::{ClusterId, NodeId, Term};
 use proto::limits::SECTOR_BYTES;
 
-use crate::seam::limits::POSITION_MAX;
+use crate::io::limits::POSITION_MAX;
 
 const MAGIC: &[u8; 8] = b"HELIOVOT";
 const VERSION: u16 = 1;

@@ -13,8 +13,8 @@ use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::peer;
 
 use crate::group::membership::identity::{MemberIdentity, Membership};
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
 
 /// Seed of the hash that mints the cluster's identity.
 const CLUSTER_ID_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"

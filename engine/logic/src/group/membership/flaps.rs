@@ -2,8 +2,8 @@
 //!
 //! The node counts that itself. So restarts are exempt, and a new leader hears of it like the last one.
 
-use crate::seam::io::Now;
-use crate::seam::mutant::Mutant;
+use crate::io::events::Now;
+use crate::io::mutant::Mutant;
 
 /// A node flaps if it was marked as down twice within this time.
 const FLAPS_APART_US_MAX: u64 = 60_000_000;

@@ -8,11 +8,11 @@ use proto::peer::PeerMessage;
 use super::flaps::FlapDetector;
 use super::port::PortMonitor;
 use crate::group::consensus::group_address;
-use crate::seam::context::Context;
-use crate::seam::io::CoreLag;
-use crate::seam::lag::node_lag_us;
-use crate::seam::limits::{LAG_US_MIN, NETWORK_LAG_US};
-use crate::seam::small_map::SmallMap;
+use crate::io::context::Context;
+use crate::io::events::CoreLag;
+use crate::io::lag::node_lag_us;
+use crate::io::limits::{LAG_US_MIN, NETWORK_LAG_US};
+use crate::io::small_map::SmallMap;
 
 /// Collects the cores' lags, and reports the worst to the leader.
 #[derive(Debug, Default)]

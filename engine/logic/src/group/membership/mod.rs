@@ -4,28 +4,28 @@
 //! |---|---|
 //! | `bootstrap`, `identity` | forms a cluster; the file that says who this node is |
 //! | `rejoin` | asks to be admitted as a new member, or after losing the data |
-//! | `copied` | whether a start in a copy of the directory is a move or a restore |
-//! | `heard`, `reach` | which nodes are alive; which answer, and who should lead across a cut |
+//! | `restore_detector` | whether a start in a copy of the directory is a move or a restore |
+//! | `last_heard`, `reachability` | which nodes are alive; which answer, and who should lead across a cut |
 //! | `paths` | when connections are renewed, and who gets small packets |
 //! | `port`, `flaps` | whether this node's network port is slow; whether its link keeps failing |
-//! | `catching_up` | whether this node's state is current |
-//! | `lags`, `room` | reports this node's lag, its memory, and how full it is |
-//! | `sampling` | tells the leader whether this node's copies can be read |
-//! | `gate` | reports this node's version; when a version is enabled, and which requests wait for it |
-//! | `revoking` | keys that unapplied entries revoke at a start |
+//! | `catch_up` | whether this node's state is current |
+//! | `lags`, `capacity` | reports this node's lag, its memory, and how full it is |
+//! | `copy_sampler` | tells the leader whether this node's copies can be read |
+//! | `version_gate` | reports this node's version; when a version is enabled, and which requests wait for it |
+//! | `revocations` | keys that unapplied entries revoke at a start |
 
 pub mod bootstrap;
-pub(crate) mod catching_up;
-pub(crate) mod copied;
+pub(super) mod capacity;
+pub(crate) mod catch_up;
+pub(super) mod copy_sampler;
 mod flaps;
-pub(crate) mod gate;
-pub(crate) mod heard;
 pub mod identity;
 pub(crate) mod lags;
+pub(crate) mod last_heard;
 pub(crate) mod paths;
 pub(crate) mod port;
-pub(crate) mod reach;
+pub(crate) mod reachability;
 pub(crate) mod rejoin;
-pub(crate) mod revoking;
-pub(super) mod room;
-pub(super) mod sampling;
+pub(crate) mod restore_detector;
+pub(crate) mod revocations;
+pub(crate) mod version_gate;

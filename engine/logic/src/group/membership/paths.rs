@@ -7,10 +7,10 @@
 
 use proto::ids::{CoreId, NodeId};
 
-use crate::seam::context::Context;
-use crate::seam::io::{CoreNote, Effect, PacketTestResult};
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use crate::io::context::Context;
+use crate::io::events::{CoreNote, Effect, PacketTestResult};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
 
 /// Stalls within this time have one cause.
 const STALLS_APART_US: u64 = 1_000_000;

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 
 use proto::ids::NodeId;
 
-use crate::seam::io::Now;
-use crate::seam::limits::{LANE_MOVING_US, REPORT_INTERVAL_US};
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
-use crate::seam::traffic::{CoreTraffic, NetworkBytes};
+use crate::io::events::Now;
+use crate::io::limits::{LANE_MOVING_US, REPORT_INTERVAL_US};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+use crate::io::traffic::{CoreTraffic, NetworkBytes};
 
 /// A rate is taken over so many samples.
 const SAMPLES: usize = 4;

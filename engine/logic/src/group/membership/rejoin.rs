@@ -23,11 +23,11 @@ use crate::group::consensus::group_address;
 use crate::group::log::vote::{LogLoss, Vote};
 use crate::group::membership::bootstrap::FormedCluster;
 use crate::group::membership::identity::Membership;
-use crate::seam::context::Context;
-use crate::seam::io::Effect;
-use crate::seam::limits::{POSITION_START_MAX, REJOIN_REFUSED_US};
-use crate::seam::mutant::Mutant;
-use crate::seam::start::{ShardConfig, StartMode};
+use crate::io::context::Context;
+use crate::io::events::Effect;
+use crate::io::limits::{POSITION_START_MAX, REJOIN_REFUSED_US};
+use crate::io::mutant::Mutant;
+use crate::io::start::{ShardConfig, StartMode};
 
 /// A node that asks to rejoin.
 #[derive(Debug)]

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use proto::client::ClientRequest;
 use proto::ids::{CoreId, LogIndex, RequestId};
 
-use super::asker::Requester;
-use crate::seam::io::ConnId;
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use super::requester::Requester;
+use crate::io::events::ConnId;
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
 
 /// What one connection asks.
 #[derive(Debug)]

@@ -1,18 +1,18 @@
 //! The answers that have descriptions of images, which may have to come from disk.
 
 use proto::client::{ClientReply, ClientRequest};
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, LogIndex, RequestId};
 use proto::peer::{LeaderReply, PeerMessage};
 use proto::pools::InboxChanged;
+use proto::refusal::Refusal;
 
-use super::asker::Requester;
-use super::describing::{DescriptionWait, PendingReply};
+use super::description_waits::{DescriptionWait, PendingReply};
+use super::requester::Requester;
 use super::watches::InboxWatch;
 use super::{Queries, absent_image_text, answer_watch, deadline_us, unregistered_text};
 use crate::group::state::{FetchedDescriptions, ImageScan, PackedDescriptions, State};
-use crate::seam::context::Context;
-use crate::seam::io::CoreNote;
+use crate::io::context::Context;
+use crate::io::events::CoreNote;
 
 const UNREADABLE_DESCRIPTIONS_TEXT: &str = "this node cannot read the names of those images now; try again";
 
@@ -158,7 +158,11 @@ impl Queries {
                 }
                 Ok(None) => changed = InboxChanged { leased: None, lease_ms: 0, is_over: true, ..changed },
                 Err(missing) => {
-                    return self.description_waits.add(PendingReply::Lease(requester, changed, batch), fetched, missing);
+                    return self.description_waits.add(
+                        PendingReply::Lease(requester, changed, batch),
+                        fetched,
+                        missing,
+                    );
                 }
             }
         }

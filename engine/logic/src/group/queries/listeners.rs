@@ -8,8 +8,8 @@ use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::PeerMessage;
 
 use crate::group::consensus::group_address;
-use crate::seam::context::Context;
-use crate::seam::limits::WATCHES_MAX;
+use crate::io::context::Context;
+use crate::io::limits::WATCHES_MAX;
 
 /// A node names an inbox about this often.
 const ANNOUNCE_INTERVAL_US: u64 = 2_000_000;

@@ -10,13 +10,13 @@
 //! | `listeners` | which nodes the leader tells of new images at once |
 //! | `status` | answers `helio status` |
 
-mod asker;
 mod barrier;
-mod describing;
+mod description_waits;
 mod images;
 mod listeners;
 mod receipts;
-mod receivers;
+mod receiver_connections;
+mod requester;
 pub mod status;
 mod subscriptions;
 mod watches;
@@ -24,28 +24,28 @@ mod watches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
-use proto::error::Refusal;
 use proto::ids::{CoreId, Holder, InboxId, InboxSeq, ObjectId};
 use proto::inboxes::{InboxPage, InboxStatus, WaitingPage};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
+use proto::refusal::Refusal;
+use proto::request_class::Freshness;
 
-use self::asker::Requester;
 use self::barrier::{BarrierProgress, BarrierWaiter, ReadBarrier, Waiters};
-use self::describing::DescriptionWaits;
+use self::description_waits::DescriptionWaits;
 use self::listeners::RemoteListeners;
 use self::receipts::{ReceiptQuery, ReceiptWaits};
-use self::receivers::ReceiverConnections;
+use self::receiver_connections::ReceiverConnections;
+use self::requester::Requester;
 use self::subscriptions::Subscriptions;
 use self::watches::{InboxWatch, InboxWatches};
 use crate::group::state::{ApplyOutcome, FetchedDescriptions, State};
-use crate::seam::context::Context;
-use crate::seam::io::CoreNote;
-use crate::seam::limits::{PENDING_QUERIES_MAX, WATCH_FREE_IMAGES_MAX};
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
+use crate::io::context::Context;
+use crate::io::events::CoreNote;
+use crate::io::limits::{PENDING_QUERIES_MAX, WATCH_FREE_IMAGES_MAX};
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// The queries that wait: for a read barrier, for an image to be received, or for new images.
 #[derive(Debug, Default)]

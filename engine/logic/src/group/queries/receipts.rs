@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::ClientReply;
-use proto::error::Refusal;
 use proto::ids::{LogIndex, RequestId};
+use proto::refusal::Refusal;
 
-use super::asker::Requester;
+use super::requester::Requester;
 use crate::group::state::{Freed, State};
-use crate::seam::context::Context;
-use crate::seam::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
+use crate::io::context::Context;
+use crate::io::limits::{RECEIPTS_MAX, RECEIPTS_TICK_MAX};
 
 /// Deadline of a question, and its number.
 type DeadlineKey = (u64, u64);

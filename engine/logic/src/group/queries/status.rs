@@ -7,18 +7,18 @@ use std::sync::Arc;
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
 use proto::condition::{FailedDrive, NodeCondition, RepairProgress};
-use proto::counts::NodeCounters;
+use proto::counters::NodeCounters;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
 use proto::record::RecordBody;
 
 use crate::group::state::State;
-use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote, CoreReport, CoreSpace, RepairPace};
-use crate::seam::limits::REPORT_INTERVAL_US;
-use crate::seam::rooms;
-use crate::seam::small_map::SmallMap;
-use crate::seam::stalls::StallDetector;
+use crate::io::context::Context;
+use crate::io::events::{ConnId, CoreNote, CoreReport, CoreSpace, RepairPace};
+use crate::io::free_space;
+use crate::io::limits::REPORT_INTERVAL_US;
+use crate::io::small_map::SmallMap;
+use crate::io::stalls::StallDetector;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_US: u64 = 3_000_000;
@@ -186,7 +186,7 @@ impl CoreReports {
     }
 
     fn free_bytes(&self) -> u64 {
-        rooms::node_available_bytes(
+        free_space::node_available_bytes(
             self.last.values().map(|report| (report.status.free_bytes, core_space_of(report).free_bytes)),
         )
     }
@@ -204,7 +204,7 @@ impl CoreReports {
         let drive = |(at, first): (usize, &DriveStatus)| DriveStatus {
             path: first.path.clone(),
             image_bytes: stores.clone().map(|store| store.drives[at].image_bytes).sum(),
-            free_bytes: rooms::node_available_bytes(
+            free_bytes: free_space::node_available_bytes(
                 stores.clone().map(|store| (store.drives[at].free_bytes, store.free_bytes[at])),
             )
             .min(free_bytes_max),

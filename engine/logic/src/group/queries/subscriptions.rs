@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use proto::error::Refusal;
 use proto::ids::{CoreId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::InboxStatus;
 use proto::limits::ACKS_MAX;
 use proto::peer::PeerMessage;
+use proto::refusal::Refusal;
 
 use crate::group::consensus::group_address;
 use crate::group::state::{FetchedDescriptions, State};
-use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote, Effect};
-use crate::seam::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL_US};
+use crate::io::context::Context;
+use crate::io::events::{ConnId, CoreNote, Effect};
+use crate::io::limits::{INBOX_PULL_ENTRIES, REPORT_INTERVAL_US};
 
 /// The receivers connected to this node. At most one subscription per client connection.
 #[derive(Debug, Default)]

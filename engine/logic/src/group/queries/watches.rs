@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{InboxId, InboxSeq, RequestId};
 
-use super::asker::Requester;
-use crate::seam::io::ConnId;
-use crate::seam::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
+use super::requester::Requester;
+use crate::io::events::ConnId;
+use crate::io::limits::{WATCHES_MAX, WATCHES_TICK_MAX};
 
 /// Long polls: listings that are answered when their inbox changes, or at a deadline.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use proto::pages::PageRef;
 
 use super::layout::piece_bytes;
 use crate::group::state::PageId;
-use crate::seam::io::PageFile;
+use crate::io::events::PageFile;
 
 /// The index of the pages that a snapshot has on disk. It belongs to the state that was written or loaded, and to no other.
 #[derive(Debug, Default)]

@@ -7,8 +7,8 @@ use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 
 use super::load::{LoadError, SnapshotChecker, read_page};
 use crate::group::state::{State, decode_descriptions};
-use crate::seam::io::{PageFile, SnapshotFile};
-use crate::seam::start::PageSource;
+use crate::io::events::{PageFile, SnapshotFile};
+use crate::io::start::PageSource;
 
 /// Brings the descriptions of these records into memory, as far as they can be read. Returns the last error.
 pub fn describe(state: &mut State, records: RangeInclusive<LogIndex>, pages: &dyn PageSource) -> Result<(), LoadError> {

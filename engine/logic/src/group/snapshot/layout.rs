@@ -34,8 +34,8 @@ use proto::limits::{
 use proto::snapshot::PIECE_ITEMS_MAX;
 
 use crate::group::log::SnapshotId;
-use crate::seam::io::PageFile;
-use crate::seam::limits::POSITION_MAX;
+use crate::io::events::PageFile;
+use crate::io::limits::POSITION_MAX;
 
 /// Size of the header. Pieces begin after it.
 pub const HEADER_BYTES: usize = SECTOR_BYTES;

@@ -11,8 +11,8 @@ use super::catalog::{Catalog, is_page};
 use super::layout::{HEADER_BYTES, SnapshotFormatError, SnapshotHeader, header_of_pages, piece_at, seed_of};
 use crate::group::log::SnapshotId;
 use crate::group::state::{BadSnapshot, State, StateBuilder};
-use crate::seam::io::PageFile;
-use crate::seam::start::PageSource;
+use crate::io::events::PageFile;
+use crate::io::start::PageSource;
 
 /// Why bytes are not a snapshot of this cluster.
 #[derive(Debug, thiserror::Error)]

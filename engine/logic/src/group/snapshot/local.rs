@@ -14,20 +14,20 @@ use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
 use proto::peer::{LeaderRequest, PeerMessage};
 
-use super::making::{JobWait, SnapshotJob};
+use super::job::{JobWait, SnapshotJob};
 use super::page_files::{PageFiles, PageReadPurpose};
 use super::writer::{SnapshotWriter, WrittenSnapshot};
 use crate::group::consensus::RaftManager;
 use crate::group::log::{LogStore, SnapshotId};
 use crate::group::state::ApplyRule;
 use crate::group::state::State;
-use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
-use crate::seam::limits::{
+use crate::io::context::Context;
+use crate::io::events::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
+use crate::io::limits::{
     DESCRIPTIONS_UNSTORED_BYTES, REQUEST_HOPS, ROW_BYTES, SNAPSHOT_CLEANUP_INTERVAL_US, SNAPSHOT_PINNED_US,
     SNAPSHOT_READS_MAX, SNAPSHOT_RETRY_US, SNAPSHOT_TICK_BYTES, SNAPSHOTS_KEPT,
 };
-use crate::seam::reread::ReadRetry;
+use crate::io::read_retry::ReadRetry;
 
 /// The ballast changes in such steps.
 const BALLAST_STEP_BYTES: u64 = 16 << 20;

@@ -6,19 +6,19 @@
 //! |---|---|
 //! | `layout`, `load` | the file, and reading it |
 //! | `local`, `download` | makes, keeps and sends snapshots; receives one |
-//! | `writer`, `making`, `catalog` | which pages a snapshot writes, and in what order |
-//! | `page_files`, `lost` | reads and removes page files; pages that both copies have lost |
+//! | `writer`, `job`, `catalog` | which pages a snapshot writes, and in what order |
+//! | `page_files`, `lost_pages` | reads and removes page files; pages that both copies have lost |
 //! | `scrub` | reads log and snapshots again |
 //! | `inspect` | what tools read of them |
 
 mod catalog;
-mod incoming;
+mod download;
 mod inspect;
+mod job;
 pub mod layout;
 mod load;
 mod local;
-mod lost;
-mod making;
+mod lost_pages;
 mod page_files;
 mod scrub;
 mod writer;
@@ -30,23 +30,23 @@ use proto::ids::{ClusterId, CoreAddress, LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
 pub use self::catalog::Catalog;
-use self::incoming::{DownloadFailed, SnapshotDownload};
+use self::download::{DownloadFailed, SnapshotDownload};
 pub use self::inspect::{check_copy, check_descriptions, describe};
 pub use self::layout::{SnapshotFormatError, SnapshotHeader};
 pub use self::load::{LoadError, LoadedSnapshot, SnapshotChecker, SnapshotLoader, files_of, load};
 pub(super) use self::local::KeptSnapshot;
 use self::local::LocalSnapshots;
-use self::lost::LostPages;
+use self::lost_pages::LostPages;
 use self::page_files::{PageFiles, PageReadPurpose};
 use self::scrub::GroupScrub;
 pub use self::writer::{SnapshotBase, SnapshotWriter, WriteStep, WrittenSnapshot};
 use crate::group::consensus::{RaftManager, group_address};
 use crate::group::log::{LogStore, SnapshotId};
 use crate::group::state::{PackedDescriptions, State, decode_descriptions};
-use crate::seam::bookmark::ScrubProgress;
-use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Now, Ticket};
-use crate::seam::start::{PageSource, ShardConfig};
+use crate::io::bookmark::ScrubProgress;
+use crate::io::context::Context;
+use crate::io::events::{DiskError, Now, Ticket};
+use crate::io::start::{PageSource, ShardConfig};
 
 /// The growth of log and snapshots is told to the cores in steps of this size.
 const GROWTH_STEP_BYTES: u64 = 16 << 20;

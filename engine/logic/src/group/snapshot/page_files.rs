@@ -9,10 +9,10 @@ use proto::pages::PageRef;
 
 use super::catalog::{Catalog, is_page};
 use super::writer::SnapshotBase;
-use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
-use crate::seam::limits::PAGE_FILE_BYTES;
-use crate::seam::mutant::{Mutant, sized};
+use crate::io::context::Context;
+use crate::io::events::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
+use crate::io::limits::PAGE_FILE_BYTES;
+use crate::io::mutant::{Mutant, sized};
 
 /// A smaller file counts as one of this size, so that small ones do not pile up.
 const FILE_BYTES_MIN: u64 = 256 << 10;

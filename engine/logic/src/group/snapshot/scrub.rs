@@ -13,10 +13,10 @@ use crate::group::log::{LogStore, SnapshotId};
 use crate::group::snapshot::layout::SnapshotHeader;
 use crate::group::snapshot::load::SnapshotChecker;
 use crate::group::snapshot::local::LocalSnapshots;
-use crate::seam::bookmark::ScrubProgress;
-use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Effect, Now, PageFile, SnapshotFile, Ticket};
-use crate::seam::limits::SCRUB_GROUP_TICK_BYTES;
+use crate::io::bookmark::ScrubProgress;
+use crate::io::context::Context;
+use crate::io::events::{DiskError, Effect, Now, PageFile, SnapshotFile, Ticket};
+use crate::io::limits::SCRUB_GROUP_TICK_BYTES;
 
 /// Progress of a pass.
 pub(super) struct GroupScrub {

@@ -19,9 +19,9 @@ use super::catalog::Catalog;
 use super::layout::{HEADER_BYTES, PIECE_HEADER_BYTES, SnapshotHeader, header_of_pages, put_piece, seed_of};
 use crate::group::log::SnapshotId;
 use crate::group::state::{DescriptionPage, FrozenTables, PackedDescriptions, State, decode_descriptions};
-use crate::seam::io::{PageFile, SnapshotFile};
-use crate::seam::limits::PAGE_FILE_BYTES;
-use crate::seam::mutant::{Mutant, sized};
+use crate::io::events::{PageFile, SnapshotFile};
+use crate::io::limits::PAGE_FILE_BYTES;
+use crate::io::mutant::{Mutant, sized};
 
 /// Bytes that are gathered for one write. This also bounds the work of a step.
 const WRITE_BYTES: usize = 128 << 10;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
-use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{CoreId, InboxSeq, LogIndex, RequestId, Term};
 use proto::record::{HolderCopies, RecordBody};
+use proto::refusal::Refusal;
+use proto::request_class::Freshness;
 use proto::rules::Rules;
 use proto::versions::Version;
 
@@ -22,10 +22,10 @@ use crate::group::snapshot::{
     Catalog, LoadedSnapshot, SnapshotHeader, SnapshotLoader, check_descriptions, describe, load,
 };
 use crate::group::state::{PoolFeed, RecordGenerator, State, TestCluster, debug_dump};
-use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
-use crate::seam::mutant::{Mutant, with_tiny_pages};
-use crate::seam::start::PageSource;
+use crate::io::context::Context;
+use crate::io::events::{ConnId, CoreNote, Effect, Now, SnapshotFile};
+use crate::io::mutant::{Mutant, with_tiny_pages};
+use crate::io::start::PageSource;
 
 const ENABLE: RecordBody = RecordBody::Enable { version: Version(9), is_new: false };
 
@@ -273,11 +273,8 @@ fn rows_and_rights_are_looked_at_again_after_a_read() {
 
 #[test]
 fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
-    let search = ClientRequest::Query {
-        request: RequestId(1),
-        query: Box::new(proto::finding::Query::of("a")),
-        is_lenient: true,
-    };
+    let search =
+        ClientRequest::Query { request: RequestId(1), query: Box::new(proto::query::Query::of("a")), is_lenient: true };
     let unregister =
         |feed: &PoolFeed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true };
     assert_eq!(answered_despite(search, unregister), Err(Refusal::UnknownReceiver));

@@ -10,18 +10,18 @@
 
 use std::collections::BTreeSet;
 
-use proto::error::Refusal;
 use proto::ids::{ImageId, LogIndex, ObjectId};
+use proto::refusal::Refusal;
 
 use super::HolderStage;
 use super::object::StoredChunk;
 use crate::image::store::chunks::{ChunkId, ChunkReadError, ReadPurpose};
 use crate::image::store::slot::Slot;
-use crate::seam::bookmark::{BAD_RANGES_MAX, Bookmark};
-use crate::seam::context::Context;
-use crate::seam::io::{DriveId, DriveScanResult, Now, StoreStatus, Ticket};
-use crate::seam::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER_US};
-use crate::seam::mutant::Mutant;
+use crate::io::bookmark::{BAD_RANGES_MAX, Bookmark};
+use crate::io::context::Context;
+use crate::io::events::{DriveId, DriveScanResult, Now, StoreStatus, Ticket};
+use crate::io::limits::{OVERWRITE_SPARES_MAX, REPAIR_AFTER_US};
+use crate::io::mutant::Mutant;
 
 impl HolderStage {
     /// Reads some chunks that have spares, which frees those. A spare from an old list may lie under an erased image.

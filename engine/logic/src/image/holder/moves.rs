@@ -2,7 +2,7 @@
 
 use crate::image::store::chunks::ChunkId;
 use crate::image::store::slot::Slot;
-use crate::seam::io::FileId;
+use crate::io::events::FileId;
 
 /// The chunks that are being moved out of a file.
 #[derive(Debug, Default)]

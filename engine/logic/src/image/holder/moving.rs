@@ -11,9 +11,9 @@ use super::HolderStage;
 use super::object::StoredChunk;
 use crate::image::store::chunks::{ChunkId, ChunkReadError, ReadPurpose};
 use crate::image::store::slot::Slot;
-use crate::seam::context::Context;
-use crate::seam::io::Body;
-use crate::seam::limits::{REPAIR_SCAN_MAX, REPAIRS_MAX};
+use crate::io::context::Context;
+use crate::io::events::Body;
+use crate::io::limits::{REPAIR_SCAN_MAX, REPAIRS_MAX};
 
 impl HolderStage {
     /// Begins the moves that are due, at the pace of repairs unless a chunk waits for the room.

@@ -9,9 +9,9 @@ use proto::ids::{Fingerprint, ImageId, LogIndex, Sequence, SessionId};
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{file_of_number, number_of_file};
 use crate::image::store::slot::Slot;
-use crate::seam::io::{Claim, FileId, RepairPriority};
-use crate::seam::small_map::SmallMap;
-use crate::seam::table::PackedTable;
+use crate::io::events::{Claim, FileId, RepairPriority};
+use crate::io::small_map::SmallMap;
+use crate::io::table::PackedTable;
 
 /// A chunk.
 #[derive(Clone, Copy, Debug)]

@@ -10,10 +10,10 @@ use super::HolderStage;
 use super::object::{StoredChunk, StoredObject};
 use crate::image::store::chunks::ChunkId;
 use crate::image::store::slot::Slot;
-use crate::seam::context::Context;
-use crate::seam::io::{Claim, CoreNote, Now};
-use crate::seam::limits::{PARTIAL_IMAGES_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX};
-use crate::seam::mutant::{Mutant, sized};
+use crate::io::context::Context;
+use crate::io::events::{Claim, CoreNote, Now};
+use crate::io::limits::{PARTIAL_IMAGES_MAX, SWEEP_IMAGES_MAX, SWEEP_ROWS_MAX};
+use crate::io::mutant::{Mutant, sized};
 
 impl HolderStage {
     /// Takes over the chunks of a file.

@@ -8,14 +8,14 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
+use proto::cluster_change::LeaveMode;
 use proto::copies::MISSING_PAGE;
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, LOST_RECORDS_MAX};
-use proto::members::LeaveMode;
 use proto::peer::{Lane, LeaderReply, LeaderRequest, PeerMessage};
 use proto::record::HolderCopies;
+use proto::refusal::Refusal;
 
 use super::HolderStage;
 use super::object::StoredChunk;
@@ -23,11 +23,11 @@ use super::repair_queue::ChunkRepair;
 use crate::image::store::chunks::{ChunkId, ChunkReadError, ReadPurpose};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
-use crate::seam::context::Context;
-use crate::seam::io::{Body, CoreNote, RepairPace, RepairPriority};
-use crate::seam::limits::{FETCH_RETRY_US, FETCH_TIMEOUT_US, REPAIR_SCAN_MAX};
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::{LeaderCallPurpose, RequestOutcome};
+use crate::io::context::Context;
+use crate::io::events::{Body, CoreNote, RepairPace, RepairPriority};
+use crate::io::limits::{FETCH_RETRY_US, FETCH_TIMEOUT_US, REPAIR_SCAN_MAX};
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
 
 /// Requests of repairs have this bit, those of deliveries never.
 const REPAIR_BIT: u64 = 1 << 63;

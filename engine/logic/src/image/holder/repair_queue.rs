@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{CoreAddress, ObjectId, RequestId};
 
-use super::agenda::RepairQueue;
+use super::repair_order::RepairQueue;
 use super::throttle::RepairThrottle;
 use crate::image::store::chunks::ChunkId;
-use crate::seam::io::RepairPriority;
-use crate::seam::limits::{REPAIR_QUEUE_MAX, REPAIR_SCAN_MAX, REPAIRS_MAX};
-use crate::seam::mutant::sized;
+use crate::io::events::RepairPriority;
+use crate::io::limits::{REPAIR_QUEUE_MAX, REPAIR_SCAN_MAX, REPAIRS_MAX};
+use crate::io::mutant::sized;
 
 /// The repairs of one holder: waiting, under way, or not yet reported.
 #[derive(Debug, Default)]

@@ -2,9 +2,9 @@
 //! Faults are noted as for any read.
 
 use crate::image::store::chunks::{ChunkStore, ReadPurpose};
-use crate::seam::context::Context;
-use crate::seam::limits::{PROBE_READS, SAMPLE_READS};
-use crate::seam::mutant::Mutant;
+use crate::io::context::Context;
+use crate::io::limits::{PROBE_READS, SAMPLE_READS};
+use crate::io::mutant::Mutant;
 
 /// Core 0 asks for one at a time.
 #[derive(Debug, Default)]

@@ -3,12 +3,12 @@
 //! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
 //! `walk` says which chunks it reads, and in which order.
 
-use super::walk::DriveScans;
+use super::scrub_order::DriveScans;
 use crate::image::store::chunks::{ChunkStore, ReadPurpose};
 use crate::image::store::slot::Slot;
-use crate::seam::bookmark::{ScrubCursor, ScrubProgress};
-use crate::seam::context::Context;
-use crate::seam::io::Now;
+use crate::io::bookmark::{ScrubCursor, ScrubProgress};
+use crate::io::context::Context;
+use crate::io::events::Now;
 
 /// Work per second of a node whose passes have time to spare.
 const RATE_MIN: u64 = 5 << 20;
@@ -209,7 +209,7 @@ fn scale(value: u64, times: u64, by: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seam::limits::TICK_US;
+    use crate::io::limits::TICK_US;
 
     const DAY_US: u64 = 86_400_000_000;
     const TEN_TB: u64 = 10_000_000_000_000;

@@ -9,7 +9,7 @@ use proto::ids::ObjectId;
 use super::object::{StoredChunk, StoredObject};
 use crate::image::store::chunks::{ChunkId, ChunkStore};
 use crate::image::store::slot::Slot;
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// Older or newer copies of a chunk, kept until the current one is verified. A chunk that is `Missing` has none.
 #[derive(Debug, Default)]

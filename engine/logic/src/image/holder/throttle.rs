@@ -9,9 +9,9 @@
 use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 
-use crate::seam::io::RepairPace;
-use crate::seam::limits::{COPY_BYTES_PER_SECOND, TICK_US};
-use crate::seam::small_map::SmallMap;
+use crate::io::events::RepairPace;
+use crate::io::limits::{COPY_BYTES_PER_SECOND, TICK_US};
+use crate::io::small_map::SmallMap;
 
 /// Weight under way in an idle cluster: one half is read while the other is sent and written.
 const IDLE_WEIGHT: u64 = 2 * LANE_CREDIT_BYTES;

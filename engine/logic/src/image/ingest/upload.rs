@@ -8,27 +8,27 @@
 
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::DiscardReason;
-use proto::error::Refusal;
 use proto::ids::{CoreAddress, CoreId, NodeId, ObjectId, RequestId};
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderRequest, PeerMessage};
+use proto::refusal::Refusal;
 
-use crate::image::batching::IntentBatcher;
-use crate::image::crowding::QUEUED_US;
-use crate::image::detours::CoreRedirects;
-use crate::image::placing::{HolderSelector, ImagePlacement};
-use crate::image::rivals::HedgePolicy;
-use crate::image::shares::QuotaOwner;
+use crate::image::backlogs::QUEUED_US;
+use crate::image::batches::IntentBatcher;
+use crate::image::core_redirects::CoreRedirects;
+use crate::image::hedged_writes::HedgePolicy;
+use crate::image::placement::{HolderSelector, ImagePlacement};
+use crate::image::quotas::QuotaOwner;
 use crate::image::store::layout::chunk_length;
-use crate::seam::context::Context;
-use crate::seam::io::{Body, ConnId, Now};
-use crate::seam::lanes::Suspicion;
-use crate::seam::limits::{
+use crate::io::context::Context;
+use crate::io::events::{Body, ConnId, Now};
+use crate::io::lanes::Suspicion;
+use crate::io::limits::{
     DISPLACED_MAX, HEDGE_FACTOR, INTENT_TTL_US, QUIET_PROGRESS_US, REQUEST_RETRY_US, RETRANSMIT_TIMEOUT_US,
     STALL_TIMEOUT_US,
 };
-use crate::seam::mutant::Mutant;
-use crate::seam::requests::LeaderCallPurpose;
+use crate::io::mutant::Mutant;
+use crate::io::requests::LeaderCallPurpose;
 
 /// The state of one image, from its first chunk to its acceptance.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use proto::ids::ObjectId;
 use proto::limits::BLOCK_BYTES;
 
 use crate::image::store::slot::blocks_for;
-use crate::seam::io::{Body, BufId};
-use crate::seam::limits::CACHE_TTL_US;
+use crate::io::events::{Body, BufId};
+use crate::io::limits::CACHE_TTL_US;
 
 /// The chunks kept in memory by one core.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ fn size(body: &Body) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::{CACHE_TTL_US, ChunkCache};
-    use crate::seam::io::{Body, BufId};
+    use crate::io::events::{Body, BufId};
     use proto::ids::{ImageId, ObjectId, Sequence, SessionId};
 
     fn object(sequence: u64) -> ObjectId {

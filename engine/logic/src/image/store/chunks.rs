@@ -19,10 +19,10 @@ use crate::image::store::drives::Drives;
 use crate::image::store::layout::{chunk_length, drive_of};
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::image::store::space::FileAction;
-use crate::seam::context::Context;
-use crate::seam::io::{Body, BufId, DiskError, DriveId, Effect, Extent, FileId, Ticket};
-use crate::seam::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
-use crate::seam::mutant::Mutant;
+use crate::io::context::Context;
+use crate::io::events::{Body, BufId, DiskError, DriveId, Effect, Extent, FileId, Ticket};
+use crate::io::limits::{SMALL_CHUNK_BLOCKS, SMALL_WRITE_BLOCKS, SMALL_WRITES_MAX, WAITING_CHUNKS_MAX};
+use crate::io::mutant::Mutant;
 
 /// A chunk being stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

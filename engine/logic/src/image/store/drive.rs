@@ -1,7 +1,7 @@
 //! What a core knows about one of its drives. `drives` chooses among them, and `faults` handles those that fail.
 
 use crate::image::store::space::DriveSpace;
-use crate::seam::io::{DriveId, Extent, FileId};
+use crate::io::events::{DriveId, Extent, FileId};
 
 /// One core's view of one drive: its files, its space and its health.
 #[derive(Debug)]

@@ -10,14 +10,14 @@ use proto::client::DriveStatus;
 use proto::ids::ObjectId;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 
+use crate::image::store::defrag::RecentDemand;
 use crate::image::store::drive::{DriveHealth, StoreDrive, UnreadableChunk};
-use crate::image::store::joining::RecentDemand;
 use crate::image::store::layout::{CHUNK_BLOCKS, SLOT_BYTES, drive_of, first_file};
 use crate::image::store::slot::Slot;
 use crate::image::store::space::{DriveRole, DriveSpace, FileAction};
-use crate::seam::io::{DiskError, DriveId, Extent, FileId, FilesystemSpace};
-use crate::seam::mutant::sized;
-use crate::seam::start::{ChunkFileIndex, DriveInfo};
+use crate::io::events::{DiskError, DriveId, Extent, FileId, FilesystemSpace};
+use crate::io::mutant::sized;
+use crate::io::start::{ChunkFileIndex, DriveInfo};
 
 /// Free and used space of one core's store.
 #[derive(Debug)]

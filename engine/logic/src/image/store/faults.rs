@@ -13,10 +13,10 @@ use crate::image::store::drive::{DriveHealth, GiveUpState, StoreDrive, Unreadabl
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
-use crate::seam::context::Context;
-use crate::seam::io::{DriveId, DriveScanResult, Effect, Extent, FileId};
-use crate::seam::limits::{ABSENT_FORGET_US, PROBE_READS, READ_RETRY_US, RESCAN_US_MAX};
-use crate::seam::mutant::Mutant;
+use crate::io::context::Context;
+use crate::io::events::{DriveId, DriveScanResult, Effect, Extent, FileId};
+use crate::io::limits::{ABSENT_FORGET_US, PROBE_READS, READ_RETRY_US, RESCAN_US_MAX};
+use crate::io::mutant::Mutant;
 
 impl Drives {
     /// Whether a chunk may stay where it is.

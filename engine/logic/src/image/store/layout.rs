@@ -11,7 +11,7 @@
 pub use proto::limits::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 
-use crate::seam::io::{DriveId, FileId};
+use crate::io::events::{DriveId, FileId};
 
 /// Blocks of the data region of one chunk file.
 pub const FILE_BLOCKS: u32 = 16_384;

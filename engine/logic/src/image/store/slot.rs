@@ -16,8 +16,8 @@ use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 
 use crate::image::store::layout::{FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES, chunk_length};
-use crate::seam::io::{Extent, FileId};
-use crate::seam::limits::POSITION_MAX;
+use crate::io::events::{Extent, FileId};
+use crate::io::limits::POSITION_MAX;
 
 const MAGIC: [u8; 4] = *b"SLT2";
 
@@ -144,8 +144,8 @@ pub fn damaged_slots(table: &[u8], file: FileId, signature: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::{SLOT_BYTES, Slot, blocks_for, damaged_slots};
-    use crate::seam::io::{Extent, FileId};
-    use crate::seam::limits::POSITION_MAX;
+    use crate::io::events::{Extent, FileId};
+    use crate::io::limits::POSITION_MAX;
     use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 
     const SIGNATURE: u64 = 0x5151;

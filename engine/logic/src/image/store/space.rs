@@ -13,14 +13,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::image::store::file::{ChunkFileState, FileAllocator};
+use crate::image::store::file_allocator::{ChunkFileState, FileAllocator};
 use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
-use crate::image::store::remains::Overwriter;
+use crate::image::store::overwriter::Overwriter;
 use crate::image::store::slot::{Slot, slots_in, table_of};
-use crate::image::store::slots::SlotIndex;
-use crate::seam::io::{DiskError, Extent, FileId, FilesystemSpace};
-use crate::seam::limits::POSITION_MAX;
-use crate::seam::start::ChunkFileIndex;
+use crate::image::store::slot_index::SlotIndex;
+use crate::io::events::{DiskError, Extent, FileId, FilesystemSpace};
+use crate::io::limits::POSITION_MAX;
+use crate::io::start::ChunkFileIndex;
 
 /// With fewer free blocks in the open files the next one is made ready.
 const SPARE_BLOCKS: u32 = FILE_BLOCKS / 4;

@@ -1,8 +1,8 @@
 use super::{DriveSpace, FileAction};
 use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES, TABLE_BYTES};
 use crate::image::store::slot::{Slot, blocks_for};
-use crate::seam::io::{DiskError, Extent, FileId, FilesystemSpace};
-use crate::seam::start::ChunkFileIndex;
+use crate::io::events::{DiskError, Extent, FileId, FilesystemSpace};
+use crate::io::start::ChunkFileIndex;
 use proto::ids::{Fingerprint, ImageId, ObjectId, Sequence, SessionId};
 
 const SIGNATURE: u64 = 77;

@@ -17,12 +17,12 @@ use utoipa_axum::routes;
 use super::retention::Retained;
 use super::selection::SelectionParams;
 use crate::http::search::{Order, checked_limit};
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, Image, InboxView, text_bytes, to_waiting_image};
 use crate::shared::limits::{LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{LabelParams, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::proof::AckCoverage;
-use crate::shared::viewer::{ExpectedInbox, Image, InboxView, text_bytes, to_waiting_image};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

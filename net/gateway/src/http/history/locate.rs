@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::shared::cluster_name::{ClusterIdentity, inbox_id};
+use crate::shared::cluster_identity::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -19,10 +19,10 @@ use utoipa_axum::routes;
 use super::find::Lineage;
 use super::selection::checked_path;
 use crate::shared::callers;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, Facts, InboxView, history_href, to_waiting_image};
 use crate::shared::limits::SEARCH_STEPS_MAX;
 use crate::shared::problem::{Notes, Problem, Query};
-use crate::shared::viewer::{ExpectedInbox, Facts, InboxView, history_href, to_waiting_image};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

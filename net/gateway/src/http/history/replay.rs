@@ -15,14 +15,14 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::shell::replay_plan::ReplayPlan;
+use client::administering::replay_plan::ReplayPlan;
 use client::{ClientError, Forward};
-use proto::error::Refusal;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::limits::SEQUENCE_MAX;
 use proto::links::is_remote;
+use proto::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
@@ -34,13 +34,13 @@ use super::selection::SelectionParams;
 use crate::http::send::idempotency_key;
 use crate::shared::body::content::Content;
 use crate::shared::description::labels_of;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::limits::{REPLAY_BODY_BYTES_MAX, REPLAY_PLACES_MAX, REPLAY_STEP};
 use crate::shared::openapi::{IdempotencyKey, LabelParams, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::InMemory;
-use crate::shared::viewer::{ExpectedInbox, InboxView};
-use crate::shared::way::{check_from, parse_receivers};
+use crate::shared::submission::{check_from, parse_receivers};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

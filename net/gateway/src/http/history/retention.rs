@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::shared::cluster_name::{ClusterIdentity, inbox_id};
+use crate::shared::cluster_identity::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -16,11 +16,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::callers;
-use crate::shared::door::{Gateway, GatewayState};
+use crate::shared::gateway::{Gateway, GatewayState};
+use crate::shared::ignored_input::NoIgnoredInput;
+use crate::shared::inbox_view::{ExpectedInbox, InboxView};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::NoIgnoredInput;
-use crate::shared::viewer::{ExpectedInbox, InboxView};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Gateway>> {

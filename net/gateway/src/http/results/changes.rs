@@ -4,7 +4,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use client::Details;
-use client::shell::worker::ResultChanges;
+use client::working::worker::ResultChanges;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -3,8 +3,8 @@
 //! The modules of 0.6.0 know these problems by phrases in their `detail`, so those must stay.
 
 use client::ClientError;
-use client::session::SessionFailure;
-use proto::error::Refusal;
+use client::connecting::actions::SessionFailure;
+use proto::refusal::Refusal;
 use serde::Serialize;
 
 /// How a node says that. It has no other code for it than `Refusal::NotPermitted`.

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use archive::IndexRow;
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
-use proto::finding::FoundImage;
 use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex};
+use proto::query::FoundImage;
 
 /// The same seed gives the same numbers.
 pub struct Dice(pub u64);

@@ -8,7 +8,7 @@ use super::world::{CLUSTER, SECTOR};
 use crate::group::log::layout::{EntryKind, SegmentReader};
 use crate::group::log::vote::{LogLoss, Vote};
 use crate::group::log::{LogConfig, LogStore, ROUNDS_BYTES, RecoverInput, StoreId};
-use crate::seam::io::{LogFile, LogWrite, SegmentId};
+use crate::io::events::{LogFile, LogWrite, SegmentId};
 
 /// The files that survive a crash.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use proto::ids::NodeId;
 
 use super::world::{OpKind, RaftTestCluster, SEGMENT_BYTES};
 use crate::group::consensus::random::SplitMix64;
-use crate::seam::profile::scaled;
+use crate::io::profile::scaled;
 
 const SEEDS: u64 = scaled(300);
 const STEPS: usize = 2000;

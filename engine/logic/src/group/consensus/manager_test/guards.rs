@@ -11,7 +11,7 @@ use crate::group::consensus::settings::{
 };
 use crate::group::consensus::{Audience, RaftRole, RoutedRequest, convert};
 use crate::group::log::tail::CACHE_BYTES_MAX;
-use crate::seam::io::{Effect, Now, Ticket};
+use crate::io::events::{Effect, Now, Ticket};
 
 fn request(id: u64) -> RoutedRequest {
     RoutedRequest {

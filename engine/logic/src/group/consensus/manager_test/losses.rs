@@ -6,7 +6,7 @@ use proto::peer::PeerMessage;
 use super::world::{OpKind, RaftTestCluster};
 use crate::group::consensus::{LogSpace, RepairReply};
 use crate::group::log::vote::LogLoss;
-use crate::seam::io::Effect;
+use crate::io::events::Effect;
 
 /// Time passes, and the disks of those nodes refuse further segments.
 fn pass_without_space(world: &mut RaftTestCluster, nodes: &[u64], ticks: usize) {

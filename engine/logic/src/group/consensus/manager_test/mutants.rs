@@ -2,7 +2,7 @@
 
 use super::faults::run;
 use super::voters::two_changes_at_once;
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// Runs up to `seeds` seeds until one detects the bug. Returns that seed and its message.
 fn noticed(mutant: Mutant, seeds: u64) -> Option<(u64, String)> {

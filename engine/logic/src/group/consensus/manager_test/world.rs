@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::codec::{encode_record, voters_in};
-use proto::error::Refusal;
 use proto::ids::{ClusterId, LogIndex, NodeId};
 use proto::peer::{PeerMessage, RaftMessage};
 use proto::record::{Record, RecordBody};
+use proto::refusal::Refusal;
 use raft::eraftpb::MessageType;
 use raft::{GetEntriesContext, StateRole, Storage};
 
@@ -15,7 +15,7 @@ use crate::group::consensus::manager::{ProposeError, ProposedBatch, RaftManager,
 use crate::group::consensus::random::SplitMix64;
 use crate::group::consensus::{Audience, ManagerConfig, RequestSink, RoutedRequest, convert};
 use crate::group::log::layout::SegmentHeader;
-use crate::seam::io::{DiskError, Effect, LogWrite, Now, SegmentId, Ticket};
+use crate::io::events::{DiskError, Effect, LogWrite, Now, SegmentId, Ticket};
 
 pub const CLUSTER: ClusterId = ClusterId(7);
 pub const SEGMENT_BYTES: u32 = 8192;

@@ -1,9 +1,9 @@
 use proto::capacity::NodeCapacity;
-use proto::error::Refusal;
+use proto::cluster_change::ClusterSettings;
 use proto::ids::{InboxSeq, NodeId};
-use proto::members::ClusterSettings;
 use proto::pools::{GiveBackKind, InboxAction};
 use proto::record::RecordBody;
+use proto::refusal::Refusal;
 use proto::rules::Rules;
 use proto::versions::Version;
 

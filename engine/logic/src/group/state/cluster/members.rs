@@ -1,16 +1,16 @@
 //! The nodes of the cluster: which are up, slow or leaving, and with which incarnation. So also which holders still
 //! count.
 
+use proto::cluster_change::{LeaveMode, SeatChange};
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
-use proto::members::{LeaveMode, SeatChange};
 use proto::record::RecordBody;
 use proto::ring::{Member, Ring};
 use proto::snapshot::DownNode;
 
 use crate::group::state::shared::{ApplyOutcome, HolderList};
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
 
 /// Each incarnation of a node follows the one before it, and a data directory begins only one.
 #[derive(Clone, Debug, Default)]

@@ -7,11 +7,11 @@
 //! | `versions` | the version that is enabled, and what each member runs |
 //! | `budget` | how much memory the state counts as using |
 //! | `placement` | whether an image's holders are enough, and which one makes way |
-//! | `divergence` | the checksum by which nodes notice that their logs differ |
+//! | `checksum_chain` | the checksum by which nodes notice that their logs differ |
 //! | `timelines` | which leader wrote which entries, in this past and no other |
 
 mod budget;
-mod divergence;
+mod checksum_chain;
 mod members;
 mod placement;
 mod timelines;
@@ -20,16 +20,16 @@ mod versions;
 use std::sync::Arc;
 
 use proto::capacity::NodeCapacity;
+use proto::cluster_change::ClusterSettings;
 use proto::ids::{ClusterId, LogIndex, NodeId};
 use proto::limits::OUTBOX_IMAGES_MAX;
 use proto::links::OUTBOXES;
-use proto::members::ClusterSettings;
 use proto::record::RecordBody;
 use proto::ring::Member;
 use proto::versions::{Version, VersionRange, VersionReport};
 
 pub(crate) use self::budget::{ItemCounts, retained_images_max};
-pub use self::divergence::{ChecksumChain, LogMatch};
+pub use self::checksum_chain::{ChecksumChain, LogMatch};
 use self::members::Comeback;
 pub use self::members::MemberTable;
 pub(crate) use self::placement::{CopyPlacement, Deficit};
@@ -37,9 +37,9 @@ pub use self::timelines::TimelineList;
 pub(crate) use self::versions::Versions;
 use super::shared::{Amount, ApplyOutcome};
 use crate::group::state::shared::ApplyRule;
-use crate::seam::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
-use crate::seam::mutant::Mutant;
-use crate::seam::view::{Capacities, FillLevel, fill_level};
+use crate::io::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+use crate::io::mutant::Mutant;
+use crate::io::view::{Capacities, FillLevel, fill_level};
 
 /// The settings as they are stored.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,19 +11,19 @@
 //! Likewise, a copy on a full node moves to one that has much room. A holder that yields (`Replacing`, `Replaced`) also
 //! stays until the new copy is whole.
 
+use proto::cluster_change::LeaveMode;
 use proto::condition::NodeCondition;
 use proto::ids::{Holder, NodeId};
 use proto::limits::HOLDERS_MAX;
-use proto::members::LeaveMode;
 use proto::ring::Member;
 use proto::versions::Version;
 
 use super::members::MemberTable;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::HolderList;
-use crate::seam::mutant::Mutant;
-use crate::seam::small_map::SmallMap;
-use crate::seam::view::{Capacities, FillLevel, fill_level};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+use crate::io::view::{Capacities, FillLevel, fill_level};
 
 /// What every image should have, with the members as they are now.
 pub(crate) struct CopyPlacement<'a> {

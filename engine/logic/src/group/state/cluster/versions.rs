@@ -8,8 +8,8 @@ use proto::ring::Member;
 use proto::snapshot::ReportedVersion;
 use proto::versions::{Version, VersionRange};
 
-use crate::seam::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
-use crate::seam::small_map::SmallMap;
+use crate::io::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
+use crate::io::small_map::SmallMap;
 
 /// The enabled version never falls.
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! The archives to which pools' images have gone. One stays until an administrator says that it is gone.
 
 use proto::archives::{ARCHIVES_MAX, KnownArchive};
-use proto::error::Refusal;
+use proto::refusal::Refusal;
 
 use crate::group::state::shared::Rejection;
 

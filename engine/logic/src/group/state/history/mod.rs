@@ -15,7 +15,7 @@ use proto::snapshot::FinisherItem;
 
 pub(crate) use self::archives::Archives;
 use super::shared::{Amount, ApplyContext, CowMap, Place};
-use crate::seam::table::PackedTable;
+use crate::io::table::PackedTable;
 
 /// Inbox, place, record, and when it was received: by log time, and in seconds by the leader's wall clock. The order is
 /// a part of the format.

@@ -8,9 +8,9 @@ use proto::description::{Description, PackedDescription};
 use proto::ids::LogIndex;
 use proto::pages::{DescriptionPageItem, PageRef};
 
-use super::texts::PackedDescriptions;
-use crate::seam::limits::{DESCRIPTIONS_CACHED_BYTES, DESCRIPTIONS_PAGE_BYTES};
-use crate::seam::mutant::sized;
+use super::packed_descriptions::PackedDescriptions;
+use crate::io::limits::{DESCRIPTIONS_CACHED_BYTES, DESCRIPTIONS_PAGE_BYTES};
+use crate::io::mutant::sized;
 
 /// The images' descriptions, in pages that may be evicted once a snapshot has them.
 #[derive(Clone, Debug, Default)]

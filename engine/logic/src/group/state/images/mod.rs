@@ -5,11 +5,11 @@
 //! | `mod` | when an image's row goes, and so its bytes |
 //! | `row` | the columns of a row |
 //! | `descriptions` | which descriptions are in memory, and which on disk |
-//! | `texts` | the bytes of one page of them |
+//! | `packed_descriptions` | the bytes of one page of them |
 
 mod descriptions;
+mod packed_descriptions;
 pub(crate) mod row;
-mod texts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,18 +20,18 @@ use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, Ob
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
 pub(crate) use self::descriptions::{DescriptionPage, Descriptions};
+pub(crate) use self::packed_descriptions::PackedDescriptions;
 use self::row::{
     COLUMNS, DESCRIBED, FLAGS, HOLDERS, INBOX, INPUT, ImageRow, LENGTH, OWNER, PARTIES, Parties, RECORD,
     RETAINED_COUNT, SEQUENCE, SESSION, WAITING_COUNT,
 };
 pub(crate) use self::row::{ImageEntry, ReceiverInboxes};
-pub(crate) use self::texts::PackedDescriptions;
 use super::shared::{Freed, HolderList, Interned};
-use crate::seam::io::{Claim, RepairPriority};
-use crate::seam::mutant::Mutant;
-use crate::seam::page::PackedPage;
-use crate::seam::small_map::SmallMap;
-use crate::seam::table::PackedTable;
+use crate::io::events::{Claim, RepairPriority};
+use crate::io::mutant::Mutant;
+use crate::io::page::PackedPage;
+use crate::io::small_map::SmallMap;
+use crate::io::table::PackedTable;
 
 /// A row stays while an inbox or a forward needs it, and its description as long as the row.
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use proto::ids::{InboxId, LogIndex};
 
-use crate::seam::limits::DELETED_KNOWN_MAX;
+use crate::io::limits::DELETED_KNOWN_MAX;
 
 /// A bounded set of images, which knows what it may have forgotten.
 #[derive(Clone, Debug, Default)]

@@ -17,15 +17,15 @@ use std::sync::Arc;
 
 use proto::history::Retention;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::postponing::PostponedChange;
+use proto::postponed_limits::PostponedChange;
 use proto::rules::Rules;
 use proto::snapshot::{InboxExtras, InboxItem};
 
 use self::deleted::RecentDeletions;
 pub(crate) use self::inbox::StoredInbox;
 use super::shared::{CowMap, Place, id_at};
-use crate::seam::mutant::Mutant;
-use crate::seam::table::PackedTable;
+use crate::io::mutant::Mutant;
+use crate::io::table::PackedTable;
 
 /// Each inbox counts the images and bytes of its places. Records ascend with their places.
 #[derive(Clone, Debug, Default)]

@@ -1,15 +1,15 @@
-//! Changes of limits that begin later: see `proto::postponing`.
+//! Changes of limits that begin later: see `proto::postponed_limits`.
 //!
 //! An inbox has at most one postponed change, and so has the cluster. The newest word on each limit counts, so a change
 //! that acts at once takes the limits that it names out of the postponed one.
 
 use proto::grants::Grant;
 use proto::ids::InboxId;
-use proto::postponing::{ALL_INBOXES, POSTPONED_PAGE, PostponedChange, PostponedPage, Postponement};
+use proto::postponed_limits::{ALL_INBOXES, POSTPONED_PAGE, PostponedChange, PostponedPage, Postponement};
 use proto::rules::Rules;
 
 use super::InboxTable;
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 impl InboxTable {
     /// When the next postponed change begins, by log time.

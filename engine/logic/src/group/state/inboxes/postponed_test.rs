@@ -1,13 +1,13 @@
-use proto::error::Refusal;
+use proto::cluster_change::ClusterSettings;
 use proto::ids::InboxSeq;
-use proto::members::ClusterSettings;
 use proto::pools::InboxAction;
-use proto::postponing::{DeletionPreview, GRACE_MS};
+use proto::postponed_limits::{DeletionPreview, GRACE_MS};
 use proto::record::RecordBody;
+use proto::refusal::Refusal;
 
 use super::*;
 use crate::group::state::{ApplyOutcome, PoolFeed as PoolFixture, debug_dump};
-use crate::seam::limits::SEARCH_IMAGES_MAX;
+use crate::io::limits::SEARCH_IMAGES_MAX;
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -12,13 +12,13 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use proto::grants::{Grant, GrantPage, KeyId};
+use proto::key_restrictions::KeyRestrictions;
 use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
 use proto::reasons::Reason;
-use proto::terms::KeyRestrictions;
 
 use super::shared::ApplyOutcome;
-use crate::seam::mutant::grants_max;
-use crate::seam::view::{GrantMap, KeyTerms};
+use crate::io::mutant::grants_max;
+use crate::io::view::{GrantMap, KeyTerms};
 
 /// A key with terms has a grant. A clone shares both maps.
 #[derive(Clone, Debug, Default)]

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
-use proto::terms::{DERIVED_MAX, KeyRestrictions, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep};
+use proto::key_restrictions::{DERIVED_MAX, KeyRestrictions, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep};
+use proto::refusal::Refusal;
 
 use super::KeyTable;
 use crate::group::state::shared::ApplyOutcome;

@@ -3,7 +3,7 @@
 use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::{InboxId, InboxSeq, LogIndex, SessionId};
-use proto::postponing::ALL_INBOXES;
+use proto::postponed_limits::ALL_INBOXES;
 use proto::snapshot::{SnapshotHead, SnapshotPiece};
 
 use super::frozen::{FrozenState, FrozenTables, SnapshotCursor};
@@ -12,7 +12,7 @@ use crate::group::state::cluster::ClusterConfig;
 use crate::group::state::images::Descriptions;
 use crate::group::state::images::row::RETAINED_COUNT;
 use crate::group::state::shared::ApplyRule;
-use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
+use crate::io::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
 
 impl State {
     /// Freezes the current state, to hand it out in pieces. One snapshot at a time, and only once the cluster is

@@ -1,17 +1,17 @@
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     Sequence, SessionId,
 };
 use proto::record::{Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::snapshot::SnapshotPiece;
 
 use crate::group::state::{ApplyOutcome, BadSnapshot, State, StateBuilder, debug_dump};
-use crate::seam::mutant::with_tiny_pages;
-use crate::seam::profile::scaled;
+use crate::io::mutant::with_tiny_pages;
+use crate::io::profile::scaled;
 
 /// Deterministic noise (xorshift64*).
 struct TestRandom(u64);

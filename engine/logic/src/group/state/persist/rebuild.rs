@@ -7,23 +7,23 @@ use std::sync::Arc;
 use proto::audit::AuditEvent;
 use proto::grants::Grant;
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
-use proto::postponing::ALL_INBOXES;
+use proto::key_restrictions::KeyRestrictions;
+use proto::postponed_limits::ALL_INBOXES;
 use proto::snapshot::{
     AttemptedItem, ImageItem, InboxItem, OutputItem, SessionItem, SnapshotHead, SnapshotPiece, SpentLeaseItem,
     UndeliveredItem,
 };
-use proto::terms::KeyRestrictions;
 
 use super::frozen::PageId;
 use super::rebuild_pages::PagedBuilder;
 use crate::group::state::State;
+use crate::group::state::audit_trail::AuditTrail;
 use crate::group::state::cluster::{ChecksumChain, ClusterConfig, ClusterState, MemberTable, TimelineList, Versions};
 use crate::group::state::history::Archives;
 use crate::group::state::images::{Descriptions, ImageEntry, ReceiverInboxes};
 use crate::group::state::routing::LinkTable;
 use crate::group::state::shared::{Amount, ApplyRule, HolderList};
-use crate::group::state::trail::AuditTrail;
-use crate::seam::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+use crate::io::limits::{GONE_AFTER_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
 /// Why pieces are not a valid snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,11 +1,11 @@
 //! Who gets the next attempt at an image of a pool, and what an attempt costs the image when it ends without success.
 //!
-//! Only images without a trace of an attempt share a batch (`proto::batches`). When it fails, nobody knows which was
+//! Only images without a trace of an attempt share a batch (`proto::lease_batches`). When it fails, nobody knows which was
 //! the cause. So none is charged, and each gets a reason, which makes its next lease a single one. That also holds for
 //! a batch of one: its worker may have others.
 
-use proto::batches::REASON_BATCH_FAILED;
 use proto::ids::{InboxId, InboxSeq};
+use proto::lease_batches::REASON_BATCH_FAILED;
 use proto::pools::{GiveBackKind, PLACES_MAX, PoolStage, REASON_LEASE_EXPIRED, truncate_reason};
 use proto::rules::Rules;
 use proto::snapshot::AttemptedItem;
@@ -14,7 +14,7 @@ use proto::workers::{RetryPolicy, WORKER_NAME_BYTES_MAX, WorkerInfo};
 use super::{LeaseKey, LeaseTable};
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyContext, Place};
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// A lease that a worker asks for.
 #[derive(Clone, Copy)]

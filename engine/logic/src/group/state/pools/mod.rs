@@ -24,14 +24,14 @@ mod outputs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use proto::batches::lease_ids;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::lease_batches::lease_ids;
 use proto::pools::{PLACES_MAX, PoolStage, PoolStatus, WorkStatus};
 use proto::snapshot::{AttemptedItem, SpentLeaseItem};
 
 pub(crate) use self::attempts::LeaseRequest;
 use super::shared::{CowMap, Place};
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// A lease of a pool.
 pub(crate) type LeaseKey = (InboxId, u64);

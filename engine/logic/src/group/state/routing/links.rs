@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::limits::LINKS_MAX;
 use proto::links::{Link, LinkAction, LinkChange, Origin, link_of};
+use proto::refusal::Refusal;
 
 use super::routes::RouteTable;
 use crate::group::state::shared::Rejection;

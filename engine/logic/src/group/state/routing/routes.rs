@@ -10,8 +10,8 @@ use proto::routes::{
     ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, Route, RoutePage, RouteRule, RouteSender, RouteStatus, Routed,
 };
 
-use crate::seam::mutant::{Mutant, sized};
-use crate::seam::view::RouteMap;
+use crate::io::mutant::{Mutant, sized};
+use crate::io::view::RouteMap;
 
 /// About what a remembered sender, or a short rule, takes in a message.
 const SENDER_BYTES: usize = 200;

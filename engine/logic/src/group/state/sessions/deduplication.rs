@@ -1,4 +1,4 @@
-//! Recognises repeated uploads that have an ETag, by their *slips*: see `proto::slips`. Only records add and remove
+//! Recognises repeated uploads that have an ETag, by their *slips*: see `proto::dedup`. Only records add and remove
 //! those, so all nodes have the same.
 //!
 //! Several devices may send under one name and path. So a slip that another upload
@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::checksum::session_key;
+use proto::dedup::{DEDUP_RECORDS_MAX, DEDUP_RETENTION_MS, DEDUP_WINDOW_MS, DedupRecord, replaced_under};
 use proto::description::Description;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
-use proto::slips::{DEDUP_RECORDS_MAX, DEDUP_RETENTION_MS, DEDUP_WINDOW_MS, DedupRecord, replaced_under};
 use proto::snapshot::DedupItem;
 
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyContext, CowMap, Place};
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// Old slips that one record removes at most.
 const SWEEP_MAX: usize = 256;

@@ -1,13 +1,13 @@
+use proto::dedup::WITHDRAWAL_LEASE;
 use proto::description::{Description, Details};
-use proto::error::Refusal;
 use proto::ids::{
     ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, Sequence, SessionId,
 };
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::rules::Rules;
-use proto::slips::WITHDRAWAL_LEASE;
 use proto::versions::Version;
 
 use super::*;

@@ -16,11 +16,11 @@ mod deduplication;
 
 use std::sync::Arc;
 
-use proto::error::Refusal;
 use proto::history::Forwarded;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, LogIndex, Sequence, SessionId};
 use proto::limits::SESSION_WINDOW;
 use proto::links::{is_link, session_sender};
+use proto::refusal::Refusal;
 use proto::snapshot::{ImageItem, SessionItem};
 use proto::tracks::{TRACKS_MAX, is_track};
 use proto::versions::Version;
@@ -29,10 +29,10 @@ pub use self::content::{content_checksum, earlier_content_checksum, with_input};
 pub(crate) use self::deduplication::{Deduplication, EtagUpload};
 use super::shared::{ApplyOutcome, Interned, id_at};
 use crate::group::state::shared::ApplyRule;
-use crate::seam::limits::EXPIRED_ROWS_MAX;
-use crate::seam::mutant::{Mutant, sized};
-use crate::seam::page::PackedPage;
-use crate::seam::table::PackedTable;
+use crate::io::limits::EXPIRED_ROWS_MAX;
+use crate::io::mutant::{Mutant, sized};
+use crate::io::page::PackedPage;
+use crate::io::table::PackedTable;
 
 const SENDER: usize = 1;
 const NEXT: usize = 5;

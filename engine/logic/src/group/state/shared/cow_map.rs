@@ -9,7 +9,7 @@ use std::ops::Deref;
 
 use proto::snapshot::PIECE_ITEMS_MAX;
 
-use crate::seam::mutant::Mutant;
+use crate::io::mutant::Mutant;
 
 /// It reads like a `BTreeMap`. The default key is never handed out.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::seam::limits::POSITION_MAX;
+use crate::io::limits::POSITION_MAX;
 
 /// Each value is kept for as long as a row has it.
 #[derive(Clone, Debug, Default)]

@@ -14,8 +14,8 @@ mod holders;
 mod interned;
 mod outcome;
 
-use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::refusal::Refusal;
 use proto::versions::Version;
 
 pub use self::apply_rules::ApplyRule;
@@ -23,8 +23,8 @@ pub(crate) use self::cow_map::CowMap;
 pub(crate) use self::holders::HolderList;
 pub(crate) use self::interned::Interned;
 pub use self::outcome::{ApplyOutcome, Freed};
-use crate::seam::mutant::Mutant;
-use crate::seam::table::PackedTable;
+use crate::io::mutant::Mutant;
+use crate::io::table::PackedTable;
 
 /// Where an image is in an inbox.
 pub(crate) type Place = (InboxId, InboxSeq);

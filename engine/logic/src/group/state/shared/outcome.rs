@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use proto::error::Refusal;
 use proto::ids::{Holder, ImageId, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::inboxes::InboxDropped;
 use proto::pools::InboxChanged;
+use proto::refusal::Refusal;
 
 /// What applying a record did.
 #[derive(Debug, PartialEq)]

@@ -7,19 +7,19 @@
 use std::collections::BTreeSet;
 
 use proto::archives::KnownArchive;
-use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange, OriginalImage};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
+use proto::refusal::Refusal;
 
-use super::configuring::is_a_pool_text;
-use super::undoing;
+use super::configuration::is_a_pool_text;
+use super::undo;
 use crate::group::state::State;
 use crate::group::state::inboxes::DeletionReason;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
-use crate::seam::limits::TRIM_IMAGES_MAX;
-use crate::seam::mutant::{Mutant, sized};
+use crate::io::limits::TRIM_IMAGES_MAX;
+use crate::io::mutant::{Mutant, sized};
 
 /// What one record has deleted so far.
 struct HistoryTransaction<'a> {
@@ -110,7 +110,7 @@ impl HistoryTransaction<'_> {
                     }
                 }
             }
-            HistoryAction::Undo { place, .. } if undoing::has_returned(self.state, (inbox, place)) => {}
+            HistoryAction::Undo { place, .. } if undo::has_returned(self.state, (inbox, place)) => {}
             HistoryAction::Undo { place, ref reviewer, result, proof: receipt } => {
                 self.undo((inbox, place), reviewer, result, receipt)?
             }
@@ -135,10 +135,10 @@ impl HistoryTransaction<'_> {
     }
 
     fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, receipt: u64) -> Result<(), Rejection> {
-        let input = undoing::decided_by(self.state, place, reviewer, receipt)?;
-        let result = undoing::untouched_result(self.state, place, input, result, reviewer)?;
+        let input = undo::decided_by(self.state, place, reviewer, receipt)?;
+        let result = undo::untouched_result(self.state, place, input, result, reviewer)?;
         // First, so that the bytes are needed throughout.
-        undoing::put_back(self.state, place, input);
+        undo::put_back(self.state, place, input);
         self.state.delete_retained(place, &mut self.freed);
         self.inboxes.insert(place.0);
         if let Some(result) = result {

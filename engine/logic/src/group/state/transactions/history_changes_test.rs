@@ -10,8 +10,6 @@ use std::panic::catch_unwind;
 use proto::capacity::NodeCapacity;
 use proto::checksum::session_key;
 use proto::description::{Description, Details};
-use proto::error::Refusal;
-use proto::finding::{Fate, FoundImage, Query};
 use proto::grants::Grant;
 use proto::history::{
     DEFAULT_RETAIN_MS, ERASED_TYPE, ForwardRecord, HistoryAction, HistoryChange, HistoryLimit, Retention,
@@ -21,14 +19,16 @@ use proto::ids::{
     SessionId,
 };
 use proto::pools::{GiveBackKind, InboxAction, InboxChange};
-use proto::postponing::{DeletionPreview, GRACE_MS};
+use proto::postponed_limits::{DeletionPreview, GRACE_MS};
+use proto::query::{Fate, FoundImage, Query};
 use proto::record::{HolderCopies, Ready, Record, RecordBody};
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::rules::Rules;
 use proto::versions::Version;
 
 use crate::group::state::{ApplyOutcome, ImageScan, State};
-use crate::seam::mutant::{Mutant, with_tiny_pages};
+use crate::io::mutant::{Mutant, with_tiny_pages};
 
 const NAMES: [&str; 3] = ["a", "b", "pool"];
 

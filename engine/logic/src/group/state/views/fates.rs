@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use proto::description::{Description, Details};
-use proto::finding::{Fate, FoundImage, RELATED_MAX, Whereabouts};
 use proto::grants::Grant;
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, LogIndex};
 use proto::links::{inbox_for, is_outbox, is_remote};
 use proto::pools::PoolStage;
+use proto::query::{Fate, FoundImage, RELATED_MAX, Whereabouts};
 
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;

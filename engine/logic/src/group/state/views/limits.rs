@@ -3,23 +3,23 @@
 //! Ages are log time, so no clock of a node can make an image expire early.
 
 use proto::capacity::MemoryUsage;
-use proto::error::Refusal;
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::links::{is_link, is_outbox};
 use proto::pools::PoolStage;
-use proto::postponing::{ALL_INBOXES, DeletionPreview, GRACE_MS};
+use proto::postponed_limits::{ALL_INBOXES, DeletionPreview, GRACE_MS};
+use proto::refusal::Refusal;
 use proto::rules::Rules;
 
-use super::losses;
+use super::history_preview;
 use crate::group::state::State;
 use crate::group::state::cluster::{ItemCounts, retained_images_max};
 use crate::group::state::history::TrimSchedule;
 use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Amount, Place, Rejection};
-use crate::seam::limits::SEARCH_IMAGES_MAX;
-use crate::seam::mutant::Mutant;
+use crate::io::limits::SEARCH_IMAGES_MAX;
+use crate::io::mutant::Mutant;
 
 /// From this use of the memory for images on, nothing is retained by default.
 const MEMORY_PERCENT_MAX: u64 = 95;
@@ -222,7 +222,7 @@ impl State {
         change: HistoryLimit,
         counted: DeletionPreview,
     ) -> Option<DeletionPreview> {
-        losses::preview_history(self, name, change, counted)
+        history_preview::preview_history(self, name, change, counted)
     }
 
     /// Whether an inbox would retain an image that is received now.

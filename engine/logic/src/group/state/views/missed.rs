@@ -3,9 +3,9 @@
 //! Each image knows the inboxes that it was sent to. So the answer does not depend on how the rules were before.
 
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{InboxId, LogIndex};
+use proto::refusal::Refusal;
 
 use super::fates::shown_description;
 use crate::group::state::State;

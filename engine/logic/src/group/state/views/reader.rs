@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use proto::batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{PlacedImage, WaitingImage, WaitingPage};
+use proto::lease_batches::{BatchLeases, LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::limits::WAITING_PAGE;
 use proto::links::link_of;
 use proto::pools::InboxChanged;
+use proto::refusal::Refusal;
 
 use super::fates::shown_description;
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
-use crate::seam::io::{InboxEntry, PeekedChunk};
+use crate::io::events::{InboxEntry, PeekedChunk};
 
 /// Descriptions that were read for one answer, by record.
 pub(crate) type FetchedDescriptions = BTreeMap<LogIndex, Description>;

@@ -7,12 +7,12 @@ use std::iter::from_fn;
 use std::ops::RangeInclusive;
 
 use proto::description::{Description, PackedDescription};
-use proto::finding::{Fate, Findings, Query};
 use proto::grants::Grant;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
+use proto::query::{Fate, Findings, Query};
 use proto::routes::has_type;
-use proto::spelling::{case_folded, normalized, path_matches};
+use proto::text_matching::{case_folded, normalized, path_matches};
 use proto::versions::Version;
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
@@ -20,8 +20,8 @@ use super::missed::is_missed;
 use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
 use crate::group::state::images::row::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQUENCE, SESSION};
-use crate::seam::limits::{HISTORY_SCAN_IMAGES_MAX, HISTORY_SCAN_READS_MAX, SEARCH_BYTES_MAX};
-use crate::seam::mutant::{Mutant, sized};
+use crate::io::limits::{HISTORY_SCAN_IMAGES_MAX, HISTORY_SCAN_READS_MAX, SEARCH_BYTES_MAX};
+use crate::io::mutant::{Mutant, sized};
 
 /// After so many rows in a row that do not fit, a leap is worth its cost of as many looks.
 const SEEK_AFTER_MISSES: usize = 32;

@@ -4,12 +4,12 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::pools::PoolStage;
 use proto::search::{InboxSearch, SearchPage};
-use proto::spelling::case_folded;
+use proto::text_matching::case_folded;
 
 use super::reader::StateReader;
 use crate::group::state::State;
-use crate::seam::limits::{SEARCH_BYTES_MAX, SEARCH_IMAGES_MAX};
-use crate::seam::mutant::Mutant;
+use crate::io::limits::{SEARCH_BYTES_MAX, SEARCH_IMAGES_MAX};
+use crate::io::mutant::Mutant;
 
 /// An image of an inbox: its place, its record, and its stage unless it is fresh.
 type SearchCandidate = (InboxSeq, LogIndex, Option<PoolStage>);

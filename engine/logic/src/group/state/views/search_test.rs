@@ -5,7 +5,7 @@ use proto::rules::Rules;
 use proto::search::InboxSearch;
 
 use crate::group::state::PoolFeed as PoolFixture;
-use crate::seam::limits::SEARCH_IMAGES_MAX;
+use crate::io::limits::SEARCH_IMAGES_MAX;
 
 fn all() -> InboxSearch {
     InboxSearch { name: "a".into(), limit: 256, ..InboxSearch::default() }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::dedup::DedupRecord;
 use proto::description::Description;
-use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::history::{HISTORIES_PAGE, Histories, InboxHistory};
 use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::limits::INBOXES_MAX;
 use proto::links::OUTBOXES;
+use proto::refusal::Refusal;
 use proto::ring::Member;
 use proto::routes::RoutePage;
-use proto::slips::DedupRecord;
 use proto::timelines::{ImageProof, image_digest};
 use proto::versions::Version;
 
@@ -23,7 +23,7 @@ use crate::group::state::State;
 use crate::group::state::images::ImageEntry;
 use crate::group::state::persist::frozen::StoredImage;
 use crate::group::state::shared::{Amount, Place, bisect};
-use crate::seam::limits::LIST_SCAN_NAMES_MAX;
+use crate::io::limits::LIST_SCAN_NAMES_MAX;
 
 /// What is left of an image's records in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]

@@ -8,7 +8,7 @@
 
 use axum::http::StatusCode;
 use client::Query;
-use client::shell::replay_plan::ReplayPlan;
+use client::administering::replay_plan::ReplayPlan;
 use proto::checksum::session_key;
 use proto::ids::LogIndex;
 use proto::limits::SEQUENCE_MAX;

@@ -13,8 +13,8 @@ use crate::group::state::images::row::{self, COLUMNS, ImageRow, PARTIES, Parties
 use crate::group::state::images::{DescriptionPage, ImageEntry, ImageTable, PackedDescriptions};
 use crate::group::state::sessions::SessionTable;
 use crate::group::state::shared::HolderList;
-use crate::seam::page::PackedPage;
-use crate::seam::table::PackedTable;
+use crate::io::page::PackedPage;
+use crate::io::table::PackedTable;
 
 const DESCRIPTIONS: u8 = 1;
 pub(crate) const IMAGES: u8 = 2;

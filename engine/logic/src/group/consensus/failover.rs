@@ -1,0 +1,83 @@
+//! When the leader's process ends, its connections are refused. Nobody has to wait for the election timeout then: the other voters
+//! campaign in turns, one with each tick, or with every other round trip if they are distant, so that they do not take each other's votes.
+//! Slow ones come last.
+//!
+//! The first of them often asks for votes before the others know that the leader is dead, and they ignore it. So its question is kept
+//! for a moment, and answered when they know.
+//!
+//! A false alarm does no harm: whoever still hears the leader refuses the pre-vote, and the leader's next heartbeat ends this.
+
+use std::collections::BTreeSet;
+
+use proto::ids::NodeId;
+use proto::peer::RaftMessage;
+use raft::eraftpb::MessageType;
+use raft::{INVALID_ID, RawNode, StateRole};
+
+use crate::group::consensus::convert::kind_of;
+use crate::group::log::LogStore;
+use crate::io::limits::SUCCESSION_TICKS;
+
+/// The turns after a leader's death.
+#[derive(Debug, Default)]
+pub(super) struct FastFailover {
+    dead: NodeId,
+    ticks_left: u32,
+    wait_ticks: u8,                                     // until the next turn
+    early_pre_vote: Option<(NodeId, u64, RaftMessage)>, // a question for a pre-vote while the leader seemed alive, with sender and link
+}
+
+impl FastFailover {
+    /// The process of `node` does not run. Returns whether it led.
+    pub fn on_unreachable(&mut self, raw: &mut RawNode<LogStore>, node: NodeId) -> bool {
+        let raft = &mut raw.raft;
+        if raft.state != StateRole::Follower || raft.leader_id != node.0 {
+            return false;
+        }
+        // A follower that knows a leader refuses its vote to all others.
+        raft.become_follower(raft.term, INVALID_ID);
+        (self.dead, self.ticks_left, self.wait_ticks) = (node, SUCCESSION_TICKS, 0);
+        true
+    }
+
+    /// A message comes. raft ignores questions for votes while a leader is known.
+    pub fn on_message(&mut self, raw: &RawNode<LogStore>, from: NodeId, connection: u64, message: &RaftMessage) {
+        if kind_of(message.kind) == Some(MessageType::MsgRequestPreVote) && raw.raft.leader_id != INVALID_ID {
+            self.early_pre_vote = Some((from, connection, message.clone()));
+        }
+    }
+
+    /// The question that was ignored, if there was one.
+    pub fn take_early_pre_vote(&mut self) -> Option<(NodeId, u64, RaftMessage)> {
+        self.early_pre_vote.take()
+    }
+
+    /// Campaigns if it is this node's turn. Call it at once, and then with every tick.
+    pub fn advance(
+        &mut self,
+        raw: &mut RawNode<LogStore>,
+        (voters, slow): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        slack_ticks: u8,
+    ) {
+        let raft = &raw.raft;
+        if self.ticks_left == 0 || raft.leader_id != INVALID_ID {
+            return;
+        }
+        if self.wait_ticks > 0 {
+            self.wait_ticks -= 1;
+            return;
+        }
+        // Ticks of two nodes can fall together and split the vote. Only a candidate that can still win keeps waiting.
+        let (_, refused, _) = raft.prs().tally_votes();
+        let successors = voters.difference(slow).chain(voters.intersection(slow)).filter(|voter| **voter != self.dead);
+        if raft.state == StateRole::Candidate && successors.clone().count() > voters.len() / 2 + refused {
+            return;
+        }
+        let turn = (SUCCESSION_TICKS - self.ticks_left) as usize;
+        (self.ticks_left, self.wait_ticks) = (self.ticks_left - 1, slack_ticks / 2);
+        if raft.promotable() && successors.cycle().nth(turn) == Some(&NodeId(raft.id)) {
+            // A refusal of raft, as while a snapshot is pending, only means that this turn passes.
+            let _ = raw.campaign();
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! How far apart the voters are, so that distant ones get more time than those on a local network.
+//!
+//! ```text
+//! context of a heartbeat:  0  8  the leader's clock in microseconds     8  1  slack of the follower, in ticks
+//! ```
+//! raft returns the context in the answer, so the leader learns the round trip. It tells each follower its slack: the ticks by which
+//! both wait longer for each other. On a local network that is 0.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use proto::ids::NodeId;
+use proto::peer::RaftMessage;
+use raft::eraftpb::MessageType;
+
+use crate::group::consensus::convert::kind_of;
+use crate::io::events::Now;
+use crate::io::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK_US};
+use crate::io::small_map::SmallMap;
+
+/// Round-trip times between voters, which lengthen the election timeouts of distant ones.
+#[derive(Debug, Default)]
+pub(super) struct LatencySlack {
+    round_trips_us: SmallMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one
+    own_ticks: u8,                                   // by the last leader
+    skipped: usize,                                  // see `skips_tick`
+}
+
+impl LatencySlack {
+    /// The slack of this node as a follower.
+    pub fn own_ticks(&self) -> u8 {
+        self.own_ticks
+    }
+
+    /// The slack of another node while this one leads. Until that is measured, it is taken to be as far away as the last leader.
+    pub fn ticks_of(&self, node: NodeId) -> u8 {
+        let shortest_us = self.round_trips_us.get(&node).and_then(|all| all.iter().min());
+        let ticks = |us: &u64| (us.saturating_mul(SLACK_ROUND_TRIPS) / TICK_US).min(SLACK_TICKS_MAX.into()) as u8;
+        shortest_us.map_or(self.own_ticks, ticks)
+    }
+
+    /// Gives the heartbeats among `messages` their context.
+    pub fn stamp(&self, messages: &mut [RaftMessage], now: Now) {
+        for message in messages.iter_mut().filter(|message| kind_of(message.kind) == Some(MessageType::MsgHeartbeat)) {
+            message.context = [&now.mono_us.to_le_bytes()[..], &[self.ticks_of(message.to)]].concat();
+        }
+    }
+
+    /// Reads the context of a heartbeat, and takes that of an answer: to raft it would be a read.
+    pub fn on_message(&mut self, message: &mut RaftMessage, voters: &BTreeSet<NodeId>, now: Now) {
+        let kind = kind_of(message.kind);
+        if kind == Some(MessageType::MsgHeartbeat) {
+            self.own_ticks = message.context.get(8).map_or(0, |ticks| SLACK_TICKS_MAX.min(*ticks));
+        } else if kind == Some(MessageType::MsgHeartbeatResponse) {
+            let context = std::mem::take(&mut message.context);
+            let Some(sent) = context.first_chunk() else { return };
+            let all = self.round_trips_us.entry(message.from).or_default();
+            all.truncate(ROUND_TRIPS_KEPT - 1);
+            all.push_front(now.mono_us.saturating_sub(u64::from_le_bytes(*sent)));
+            self.round_trips_us.retain(|node, _| voters.contains(node));
+        }
+    }
+
+    /// Whether this tick must not count towards the election timeout, so that `ticks` of those that do take `slack` longer.
+    pub fn skips_tick(&mut self, ticks: usize, slack: u8) -> bool {
+        let (slack, all) = (usize::from(slack), ticks + usize::from(slack));
+        let sum = self.skipped % all + slack;
+        self.skipped = sum % all;
+        sum >= all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::consensus::convert::number_of;
+
+    const FOLLOWER: NodeId = NodeId(2);
+
+    /// The slack that a follower is told after heartbeats with these round trips.
+    fn slack_after(round_trips_ms: &[u64]) -> u8 {
+        let (mut leader, mut follower) = (LatencySlack::default(), LatencySlack::default());
+        let (voters, mut now) = (BTreeSet::from([NodeId(1), FOLLOWER]), Now::default());
+        for ms in round_trips_ms.iter().chain([&0]) {
+            let kind = number_of(MessageType::MsgHeartbeat);
+            let mut beat = [RaftMessage { kind, to: FOLLOWER, ..RaftMessage::default() }];
+            leader.stamp(&mut beat, now);
+            let [mut beat] = beat;
+            follower.on_message(&mut beat, &voters, now);
+            now.mono_us += ms * 1000;
+            let mut answer = RaftMessage { kind: number_of(MessageType::MsgHeartbeatResponse), from: FOLLOWER, ..beat };
+            leader.on_message(&mut answer, &voters, now);
+            assert!(answer.context.is_empty());
+        }
+        follower.own_ticks()
+    }
+
+    #[test]
+    fn only_a_lasting_distance_gives_slack() {
+        assert_eq!(slack_after(&[1, 10, 2]), 0);
+        assert_eq!(slack_after(&[1, 900, 800, 700]), 0, "a pause");
+        assert_eq!(slack_after(&[300, 900, 310]), 24);
+        assert_eq!(slack_after(&[[1].as_slice(), &[300; ROUND_TRIPS_KEPT]].concat()), 24, "it moved away");
+        assert_eq!(slack_after(&[60_000]), SLACK_TICKS_MAX);
+    }
+
+    #[test]
+    fn timeout_takes_as_many_ticks_longer_as_the_slack_says() {
+        for slack in 0..=SLACK_TICKS_MAX {
+            let mut distance = LatencySlack::default();
+            let held = (0..10 + slack).filter(|_| distance.skips_tick(10, slack)).count();
+            assert_eq!(held, usize::from(slack));
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! A leader whose log is corrupt on disk or has no room, whose vote another node gets, or that ends, hands leadership over (Ongaro, "Consensus: Bridging Theory
+//! and Practice", 3.10). No other node in the same state takes it.
+//!
+//! A slow leader hands over, too, but only to a node that is not slow. A slow node is still fit to lead if no other one is.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use proto::ids::NodeId;
+use raft::{Progress, ProgressState, Raft, StateRole};
+
+use crate::group::log::LogStore;
+use crate::io::limits::LEADER_TRANSFER_RETRY_TICKS;
+use crate::io::mutant::Mutant;
+
+/// The wait between the attempts of a slow leader doubles so many times.
+const DOUBLINGS_MAX: usize = 6;
+
+/// For which records the leader's log has room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogSpace {
+    /// All.
+    Enough,
+    /// The disk is full: only what frees space or keeps the cluster running. Another voter is asked to lead instead.
+    Reserve,
+    /// As `Reserve`, and no other voter took over: somebody must free space.
+    ReserveForLong,
+}
+
+/// When leadership is handed over, and to whom.
+#[derive(Debug, Default)]
+pub(super) struct LeaderTransfer {
+    wait_ticks: u32,      // until the next attempt
+    slow_wait_ticks: u32, // the same, if this node is only slow, or cut off from some
+    attempts: usize,      // since this node leads
+    unfit_ticks: u32,     // since when this node leads without room for its log
+    // Whether the disk refused the last requested segment, and whether a batch of records has lacked room since.
+    is_refused: bool,
+    is_starved: bool,
+    /// Another node gets the vote of this one.
+    pub is_retiring: bool,
+    /// This node ends.
+    pub is_shutting_down: bool,
+}
+
+impl LeaderTransfer {
+    /// The disk created the requested segment, or refused it.
+    pub fn on_segment(&mut self, is_created: bool) {
+        self.is_refused = !is_created;
+        if is_created {
+            (self.unfit_ticks, self.is_starved) = (0, false);
+        }
+    }
+
+    /// Whether so many bytes of records fit into the log. Remembers if they do not.
+    pub fn has_space(&mut self, log: &LogStore, bytes: u64, space: LogSpace) -> bool {
+        let reserve = if space == LogSpace::Enough { log.reserve_bytes() } else { 0 };
+        let is_starved = self.is_refused && log.waiting_bytes() + bytes + reserve > log.free_bytes();
+        self.is_starved |= is_starved;
+        !is_starved
+    }
+
+    fn lacks_space(&self, log: &LogStore) -> bool {
+        let is_low = || log.free_bytes() < log.waiting_bytes() + log.reserve_bytes();
+        self.is_refused && (self.is_starved || is_low())
+    }
+
+    /// Why another node should lead; `None` if this one is fit.
+    pub fn why_unfit(&self, log: &LogStore) -> Option<&'static str> {
+        if log.corruption().is_some() {
+            Some("its log is damaged on disk")
+        } else if self.lacks_space(log) {
+            Some("its log has no room")
+        } else if self.is_retiring {
+            Some("another node gets its vote")
+        } else if self.is_shutting_down {
+            Some("it ends")
+        } else {
+            None
+        }
+    }
+
+    /// For which records the log has room. `others`: how many voters can be asked to lead instead.
+    pub fn space(&self, log: &LogStore, others: usize) -> LogSpace {
+        if !self.lacks_space(log) {
+            LogSpace::Enough
+        } else if (self.unfit_ticks as usize) < others * LEADER_TRANSFER_RETRY_TICKS as usize {
+            LogSpace::Reserve
+        } else {
+            LogSpace::ReserveForLong
+        }
+    }
+
+    /// Whether to hand over now to a voter that more nodes hear. If that fails, the attempts get rarer.
+    pub fn should_transfer_to(&mut self, raft: &Raft<LogStore>, transferee: NodeId) -> bool {
+        let is_in_step = other_voters(raft)
+            .any(|(node, progress)| node == transferee.0 && progress.state == ProgressState::Replicate);
+        if !is_in_step || self.slow_wait_ticks > 0 || !can_elect_another(raft, true) {
+            return false;
+        }
+        self.on_attempt(raft, transferee.0, "it does not reach all nodes");
+        true
+    }
+
+    /// A tick has passed. If this leader is unfit or slow, returns the voter that should lead now: first the one whose log goes
+    /// furthest; if that fails, another one some time later. During an attempt, nothing can be proposed.
+    pub fn on_tick(&mut self, raft: &Raft<LogStore>, slow: &BTreeSet<NodeId>) -> Option<u64> {
+        let log = raft.store();
+        let is_serving = raft.state == StateRole::Leader && raft.apply_to_current_term();
+        self.wait_ticks = self.wait_ticks.saturating_sub(1);
+        self.unfit_ticks = if is_serving && self.lacks_space(log) { self.unfit_ticks.saturating_add(1) } else { 0 };
+        if raft.state != StateRole::Leader {
+            (self.attempts, self.slow_wait_ticks) = (0, 0);
+        }
+        self.slow_wait_ticks = self.slow_wait_ticks.saturating_sub(1);
+        let is_slow = slow.contains(&NodeId(raft.id)) && !Mutant::SlowLeaderStays.is_planted();
+        let unfit = self.why_unfit(log);
+        let reason = unfit.or((is_slow && self.slow_wait_ticks == 0).then_some("it is slow"));
+        let reason = reason.filter(|_| is_serving && self.wait_ticks == 0)?;
+        // A leader that is only slow, or gives up its vote, still casts it in the election.
+        let votes = !self.is_shutting_down && !self.lacks_space(log);
+        if log.corruption().is_none() && !can_elect_another(raft, votes) {
+            return None;
+        }
+        let is_fast = |node: u64| !slow.contains(&NodeId(node));
+        let mut transferees: Vec<_> = other_voters(raft)
+            .filter(|(node, progress)| unfit.is_some() || is_fast(*node) && progress.recent_active)
+            .filter(|(_, progress)| progress.state == ProgressState::Replicate)
+            .map(|(node, progress)| (Reverse((progress.recent_active, is_fast(node), progress.matched)), node))
+            .collect();
+        transferees.sort_unstable();
+        let (_, transferee) = *transferees.get(self.attempts % transferees.len().max(1))?;
+        self.on_attempt(raft, transferee, reason);
+        Some(transferee)
+    }
+
+    fn on_attempt(&mut self, raft: &Raft<LogStore>, transferee: u64, reason: &str) {
+        // If nobody takes over, a slow leader serves better than one that keeps trying.
+        self.slow_wait_ticks = LEADER_TRANSFER_RETRY_TICKS << self.attempts.min(DOUBLINGS_MAX);
+        (self.wait_ticks, self.attempts) = (LEADER_TRANSFER_RETRY_TICKS, self.attempts + 1);
+        tracing::info!(node = %NodeId(raft.id), heir = transferee, reason, "handing leadership over");
+    }
+}
+
+/// Whether a majority has all committed entries, counting this leader only if it `votes`. If not, other nodes may lack room, too. Then
+/// nobody could be elected after a hand-over, because a node whose log waits for room cannot vote.
+fn can_elect_another(leader: &Raft<LogStore>, votes: bool) -> bool {
+    let committed = leader.raft_log.committed;
+    let has_all = |progress: &Progress| progress.recent_active && progress.matched >= committed;
+    let voters = other_voters(leader).count() + 1;
+    2 * (other_voters(leader).filter(|(_, progress)| has_all(progress)).count() + usize::from(votes)) > voters
+}
+
+fn other_voters(leader: &Raft<LogStore>) -> impl Iterator<Item = (u64, &Progress)> {
+    let voters = leader.prs().conf().voters();
+    let all = leader.prs().iter().map(|(node, progress)| (*node, progress));
+    all.filter(move |(node, _)| *node != leader.id && voters.contains(*node))
+}

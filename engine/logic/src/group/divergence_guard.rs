@@ -1,0 +1,187 @@
+//! Notices when two nodes have applied different entries, as after a data directory was rolled back.
+//!
+//! Raft takes equal indices and terms for equal entries, so it would append one history to the other, and acknowledgements of the one
+//! would free images of the other. Therefore a node follows nobody with whom it has not lately compared its `Chain`: such messages
+//! wait here for one round trip. See `docs/design/log.md#two-histories`.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use proto::discards::DiscardReason;
+use proto::ids::{CoreAddress, Incarnation, LogIndex, NodeId};
+use proto::log_checksum::LogComparison;
+use proto::peer::{PeerMessage, RaftMessage};
+
+use crate::group::consensus::{group_address, is_from_leader};
+use crate::group::state::{LogMatch, State};
+use crate::io::context::Context;
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+
+/// A comparison is repeated after this long, while the other node sends entries.
+const RENEW_INTERVAL_US: u64 = 2_000_000;
+/// It counts for this long.
+const VALIDITY_US: u64 = 8_000_000;
+/// An unanswered question is repeated after this long.
+const QUERY_RETRY_US: u64 = 50_000;
+/// Messages that wait for a comparison. Raft repeats those that are dropped.
+const HELD_MAX: usize = 64;
+/// They wait for this long after the last one. On a thin line, the answer queues behind appends that each take seconds.
+const HOLD_TIMEOUT_US: u64 = 30_000_000;
+
+/// Why a contradicted node does not run.
+pub(super) const TEXT_OF_DIVERGED: &str = "most voters have applied other log entries than this node: somebody has \
+    restored a node from a backup or a snapshot. This node may have the only copies of accepted images, and has kept them. Get \
+    them with `helio salvage`, and then start it with --rejoin";
+
+/// Where a message came from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MessageSource {
+    pub address: CoreAddress,
+    pub incarnation: Incarnation,
+    pub connection: u64,
+}
+
+/// Detects divergent logs by comparing chained checksums before this node follows another.
+#[derive(Debug, Default)]
+pub(super) struct DivergenceGuard {
+    peers: SmallMap<NodeId, ComparedPeer>,
+    diverged_peers: SmallMap<NodeId, Incarnation>,
+    held: VecDeque<(MessageSource, PeerMessage)>,
+    poll_due_us: u64, // when to ask all voters again, while somebody contradicts
+}
+
+/// A node that was asked.
+#[derive(Debug, Default)]
+struct ComparedPeer {
+    next_query_us: u64,    // no question before this time
+    trusted_until_us: u64, // it may be followed until then,
+    connection: u64,       // on connections up to this one. A later one may lead to another process
+}
+
+impl DivergenceGuard {
+    /// Returns the message, unless it has to wait for a comparison.
+    pub fn admit(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &State,
+        from: MessageSource,
+        message: PeerMessage,
+    ) -> Option<PeerMessage> {
+        let leads = match &message {
+            // A candidate is asked, too, so that its first entries need not wait.
+            PeerMessage::Raft(message) => is_from_leader(message),
+            PeerMessage::Heartbeat { .. } | PeerMessage::LogEntries { .. } | PeerMessage::SnapshotOffer { .. } => true,
+            _ => return Some(message),
+        };
+        if state.checksum_chain().last().is_none() || !leads && cx.view.leader == cx.me.node {
+            return Some(message);
+        }
+        let now_us = cx.now.mono_us;
+        let peer = self.peers.entry(from.address.node).or_default();
+        let left_us = if from.connection <= peer.connection { peer.trusted_until_us.saturating_sub(now_us) } else { 0 };
+        if left_us <= VALIDITY_US - RENEW_INTERVAL_US && now_us >= peer.next_query_us {
+            peer.next_query_us = now_us + QUERY_RETRY_US;
+            send_query(cx, state, from.address.node);
+        }
+        if left_us > 0 || !leads || Mutant::FollowUncompared.is_planted() {
+            return Some(message);
+        }
+        if self.held.len() == HELD_MAX {
+            cx.discard(DiscardReason::QueueFull);
+            // Without its first entries, the others would be useless.
+            let is_expendable = |(source, message): &(MessageSource, PeerMessage)| {
+                !has_entries(message)
+                    || (source.address.node, source.connection) != (from.address.node, from.connection)
+                    || Mutant::BeatsDisplaceEntries.is_planted()
+            };
+            self.held.remove(self.held.iter().position(is_expendable)?);
+        }
+        self.held.push_back((from, message));
+        None
+    }
+
+    /// Another node tells its history. This node's log ends at `last`. Returns the messages that need not wait any more.
+    pub fn on_comparison(
+        &mut self,
+        cx: &mut Context<'_>,
+        (state, last): (&State, LogIndex),
+        from: MessageSource,
+        comparison: &LogComparison,
+    ) -> Vec<(MessageSource, PeerMessage)> {
+        let node = from.address.node;
+        let mut own = state.checksum_chain().comparison_at(comparison.index.min(state.applied()));
+        let likeness = match state.checksum_chain().compare(comparison) {
+            LogMatch::Unknown if Mutant::UnknownContradicts.is_planted() => LogMatch::Different,
+            likeness => likeness,
+        };
+        let is_new = likeness == LogMatch::Different
+            && self.diverged_peers.insert(node, from.incarnation) != Some(from.incarnation);
+        if is_new {
+            tracing::error!(%node, upto = %own.index, "that node has applied other log entries than this one; ignoring it");
+            // It may know the checksum at no entry that both have.
+            own.checkpoints = state.checksum_chain().checkpoints().to_vec();
+        }
+        if comparison.is_query || is_new {
+            cx.send(from.address, PeerMessage::Compare(LogComparison { has_entry: last >= comparison.index, ..own }));
+        }
+        // Whoever lacks a committed entry is an outdated leader, or about to write another one in its place.
+        if comparison.is_query || !comparison.has_entry || self.is_ignored(from) {
+            return Vec::new();
+        }
+        let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.connection <= from.connection) else {
+            return Vec::new();
+        };
+        peer.trusted_until_us = cx.now.mono_us + VALIDITY_US;
+        peer.connection = from.connection;
+        let (mut released, others): (Vec<_>, Vec<_>) =
+            self.held.drain(..).partition(|(source, _)| source.address.node == node);
+        self.held = others.into();
+        released
+            .extract_if(.., |(source, _)| source.connection != from.connection)
+            .for_each(|_| cx.discard(DiscardReason::Outdated));
+        released
+    }
+
+    /// Time passes. While somebody contradicts this node, it asks the voters who is right.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
+        let now_us = cx.now.mono_us;
+        self.peers.retain(|_, peer| now_us < peer.trusted_until_us.max(peer.next_query_us + HOLD_TIMEOUT_US));
+        self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
+        self.diverged_peers.retain(|node, incarnation| {
+            state.members().incarnation_of(*node) <= *incarnation && !state.members().is_removed(*node)
+        });
+        if !self.diverged_peers.is_empty() && now_us >= self.poll_due_us {
+            self.poll_due_us = now_us + RENEW_INTERVAL_US;
+            let me = cx.me.node;
+            voters.iter().filter(|node| **node != me).for_each(|node| send_query(cx, state, *node));
+        }
+    }
+
+    /// Whether the sender has another history. Its votes, acknowledgements and requests mean other entries and images.
+    pub fn is_ignored(&self, from: MessageSource) -> bool {
+        self.diverged_peers.get(&from.address.node) == Some(&from.incarnation)
+    }
+
+    /// Whether a majority of the voters has another history.
+    pub fn is_outvoted(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let against = voters.iter().filter(|node| self.diverged_peers.contains_key(node)).count();
+        2 * against > voters.len() || against > 0 && Mutant::OneContradicts.is_planted()
+    }
+
+    /// The nodes that have another history.
+    pub fn diverged_peers(&self) -> Vec<NodeId> {
+        self.diverged_peers.keys().copied().collect()
+    }
+}
+
+fn has_entries(message: &PeerMessage) -> bool {
+    match message {
+        PeerMessage::Raft(RaftMessage { entries, .. }) | PeerMessage::LogEntries { entries, .. } => !entries.is_empty(),
+        _ => false,
+    }
+}
+
+fn send_query(cx: &mut Context<'_>, state: &State, node: NodeId) {
+    let query = LogComparison { is_query: true, ..state.checksum_chain().comparison_at(state.applied()) };
+    cx.send(group_address(node), PeerMessage::Compare(query));
+}

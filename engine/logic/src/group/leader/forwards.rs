@@ -1,0 +1,70 @@
+//! The part of the leader's desk for forwards. The state judges each record again; the leader finds out why a session has stopped.
+
+use proto::history::{ForwardRecord, ForwardRequest, Forwarded};
+use proto::ids::InboxSeq;
+use proto::peer::LeaderReply;
+use proto::record::RecordBody;
+use proto::refusal::Refusal;
+
+use super::admission::Admitter;
+use super::answers::{ReplyTo, answer};
+use crate::io::mutant::Mutant;
+
+impl Admitter<'_> {
+    /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have come.
+    pub(super) fn forward_images(
+        &mut self,
+        asker: ReplyTo,
+        forwarding: ForwardRequest,
+    ) -> Result<(), (Refusal, String)> {
+        let ForwardRequest { sender, key, name, inbox, mut places, receivers, is_send_only } = forwarding;
+        let state = self.state;
+        let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
+            state.check_session(&sender, true)?;
+            self.proposer.propose_progress(asker, sender, key);
+            return Ok(());
+        };
+        if state.sessions().sender_of_key(key).is_some_and(|other| *other != *sender) {
+            return Err((Refusal::NotPermitted, "another sender uses this key for its images".to_owned()));
+        }
+        let Forwarded { session, upto, .. } = forwarded;
+        // First: the source of an accepted forward may be gone by now.
+        places.retain(|place| {
+            *place > upto || Mutant::SourceBeforeSession.is_planted() && state.source_at((inbox, *place)).is_none()
+        });
+        if let Some(&first) = places.first() {
+            state.check_inbox(&name, inbox)?;
+            // Such a place is not missing: this leader may be deposed.
+            if let Some(place) = places.last().filter(|place| Some(**place) > state.inboxes().last_of(inbox)) {
+                return Err((Refusal::BadRequest, format!("{name:?} has had no image at place {place} yet")));
+            }
+
+            forwarded.missing =
+                places.iter().copied().filter(|&place| state.source_at((inbox, place)).is_none()).collect();
+            if !forwarded.missing.is_empty() {
+                answer(self.out, asker, LeaderReply::Forwarded(forwarded));
+                return Ok(());
+            }
+            let mut forward =
+                ForwardRecord { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_send_only };
+            state.check_forward(&forward)?;
+            if let Some(name) = self.proposer.remote_full.find(&forward.receivers, self.now.mono_us) {
+                return Err((
+                    Refusal::NoSpace,
+                    format!("too much waits for {name:?} in its cluster: it must receive some"),
+                ));
+            }
+            for place in places {
+                forward.source.1 = place;
+                self.proposer.propose(None, RecordBody::Forward(forward.clone()));
+                forward.previous = place;
+            }
+        }
+        self.proposer.propose_progress(asker, sender, key);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[path = "forwards_test.rs"]
+mod tests;

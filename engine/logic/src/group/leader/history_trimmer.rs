@@ -1,0 +1,74 @@
+//! When the leader trims history: as soon as it is over a limit, and when an image or a repair needs its room.
+
+use std::collections::BTreeMap;
+
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::ImageId;
+use proto::record::RecordBody;
+
+use crate::group::state::State;
+use crate::io::limits::{REQUEST_RETRY_US, UNDECIDED_MAX};
+
+/// For so long an image waits for room that history gives up.
+const SPACE_TIMEOUT_US: u64 = 20_000_000;
+/// By then the holders have freed what a record has trimmed.
+const FREEING_US: u64 = 2_000_000;
+/// What each node frees at least for an image.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// Schedules the records that trim history.
+#[derive(Debug, Default)]
+pub(super) struct HistoryTrimmer {
+    wanted_bytes: u64,
+    retry_due_us: u64,               // when the record that is under way counts as lost
+    freeing_until_us: u64,           // until when room may still come
+    waiting: BTreeMap<ImageId, u64>, // images without room, and since when
+}
+
+impl HistoryTrimmer {
+    /// No node has room for an image. Returns whether its sender should wait, since history gives way.
+    pub fn frees_space_for(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
+        let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
+        if !can_fit || !state.history().has_default() && now_us >= self.freeing_until_us {
+            return false;
+        }
+        if self.waiting.len() < UNDECIDED_MAX {
+            self.waiting.entry(image).or_insert(now_us);
+        }
+        let members = state.ring().members().len() as u64;
+        self.wanted_bytes = self.wanted_bytes.max(members * length.max(STEP_BYTES));
+        self.waiting.get(&image).is_none_or(|since_us| now_us < since_us + SPACE_TIMEOUT_US)
+    }
+
+    /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
+    pub fn on_repair(&mut self, state: &State, length: u64) {
+        if state.cluster().is_short_of_space() {
+            self.wanted_bytes = self.wanted_bytes.saturating_add(length);
+        }
+    }
+
+    /// The record that is due, if any.
+    pub fn due_record(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
+        self.waiting.retain(|_, since_us| now_us < *since_us + 2 * SPACE_TIMEOUT_US);
+        if state.history().has_default() {
+            self.freeing_until_us = now_us + FREEING_US;
+        } else {
+            self.wanted_bytes = 0;
+        }
+        if now_us < self.retry_due_us || self.wanted_bytes == 0 && !state.needs_trimming(log_ms) {
+            return None;
+        }
+        self.retry_due_us = now_us + REQUEST_RETRY_US;
+        Some(RecordBody::ChangeHistory(HistoryChange::for_cluster(HistoryAction::Trim { bytes: self.wanted_bytes })))
+    }
+
+    /// A record that was to free `bytes` is applied. If it is unfinished, it has freed at least `freed`.
+    pub fn on_trimmed(&mut self, bytes: u64, freed: Option<u64>) {
+        self.retry_due_us = 0;
+        self.wanted_bytes = self.wanted_bytes.saturating_sub(freed.unwrap_or(bytes));
+    }
+}
+
+#[cfg(test)]
+#[path = "history_trimmer_test.rs"]
+mod tests;

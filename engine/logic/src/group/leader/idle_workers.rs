@@ -1,0 +1,200 @@
+//! Workers that wait at the leader for an image, in the order of their arrival. A lease becomes a record only when an image is
+//! available, so idle workers cost none.
+//!
+//! One that has waited may have left, and its lease would cost the image an attempt. So it is only called, and asks again.
+
+use std::collections::BTreeMap;
+
+use proto::ids::InboxId;
+use proto::pools::{InboxChange, PLACES_MAX};
+use proto::workers::WorkerInfo;
+
+use super::answers::ReplyTo;
+use super::roster::WorkerRoster;
+use crate::group::state::State;
+use crate::io::limits::{IDLE_WORKER_TTL_US, IDLE_WORKERS_MAX};
+
+/// A proposal that was not applied within this time has failed.
+const PROPOSED_MS_MAX: u64 = 30_000;
+
+/// Queues of idle workers that wait for an image.
+#[derive(Debug, Default)]
+pub(super) struct IdleWorkers {
+    idle: BTreeMap<(InboxId, u64), IdleWorker>, // by their number of arrival
+    arrivals: BTreeMap<(InboxId, u64), u64>,    // the same numbers by lease
+    arrived: u64,
+    promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
+    proposed: BTreeMap<(InboxId, u64), u64>, // the same by lease, with the log's time of each
+    called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
+    pub roster: WorkerRoster,
+}
+
+/// A request for a lease.
+#[derive(Debug)]
+pub(super) struct IdleWorker {
+    pub asker: ReplyTo,
+    pub change: InboxChange,
+    pub worker: Option<Box<WorkerInfo>>,
+    pub lease: u64,
+    pub until_us: u64, // it is answered then
+    pub heard_us: u64,
+}
+
+impl IdleWorkers {
+    /// A worker asks, perhaps again. Returns false if too many wait.
+    pub fn add(&mut self, idle: IdleWorker) -> bool {
+        let inbox = idle.change.inbox;
+        if let Some(known) = self.arrivals.get(&(inbox, idle.lease)).and_then(|&at| self.idle.get_mut(&(inbox, at))) {
+            *known = idle;
+            return true;
+        }
+        if self.idle.len() >= IDLE_WORKERS_MAX {
+            return false;
+        }
+        self.arrived += 1;
+        self.arrivals.insert((inbox, idle.lease), self.arrived);
+        self.idle.insert((inbox, self.arrived), idle);
+        true
+    }
+
+    /// A node repeats its request each second. Returns false unless this very request waits here.
+    pub fn keep_waiting(&mut self, inbox: InboxId, lease: u64, asker: ReplyTo, now_us: u64) -> bool {
+        let known = self.arrivals.get(&(inbox, lease)).and_then(|&at| self.idle.get_mut(&(inbox, at)));
+        let Some(idle) = known.filter(|idle| idle.asker == asker) else { return false };
+        idle.heard_us = now_us;
+        true
+    }
+
+    /// Whether this lease waits here.
+    pub fn has(&self, inbox: InboxId, lease: u64) -> bool {
+        self.arrivals.contains_key(&(inbox, lease))
+    }
+
+    /// Whether the pool has an image for this worker that no proposed lease will take.
+    pub fn has_image(&self, state: &State, inbox: InboxId, log_ms: u64, worker: Option<&WorkerInfo>) -> bool {
+        let promised = self.promised.get(&inbox).copied().unwrap_or(0);
+        state.available(inbox, log_ms, promised + 1, worker) > promised
+    }
+
+    /// How many images a batch may have, so that as many are left for each other worker.
+    pub fn share_of(&self, state: &State, inbox: InboxId, log_ms: u64, worker: &WorkerInfo) -> u32 {
+        let idle = self.idle.range((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).count();
+        let workers = self.roster.count(inbox).max(idle + 1);
+        state.available(inbox, log_ms, workers * worker.batch as usize, Some(worker)).div_ceil(workers).max(1) as u32
+    }
+
+    /// The first worker of a pool for which there is an image.
+    pub fn take_served(&mut self, state: &State, inbox: InboxId, log_ms: u64) -> Option<IdleWorker> {
+        let mut queue = self.idle.range_mut((inbox, 0)..=(inbox, u64::MAX)).take(PLACES_MAX).peekable();
+        let taken: usize = self.promised.get(&inbox).into_iter().chain(self.called.get(&inbox)).sum();
+        let has_image = |worker: Option<&WorkerInfo>| state.available(inbox, log_ms, taken + 1, worker) > taken;
+        if queue.peek().is_none() || !has_image(None) {
+            return None;
+        }
+        let first = queue.find_map(|(&key, idle)| {
+            if let Some(worker) = &mut idle.worker {
+                worker.retries = self.roster.retries_for(inbox, worker);
+            }
+            has_image(idle.worker.as_deref()).then_some(key)
+        })?;
+        let idle = self.idle.remove(&first)?;
+        self.arrivals.remove(&(inbox, idle.lease));
+        Some(idle)
+    }
+
+    /// Those whose time is up. Those that no node asks for any more are forgotten.
+    pub fn take_due(&mut self, now_us: u64) -> Vec<IdleWorker> {
+        let is_over = |_: &_, idle: &mut IdleWorker| now_us >= idle.until_us.min(idle.heard_us + IDLE_WORKER_TTL_US);
+        let mut over: Vec<IdleWorker> = self.idle.extract_if(.., is_over).map(|(_, idle)| idle).collect();
+        over.iter().for_each(|idle| _ = self.arrivals.remove(&(idle.change.inbox, idle.lease)));
+        over.retain(|idle| now_us >= idle.until_us);
+        over
+    }
+
+    /// A lease is proposed.
+    pub fn promise(&mut self, inbox: InboxId, lease: u64, log_ms: u64) {
+        self.proposed.insert((inbox, lease), log_ms);
+        *self.promised.entry(inbox).or_default() += 1;
+        self.called.entry(inbox).and_modify(|called| *called = called.saturating_sub(1));
+    }
+
+    /// Whether a record that is not applied yet may give this lease an image.
+    pub fn is_proposed(&self, inbox: InboxId, lease: u64) -> bool {
+        self.proposed.contains_key(&(inbox, lease))
+    }
+
+    /// A worker is told to ask again.
+    pub fn call(&mut self, inbox: InboxId) {
+        *self.called.entry(inbox).or_default() += 1;
+    }
+
+    /// A lease was applied.
+    pub fn on_leased(&mut self, inbox: InboxId, lease: u64) {
+        self.proposed.remove(&(inbox, lease));
+        if let Some(promised) = self.promised.get_mut(&inbox) {
+            *promised = promised.saturating_sub(1);
+        }
+    }
+
+    /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record that leases nothing.
+    pub fn forget_promises(&mut self, log_ms: u64) {
+        self.proposed.retain(|_, proposed_ms| log_ms < *proposed_ms + PROPOSED_MS_MAX);
+        self.promised.clear();
+        self.called.clear();
+    }
+
+    /// How many wait for each pool.
+    pub fn counts(&self) -> BTreeMap<InboxId, u64> {
+        let mut counts = BTreeMap::new();
+        self.idle.keys().for_each(|(inbox, _)| *counts.entry(*inbox).or_default() += 1);
+        counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::{CoreAddress, CoreId, InboxSeq, NodeId, RequestId};
+    use proto::pools::InboxAction;
+    use proto::rules::Rules;
+
+    use super::*;
+    use crate::group::state::PoolFeed;
+
+    fn idle(inbox: InboxId, lease: u64, heard_us: u64) -> IdleWorker {
+        let asker = (CoreAddress { node: NodeId(1), core: CoreId(0) }, RequestId(lease));
+        let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 4000 };
+        IdleWorker {
+            asker,
+            change: InboxChange { name: "a".into(), inbox, body },
+            worker: None,
+            lease,
+            until_us: u64::MAX,
+            heard_us,
+        }
+    }
+
+    #[test]
+    fn batch_leaves_as_many_images_to_each_other_worker() {
+        let feed = PoolFeed::of(true, Rules::default()).with(12);
+        let mut workers = IdleWorkers::default();
+        let shares = ["a", "b", "c"].map(|name| {
+            let mut worker = WorkerInfo::new(name, 0);
+            worker.batch = 8;
+            workers.roster.note_worker(feed.inbox, &worker, NodeId(1), 1);
+            workers.share_of(&feed.state, feed.inbox, 0, &worker)
+        });
+        assert_eq!(shares, [8, 6, 4]);
+    }
+
+    #[test]
+    fn workers_are_served_in_order_once_for_each_image_unless_they_have_lapsed() {
+        let (feed, mut workers) = (PoolFeed::of(true, Rules::default()).with(1), IdleWorkers::default());
+        for (lease, heard_us) in [(9, 0), (8, 0), (7, 1), (8, 1)] {
+            workers.add(idle(feed.inbox, lease, heard_us));
+        }
+        assert!(workers.take_due(IDLE_WORKER_TTL_US).is_empty());
+        assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
+        workers.promise(feed.inbox, 8, 0);
+        assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());
+    }
+}

@@ -1,0 +1,160 @@
+//! Admits a node, for the first time or again, or says why not. `membership::rejoin` is the other side.
+
+use proto::codec::decode_record;
+use proto::copies::LastCopies;
+use proto::ids::{CoreAddress, Incarnation, NodeId};
+use proto::limits::NODES_MAX;
+use proto::peer::{BootstrapMessage, PeerMessage};
+use proto::record::RecordBody;
+
+use crate::group::consensus::{RaftManager, group_address};
+use crate::group::leader::admission::Proposer;
+use crate::group::leader::copy_checks::text_of_doubted;
+use crate::group::membership::identity::Membership;
+use crate::group::membership::last_heard::LastHeard;
+use crate::group::membership::version_gate::text_of_outdated;
+use crate::group::state::State;
+use crate::io::context::Context;
+use crate::io::events::{Effect, Now};
+use crate::io::mutant::Mutant;
+
+/// What the leader knows when it judges.
+pub(crate) struct JoinContext<'a> {
+    pub state: &'a State,
+    pub manager: &'a RaftManager,
+    pub membership: &'a Membership,
+    pub last_heard: &'a LastHeard,
+}
+
+/// Answers a `Bootstrap::Rejoin`. This node must serve.
+pub(super) fn answer_join_request(
+    cx: &mut Context<'_>,
+    context: &JoinContext<'_>,
+    proposer: &mut Proposer,
+    from: CoreAddress,
+    request: BootstrapMessage,
+    has_just_run: bool,
+) {
+    let BootstrapMessage::Rejoin {
+        node,
+        nonce,
+        replaces,
+        cores,
+        client_address,
+        peer_address,
+        joins,
+        versions,
+        keeps_last_copies,
+    } = request
+    else {
+        return;
+    };
+    let state = context.state;
+    let is_introduced = node != from.node;
+    if node == cx.me.node || is_introduced && state.ring().member(from.node).is_none() {
+        return;
+    }
+    let known = state.members().incarnation_of(node);
+    let next = Incarnation(known.0 + 1);
+    if state.ring().member(node).is_none_or(|member| !member.up && !joins) {
+        // For the answer.
+        cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
+    }
+    let enabled = state.enabled();
+    let no = |text, is_refused| {
+        PeerMessage::Bootstrap(BootstrapMessage::Deferred { incarnation: known, text, enabled, is_refused })
+    };
+    let deferred = |text| no(text, false);
+    if is_introduced {
+        // Only its own request admits a node.
+        return cx.send(group_address(node), deferred(String::new()));
+    }
+    if versions.min_version < enabled && !Mutant::AdmitOlder.is_planted() {
+        // A node that is new enough raises its floor, and asks again.
+        let text = if versions.running < enabled { text_of_outdated(versions.running, enabled) } else { String::new() };
+        return cx.send(from, deferred(text));
+    }
+    let is_early = Mutant::RejoinBeforeCommit.is_planted();
+    if state.members().rejoined_with(node) == Some(nonce) || is_early {
+        let admitted = BootstrapMessage::Admitted {
+            cluster: context.membership.cluster,
+            members: context.membership.founders(),
+            incarnation: if is_early { next } else { known },
+            nonce,
+            term: context.manager.status().term,
+        };
+        return cx.send(from, PeerMessage::Bootstrap(admitted));
+    }
+    if let Some(text) = obstacle(state, node, joins, has_just_run) {
+        return cx.send(from, deferred(text));
+    }
+    let is_unjudged = Mutant::RejoinUnjudged.is_planted() && state.cluster().copies() > 1;
+    if keeps_last_copies && !joins && !is_unjudged {
+        match last_copies(context, proposer, node, cx.now) {
+            None => return cx.send(from, deferred(TEXT_OF_CHECKING.to_owned())),
+            Some(last) if last.images > 0 => return cx.send(from, no(text_of_refusal(&last), true)),
+            Some(_) => {}
+        }
+    }
+    if replaces == known && !proposer.is_enabling() && proposer.may_change_ring(node, cx.now) {
+        tracing::info!(%node, life = %next, "admitting a node with a new data directory");
+        proposer.note_incarnation(node, next);
+        let rejoin = Some(nonce);
+        let change =
+            RecordBody::RingChange { node, incarnation: next, cores, up: false, client_address, peer_address, rejoin };
+        proposer.propose(None, change);
+    }
+    cx.send(from, deferred(String::new()));
+}
+
+/// Why the members do not allow it now.
+fn obstacle(state: &State, node: NodeId, joins: bool, has_just_run: bool) -> Option<String> {
+    Some(match state.ring().member(node) {
+        None if !joins => format!("the cluster has no node {node}: start it with --join, and not with --rejoin"),
+        Some(_) if joins => format!(
+            "the cluster already has a node {}: start the new one with another --id. If node {0} lost its data \
+             directory for good, start it with --rejoin",
+            node.0
+        ),
+        None if state.ring().members().len() >= NODES_MAX => {
+            format!("the cluster has {NODES_MAX} nodes, and cannot have more")
+        }
+        Some(member) if member.up || has_just_run => {
+            format!("node {node} ran a moment ago. If it does not end, another process has its id: stop that one first")
+        }
+        _ => return None,
+    })
+}
+
+/// The last copies that a node has at the end of the log, where its record would go. `None` if that is not known yet.
+fn last_copies(context: &JoinContext<'_>, proposer: &mut Proposer, node: NodeId, now: Now) -> Option<LastCopies> {
+    let last = proposer.copy_checks.last_copies(context.state, node, now)?;
+    let mut proposed =
+        context.manager.unapplied_entries().into_iter().filter_map(|(_, data)| decode_record(&data).ok());
+    let may_change = proposed.any(|record| may_leave_last_copy(&record.body, node))
+        || proposer.due().any(|record| may_leave_last_copy(record, node));
+    (!may_change).then_some(last)
+}
+
+/// Whether a record gives `node` a copy, or may end another one without a replacement.
+fn may_leave_last_copy(record: &RecordBody, node: NodeId) -> bool {
+    match record {
+        RecordBody::Ready(ready) => ready.holders.iter().any(|holder| holder.address.node == node),
+        RecordBody::Copied(copies) | RecordBody::Replaced(copies, _) | RecordBody::Found(copies) => {
+            copies.holder.address.node == node
+        }
+        other => matches!(other, RecordBody::Lost(_) | RecordBody::Released(_) | RecordBody::RingChange { .. }),
+    }
+}
+
+const TEXT_OF_CHECKING: &str = "the other nodes are checking their copies of its images";
+
+fn text_of_refusal(last: &LastCopies) -> String {
+    format!(
+        "this node's former data directory has the last copies of {} images, and nothing was changed.{} If you \
+         can, start the node with that directory, without --rejoin. Otherwise stop the receivers, add --lose, and run \
+         `helio cluster take-back` on what is left of it",
+        last.images,
+        text_of_doubted(last)
+    )
+}

@@ -1,0 +1,74 @@
+//! Clients of other clusters for whom too much waits there, as those clusters say. New images for them are refused.
+//!
+//! Now and then one image is let through. If nobody complains about it, there is room again. All of this is memory: a new
+//! leader hears of it with the next image.
+
+use std::collections::BTreeMap;
+
+use crate::io::limits::{REMOTE_FULL_MAX, REMOTE_FULL_RETRY_US};
+
+/// Remote receivers whose cluster has reported a full inbox.
+#[derive(Debug, Default)]
+pub(super) struct RemoteFullInboxes {
+    clients: BTreeMap<String, FullReport>,
+}
+
+#[derive(Debug)]
+struct FullReport {
+    until_us: u64,
+    is_tried: bool, // an image was let through
+}
+
+impl RemoteFullInboxes {
+    /// Another cluster has no room for more images for these.
+    pub fn on_reported(&mut self, receivers: Vec<String>, now_us: u64) {
+        for name in receivers {
+            if self.clients.len() >= REMOTE_FULL_MAX {
+                self.clients.retain(|_, report| now_us < report.until_us);
+            }
+            if self.clients.len() < REMOTE_FULL_MAX {
+                self.clients.insert(name, FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: false });
+            }
+        }
+    }
+
+    /// Who of `receivers` gets no new image. If nobody is returned, the image must be let through.
+    pub fn find<'a>(&mut self, receivers: &'a [String], now_us: u64) -> Option<&'a str> {
+        let is_full = |name: &&String| self.clients.get(*name).is_some_and(|report| now_us < report.until_us);
+        if let Some(name) = receivers.iter().find(is_full) {
+            return Some(name);
+        }
+        for name in receivers {
+            if self.clients.get(name).is_some_and(|report| report.is_tried) {
+                self.clients.remove(name);
+            } else if let Some(report) = self.clients.get_mut(name) {
+                *report = FullReport { until_us: now_us + REMOTE_FULL_RETRY_US, is_tried: true };
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_image_finds_out_whether_there_is_space_again() {
+        let (mut full, gallery) = (RemoteFullInboxes::default(), ["gallery@east".to_owned()]);
+        let both = ["gallery@west".to_owned(), gallery[0].clone()];
+        assert_eq!(full.find(&gallery, 0), None);
+        full.on_reported(gallery.to_vec(), 0);
+        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US - 1), Some("gallery@east"));
+        assert_eq!(full.find(&both[..1], 1), None);
+        // One is let through, and the other cluster complains again.
+        assert_eq!(full.find(&both, REMOTE_FULL_RETRY_US), None);
+        assert_eq!(full.find(&gallery, REMOTE_FULL_RETRY_US), Some("gallery@east"));
+        full.on_reported(gallery.to_vec(), REMOTE_FULL_RETRY_US + 1);
+        // This time it does not.
+        assert_eq!(full.find(&gallery, 2 * REMOTE_FULL_RETRY_US + 1), None);
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US), Some("gallery@east"));
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
+        assert_eq!(full.find(&gallery, 3 * REMOTE_FULL_RETRY_US + 1), None);
+    }
+}

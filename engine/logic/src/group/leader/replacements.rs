@@ -1,0 +1,57 @@
+//! The holders that want to be replaced, because they have no room for a repair.
+//!
+//! Only the leader's memory has them, and they ask again until they are replaced. If one is forgotten, its successor's copy is
+//! superfluous and freed, so nothing is lost but the work.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::ids::{Holder, LogIndex};
+use proto::record::{HolderCopies, RecordBody};
+
+use crate::group::state::{CopyNeed, State};
+use crate::io::limits::REPAIR_QUEUE_MAX;
+use crate::io::small_map::SmallMap;
+
+/// Holders that lack the space for a repair, and have asked to be replaced.
+#[derive(Debug, Default)]
+pub(super) struct ReplacementRequests {
+    by_record: BTreeMap<LogIndex, Holder>, // at most `REPAIR_QUEUE_MAX`
+    asked: BTreeSet<LogIndex>,             // of these: since the last look
+}
+
+impl ReplacementRequests {
+    /// A holder yields these copies. The oldest records make room: most likely their images were received meanwhile.
+    pub fn note(&mut self, copies: &HolderCopies) {
+        for &index in &copies.records {
+            self.by_record.insert(index, copies.holder);
+            self.asked.insert(index);
+        }
+        while self.by_record.len() > REPAIR_QUEUE_MAX {
+            let (oldest, _) = self.by_record.pop_first().expect("there are too many");
+            self.asked.remove(&oldest);
+        }
+    }
+
+    /// The images that were asked for since the last call, and get no new copy yet.
+    pub fn take_wanting(&mut self, state: &State) -> Vec<CopyNeed> {
+        let asked = std::mem::take(&mut self.asked);
+        asked.into_iter().filter_map(|index| state.replacement_need(index, self.by_record[&index])).collect()
+    }
+
+    /// The records which say that a core has these new copies, and whom they replace.
+    pub fn records_for_copied(&mut self, copied: HolderCopies) -> Vec<RecordBody> {
+        let mut by_replaced: SmallMap<Option<Holder>, Vec<LogIndex>> = SmallMap::new();
+        for index in copied.records {
+            self.asked.remove(&index);
+            by_replaced.entry(self.by_record.remove(&index)).or_default().push(index);
+        }
+        let record = |(replaced, records)| {
+            let copies = HolderCopies { holder: copied.holder, records };
+            match replaced {
+                Some(replaced) => RecordBody::Replaced(copies, replaced),
+                None => RecordBody::Copied(copies),
+            }
+        };
+        by_replaced.into_iter().map(record).collect()
+    }
+}

@@ -1,0 +1,192 @@
+//! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders.
+//! It does the same for images whose copies are all in one zone, for those on a full node while another one has room, and for those
+//! whose holder yields.
+//!
+//! Everything that matters is in the records. Each urgency has a search of its own, and the most urgent one
+//! gives its orders first. A new leader begins them anew.
+//!
+//! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
+//! that it has may wait for a node that never returns.
+
+use std::collections::BTreeSet;
+
+use proto::ids::{Holder, LogIndex, NodeId};
+use proto::limits::LOST_RECORDS_MAX;
+use proto::record::{HolderCopies, RecordBody};
+use proto::ring::Member;
+
+use crate::group::leader::admission::Proposer;
+use crate::group::state::{CopyNeed, State};
+use crate::io::events::{Now, RepairPriority};
+use crate::io::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_SCAN_IMAGES_MAX, COPY_SCAN_INTERVAL_US};
+use crate::io::small_map::SmallMap;
+use crate::io::view::{FillLevel, counterpart, fill_level, next_holder_with_space};
+
+/// Images that a node is told to fetch ahead.
+const COMING_MAX: u64 = 2048;
+/// The same for those that only relieve a full node.
+const RELIEVING_MAX: u64 = 256;
+/// A node that is avoided and not full gets a missing copy after this long, if no other one can take it.
+const AVOIDED_RETRY_US: u64 = 2_000_000;
+/// A node counts as loading for this long after it said so. That covers catching up with the log afterwards.
+const LOADING_KNOWN_US: u64 = 60_000_000;
+/// It becomes gone so much later. Without a bound, a start that hangs or fails again and again would prevent all
+/// copies.
+const LOADING_GRACE_MS: u64 = 3_600_000;
+
+/// Re-replicates images that lack a copy, or whose copies are badly placed.
+#[derive(Debug, Default)]
+pub(super) struct Rereplicator {
+    searches: SmallMap<RepairPriority, [u64; 2]>, // where each continues
+    loading: SmallMap<NodeId, u64>,               // when nodes last said that they are loading
+    scan_due_us: u64,                             // when to look again whether any does
+    throttled_until_us: u64,                      // the copies ordered so far may take until then
+    avoided: SmallMap<NodeId, u64>,               // nodes that get only the copies that no other takes, and since when
+    failures: SmallMap<NodeId, u16>,              // how often each was avoided since no image lacked a copy
+}
+
+impl Rereplicator {
+    /// Time passes. `log_time_ms` is the log time now.
+    pub fn on_tick(&mut self, state: &State, proposer: &mut Proposer, now: Now, log_time_ms: u64) {
+        if now.mono_us >= self.scan_due_us {
+            self.scan_due_us = now.mono_us + COPY_SCAN_INTERVAL_US;
+            let is_down = |node| state.ring().member(node).is_some_and(|member| !member.up);
+            self.loading.retain(|node, said_us| is_down(*node) && now.mono_us < *said_us + LOADING_KNOWN_US);
+            if let Some(node) =
+                find_gone_node(state, log_time_ms, &self.loading).filter(|&node| proposer.may_change_ring(node, now))
+            {
+                tracing::warn!(%node, "a node has been down for long: its images get new copies");
+                let incarnation = state.ring().member(node).expect("it is down").incarnation;
+                proposer.propose(None, RecordBody::Gone { node, incarnation });
+            }
+            let is_needed = state.under_replicated() > 0 || state.has_copies_to_move();
+            self.failures.retain(|node, _| is_needed || self.avoided.contains_key(node));
+            let levels = if is_needed { state.urgency_levels() } else { BTreeSet::new() };
+            self.searches.retain(|urgency, _| levels.contains(&urgency.copies));
+            for copies in levels {
+                for is_received in [false, true] {
+                    self.searches.entry(RepairPriority { copies, is_received }).or_default();
+                }
+            }
+        }
+        self.throttled_until_us = self.throttled_until_us.max(now.mono_us);
+        if self.throttled_until_us > now.mono_us {
+            return;
+        }
+        let replacing = proposer.replacements.take_wanting(state);
+        self.order_copies(state, proposer, now, &replacing); // Those for which there is no time are asked for again.
+        let mut seen = BTreeSet::new();
+        for (urgency, from) in std::mem::take(&mut self.searches) {
+            let (mut wanting, next) = match urgency.is_received {
+                true => state.copy_needs(LogIndex(from[0]), COPY_SCAN_IMAGES_MAX),
+                false => state.copy_needs_in_inboxes(from, COPY_SCAN_IMAGES_MAX),
+            };
+            wanting.retain(|wanting| wanting.urgency.copies == urgency.copies && seen.insert(wanting.index));
+            let next = self.order_copies(state, proposer, now, &wanting).or(next);
+            self.searches.extend(next.map(|next| (urgency, next)));
+        }
+    }
+
+    /// Gives images new holders: the first node on the ring that has no copy. Returns the first one for which there was no time.
+    fn order_copies(
+        &mut self,
+        state: &State,
+        proposer: &mut Proposer,
+        now: Now,
+        wanting: &[CopyNeed],
+    ) -> Option<[u64; 2]> {
+        self.avoided.retain(|_, since_us| now.mono_us < *since_us + COPY_AVOID_US);
+        let mut late = None;
+        let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
+        let ring = state.ring();
+        let up = ring.members().iter().filter(|member| member.up).count() as u64;
+        let mut coming = if wanting.is_empty() { SmallMap::new() } else { state.images().incoming_per_node() };
+        let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
+        let is_urgent = !wanting.is_empty() && state.under_replicated() > 0;
+        let mut outside: SmallMap<&str, Vec<&Member>> = SmallMap::new();
+        for CopyNeed { index, at, length, receiver, core, served, crowded_zone, is_rebalancing, replaced, .. } in
+            wanting
+        {
+            if self.throttled_until_us > now.mono_us + COPY_SCAN_INTERVAL_US {
+                late = Some(*at);
+                break;
+            }
+            let is_fit = |member: &Member| is_free(member) && (!is_rebalancing || state.is_relieved_by(*index, member));
+            let mut member = next_holder_with_space((ring, state.cluster().capacities()), receiver, served, is_fit);
+            // The ring looks at only a few nodes, and may miss a small zone.
+            if let Some(zone) = crowded_zone.as_deref().filter(|zone| member.is_none_or(|member| member.zone == *zone))
+            {
+                let others = outside.entry(zone).or_insert_with(|| {
+                    let members = ring.members().iter().map(|member| &**member);
+                    members.filter(|member| member.zone != zone && is_free(member)).collect()
+                });
+                member = others.get(index.0 as usize % others.len().max(1)).copied();
+            }
+            if member.is_none() && !is_rebalancing && crowded_zone.is_none() && replaced.is_none() {
+                member =
+                    ring.next_holder(receiver, served, |member| member.up && self.may_try_again(state, member, now));
+            }
+            let Some(member) = member else { continue };
+            // Not far ahead, since the full node may soon have enough room.
+            if *is_rebalancing && coming.get(&member.node).is_some_and(|coming| *coming >= RELIEVING_MAX) {
+                if is_urgent {
+                    continue;
+                }
+                late = Some(*at);
+                break;
+            }
+            // One core may be full while another has room. So each failure leads to the next one.
+            let mut address = counterpart(member, *core);
+            let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);
+            address.core.0 = (address.core.0 + failures) % member.cores;
+            orders.entry((Holder { address, incarnation: member.incarnation }, *replaced)).or_default().push(*index);
+            let coming = coming.entry(member.node).or_default();
+            *coming += 1;
+            if *coming > COMING_MAX {
+                self.throttled_until_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
+            }
+        }
+        for ((holder, replaced), records) in orders {
+            for records in records.chunks(LOST_RECORDS_MAX) {
+                let copies = HolderCopies { holder, records: records.to_vec() };
+                let record = match replaced {
+                    Some(replaced) => RecordBody::Replacing(copies, replaced),
+                    None => RecordBody::Copying(copies),
+                };
+                proposer.propose(None, record);
+            }
+        }
+        late
+    }
+
+    fn may_try_again(&self, state: &State, member: &Member, now: Now) -> bool {
+        member.weight > 0
+            && fill_level(state.cluster().capacities(), member.node) < FillLevel::Full
+            && self.avoided.get(&member.node).is_some_and(|since_us| now.mono_us >= since_us + AVOIDED_RETRY_US)
+    }
+
+    /// A node is loading its state, from its disk or from this one.
+    pub fn on_loading(&mut self, node: NodeId, now: Now) {
+        if self.loading.insert(node, now.mono_us).is_none() {
+            tracing::info!(%node, "a node is loading its state: it gets more time before it counts as gone");
+        }
+    }
+
+    /// A node has lost bytes, or has no room for them: others get the copies for a while.
+    pub fn avoid(&mut self, node: NodeId, now: Now) {
+        if self.avoided.insert(node, now.mono_us).is_none_or(|since_us| now.mono_us >= since_us + AVOIDED_RETRY_US) {
+            let failures = self.failures.entry(node).or_default();
+            *failures = failures.wrapping_add(1);
+        }
+    }
+}
+
+/// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
+fn find_gone_node(state: &State, log_time_ms: u64, loading: &SmallMap<NodeId, u64>) -> Option<NodeId> {
+    let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
+    let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();
+    let gone_ms = state.cluster().settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
+    let is_over = |since_ms: u64| log_time_ms.saturating_sub(since_ms) >= gone_ms;
+    let grace_ms = |node| if loading.contains_key(&node) { LOADING_GRACE_MS } else { 0 };
+    down.into_iter().find(|(node, down)| !is_fault && is_over(down.since_ms + grace_ms(*node))).map(|(node, _)| node)
+}

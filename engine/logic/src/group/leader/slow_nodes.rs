@@ -1,0 +1,170 @@
+//! Which nodes are slow. Each node reports its own lag (`io::lag`), and the leader compares them.
+//!
+//! ```text
+//! fast --much slower than most nodes, for SLOW_AFTER_US--> slow --not half as slow, for its probation--> fast
+//! ```
+//! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once they
+//! get none. So each relapse doubles the probation. Only a minority is ever marked.
+//!
+//! Only the verdicts are records. A new leader begins every probation anew.
+
+use proto::ids::NodeId;
+use proto::record::RecordBody;
+use proto::ring::{Member, Ring};
+
+use crate::io::events::Now;
+use crate::io::limits::{
+    LAG_TTL_US, MEMBERSHIP_CHECK_INTERVAL_US, RECOVERED_AFTER_US, RECOVERED_AFTER_US_MAX, SLOW_AFTER_US, SLOW_FACTOR,
+    SLOW_LAG_US, SLOW_PROBE_US,
+};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+
+/// Marks nodes as slow by comparing their lags, with hysteresis. The maps have only members.
+#[derive(Debug, Default)]
+pub(super) struct SlowNodeDetector {
+    lags: SmallMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag
+    pending_verdicts: SmallMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
+    recovered: SmallMap<NodeId, (u64, u64)>, // its last probation, and when that ended
+    check_due_us: u64,
+    probe_due_us: u64, // when the next probe is due
+}
+
+impl SlowNodeDetector {
+    /// A node reports.
+    pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
+        self.lags.insert(node, (lag_us, now.mono_us));
+    }
+
+    /// Time passes. Returns the records to propose.
+    pub fn on_tick(&mut self, ring: &Ring, now: Now) -> Vec<RecordBody> {
+        let (now_us, mut records) = (now.mono_us, Vec::new());
+        if now_us < self.check_due_us {
+            return records;
+        }
+        self.check_due_us = now_us + MEMBERSHIP_CHECK_INTERVAL_US;
+        self.lags.retain(|_, (_, heard_us)| now_us < *heard_us + LAG_TTL_US);
+        self.recovered.retain(|node, (_, ended_us)| {
+            ring.member(*node).is_some_and(|member| member.slow || now_us < *ended_us + RECOVERED_AFTER_US_MAX)
+        });
+        let up = || ring.members().iter().filter(|member| member.up);
+        let mut lags_us: Vec<u64> = up().map(|member| self.lag_us(member.node)).collect();
+        lags_us.sort_unstable();
+        let before = std::mem::take(&mut self.pending_verdicts);
+        let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
+        // Long pauses make a node count as down now and then. That is no recovery.
+        for member in ring.members().iter().filter(|member| member.up || !member.slow) {
+            let (node, slow) = (member.node, self.seems_slow(member, &lags_us));
+            if slow == member.slow || slow && marks_left == 0 {
+                continue;
+            }
+            let since_us = before.get(&node).filter(|(due, _)| *due == slow).map_or(now_us, |(_, since_us)| *since_us);
+            let wait_us = if slow { SLOW_AFTER_US } else { self.probation_us(node) };
+            if now_us < since_us + wait_us {
+                self.pending_verdicts.insert(node, (slow, since_us));
+                continue;
+            }
+            if slow {
+                marks_left -= 1;
+                tracing::warn!(%node, lag_ms = self.lag_us(node) / 1000, "a node is much slower than the others: avoiding it");
+            } else {
+                tracing::info!(%node, "a slow node has recovered");
+                self.recovered.insert(node, (wait_us, now_us));
+            }
+            records.push(RecordBody::Slow { node, incarnation: member.incarnation, slow });
+        }
+        // A disk shows its speed only when it writes.
+        let has_suspect = self.pending_verdicts.values().any(|(slow, _)| *slow);
+        if has_suspect || now_us >= self.probe_due_us && up().any(|member| member.slow) {
+            self.probe_due_us = now_us + SLOW_PROBE_US;
+            records.push(RecordBody::Probe { payload: Vec::new() });
+        }
+        records
+    }
+
+    fn lag_us(&self, node: NodeId) -> u64 {
+        self.lags.get(&node).map_or(0, |(lag_us, _)| *lag_us)
+    }
+
+    /// `lags_us`: of all nodes that are up, ascending.
+    fn seems_slow(&self, member: &Member, lags_us: &[u64]) -> bool {
+        let lag_us = self.lag_us(member.node);
+        // To become slow, it is compared with more than half of all nodes; to stay slow, with half of the others.
+        let (lag_us, faster) = match member.slow {
+            false => (lag_us, lags_us.len() / 2 + 1),
+            true => (lag_us.saturating_mul(2), (lags_us.len() / 2).max(1)),
+        };
+        let is_behind = lags_us.get(faster - 1).is_some_and(|other_us| *other_us <= lag_us / SLOW_FACTOR);
+        lag_us >= SLOW_LAG_US && (is_behind || Mutant::SlowAmongEquals.is_planted())
+    }
+
+    fn probation_us(&self, node: NodeId) -> u64 {
+        self.recovered.get(&node).map_or(RECOVERED_AFTER_US, |(last_us, _)| RECOVERED_AFTER_US_MAX.min(2 * last_us))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::RingEpoch;
+
+    use super::*;
+    use crate::io::limits::TICK_US;
+
+    /// The nodes report these lags in milliseconds, each list for so many seconds. Compares the verdicts and their seconds.
+    fn check(phases: &[(u64, &[u64])], expected: &str) {
+        let members = (1..=phases[0].1.len() as u64).map(NodeId).map(Member::new).collect();
+        let (mut ring, mut slowness) = (Ring::new(RingEpoch(1), members), SlowNodeDetector::default());
+        let (mut now, mut verdicts) = (Now::default(), Vec::new());
+        let ticks = phases.iter().flat_map(|&(seconds, lags)| (0..seconds * 1_000_000 / TICK_US).map(move |_| lags));
+        for lags_ms in ticks {
+            (1..).zip(lags_ms).for_each(|(node, ms)| slowness.on_lag(NodeId(node), ms.saturating_mul(1000), now));
+            for record in slowness.on_tick(&ring, now) {
+                let RecordBody::Slow { node, slow, .. } = record else { continue };
+                ring = ring.with(RingEpoch(2), Member { slow, ..Member::new(node) });
+                verdicts.push(format!("{node} {} at {}", if slow { "slow" } else { "fast" }, now.mono_us / 1_000_000));
+            }
+            now.mono_us += TICK_US;
+        }
+        assert_eq!(verdicts.join(", "), expected, "{phases:?}");
+    }
+
+    #[test]
+    fn node_is_slow_if_most_are_much_faster_for_a_while() {
+        check(&[(5, &[0, 100, 20])], "n2 slow at 2");
+        check(&[(5, &[0, u64::MAX, 0])], "n2 slow at 2");
+        check(&[(5, &[100, 0, 0, 100, 0])], "n1 slow at 2, n4 slow at 2");
+        check(&[(1, &[0, 900, 0]), (1, &[0, 0, 0]), (1, &[0, 900, 0]), (5, &[0, 0, 0])], "");
+        for lags in [&[0, 29, 0][..], &[100, 100, 100], &[40, 150, 40], &[0, 100, 100], &[0, 100], &[100]] {
+            check(&[(30, lags)], "");
+        }
+    }
+
+    #[test]
+    fn only_a_minority_is_marked() {
+        check(&[(5, &[100, 0, 0]), (20, &[0, 100, 0])], "n1 slow at 2, n1 fast at 15, n2 slow at 17");
+    }
+
+    #[test]
+    fn nobody_is_slow_while_all_count_as_down() {
+        let ring = Ring::new(RingEpoch(1), vec![Member { up: false, ..Member::new(NodeId(1)) }]);
+        let mut slowness = SlowNodeDetector::default();
+        slowness.on_lag(NodeId(1), 1_000_000, Now::default());
+        assert_eq!(slowness.on_tick(&ring, Now::default()), []);
+    }
+
+    #[test]
+    fn node_stays_slow_until_it_is_clearly_not() {
+        check(&[(5, &[0, 31, 0]), (60, &[0, 20, 0])], "n2 slow at 2");
+        check(&[(5, &[0, 100, 0]), (15, &[0, 10, 0])], "n2 slow at 2, n2 fast at 15");
+        check(&[(5, &[0, 100, 0]), (15, &[100, 100, 100])], "n2 slow at 2, n2 fast at 15");
+    }
+
+    #[test]
+    fn relapse_doubles_the_probation_until_the_node_has_been_well_for_long() {
+        let (slow, fast): (&[u64], &[u64]) = (&[100, 0, 0], &[0, 0, 0]);
+        check(
+            &[(5, slow), (15, fast), (5, slow), (375, fast), (5, slow), (15, fast)],
+            "n1 slow at 2, n1 fast at 15, n1 slow at 22, n1 fast at 45, n1 slow at 402, n1 fast at 415",
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! The leader's care for the voters: as many as wanted, up, and in different zones.
+//!
+//! One voter changes at a time. A dead one goes first, and another node gets its vote then; one that lives stays until then. So a
+//! majority of those that vote is up at any moment, as long as it was before.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use proto::cluster_change::LeaveMode;
+use proto::ids::NodeId;
+use proto::ring::Member;
+
+use crate::group::state::State;
+use crate::io::limits::VOTER_AWAY_MS;
+
+/// The next step towards the right voters.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum VoterChange {
+    /// They are right, or nothing can be done now.
+    Keep,
+    /// From now on these nodes vote.
+    SetVoters(BTreeSet<NodeId>),
+    /// Another voter must lead first: the leader is to lose its vote.
+    Retire,
+}
+
+/// What the leader knows.
+pub(super) struct VoterPlanner<'a> {
+    pub node: NodeId,
+    pub state: &'a State,
+    pub voters: &'a BTreeSet<NodeId>,
+    pub log_time_ms: u64,
+    /// Whether a node could vote at once.
+    pub is_in_step: &'a dyn Fn(NodeId) -> bool,
+}
+
+/// How good a node is as a voter, the best last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum VoterGrade {
+    /// It votes, and is down for long or gone.
+    Dead,
+    /// It votes, and is to be left.
+    Leaving,
+    /// It votes and stays, or could vote at once.
+    Good,
+}
+
+impl VoterPlanner<'_> {
+    /// What to do next.
+    pub fn next(&self) -> VoterChange {
+        match self.step() {
+            VoterChange::SetVoters(next) if !self.has_majority(&next) => VoterChange::Keep,
+            step => step,
+        }
+    }
+
+    fn step(&self) -> VoterChange {
+        let chosen = self.choose();
+        let without =
+            |node: NodeId| VoterChange::SetVoters(self.voters.iter().copied().filter(|other| *other != node).collect());
+        // An even number of voters survives no more losses than one voter fewer, so it is never begun in vain.
+        if chosen.len() < self.state.cluster().voters_wanted() && self.voters.len() % 2 == 1 {
+            return VoterChange::Keep;
+        }
+        let over: Vec<NodeId> = self.voters.iter().copied().filter(|node| !chosen.contains(node)).collect();
+        // One that is away for a moment may be needed soon: perhaps the next one is lost with all its data.
+        let is_dead = |node: NodeId| {
+            let member = self.state.ring().member(node);
+            member.is_none_or(|member| self.grade(member) == Some(VoterGrade::Dead))
+        };
+        if let Some(dead) = over.iter().find(|node| is_dead(**node)) {
+            return without(*dead);
+        }
+        if let Some(new) = chosen.iter().find(|node| !self.voters.contains(node)) {
+            // The newcomer may fail, too. A voter that is away comes back soon, or goes first.
+            if !self.voters.iter().all(|node| self.is_up(*node)) {
+                return VoterChange::Keep;
+            }
+            return VoterChange::SetVoters(self.voters.iter().chain([new]).copied().collect());
+        }
+        match over.iter().find(|node| **node != self.node) {
+            Some(node) => without(*node),
+            None if over.is_empty() => VoterChange::Keep,
+            None => VoterChange::Retire,
+        }
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.state.ring().member(node).is_some_and(|member| member.up)
+    }
+
+    /// Whether these voters could go on at once.
+    fn has_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let can_vote = |node: &&NodeId| **node == self.node || self.is_up(**node) && (self.is_in_step)(**node);
+        2 * voters.iter().filter(can_vote).count() > voters.len()
+    }
+
+    /// The nodes that should vote. Nodes that vote already are preferred to equally good ones, the leader above all.
+    fn choose(&self) -> Vec<NodeId> {
+        let ring = self.state.ring();
+        let members = ring.members().iter().map(|member| &**member);
+        let mut left: Vec<(&Member, VoterGrade)> =
+            members.filter_map(|member| Some((member, self.grade(member)?))).collect();
+        let mut chosen: Vec<NodeId> = Vec::new();
+        while chosen.len() < self.state.cluster().voters_wanted() {
+            let rank = |&(member, grade): &(&Member, VoterGrade)| {
+                let beside = chosen.iter().filter(|node| !ring.is_in_other_zone(member, &[**node])).count();
+                let (votes, leads) = (self.voters.contains(&member.node), member.node == self.node);
+                (grade, Reverse(beside), votes, leads, !member.slow, Reverse(member.node))
+            };
+            let Some(best) = (0..left.len()).max_by_key(|&place| rank(&left[place])) else { break };
+            chosen.push(left.swap_remove(best).0.node);
+        }
+        chosen
+    }
+
+    /// `None` for a node that does not vote and cannot at once. One that votes may be away for a moment.
+    fn grade(&self, member: &Member) -> Option<VoterGrade> {
+        let stays = member.weight > 0 && member.leaving == LeaveMode::No;
+        if !self.voters.contains(&member.node) {
+            return (stays && member.up && (self.is_in_step)(member.node)).then_some(VoterGrade::Good);
+        }
+        let away_ms = self.state.members().down_ms(member.node, self.log_time_ms);
+        Some(
+            match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.members().is_gone(member.node) {
+                false => VoterGrade::Dead,
+                true if stays => VoterGrade::Good,
+                true => VoterGrade::Leaving,
+            },
+        )
+    }
+}
+
+#[cfg(test)]
+#[path = "voters_test.rs"]
+mod tests;

@@ -1,0 +1,846 @@
+//! A member's part in the consensus group, on core 0: drives raft, applies committed entries, and tells its parts and the
+//! cores what changes for them.
+//!
+//! ```text
+//! requests -> role (follower forwards, candidate holds, leader admits) -> records -> raft
+//! committed entries -> state -> claims and inbox entries to the cores; answers to whoever asked (leader)
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::client::{NodeStatus, RaftRole};
+use proto::codec::decode_record;
+use proto::condition::NodeCondition;
+use proto::discards::DiscardReason;
+use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::peer::{self, LeaderRequest, PeerMessage};
+use proto::reasons::Reason;
+use proto::record::RecordBody;
+use proto::timelines::TimelinePosition;
+use proto::versions::VersionRange;
+
+use super::divergence_guard::{DivergenceGuard, MessageSource};
+use crate::group::audit_logger::AuditLogger;
+use crate::group::claims::ClaimNotifier;
+use crate::group::consensus::is_from_follower;
+use crate::group::consensus::{
+    Audience, CommittedEntry, LogSpace, ManagerConfig, RaftManager, RepairReply, RoutedRequest, group_address,
+};
+use crate::group::leader::admission::Admitter;
+use crate::group::leader::answers::refuse_all;
+use crate::group::leader::{LeaderDuties, may_propose};
+use crate::group::membership::capacity::CapacityReporter;
+use crate::group::membership::catch_up::CatchUp;
+use crate::group::membership::copy_sampler::{CopiesQuery, CopySampler};
+use crate::group::membership::identity::{Membership, NodeIdentity};
+use crate::group::membership::lags::LagReporter;
+use crate::group::membership::last_heard::LastHeard;
+use crate::group::membership::port::PeakRates;
+use crate::group::membership::reachability::Reachability;
+use crate::group::membership::rejoin::{TEXT_OF_REMOVED, incarnations_in, text_of_replaced};
+use crate::group::membership::restore_detector::RestoreDetector;
+use crate::group::membership::revocations::PendingRevocations;
+use crate::group::membership::version_gate::{VersionGate, text_of_outdated};
+use crate::group::queries::Queries;
+use crate::group::recovery::{RecoveredMember, apply};
+use crate::group::snapshot::{LoadedSnapshot, SnapshotManager};
+use crate::group::state::{ApplyOutcome, State};
+use crate::io::context::Context;
+use crate::io::events::{CoreNote, DiskError, Effect, Input, Now};
+use crate::io::limits::{BOOTSTRAP_RETRY_US, DOWN_AFTER_US, ISOLATED_AFTER_US, REQUEST_HOPS};
+use crate::io::mutant::Mutant;
+use crate::io::requests::LeaderCallPurpose;
+use crate::io::start::{GroupOnDisk, InitialMember, ShardConfig, ShardStartError};
+use crate::io::usage::ShardUsage;
+use crate::io::view::{View, revoked};
+
+/// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
+const ELECTION_TICKS: (usize, usize) = (10, 20);
+const HEARTBEAT_TICKS: usize = 2;
+
+/// A member of the Raft group: it drives raft, and applies committed entries.
+pub(super) struct GroupMember {
+    pub membership: Membership,
+    pub manager: RaftManager,
+    pub state: State,
+    pub duties: LeaderDuties,
+    pub queries: Queries,
+    pub snapshots: SnapshotManager,
+    pub gate: VersionGate,
+    pub last_accepted_us: Option<u64>, // when the record of a new image was applied last
+    pub lag_reporter: LagReporter,
+    pub catch_up: CatchUp,
+    pub capacity_reporter: CapacityReporter,
+    pub copy_sampler: CopySampler,
+    pub reachability: Reachability,
+    pub divergence: DivergenceGuard,
+    leader_contact_us: Option<u64>, // when it last had contact with a leader, or began to run
+    log_exhausted_since_us: Option<u64>, // since when its log takes no more entries
+    pub claims: ClaimNotifier,
+    pending_revocations: PendingRevocations,
+    is_removed: bool, // this node: its process ends
+    restore_detector: RestoreDetector,
+    audit_logger: AuditLogger,
+}
+
+impl GroupMember {
+    /// Recovers from what is on disk, and tells the cores which bytes the records claim.
+    pub fn recover(
+        config: &ShardConfig,
+        identity: &NodeIdentity,
+        membership: &Membership,
+        start: &GroupOnDisk<'_>,
+        newest: Option<LoadedSnapshot>,
+        out: &mut Vec<Effect>,
+    ) -> Result<GroupMember, ShardStartError> {
+        let RecoveredMember { vote, log, state, snapshots } =
+            RecoveredMember::read(config, identity, membership, start, newest)?;
+        let manager_config = ManagerConfig {
+            node: identity.node,
+            voters: voters(membership, &state),
+            observers: observers(membership, &state),
+            election_ticks_min: ELECTION_TICKS.0,
+            election_ticks_max: ELECTION_TICKS.1,
+            heartbeat_ticks: HEARTBEAT_TICKS,
+            seed: config.entropy[2],
+        };
+        let manager = RaftManager::new(manager_config, log, vote, state.applied());
+        let running = GroupMember {
+            claims: ClaimNotifier::new((identity.node, membership.incarnation), config.cores, &state, out),
+            pending_revocations: PendingRevocations::from_entries(&manager.unapplied_entries()),
+            audit_logger: AuditLogger::resume(state.audit_trail()),
+            membership: membership.clone(),
+            manager,
+            state,
+            duties: LeaderDuties::default(),
+            queries: Queries::default(),
+            snapshots,
+            gate: VersionGate::new(VersionRange { min_version: identity.min_version, running: config.version }),
+            lag_reporter: LagReporter::default(),
+            catch_up: CatchUp::Due(0),
+            capacity_reporter: CapacityReporter::default(),
+            copy_sampler: CopySampler::default(),
+            reachability: Reachability::default(),
+            divergence: DivergenceGuard::default(),
+            leader_contact_us: None,
+            log_exhausted_since_us: None,
+            last_accepted_us: None,
+            is_removed: false,
+            restore_detector: RestoreDetector::new(config.directory),
+        };
+        if running.was_removed(identity.node) {
+            return Err(ShardStartError::new(TEXT_OF_REMOVED)); // Here --rejoin is no remedy.
+        }
+        if let Some(text) = running.why_replaced(identity.node) {
+            return Err(ShardStartError::amnesia(text));
+        }
+        if let Some(text) = running.why_outdated() {
+            return Err(ShardStartError::new(text));
+        }
+        out.push(Effect::ClusterKnown { cluster: membership.cluster, incarnation: membership.incarnation });
+        // The first view comes only with a tick, and messages of other nodes may come before it.
+        let keys = revoked(running.state.keys().grants(), running.pending_revocations.keys());
+        if !keys.is_empty() {
+            out.push(Effect::Revoked { keys });
+        }
+        Ok(running)
+    }
+
+    /// A message of another node's group, or of a core of this node.
+    pub fn on_peer(&mut self, cx: &mut Context<'_>, source: MessageSource, message: PeerMessage) {
+        if let PeerMessage::Compare(comparison) = &message {
+            let own = (&self.state, self.manager.status().last);
+            for (source, held) in self.divergence.on_comparison(cx, own, source, comparison) {
+                self.on_admitted(cx, source, held);
+            }
+        } else if let Some(message) = self.divergence.admit(cx, &self.state, source, message) {
+            self.on_admitted(cx, source, message);
+        }
+    }
+
+    fn on_admitted(&mut self, cx: &mut Context<'_>, source: MessageSource, message: PeerMessage) {
+        let MessageSource { address: from, connection, .. } = source;
+        let GroupMember { manager, state, duties, snapshots, reachability, .. } = self;
+        if matches!(message, PeerMessage::SnapshotFetch { .. } | PeerMessage::PageFetch { .. }) && !cx.is_up(from.node)
+        {
+            duties.on_loading(from.node, cx.now);
+        }
+        match message {
+            PeerMessage::Raft(message) => {
+                if is_from_follower(&message) {
+                    reachability.on_answer(from.node);
+                }
+                manager.on_message(cx.now, from.node, connection, message);
+            }
+            PeerMessage::Heartbeat { term, committed, parent } => {
+                let parent = if reachability.unreached().contains(&parent) { from.node } else { parent };
+                manager.on_beat(cx.now, (from.node, connection), (term, committed, parent), cx.out);
+                manager.late_parent().into_iter().for_each(|parent| reachability.suspect(parent));
+            }
+            PeerMessage::FollowLog { after, restarts } => manager.on_follow(from.node, after, restarts),
+            PeerMessage::LogEntries { entries } => manager.on_passed(from.node, entries, cx.out),
+            PeerMessage::LogRepairQuery { nonce, last } => {
+                manager.on_repair_query(from.node, nonce, last).into_iter().for_each(|answer| cx.send(from, answer));
+            }
+            PeerMessage::LogRepairReply { nonce, term, last_term, last, is_leader, voters } => {
+                manager.on_repair_reply(
+                    from.node,
+                    nonce,
+                    RepairReply { term, log_end: (last_term, last), leads: is_leader, voters },
+                );
+            }
+            PeerMessage::Request { origin, request, hops, is_repeat, body, by } => {
+                self.on_request(cx, RoutedRequest { origin, request, hops, is_repeat, body, by })
+            }
+            // The next leader is told again.
+            PeerMessage::Stored { .. } | PeerMessage::RemoteInboxesFull { .. } | PeerMessage::Receiving { .. }
+                if manager.status().role != RaftRole::Leader =>
+            {
+                cx.discard(DiscardReason::Outdated)
+            }
+            PeerMessage::Stored { image, fingerprint, incarnation } => {
+                let holder = Holder { address: from, incarnation };
+                if !duties.proposer.on_stored(state, image, fingerprint, holder, cx.now) {
+                    cx.discard(DiscardReason::QueueFull); // Its ingest has it told again.
+                }
+            }
+            PeerMessage::RemoteInboxesFull { receivers } => duties.proposer.on_remote_full(receivers, cx.now),
+            PeerMessage::Receiving { inboxes } => duties.proposer.on_receiving(state, &inboxes, cx.now),
+            PeerMessage::Capacity { capacity } => {
+                let is_new =
+                    capacity.node == from.node && state.cluster().capacities().get(&from.node) != Some(&capacity);
+                if is_new && may_propose(state, manager) {
+                    duties.proposer.propose(None, RecordBody::Capacity(capacity));
+                }
+            }
+            PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono_us),
+            PeerMessage::CopiesQuery { applied, asked_us } => {
+                self.copy_sampler.on_query(CopiesQuery { from, applied, asked_us })
+            }
+            // It means the copies of other records.
+            PeerMessage::CopiesReply { .. } if self.divergence.diverged_peers().contains(&from.node) => {
+                cx.discard(DiscardReason::Invalid)
+            }
+            PeerMessage::CopiesReply { applied, asked_us, reads_all } => {
+                duties.proposer.copy_checks.on_reply(from.node, applied, asked_us, reads_all, cx.now);
+            }
+            PeerMessage::Lag { lag_us } => duties.on_lag(from.node, lag_us, cx.now),
+            PeerMessage::Ping { unreached } => {
+                reachability.on_ping(cx, from.node, unreached, manager.can_lead(), self.lag_reporter.port.peaks());
+            }
+            PeerMessage::Pong { reached, peak, nodes_peak } => {
+                self.lag_reporter.port.on_peaks(from.node, PeakRates { all: peak, from_nodes: nodes_peak });
+                if reachability.on_pong(from.node, &reached) && !Mutant::CutLeaderStays.is_planted() {
+                    manager.transfer_to(from.node);
+                }
+            }
+            PeerMessage::DescriptionsFetch { records } => self.queries.on_descriptions_request(from, records),
+            PeerMessage::Descriptions { .. } if self.divergence.diverged_peers().contains(&from.node) => {
+                cx.discard(DiscardReason::Invalid)
+            }
+            other => snapshots.on_peer(cx, state, manager, from, other),
+        }
+    }
+
+    /// A note of a core of this node.
+    pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
+        match note {
+            CoreNote::Lag(lag) => self.lag_reporter.on_core(cx, from, lag, self.is_near(cx)),
+            CoreNote::Traffic(traffic) => self.lag_reporter.port.add(*traffic),
+            CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reachability.suspect(node)),
+            CoreNote::ClaimsReady => self.claims.on_taken(cx, &self.state),
+            CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
+            // A node that may come back may have the names.
+            CoreNote::GiveUp if self.is_missing_a_member() => {}
+            CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
+            query => self.queries.on_note(cx, &self.state, from, query),
+        }
+    }
+
+    /// Whether the leader is near, or for the leader, whether most voters are. `None` without a leader.
+    fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
+        let is_near = |node: NodeId| self.manager.slack_us(node) == 0;
+        let voters = self.manager.voters();
+        let are_most_near =
+            || 2 * voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count() > voters.len();
+        cx.view.has_leader.then(|| if cx.view.leader == cx.me.node { are_most_near() } else { is_near(cx.view.leader) })
+    }
+
+    fn is_missing_a_member(&self) -> bool {
+        let mut expected =
+            self.state.ring().members().iter().filter(|member| !self.state.members().is_gone(member.node));
+        expected.any(|member| !member.up || self.reachability.unreached().contains(&member.node))
+    }
+
+    /// Continues the answers that wait for descriptions.
+    fn resume_descriptions(&mut self, cx: &mut Context<'_>) {
+        self.queries
+            .resume_description_waits(cx, &self.state, |cx, record| self.snapshots.fetch(cx, &self.state, record));
+    }
+
+    /// A completion that belongs to log or snapshots.
+    pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
+        match input {
+            Input::LogFlushed { ticket } => self.manager.on_log_flushed(ticket),
+            Input::VoteWritten { ticket } => self.manager.on_vote_written(ticket),
+            Input::SegmentPrepared { segment, result } => {
+                self.manager.on_segment_prepared(segment, result);
+                if result == Err(DiskError::NoSpace) {
+                    tracing::error!(
+                        "no space for the next log segment: free space on the filesystem of the data directory"
+                    );
+                }
+            }
+            Input::LogRead { ticket, result } => self.manager.on_log_read(ticket, result),
+            Input::SnapshotWritten { ticket, result } | Input::SnapshotFinished { ticket, result } => {
+                self.snapshots.on_done(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
+            }
+            Input::SnapshotRead { ticket, result } => {
+                self.snapshots.on_read(cx, (&mut self.state, self.manager.log_mut()), ticket, result);
+                self.resume_descriptions(cx);
+            }
+            other => panic!("a completion that nobody waits for: {other:?}"),
+        }
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
+        self.gate.on_tick(cx, &self.state);
+        self.audit_logger.on_tick(self.state.audit_trail(), cx.now.mono_us);
+        self.reachability.on_tick(cx, &self.state);
+        self.divergence.on_tick(cx, &self.state, self.manager.voters());
+        self.leader_contact_us = self.leader_contact_us.filter(|_| !cx.view.has_leader).or(Some(cx.now.mono_us));
+        self.update_own_health(cx, last_heard);
+        self.log_exhausted_since_us =
+            self.manager.is_log_exhausted().then(|| self.log_exhausted_since_us.unwrap_or(cx.now.mono_us));
+        // First: corruption that a snapshot covers is no reason to hand leadership over.
+        self.snapshots.scrub(cx, self.manager.log_mut());
+        self.manager.set_slow(self.state.ring().slow().collect());
+        self.manager.on_tick(cx.now);
+        self.manager.tick_log_repair(cx.out);
+        self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);
+        self.claims.on_tick(cx, &self.state);
+        self.queries.on_tick(cx, &self.state);
+        self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, last_heard);
+        self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.proposer.idle_workers());
+    }
+
+    /// Whether this node has caught up, and how often it was down.
+    fn update_own_health(&mut self, cx: &mut Context<'_>, last_heard: &LastHeard) {
+        let is_leaderless = self
+            .leader_contact_us
+            .is_some_and(|leader_contact_us| cx.now.mono_us >= leader_contact_us + ISOLATED_AFTER_US);
+        self.catch_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
+        match self.state.ring().member(cx.me.node) {
+            Some(member) if !member.up => {
+                self.lag_reporter.flaps.on_down(cx.now, last_heard.awake_since_us(), self.lag_reporter.port.silent_us())
+            }
+            Some(_) if self.catch_up.is_done(self.state.applied()) => self.lag_reporter.flaps.on_serving(),
+            Some(_) | None => {}
+        }
+    }
+
+    /// A node cannot be reached.
+    pub fn on_unreachable(&mut self, node: NodeId, now: Now) {
+        self.manager.report_unreachable(now, node);
+        if may_propose(&self.state, &self.manager) {
+            self.duties.proposer.mark_down(&self.state, node, now);
+        }
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, mut request: RoutedRequest) {
+        if let LeaderRequest::Batch { runs } = &mut request.body {
+            // A node of another history may free the bytes. Its own `Stored` would not count either.
+            for node in self.divergence.diverged_peers() {
+                runs.iter_mut().for_each(|run| run.forget_holders_on(node));
+            }
+        }
+        if let LeaderRequest::MarkUp { node, .. } = request.body
+            && self.manager.is_serving()
+        {
+            self.reachability.suspect(node);
+        }
+        // Before it is passed on: an older node could not read it, or would drop a part of it.
+        let refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
+        let of_copy = || self.restore_detector.refusal_of(&request.body).filter(|_| request.origin.node == cx.me.node);
+        if let Some((refusal, text)) = refusal.or_else(of_copy) {
+            return refuse_all(cx.out, &request, refusal, &text);
+        }
+        let mut sink = Admitter { proposer: &mut self.duties.proposer, state: &self.state, now: cx.now, out: cx.out };
+        self.manager.on_request(cx.now, request, &mut sink);
+    }
+
+    /// All pending inputs were given: proposes, lets raft work, applies. Returns whether the view may have changed.
+    pub fn turn(&mut self, cx: &mut Context<'_>, config: &ShardConfig) -> bool {
+        let before = self.manager.status();
+        let mut changed = false;
+        let mut audience = Audience::default();
+        loop {
+            if may_propose(&self.state, &self.manager) {
+                let (term, directory) = (self.manager.status().term, self.restore_detector.directory());
+                self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
+            } else if self.manager.is_serving() {
+                self.duties.open_log(&self.state, &self.membership, config, cx.now);
+            }
+            self.propose(cx);
+            let (proposer, state, mut answers) = (&mut self.duties.proposer, &self.state, Vec::new());
+            let mut sink = Admitter { proposer, state, now: cx.now, out: &mut answers };
+            self.manager.turn(cx.now, &mut sink, cx.out);
+            cx.out.append(&mut answers);
+            let committed = self.manager.take_committed();
+            if committed.is_empty() && !self.duties.proposer.has_due() {
+                break;
+            }
+            for entry in &committed {
+                changed |= self.apply_entry(cx, entry, &mut audience);
+            }
+            self.announce_applied(cx, &mut audience);
+            self.manager.set_applied(self.state.applied());
+        }
+        // The answers go first.
+        self.manager.announce(&audience, cx.out);
+        self.snapshots.offer(cx, self.manager.log_mut());
+        changed |= self.try_install_snapshot(cx);
+        let after = self.manager.status();
+        self.duties.update_leadership(&self.state, after.is_serving, cx.now);
+        changed |= self.restore_detector.turn(&self.state, &self.manager, cx.now);
+        changed |= self.pending_revocations.on_applied(self.state.applied(), after.last);
+        self.queries.advance_barrier(cx, &self.state);
+        self.resume_descriptions(cx);
+        changed || before.leader != after.leader || before.role != after.role
+    }
+
+    /// The members with their addresses, as far as the log knows them, applied or not.
+    pub fn recorded_members(&self) -> Vec<InitialMember> {
+        let mut members = BTreeMap::new();
+        let mut note = |node, client: &str, peer: &str| {
+            if !peer.is_empty() {
+                let (client_address, peer_address) = (client.to_owned(), peer.to_owned());
+                members.insert(node, InitialMember { node, client_address, peer_address });
+            }
+        };
+        self.state.ring().members().iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+        for record in self.manager.unapplied_entries().iter().filter_map(|(_, data)| decode_record(data).ok()) {
+            if let RecordBody::Genesis { members, .. } = &record.body {
+                members.iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+            } else if let RecordBody::RingChange { node, client_address, peer_address, .. } = &record.body {
+                note(*node, client_address, peer_address);
+            }
+        }
+        members.into_values().collect()
+    }
+
+    /// The records that give `node` an image and have a timeline, applied or not.
+    pub fn held_images(&self, node: NodeId) -> Vec<TimelinePosition> {
+        let (images, timelines) = (self.state.images(), self.state.timelines());
+        let is_held = |holders: &[Holder]| holders.iter().any(|holder| holder.address.node == node);
+        let applied = images.owners().filter(|(index, _)| images.holders_of(*index).is_some_and(is_held));
+        let mut held: Vec<TimelinePosition> =
+            applied.map(|(index, _)| TimelinePosition { timeline: timelines.id_at(index), index }).collect();
+        let mut timeline = timelines.id_at(self.state.applied());
+        for (index, data) in self.manager.unapplied_entries() {
+            let Ok(record) = decode_record(&data) else { continue };
+            if let RecordBody::Timeline { id, .. } = record.body {
+                timeline = id;
+            } else if matches!(&record.body, RecordBody::Ready(ready) if is_held(&ready.holders)) {
+                held.push(TimelinePosition { timeline, index });
+            }
+        }
+        held.retain(|past| past.timeline != 0);
+        held
+    }
+
+    /// The bytes that `node` has to store once all of its log is applied, ascending.
+    pub fn expected_objects(&self, node: NodeId) -> Vec<(CoreId, ObjectId)> {
+        let mut state = self.state.clone();
+        // An entry that this program cannot read ends the node, too.
+        _ = self
+            .manager
+            .unapplied_entries()
+            .iter()
+            .try_for_each(|(index, data)| apply(&mut state, *index, data).map(drop));
+        let images = state.images();
+        let is_own =
+            |holder: &&Holder| holder.address.node == node && holder.incarnation == self.membership.incarnation;
+        let mut objects = Vec::from_iter(images.owners().filter_map(|(index, _)| {
+            let holder = images.holders_of(index)?.iter().find(is_own)?;
+            let (image, fingerprint) = images.image_at(index)?;
+            Some((holder.address.core, ObjectId { image, fingerprint }))
+        }));
+        objects.sort_unstable();
+        objects.dedup();
+        objects
+    }
+
+    fn propose(&mut self, cx: &mut Context<'_>) {
+        // Only for a mutant: shows receivers records that are proposed and perhaps never committed.
+        let mut foreseen = None;
+        for record in self.duties.propose(cx, &self.state, &mut self.manager) {
+            let state = foreseen.get_or_insert_with(|| self.state.clone());
+            if let ready @ ApplyOutcome::Ready(_) = state.apply(LogIndex(state.applied().0 + 1), &record) {
+                self.queries.on_applied(cx, state, &ready);
+                self.queries.announce_accepted(cx, state);
+            }
+        }
+    }
+
+    /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
+    fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &CommittedEntry, audience: &mut Audience) -> bool {
+        let kinds = |state: &State| (state.inboxes().pools().len(), state.inboxes().sealed().len());
+        let before = kinds(&self.state);
+        let routes = self.state.routes().revision();
+        let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
+            cx.out.push(Effect::Fatal { text: error.text });
+            None
+        });
+        let batch = applied.as_ref().and_then(|(_, record)| record.body.batch());
+        let outcome = match applied {
+            Some((outcome, record)) => {
+                self.widen_audience(audience, entry.index, &record.body);
+                self.on_record(cx, entry.index, &record.body, &outcome);
+                outcome
+            }
+            None => {
+                *audience = Audience::All;
+                ApplyOutcome::Nothing
+            }
+        };
+        if let Some((asker, changed)) =
+            self.duties.proposer.on_applied(cx.out, &self.state, entry.index, entry.term, &outcome)
+        {
+            self.queries.on_inbox_changed(cx, &self.state, asker, changed, batch);
+        }
+        if outcome == ApplyOutcome::RingChanged {
+            self.end_if_replaced(cx);
+        }
+        self.end_if_outdated(cx);
+        matches!(
+            outcome,
+            ApplyOutcome::Formed | ApplyOutcome::RingChanged | ApplyOutcome::Changed | ApplyOutcome::Removed(_)
+        ) || kinds(&self.state) != before
+            || self.state.routes().revision() != routes
+    }
+
+    /// Says once what all entries that were just applied mean for ingests, holders and receivers.
+    fn announce_applied(&mut self, cx: &mut Context<'_>, audience: &mut Audience) {
+        // Before the deliveries, whose bytes would keep the short answers waiting.
+        self.duties.proposer.acceptances.flush(cx.out);
+        self.claims.flush(cx, &self.state);
+        let fresh = self.queries.announce_accepted(cx, &self.state);
+        fresh.iter().flat_map(|&inbox| self.queries.listeners.nodes_for(inbox)).for_each(|node| audience.add(node));
+        let receivers = fresh.into_iter().filter_map(|inbox| self.state.inboxes().name_of(inbox));
+        receivers.filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
+    }
+
+    /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes and
+    /// listeners of the receivers (`announce_applied`), the node of a worker, and the node that set a read barrier. Whoever
+    /// asked for the record gets an answer anyway.
+    fn widen_audience(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody) {
+        let is_work = matches!(record, RecordBody::ChangeInbox(change, _) if change.body.is_work());
+        if !is_work
+            && !matches!(
+                record,
+                RecordBody::Ready(_) | RecordBody::Forward(_) | RecordBody::Acked { .. } | RecordBody::Probe { .. }
+            )
+        {
+            *audience = Audience::All;
+        } else if (is_work || record.is_read_barrier())
+            && let Some(asker) = self.duties.proposer.asker_of(index)
+        {
+            audience.add(asker.node);
+        }
+    }
+
+    /// The record at `index` was applied.
+    fn on_record(&mut self, cx: &mut Context<'_>, index: LogIndex, record: &RecordBody, outcome: &ApplyOutcome) {
+        self.duties.on_record(cx, &self.state, record, outcome);
+        self.claims.on_record(&self.state, index, (record, outcome));
+        self.queries.on_applied(cx, &self.state, outcome);
+        if outcome.accepted().is_some() {
+            self.last_accepted_us = Some(cx.now.mono_us);
+        }
+        if matches!(record, RecordBody::Timeline { id, .. } if *id == self.state.timelines().restored()) {
+            tracing::warn!(
+                record = index.0,
+                "the leader's directory was restored or moved: HTTP receivers get new inbox ids"
+            );
+        }
+        if let (RecordBody::RingChange { node, .. }, ApplyOutcome::RingChanged) = (record, outcome) {
+            self.manager.add_member(*node);
+        }
+        // A newcomer with the number of a removed node reads about that one.
+        if let (RecordBody::Removed { node, incarnation }, ApplyOutcome::Removed(_)) = (record, outcome)
+            && *node == cx.me.node
+            && *incarnation >= self.membership.incarnation
+        {
+            self.end_as_removed(cx);
+        }
+    }
+
+    /// Replaces log and state with a received snapshot, as soon as nothing is under way. Returns whether it did.
+    fn try_install_snapshot(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((state, written, source)) = self.snapshots.take_received(cx, &mut self.manager) else { return false };
+        self.manager.restart_after(written.id, voters(&self.membership, &state), observers(&self.membership, &state));
+        let before = std::mem::replace(&mut self.state, state);
+        if !Mutant::InstallForgetsClaims.is_planted() {
+            self.claims.on_replaced(cx, before, &self.state);
+        }
+        self.end_if_replaced(cx);
+        self.end_if_outdated(cx);
+        self.queries.on_snapshot_installed(cx, &self.state);
+        self.snapshots.on_installed(cx, self.manager.log_mut(), written, source);
+        true
+    }
+
+    /// If this node is marked as down, or its address or cores changed: asks the leader to update the ring. Without contact to a
+    /// leader it asks in any case: it may have been removed, or others may vote now.
+    pub fn request_return(&mut self, cx: &mut Context<'_>, config: &ShardConfig) {
+        let Some(me) = config.members.iter().find(|member| member.node == cx.me.node) else { return };
+        let Some(known) = self.state.ring().member(cx.me.node) else { return };
+        let has_moved = (&known.client_address, &known.peer_address) != (&me.client_address, &me.peer_address);
+        let is_right = known.up && !has_moved && known.cores == config.cores;
+        if is_right && cx.view.has_leader || !cx.requests.has_capacity() {
+            return;
+        }
+        let InitialMember { client_address, peer_address, .. } = me.clone();
+        let is_led = cx.view.has_leader && !self.reachability.unreached().contains(&cx.view.leader);
+        let is_deaf = !is_led && !Mutant::DeafReturns.is_planted();
+        let body = LeaderRequest::MarkUp {
+            node: cx.me.node,
+            incarnation: cx.view.incarnation,
+            cores: config.cores,
+            client_address,
+            peer_address,
+            applied: self.state.applied(),
+            is_catching_up: is_deaf
+                || self.manager.status().is_repairing && !self.manager.voters().contains(&cx.me.node),
+        };
+        if cx.view.has_leader {
+            cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::MarkUp, body, cx.out);
+            return;
+        }
+        // Any node passes the request on. Those that voted last are asked, and one other after the other.
+        let (origin, request, hops) = (cx.me, cx.requests.next_id(), REQUEST_HOPS);
+        let members = self.state.ring().members();
+        let other = members[(cx.now.mono_us / BOOTSTRAP_RETRY_US) as usize % members.len()].node;
+        let asked: BTreeSet<NodeId> = self.manager.voters().iter().copied().chain([other]).collect();
+        for node in asked.into_iter().filter(|node| *node != origin.node) {
+            cx.send(
+                group_address(node),
+                PeerMessage::Request { origin, request, hops, is_repeat: false, body: body.clone(), by: None },
+            );
+        }
+    }
+
+    /// Whether a message was sent by a former incarnation of its node, as far as this node's log shows. Its vote or
+    /// acknowledgement must not count, even if the record that ended it is not applied yet.
+    pub fn is_of_former_incarnation(&self, from: NodeId, incarnation: Incarnation, message: &PeerMessage) -> bool {
+        incarnation < self.duties.incarnation_min(&self.state, from)
+            || matches!(message, PeerMessage::Raft(message) if self.manager.needs_unapplied_entries(message))
+                && incarnations_in(&self.manager.unapplied_entries())
+                    .get(&from)
+                    .is_some_and(|newer| incarnation < *newer)
+    }
+
+    /// Tells a node that its directory was replaced by another one.
+    pub fn notify_replaced(&self, cx: &mut Context<'_>, to: NodeId) {
+        let (incarnation, text) = match self.state.ring().member(to) {
+            Some(member) => (member.incarnation, "another data directory has replaced this one".to_owned()),
+            None => (Incarnation(self.state.members().incarnation_of(to).0 + 1), Reason::NodeRemoved.to_string()),
+        };
+        let reply =
+            peer::BootstrapMessage::Deferred { incarnation, text, enabled: self.state.enabled(), is_refused: false };
+        cx.send(group_address(to), PeerMessage::Bootstrap(reply));
+    }
+
+    /// Ends the process if the state says that this node was removed, or that another directory has replaced its own.
+    fn end_if_replaced(&mut self, cx: &mut Context<'_>) {
+        if self.is_removed {
+            return;
+        }
+        if self.was_removed(cx.me.node) {
+            self.end_as_removed(cx);
+        } else if let Some(text) = self.why_replaced(cx.me.node) {
+            cx.out.push(Effect::Fatal { text });
+        }
+    }
+
+    fn was_removed(&self, node: NodeId) -> bool {
+        let members = self.state.members();
+        members.is_removed(node) && members.incarnation_of(node) >= self.membership.incarnation
+    }
+
+    fn end_as_removed(&mut self, cx: &mut Context<'_>) {
+        self.is_removed = true;
+        cx.out.push(Effect::End { is_removed: true, text: TEXT_OF_REMOVED.to_owned() });
+    }
+
+    fn end_if_outdated(&self, cx: &mut Context<'_>) {
+        if let Some(text) = self.why_outdated().filter(|_| !self.is_removed) {
+            cx.out.push(Effect::Fatal { text });
+        }
+    }
+
+    /// Why this node must stop, if it cannot apply what follows. Its floor prevents that, unless the directory is from a backup.
+    fn why_outdated(&self) -> Option<String> {
+        let (own, enabled) = (self.gate.runs(), self.state.enabled());
+        (own < enabled).then(|| text_of_outdated(own, enabled))
+    }
+
+    /// Why this node must stop, if another directory has replaced its own.
+    fn why_replaced(&self, node: NodeId) -> Option<String> {
+        let (known, own) = (self.state.members().incarnation_of(node), self.membership.incarnation);
+        if let Some(member) = self.state.ring().member(node)
+            && member.incarnation == own
+            && member.cores > self.claims.cores()
+        {
+            return Some(format!(
+                "this node has run with {} cores, so its data directory is an older copy: start it with its \
+                 present directory. If that is lost, start it with --rejoin",
+                member.cores
+            ));
+        }
+        (known > own).then(|| text_of_replaced(node, known, own))
+    }
+
+    /// The new view, if it differs from the one that the cores `know`.
+    pub fn changed_view(
+        &self,
+        cx: &Context<'_>,
+        config: &ShardConfig,
+        last_heard: &LastHeard,
+        known: &View,
+    ) -> Option<View> {
+        let raft_status = self.manager.status();
+        let leader = raft_status.leader.unwrap_or_default();
+        let until_us = last_heard.last_us(leader) + DOWN_AFTER_US + self.manager.slack_us(leader);
+        let is_heard = raft_status.leader.is_some() && cx.now.mono_us < until_us;
+        let has_leader = raft_status.role == RaftRole::Leader || is_heard;
+        let unreached = self.reachability.unreached();
+        let is_leaderless = !has_leader
+            && self
+                .leader_contact_us
+                .is_some_and(|leader_contact_us| cx.now.mono_us >= leader_contact_us + ISOLATED_AFTER_US);
+        // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that
+        // often lasts only until a snapshot has freed a segment.
+        let is_left_behind = raft_status.role != RaftRole::Leader
+            && self.log_exhausted_since_us.is_some_and(|since_us| cx.now.mono_us >= since_us + ISOLATED_AFTER_US);
+        let is_isolated = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
+        let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
+        let is_known = known.ring.epoch() == self.state.ring().epoch()
+            && (known.leader, known.has_leader, known.log_growth_bytes) == (leader, has_leader, log_growth_bytes)
+            && (known.copies, known.image_bytes_max)
+                == (self.state.cluster().copies(), self.state.cluster().image_bytes_max())
+            && known.enabled == self.state.enabled()
+            && (known.is_unsettled, known.is_starting)
+                == (self.restore_detector.is_unsettled(), !self.restore_detector.takes_clients())
+            && known.restored == self.state.timelines().restored()
+            && (&known.unreachable, known.is_isolated) == (unreached, is_isolated)
+            && Arc::ptr_eq(&known.links, self.state.links().all())
+            && Arc::ptr_eq(&known.grants, self.state.keys().grants())
+            && Arc::ptr_eq(&known.capacities, self.state.cluster().capacities())
+            && Arc::ptr_eq(&known.routes, self.state.routes().rules())
+            && Arc::ptr_eq(&known.pools, self.state.inboxes().pools())
+            && Arc::ptr_eq(&known.sealed, self.state.inboxes().sealed())
+            && Arc::ptr_eq(&known.revoking, self.pending_revocations.keys());
+        (!is_known).then(|| View {
+            cluster: self.state.cluster().id(),
+            incarnation: self.membership.incarnation,
+            ring: self.state.ring().clone(),
+            copies: self.state.cluster().copies(),
+            image_bytes_max: self.state.cluster().image_bytes_max(),
+            enabled: self.state.enabled(),
+            is_unsettled: self.restore_detector.is_unsettled(),
+            is_starting: !self.restore_detector.takes_clients(),
+            restored: self.state.timelines().restored(),
+            leader,
+            has_leader,
+            unreachable: Arc::clone(unreached),
+            is_isolated,
+            log_growth_bytes,
+            links: Arc::clone(self.state.links().all()),
+            grants: Arc::clone(self.state.keys().grants()),
+            terms: Arc::clone(self.state.keys().terms()),
+            capacities: Arc::clone(self.state.cluster().capacities()),
+            routes: Arc::clone(self.state.routes().rules()),
+            pools: Arc::clone(self.state.inboxes().pools()),
+            sealed: Arc::clone(self.state.inboxes().sealed()),
+            revoking: Arc::clone(self.pending_revocations.keys()),
+            excluded_because: known.excluded_because.clone(),
+        })
+    }
+
+    /// The faults that core 0 knows of. The cores add those of their drives.
+    pub fn condition(&self) -> NodeCondition {
+        let mut condition = NodeCondition::default();
+        condition.unreached = self.reachability.unreached().iter().copied().collect();
+        condition.diverged = self.divergence.diverged_peers();
+        condition.is_log_unreadable = self.manager.log().is_unreadable();
+        condition.is_log_full = self.manager.log_space() != LogSpace::Enough;
+        condition.is_catching_up = !self.catch_up.is_done(self.state.applied());
+        self.lag_reporter.report(&mut condition);
+        self.snapshots.report(&self.state, &mut condition);
+        condition.memory = self.state.memory();
+        self.state.count_copies(&mut condition);
+        let dropped = self.manager.dropped();
+        condition.discarded.add(DiscardReason::Outdated, dropped.stale);
+        condition.discarded.add(DiscardReason::Invalid, dropped.invalid);
+        condition.discarded.add(DiscardReason::QueueFull, dropped.overloaded);
+        condition
+    }
+
+    /// The status, for clients that ask.
+    pub fn status(&self, now: Now) -> NodeStatus {
+        let (raft_status, log) = (self.manager.status(), self.manager.log().stats());
+        let (clients, sessions, undelivered) = self.state.counts();
+        NodeStatus {
+            incarnation: self.membership.incarnation,
+            cluster: self.membership.cluster,
+            role: raft_status.role,
+            term: raft_status.term,
+            leader: raft_status.leader.unwrap_or_default(),
+            last: raft_status.last,
+            committed: raft_status.committed,
+            applied: self.state.applied(),
+            ring: self.state.ring().clone(),
+            clients,
+            sessions,
+            undelivered,
+            log_segments: log.segments,
+            log_bytes: log.entry_bytes,
+            is_repairing_log: raft_status.is_repairing,
+            is_log_corrupt: raft_status.is_corrupt,
+            settings: self.state.cluster().settings(),
+            gone: self.state.members().down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
+            slow: self.state.ring().slow().collect(),
+            under_replicated: self.state.under_replicated(),
+            copies_down: self.state.copies_down(),
+            damaged: self.state.images().damaged(),
+            stored: self.state.images().stored_per_node(),
+            undecided: self.duties.proposer.load(ShardUsage::default()).undecided,
+            version: self.gate.runs(),
+            enabled: self.state.enabled(),
+            is_enabling: self.gate.is_enabling(&self.state, now),
+            versions: self.state.versions(),
+            ..self.snapshots.status()
+        }
+    }
+}
+
+/// Who votes by the state. Until the first record is applied, those that formed the cluster do.
+fn voters(membership: &Membership, state: &State) -> Vec<NodeId> {
+    let members = state.ring().members();
+    if members.is_empty() || Mutant::VotersOfFoundation.is_planted() {
+        return membership.voters.clone();
+    }
+    members.iter().filter(|member| member.voter).map(|member| member.node).collect()
+}
+
+/// The members that follow the log without a vote.
+fn observers(membership: &Membership, state: &State) -> Vec<NodeId> {
+    let founders = membership.members.iter().map(|member| member.node).filter(|_| state.ring().members().is_empty());
+    let members = state.ring().members().iter().map(|member| member.node);
+    let voters = voters(membership, state);
+    founders.chain(members).filter(|node| !voters.contains(node)).collect()
+}

@@ -1,0 +1,51 @@
+//! Whether this node has caught up since it started, or since it was last without a leader for long.
+//!
+//! Its own state cannot tell: that may be old, and say that the node is up. So it passes a read barrier.
+
+use proto::ids::LogIndex;
+use proto::peer::LeaderRequest;
+
+use crate::io::context::Context;
+use crate::io::events::Now;
+use crate::io::limits::REQUEST_RETRY_US;
+use crate::io::mutant::Mutant;
+use crate::io::requests::{LeaderCallPurpose, RequestOutcome};
+
+/// Whether this node has passed a read barrier since it started or was cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CatchUp {
+    /// It asks for a barrier at this time, or once it has a leader.
+    Due(u64),
+    Asked,
+    /// It has to apply this record.
+    Until(LogIndex),
+    Done,
+}
+
+impl CatchUp {
+    /// Time passes. A leader that serves has applied all that was committed.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, is_serving: bool, is_leaderless: bool) {
+        match *self {
+            CatchUp::Asked => {} // The request is repeated until it has an answer.
+            _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchUp::Done,
+            _ if is_leaderless => *self = CatchUp::Due(0),
+            CatchUp::Due(at_us) if cx.now.mono_us >= at_us && cx.view.has_leader && cx.requests.has_capacity() => {
+                let barrier = LeaderRequest::Probe { payload: Vec::new() };
+                cx.requests.submit(cx.me, cx.now, LeaderCallPurpose::CatchUp, barrier, cx.out);
+                *self = CatchUp::Asked;
+            }
+            CatchUp::Due(_) | CatchUp::Until(_) | CatchUp::Done => {}
+        }
+    }
+
+    pub fn on_answer(&mut self, answer: &RequestOutcome, now: Now) {
+        *self = match *answer {
+            RequestOutcome::Barrier(index) => CatchUp::Until(index),
+            _ => CatchUp::Due(now.mono_us + REQUEST_RETRY_US),
+        };
+    }
+
+    pub fn is_done(self, applied: LogIndex) -> bool {
+        self == CatchUp::Done || matches!(self, CatchUp::Until(index) if index <= applied)
+    }
+}

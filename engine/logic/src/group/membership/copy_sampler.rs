@@ -1,0 +1,54 @@
+//! Answers a leader that wants to rely on this node's copies.
+//!
+//! ```text
+//! CopiesAsk -> its records are applied, and the cores know their claims -> each core reads a sample -> CopiesTold
+//! ```
+
+use proto::ids::{CoreAddress, CoreId, LogIndex};
+use proto::peer::PeerMessage;
+
+use crate::io::context::Context;
+use crate::io::events::CoreNote;
+
+/// See `PeerMessage::CopiesAsk`.
+#[derive(Debug)]
+pub(crate) struct CopiesQuery {
+    pub from: CoreAddress,
+    pub applied: LogIndex,
+    pub asked_us: u64,
+}
+
+/// One query at a time. Leaders repeat theirs.
+#[derive(Debug, Default)]
+pub(crate) struct CopySampler {
+    query: Option<CopiesQuery>,
+    reading: u16, // cores
+    have_all_read: bool,
+}
+
+impl CopySampler {
+    /// A leader's later query does not replace its first one, or a node that lags would never answer.
+    pub fn on_query(&mut self, query: CopiesQuery) {
+        if self.reading == 0 && self.query.as_ref().is_none_or(|first| first.from != query.from) {
+            self.query = Some(query);
+        }
+    }
+
+    /// Time passes. The cores were told the claims of all records up to `applied`.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, applied: LogIndex, cores: u16) {
+        if self.reading == 0 && self.query.as_ref().is_some_and(|query| query.applied <= applied) {
+            self.reading = cores;
+            self.have_all_read = true;
+            (0..cores).for_each(|core| cx.notify(CoreId(core), CoreNote::SampleRequest));
+        }
+    }
+
+    /// A core has read its sample, and reported.
+    pub fn on_sampled(&mut self, cx: &mut Context<'_>, has_read: bool, reads_all: impl FnOnce() -> bool) {
+        self.reading -= 1;
+        self.have_all_read &= has_read;
+        if let Some(CopiesQuery { from, applied, asked_us }) = self.query.take_if(|_| self.reading == 0) {
+            cx.send(from, PeerMessage::CopiesReply { applied, asked_us, reads_all: self.have_all_read && reads_all() });
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the cluster is idle,
+//! so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
+//!
+//! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::ids::NodeId;
+use proto::peer::PeerMessage;
+
+use super::port::PeakRates;
+use crate::group::consensus::group_address;
+use crate::group::state::State;
+use crate::io::context::Context;
+use crate::io::small_map::SmallMap;
+
+/// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
+const ROUND_US: u64 = 500_000;
+/// A node that has answered none of this many pings is unreached.
+const MISSED_MIN: u8 = 3;
+/// Rounds for which a doubt lasts.
+const SUSPECT_ROUNDS: u8 = 2 * MISSED_MIN;
+/// A node that has been better connected in this many answers in a row should lead. One that returns reaches somebody first.
+const BETTER_MIN: u8 = 2;
+/// Up to this many members, all are pinged.
+const ALL_PAIRS_MAX: usize = 16;
+/// Nodes that one node pings.
+const PROBES_MAX: usize = 64;
+
+/// Pings other nodes, to detect partial partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Reachability {
+    probes: SmallMap<NodeId, PingState>,
+    unreached: Arc<BTreeSet<NodeId>>,
+    round_due_us: u64,
+}
+
+#[derive(Debug, Default)]
+struct PingState {
+    missed: u8, // pings since its last answer
+    has_answered: bool,
+    suspect_rounds: u8,
+    better: u8,
+}
+
+impl Reachability {
+    /// The members that do not answer.
+    pub fn unreached(&self) -> &Arc<BTreeSet<NodeId>> {
+        &self.unreached
+    }
+
+    /// Something from or for this node is late.
+    pub fn suspect(&mut self, node: NodeId) {
+        if self.probes.len() < PROBES_MAX || self.probes.contains_key(&node) {
+            self.probes.entry(node).or_default().suspect_rounds = SUSPECT_ROUNDS;
+        }
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us < self.round_due_us {
+            return;
+        }
+        self.round_due_us = cx.now.mono_us + ROUND_US;
+        let ring = state.ring();
+        if ring.members().len() <= ALL_PAIRS_MAX {
+            ring.members().iter().for_each(|member| self.suspect(member.node));
+        } else if leads(cx) {
+            state
+                .members()
+                .down()
+                .filter(|(_, down)| !down.is_gone)
+                .take(PROBES_MAX / 2)
+                .for_each(|(node, _)| self.suspect(node));
+        } else if !cx.view.has_leader {
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
+        }
+        self.probes.retain(|node, probe| {
+            let member = ring.member(*node).filter(|_| *node != cx.me.node);
+            member.is_some_and(|member| probe.suspect_rounds > 0 || member.up && probe.missed > 0)
+        });
+        let silent = self.probes.iter().filter(|(_, probe)| probe.missed >= MISSED_MIN);
+        let unreached: BTreeSet<NodeId> = silent.map(|(node, _)| *node).collect();
+        if unreached != *self.unreached {
+            self.unreached = Arc::new(unreached);
+        }
+        for probe in self.probes.values_mut() {
+            probe.missed = probe.missed.saturating_add(1);
+            probe.suspect_rounds = probe.suspect_rounds.saturating_sub(1);
+        }
+        if leads(cx) && !self.unreached.is_empty() {
+            ring.members().iter().filter(|member| member.voter).for_each(|member| self.suspect(member.node));
+        }
+        let me = cx.me.node;
+        self.probes.keys().filter(|node| **node != me).for_each(|node| self.ping(cx, *node));
+    }
+
+    /// Answers a ping. `missing`: whom the sender does not reach, if it leads.
+    pub fn on_ping(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        mut missing: Vec<NodeId>,
+        can_lead: bool,
+        peaks: PeakRates,
+    ) {
+        missing.iter().for_each(|node| self.suspect(*node));
+        // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
+        let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));
+        let answers =
+            |node: &NodeId| self.probes.get(node).is_some_and(|probe| probe.has_answered && probe.missed <= 1);
+        missing.retain(|node| is_no_worse && answers(node));
+        cx.send(
+            group_address(from),
+            PeerMessage::Pong { reached: missing, peak: peaks.all, nodes_peak: peaks.from_nodes },
+        );
+        if self.unreached.contains(&from) {
+            self.ping(cx, from); // It may be back.
+        }
+    }
+
+    /// Returns whether the sender would be a leader that more nodes hear.
+    pub fn on_pong(&mut self, from: NodeId, reached: &[NodeId]) -> bool {
+        self.on_answer(from);
+        let Some(probe) = self.probes.get_mut(&from) else { return false };
+        let is_better = reached.iter().any(|node| self.unreached.contains(node));
+        probe.better = if is_better { probe.better.saturating_add(1) } else { 0 };
+        probe.better >= BETTER_MIN
+    }
+
+    /// A node has answered a message of this one.
+    pub fn on_answer(&mut self, from: NodeId) {
+        let Some(probe) = self.probes.get_mut(&from) else { return };
+        probe.missed = 0;
+        probe.has_answered = true;
+        if self.unreached.contains(&from) {
+            Arc::make_mut(&mut self.unreached).remove(&from);
+        }
+    }
+
+    fn ping(&self, cx: &mut Context<'_>, node: NodeId) {
+        let unreached = self.unreached.iter().copied().filter(|_| leads(cx)).collect();
+        cx.send(group_address(node), PeerMessage::Ping { unreached });
+    }
+}
+
+fn leads(cx: &Context<'_>) -> bool {
+    cx.view.leader == cx.me.node
+}

@@ -1,0 +1,73 @@
+//! A node that starts in a copy of its directory. If it follows a leader, the copy was a move. If it leads first, the
+//! cluster may have gone back, and its timeline says so. See `docs/design/restores.md#clients-without-proof`.
+
+use proto::peer::LeaderRequest;
+use proto::refusal::Refusal;
+
+use crate::group::consensus::RaftManager;
+use crate::group::state::State;
+use crate::io::events::Now;
+
+/// How long clients wait for a leader, and then for its timeline, which a full log may refuse.
+const DECISION_TIMEOUT_US: u64 = 5_000_000;
+
+/// Tells a moved data directory from a restored one, by whether this node first follows or leads.
+#[derive(Debug, Default)]
+pub(crate) struct RestoreDetector {
+    directory: u64, // `ShardConfig::directory`; 0 once the log has told
+    started_us: Option<u64>,
+    led_since_us: Option<u64>, // since when an entry of the present leader is applied
+    takes_clients: bool,
+}
+
+impl RestoreDetector {
+    pub fn new(directory: u64) -> RestoreDetector {
+        RestoreDetector { directory, ..RestoreDetector::default() }
+    }
+
+    /// For `RecordBody::Timeline`.
+    pub fn directory(&self) -> u64 {
+        self.directory
+    }
+
+    /// Whether what clients are told about restores may be about to change.
+    pub fn is_unsettled(&self) -> bool {
+        self.directory != 0
+    }
+
+    /// Without a leader it takes them after a while, so that operators get its status.
+    pub fn takes_clients(&self) -> bool {
+        self.takes_clients || !self.is_unsettled()
+    }
+
+    /// A client of this node must not finish places while they may be those of a lost past.
+    pub fn refusal_of(&self, request: &LeaderRequest) -> Option<(Refusal, String)> {
+        let names_places = match request {
+            LeaderRequest::Drop(..) | LeaderRequest::ChangeInbox(..) | LeaderRequest::ChangeHistory(_) => true,
+            LeaderRequest::Intent(intent) => intent.input.is_some(),
+            LeaderRequest::Batch { runs } => runs.iter().any(|run| run.intent.input.is_some()),
+            _ => false,
+        };
+        (names_places && self.is_unsettled())
+            .then(|| (Refusal::NoLeader, "this node was copied, and has had no leader since".to_owned()))
+    }
+
+    /// A turn ends. Returns whether anything has changed.
+    pub fn turn(&mut self, state: &State, manager: &RaftManager, now: Now) -> bool {
+        if !self.is_unsettled() {
+            return false;
+        }
+        let raft_status = manager.status();
+        let is_led = raft_status.leader.is_some()
+            && manager.snapshot_id_at(state.applied()).is_some_and(|id| id.term == raft_status.term);
+        self.led_since_us = is_led.then(|| self.led_since_us.unwrap_or(now.mono_us));
+        let is_over = |since_us: u64| now.mono_us >= since_us + DECISION_TIMEOUT_US;
+        let has_timeline = state.timelines().is_open();
+        if self.led_since_us.is_some_and(|led_since_us| has_timeline || is_over(led_since_us)) {
+            self.directory = 0;
+            return true;
+        }
+        let takes_clients = is_over(*self.started_us.get_or_insert(now.mono_us));
+        std::mem::replace(&mut self.takes_clients, takes_clients) != takes_clients
+    }
+}

@@ -1,0 +1,189 @@
+//! The version gate: new records are used only when no member can run an older program any more.
+//! `docs/design/membership.md#the-version-gate` explains why that is safe.
+//!
+//! ```text
+//! each member:  reports the version that it runs          a probe, which every version commits
+//! each member:  all are up and run it: raises its floor   identity file durable; older programs refuse the directory
+//! each member:  reports its floor
+//! leader:       every member has that floor: Enable       from here on, requests that need the version are admitted
+//! ```
+
+use proto::ids::NodeId;
+use proto::peer::{LeaderRequest, PeerMessage};
+use proto::pools::{InboxAction, InboxChange};
+use proto::refusal::Refusal;
+use proto::ring::Member;
+use proto::versions::{Version, VersionRange, VersionReport};
+
+use crate::group::consensus::group_address;
+use crate::group::state::State;
+use crate::io::context::Context;
+use crate::io::events::Now;
+use crate::io::limits::{REQUEST_HOPS, VERSION_REPORT_MS};
+use crate::io::mutant::Mutant;
+
+/// Nodes that a refusal names.
+const NODES_SHOWN: usize = 20;
+
+/// A member's part in the gate.
+#[derive(Debug)]
+pub(crate) struct VersionGate {
+    own: VersionRange,         // its floor is durable
+    reported_us: Option<u64>,  // when `own` was reported last
+    led_since_us: Option<u64>, // since when this node has had a leader without a break
+}
+
+impl VersionGate {
+    pub fn new(own: VersionRange) -> VersionGate {
+        VersionGate { own, reported_us: None, led_since_us: None }
+    }
+
+    /// The version of this program.
+    pub fn runs(&self) -> Version {
+        self.own.running
+    }
+
+    /// A higher floor is durable.
+    pub fn on_min_version_durable(&mut self, min_version: Version) {
+        (self.own.min_version, self.reported_us) = (min_version, None);
+    }
+
+    /// Reports this node's versions when that is due. The report is repeated, since other nodes may have lost it.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        let (now_us, incarnation) = (cx.now.mono_us, cx.view.incarnation);
+        self.led_since_us = cx.view.has_leader.then(|| self.led_since_us.unwrap_or(now_us));
+        let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
+        let Some(me) = me.filter(|me| me.up && cx.view.has_leader) else { return };
+        let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
+            known if known.running != self.own.running || known.min_version < self.own.min_version => {
+                VERSION_REPORT_MS / 2
+            }
+            _ if state.enabled() < self.own.running => state.cluster().report_interval_ms(),
+            _ => return,
+        };
+        if self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
+            return;
+        }
+        self.reported_us = Some(now_us);
+        let body =
+            LeaderRequest::Probe { payload: VersionReport { node: me.node, incarnation, versions: self.own }.encode() };
+        let (origin, request) = (cx.me, cx.requests.next_id());
+        cx.send(
+            group_address(cx.view.leader),
+            PeerMessage::Request { origin, request, hops: REQUEST_HOPS, is_repeat: false, body, by: None },
+        );
+    }
+
+    /// The floor that this node should have. A member that is down may come back with an older program, so until it is up, the
+    /// others keep that choice, too.
+    pub fn due_min_version(&self, state: &State) -> Version {
+        if self.own.min_version == self.own.running {
+            return self.own.min_version;
+        }
+        let sure = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
+            span if member.up => span.running,
+            span => span.min_version,
+        };
+        lowest(state, sure).clamp(self.own.min_version, self.own.running)
+    }
+
+    /// As leader: the version that may be enabled now, if it is not yet.
+    pub fn version_to_enable(&self, state: &State) -> Option<Version> {
+        let min_version = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
+            _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.running,
+            span if Mutant::EnableAboveMinVersion.is_planted() => span.running,
+            span => span.min_version,
+        };
+        let is_newer = |version: &Version| *version > state.enabled();
+        Some(self.own.running).filter(is_newer).map(|own| own.min(lowest(state, min_version))).filter(is_newer)
+    }
+
+    /// Why a request cannot be passed on or judged now.
+    pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
+        if exceeds_provisional_limits(state, request) {
+            return Some((Refusal::Busy, "the cluster is still choosing its default limits; try again".to_owned()));
+        }
+        // A script makes its first route a moment after a new cluster has formed. Its rules would briefly mind case.
+        if matches!(request, LeaderRequest::ChangeRoute(_))
+            && state.routes().rules().is_empty()
+            && let Some(busy @ (Refusal::Busy, _)) =
+                self.refusal(state, Version::CASELESS_ROUTES.min(self.own.running), now)
+        {
+            return Some(busy);
+        }
+        // The leader judges these. One of 0.6.0 needs reports and returns to get there.
+        if request.min_version() <= Version::BASE {
+            return None;
+        }
+        self.refusal(state, request.min_version(), now)
+    }
+
+    /// Whether this node's version is not enabled, and no member is known to prevent that; or the limits that come
+    /// with it are still to rise.
+    pub fn is_enabling(&self, state: &State, now: Now) -> bool {
+        self.refusal(state, self.own.running, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
+            || state.cluster().awaits_capacities()
+    }
+
+    /// Why a request that needs this version is refused; `None` if the version is enabled.
+    fn refusal(&self, state: &State, needs: Version, now: Now) -> Option<(Refusal, String)> {
+        if needs <= state.enabled() {
+            return None;
+        }
+        let (mut older, mut down) = (Vec::new(), Vec::new());
+        for member in state.ring().members() {
+            let span = state.cluster().span_of(member, state.log_time_ms());
+            if span.running < needs {
+                older.push(member.node);
+            } else if span.min_version < needs && !member.up {
+                down.push(member.node);
+            }
+        }
+        let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
+        let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
+        // Until every member had time to report, one that has not may run any version.
+        let is_sure =
+            self.led_since_us.is_some_and(|us| now.mono_us >= us + 2 * state.cluster().report_interval_ms() * 1000);
+        let text = format!("this needs version {needs} on every node");
+        Some(match steps.is_empty() {
+            true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),
+            false if !is_sure => (Refusal::Busy, format!("{text}, and not all have reported theirs yet; try again")),
+            false => (
+                Refusal::VersionUnsupported,
+                format!("{text}: {}; `helio status` shows the versions", steps.join(", and ")),
+            ),
+        })
+    }
+}
+
+/// Whether a request sets limits that a new cluster may allow once it knows the capacities of its members.
+fn exceeds_provisional_limits(state: &State, request: &LeaderRequest) -> bool {
+    let LeaderRequest::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _) = request else {
+        return false;
+    };
+    let most = state.cluster().settings();
+    let is_above = rules.max_images > most.inbox_images_max || rules.max_bytes > most.inbox_bytes_max;
+    is_above && state.cluster().awaits_capacities()
+}
+
+/// Why a program of version `own` must not take part where `needed` is in use.
+pub(crate) fn text_of_outdated(own: Version, needed: Version) -> String {
+    format!("this node runs version {own}, but its cluster has moved on to version {needed}: upgrade the program")
+}
+
+/// The lowest version among the members.
+fn lowest(state: &State, of: impl Fn(&Member) -> Version) -> Version {
+    state.ring().members().iter().map(|member| of(member)).min().unwrap_or_default()
+}
+
+fn names(nodes: &[NodeId]) -> String {
+    let shown: Vec<String> = nodes.iter().take(NODES_SHOWN).map(NodeId::to_string).collect();
+    match nodes.len() - shown.len() {
+        0 => shown.join(" "),
+        more => format!("{} and {more} more", shown.join(" ")),
+    }
+}
+
+#[cfg(test)]
+#[path = "version_gate_test.rs"]
+mod tests;

@@ -1,0 +1,272 @@
+//! What the audit trail says about a record. It is asked before the record is applied, so that it sees what changes.
+//!
+//! Nothing here reads a description: the trail must not keep anything of the pictures.
+
+use std::fmt::Display;
+
+use proto::audit::AuditAction;
+use proto::cluster_change::{ClusterSettings, LeaveMode, SeatChange};
+use proto::grants::Grant;
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::{InboxId, NodeId};
+use proto::pools::{InboxAction, InboxChange};
+use proto::postponed_limits::Postponement;
+use proto::record::{Record, RecordBody};
+use proto::routes::{Route, RouteChange, RouteRule};
+use proto::rules::Rules;
+
+use crate::group::state::audit_trail::AuditStep;
+use crate::group::state::cluster::ClusterState;
+use crate::group::state::history::RetainedImages;
+use crate::group::state::images::ImageTable;
+use crate::group::state::inboxes::InboxTable;
+use crate::group::state::keys::KeyTable;
+use crate::group::state::routing::RouteTable;
+use crate::group::state::shared::ApplyOutcome;
+use crate::group::state::shared::ApplyRule;
+
+/// The parts of the state that a record is compared with.
+pub(super) struct StateBefore<'a> {
+    pub(super) cluster: &'a ClusterState,
+    pub(super) keys: &'a KeyTable,
+    pub(super) images: &'a ImageTable,
+    pub(super) inboxes: &'a InboxTable,
+    pub(super) history: &'a RetainedImages,
+    pub(super) routes: &'a RouteTable,
+}
+
+/// What a record does if it succeeds; `None` if that is nothing for the trail.
+pub(super) fn audit_step(state: &StateBefore<'_>, record: &Record) -> Option<AuditStep> {
+    let member = |node: &NodeId, detail: &str| Some(step(AuditAction::Member, &format!("node {}", node.0), detail));
+    match &record.body {
+        RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
+            if !ApplyRule::MemberAudit.applies_in(state.cluster.versions().enabled()) =>
+        {
+            None
+        }
+        RecordBody::RingChange { node, rejoin: Some(_), .. } => match state.cluster.members().ring().member(*node) {
+            Some(_) => member(node, "rejoined with a new data directory"),
+            None => member(node, "joined"),
+        },
+        RecordBody::Gone { node, .. } => member(node, "given up"),
+        RecordBody::Removed { node, .. } => member(node, "removed"),
+        _ if record.by.is_none() => None,
+        RecordBody::Leave { node, leaving: LeaveMode::No } => member(node, "stays"),
+        RecordBody::Leave { node, leaving: LeaveMode::Safely } => member(node, "leaves"),
+        RecordBody::Leave { node, leaving: LeaveMode::Anyway } => member(node, "leaves, even if images are lost"),
+        RecordBody::Seat(SeatChange { node, weight, zone }) => {
+            member(node, &joined([named("weight", weight.as_ref()), named("zone", zone.as_ref())]))
+        }
+        RecordBody::Set(settings) => Some(step(AuditAction::Setting, "", &settings_text(settings))),
+        RecordBody::RepairRate { bytes_per_second } => {
+            Some(step(AuditAction::Setting, "", &joined([named("repair-rate-min", Some(bytes_per_second))])))
+        }
+        RecordBody::Grant(grant) => grant_step(state, grant, false),
+        RecordBody::Restrict(grant) => grant_step(state, grant, true),
+        RecordBody::Register { name, seal } => registration_step(state, name, false, Rules::default(), seal),
+        RecordBody::Postpone(Postponement { name, change, delay_ms, .. }) => {
+            let action = if name.is_empty() { AuditAction::Setting } else { AuditAction::Inbox };
+            Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, rules_text(*change))))
+        }
+        RecordBody::ChangeRoute(change) => route_step(state, change),
+        RecordBody::ChangeLink(change) => {
+            Some(step(AuditAction::Link, &change.link.name, &format!("{:?}", change.action).to_lowercase()))
+        }
+        RecordBody::Forward(forward) => {
+            let detail = format!("to {}", forward.receivers.join(","));
+            Some(AuditStep {
+                images: 1,
+                ..step(AuditAction::Replay, state.inboxes.name_of(forward.source.0)?, &detail)
+            })
+        }
+        RecordBody::Dropped { inbox, unregister, .. } => drop_step(state, *inbox, *unregister),
+        RecordBody::ChangeInbox(change, _) => inbox_step(state, change),
+        RecordBody::ChangeHistory(change) => history_step(state, change),
+        _ => None,
+    }
+}
+
+fn grant_step(state: &StateBefore<'_>, grant: &Grant, is_restricted: bool) -> Option<AuditStep> {
+    let was_restricted = state.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
+    if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
+        return None;
+    }
+    let list = |flag, names: &[String]| named(flag, (!names.is_empty()).then(|| names.join(",")));
+    let rights = joined([
+        grant.administer.then(|| "admin".to_owned()),
+        list("send-as", &grant.send_as),
+        list("send-to", &grant.send_to),
+        list("receive", &Vec::from_iter(grant.receiving().map(str::to_owned))),
+        list("read", &Vec::from_iter(grant.reading().map(str::to_owned))),
+        grant.may_audit().then(|| "audit".to_owned()),
+        (is_restricted || was_restricted).then(|| "no-manage".to_owned()),
+        named("until-ms", (grant.until_ms > 0).then_some(grant.until_ms)),
+    ]);
+    let detail = format!("{}: {}", grant.key.short(), if grant.is_revoked() { "revoked" } else { &rights });
+    Some(step(AuditAction::Key, &grant.name, &detail))
+}
+
+/// Receivers and workers register at every start, which changes nothing.
+fn registration_step(
+    state: &StateBefore<'_>,
+    name: &str,
+    is_pool: bool,
+    change: Rules,
+    seal: &str,
+) -> Option<AuditStep> {
+    let inbox = state.inboxes.id_of(name);
+    let keeps_rules = |inbox| {
+        let rules = state.inboxes.rules_of(inbox);
+        let postponed = state.inboxes.postponed_change(inbox);
+        rules.changed_by(change) == rules && postponed.limits_without(change) == postponed
+    };
+    let detail = joined([
+        inbox.is_none().then(|| if is_pool { "registered as a pool" } else { "registered" }.to_owned()),
+        (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| rules_text(change)),
+        named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != state.inboxes.seal_of(name))),
+    ]);
+    (!detail.is_empty()).then(|| step(AuditAction::Inbox, name, &detail))
+}
+
+fn drop_step(state: &StateBefore<'_>, inbox: InboxId, unregister: bool) -> Option<AuditStep> {
+    let name = state.inboxes.name_of(inbox)?;
+    Some(if unregister {
+        step(AuditAction::Inbox, name, "unregistered")
+    } else {
+        step(AuditAction::Drop, name, "waiting")
+    })
+}
+
+fn inbox_step(state: &StateBefore<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<AuditStep> {
+    match body {
+        InboxAction::Configure { is_pool, rules, seal } => registration_step(state, name, *is_pool, *rules, seal),
+        InboxAction::Retry { .. } => Some(step(AuditAction::Retry, name, "")),
+        InboxAction::Discard { is_received: false, .. } => Some(step(AuditAction::Drop, name, "waiting")),
+        _ => None,
+    }
+}
+
+fn history_step(state: &StateBefore<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<AuditStep> {
+    match body {
+        HistoryAction::Retain { retention } if *retention == state.inboxes.retention_of(*inbox) => None,
+        HistoryAction::Retain { retention: None } => Some(step(AuditAction::Inbox, name, "retains by default")),
+        HistoryAction::Retain { retention: Some(limits) } => {
+            let limits = joined([named("retain-for-ms", limits.for_ms), named("retain-bytes", limits.bytes)]);
+            Some(step(AuditAction::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
+        }
+        HistoryAction::RetainByDefault { for_ms } => (*for_ms != state.history.default_ms())
+            .then(|| step(AuditAction::Setting, "", &format!("retain-for-ms={for_ms}"))),
+        HistoryAction::DeleteWaiting { .. } => Some(step(AuditAction::Drop, name, "waiting")),
+        HistoryAction::DeleteRetained { .. } => Some(step(AuditAction::Drop, name, "retained")),
+        // Its answer counts places.
+        HistoryAction::Erase { record, .. } if name.is_empty() => {
+            let is_new = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
+            is_new.then(|| AuditStep { images: 1, ..step(AuditAction::Erase, "", "") })
+        }
+        HistoryAction::Erase { .. } => Some(step(AuditAction::Erase, name, "")),
+        HistoryAction::EraseAll { order, .. } => Some(step(AuditAction::Erase, name, order)),
+        HistoryAction::NoteErasure { order, images } => {
+            Some(AuditStep { images: *images, is_total: true, ..step(AuditAction::Erase, "", order) })
+        }
+        // With places, undoing many images would push all other events out of the trail.
+        HistoryAction::Undo { reviewer, result, .. } => {
+            let decision = if result.is_some() { "sent on" } else { "done" };
+            Some(step(AuditAction::Undo, name, &format!("{decision} by {reviewer}")))
+        }
+        HistoryAction::NoteArchive { address, id } => {
+            let is_known =
+                state.history.archives().iter().any(|known| known.pool == *name && known.matches(address, *id));
+            (!is_known).then(|| step(AuditAction::Inbox, name, &format!("archived to {address}")))
+        }
+        HistoryAction::ForgetArchive { address } => {
+            let is_known = state.history.archives().iter().any(|known| known.address == *address);
+            is_known.then(|| step(AuditAction::Setting, "", &format!("forgot the archive {address}")))
+        }
+        HistoryAction::Trim { .. } => None,
+    }
+}
+
+fn route_step(state: &StateBefore<'_>, change: &RouteChange) -> Option<AuditStep> {
+    let new = &*change.route;
+    let old = state.routes.rules().get(&new.name);
+    if change.revision != state.routes.revision() || change.is_removed && old.is_none() {
+        return None;
+    }
+    let none = Route::default();
+    let old = old.map_or(&none, |route| route);
+    let added = new.rules.iter().filter(|rule| !old.rules.contains(rule));
+    let removed = old.rules.iter().filter(|rule| !new.rules.contains(rule));
+    let changes = removed
+        .map(|rule| format!("removed rule {}", rule.number))
+        .chain(added.map(|rule| format!("added rule {}: {}", rule.number, route_rule_text(rule))))
+        .chain(named("default", (old.default != new.default).then(|| new.default.join(","))));
+    let detail = if change.is_removed { "removed".to_owned() } else { Vec::from_iter(changes).join("; ") };
+    (!detail.is_empty()).then(|| step(AuditAction::Route, &new.name, &detail))
+}
+
+impl AuditStep {
+    /// With the count of its images; `None` if the record has done nothing.
+    pub(crate) fn with_outcome(mut self, outcome: &ApplyOutcome) -> Option<AuditStep> {
+        let images = match outcome {
+            ApplyOutcome::Ignored
+            | ApplyOutcome::Nothing
+            | ApplyOutcome::Inbox(Err(_), _)
+            | ApplyOutcome::Dropped(None, _) => return None,
+            ApplyOutcome::Inbox(Ok(changed), _) | ApplyOutcome::History(changed, ..) => changed.images,
+            ApplyOutcome::Dropped(Some(dropped), _) => dropped.images,
+            _ => 0,
+        };
+        if self.images == 0 {
+            self.images = images;
+        }
+        (self.images > 0 || self.is_total || !self.action.counts_images()).then_some(self)
+    }
+}
+
+fn step(action: AuditAction, subject: &str, detail: &str) -> AuditStep {
+    AuditStep { action, subject: subject.to_owned(), detail: detail.to_owned(), images: 0, is_total: false }
+}
+
+fn named(name: &str, value: Option<impl Display>) -> Option<String> {
+    Some(format!("{name}={}", value?))
+}
+
+fn joined(parts: impl IntoIterator<Item = Option<String>>) -> String {
+    Vec::from_iter(parts.into_iter().flatten()).join(" ")
+}
+
+fn settings_text(settings: &ClusterSettings) -> String {
+    let ClusterSettings { copies, image_bytes_max, gone_s, voters, inbox_images_max, inbox_bytes_max } = *settings;
+    joined([
+        named("copies", copies),
+        named("image-bytes-max", image_bytes_max),
+        named("gone-seconds", gone_s),
+        named("voters", voters),
+        named("inbox-images-max", inbox_images_max),
+        named("inbox-bytes-max", inbox_bytes_max),
+    ])
+}
+
+fn rules_text(rules: Rules) -> String {
+    let Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } = rules;
+    joined([
+        named("max-images", max_images),
+        named("max-bytes", max_bytes),
+        named("keep-for-ms", keep_ms),
+        named("when-full", drops_oldest.map(|drops| if drops { "drop-oldest" } else { "refuse" })),
+        named("lease-ms", lease_ms),
+        named("attempt-time-ms", attempt_ms),
+        named("attempts", attempts),
+        named("retry-after-ms", delay_ms),
+    ])
+}
+
+fn route_rule_text(rule: &RouteRule) -> String {
+    let patterns =
+        [("from", &rule.sender), ("origin", &rule.origin), ("path", &rule.path), ("content-type", &rule.content_type)];
+    let patterns = patterns.map(|(name, pattern)| named(name, Some(pattern).filter(|pattern| !pattern.is_empty())));
+    let labels = rule.labels.labels().map(|(key, value)| named(&format!("label.{key}"), Some(value)));
+    let times =
+        [named("modified-since-ms", rule.modified_since_ms), named("modified-until-ms", rule.modified_until_ms)];
+    joined([named("to", Some(rule.to.join(",")))].into_iter().chain(patterns).chain(labels).chain(times))
+}

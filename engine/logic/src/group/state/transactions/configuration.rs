@@ -1,0 +1,210 @@
+//! What operators set up: names, their rules, routes, links, and the cluster's settings.
+//!
+//! Every target of a route is registered and has no public key, and its link is open. A record that would change that
+//! is refused.
+
+use proto::cluster_change::ClusterSettings;
+use proto::ids::{InboxId, LogIndex};
+use proto::links::{self, LinkAction, LinkChange, OUTBOXES};
+use proto::pools::{InboxChanged, PLACES_MAX, POOLS_MAX};
+use proto::postponed_limits::{ALL_INBOXES, Postponement};
+use proto::refusal::Refusal;
+use proto::routes::{ROUTES_MAX, Route, RouteChange};
+use proto::rules::Rules;
+
+use crate::group::state::State;
+use crate::group::state::shared::{ApplyOutcome, Rejection};
+use crate::io::mutant::Mutant;
+
+impl State {
+    /// Why a change of a link is refused, if it is.
+    pub fn why_cannot_change_link(&self, change: &LinkChange) -> Option<String> {
+        self.links.why_cannot_change(change, self.cluster.id(), &self.routes)
+    }
+
+    /// Whether the routes allow unregistering this name.
+    pub fn check_unregistration(&self, name: &str) -> Result<(), Rejection> {
+        let Some(route) = self.routes.route_to(|target| target == name) else { return Ok(()) };
+        Err((
+            Refusal::BadRequest,
+            format!("the route {route:?} sends to {name:?}: change it first, with `helio route remove`"),
+        ))
+    }
+
+    /// Whether the routes allow registering this name, with this public key.
+    pub(super) fn check_registration(&self, name: &str, seal: &str) -> Result<(), Rejection> {
+        let is_route = self.routes.contains(name);
+        if is_route && self.inboxes.id_of(name).is_none() {
+            return Err((Refusal::BadRequest, self.no_inbox_text(name)));
+        }
+        if !seal.is_empty()
+            && let Some(route) = is_route.then_some(name).or_else(|| self.routes.route_to(|target| target == name))
+        {
+            let text = format!(
+                "{name:?} cannot have a public key, since the route {route:?} carries plain images: seal for another inbox"
+            );
+            return Err((Refusal::BadRequest, text));
+        }
+        Ok(())
+    }
+
+    /// Whether the inbox of this name, `found` or new, can have these rules.
+    pub(super) fn check_rules(
+        &self,
+        name: &str,
+        found: Option<InboxId>,
+        is_pool: bool,
+        rules: &Rules,
+    ) -> Result<(), Rejection> {
+        let will_be_pool = found.map_or(is_pool, |inbox| self.inboxes.is_pool(inbox));
+        let limit = self.cluster.config().inbox_max;
+        let above = |flag: &str, limit: u64| {
+            format!(
+                "the cluster allows {limit} for each inbox: raise that first with `helio cluster set --inbox-{flag}-max`"
+            )
+        };
+        let text = match () {
+            () if !will_be_pool && (is_pool || rules.is_for_pool()) => not_a_pool_text(name),
+            () if found.is_none() && is_pool && self.inboxes.pools().len() >= POOLS_MAX => {
+                format!("the cluster has {POOLS_MAX} pools, and cannot have more: unregister one")
+            }
+            () if rules.max_images > Some(limit.images) => above("images", limit.images),
+            () if rules.max_bytes > Some(limit.bytes) => above("bytes", limit.bytes),
+            () => return Ok(()),
+        };
+        Err((Refusal::BadRequest, text))
+    }
+
+    /// Applies `RecordBody::Register`.
+    pub(crate) fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> ApplyOutcome {
+        match self.check_registration(name, seal) {
+            Ok(()) => ApplyOutcome::Registered(self.inboxes.register(index, name, seal)),
+            Err(rejection) => ApplyOutcome::Inbox(Err(rejection), Vec::new()),
+        }
+    }
+
+    pub(super) fn configure(&mut self, inbox: InboxId, is_pool: bool, change: Rules) {
+        self.inboxes.configure(inbox, is_pool, change, self.log_time_ms);
+        self.schedule_trim(inbox);
+    }
+
+    /// Call it after each change of an inbox's history, retention or rules.
+    pub(crate) fn schedule_trim(&mut self, inbox: InboxId) {
+        self.history.schedule(inbox, self.trim_schedule(inbox));
+    }
+
+    /// Applies `RecordBody::Set`.
+    pub(crate) fn set(&mut self, settings: &ClusterSettings) -> ApplyOutcome {
+        self.cluster.set(settings);
+        let limits =
+            Rules { max_images: settings.inbox_images_max, max_bytes: settings.inbox_bytes_max, ..Rules::default() };
+        self.inboxes.correct_postponed(ALL_INBOXES, limits);
+        ApplyOutcome::Changed
+    }
+
+    /// Applies `RecordBody::Postpone`.
+    pub(crate) fn postpone(&mut self, record: &Postponement) -> ApplyOutcome {
+        let made = self.check_postponement(record).map(|()| self.inboxes.postpone(record, self.log_time_ms));
+        ApplyOutcome::Inbox(made.map(|()| InboxChanged { inbox: record.inbox, ..InboxChanged::default() }), Vec::new())
+    }
+
+    /// Makes the changes that are due. Every record does that first.
+    pub(crate) fn apply_due_postponed(&mut self) {
+        let now_ms = if Mutant::GraceByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        for _ in 0..PLACES_MAX {
+            let Some((inbox, change)) = self.inboxes.take_due(now_ms) else { return };
+            if inbox == ALL_INBOXES {
+                let Rules { max_images, max_bytes, .. } = change;
+                self.set(&ClusterSettings {
+                    inbox_images_max: max_images,
+                    inbox_bytes_max: max_bytes,
+                    ..ClusterSettings::default()
+                });
+            } else {
+                self.configure(inbox, false, change);
+            }
+        }
+    }
+
+    /// Applies `RecordBody::ChangeRoute`.
+    pub(crate) fn change_route(&mut self, index: LogIndex, change: &RouteChange) -> ApplyOutcome {
+        let is_unfinished = change.revision != self.routes.revision() && !Mutant::LateRouteChange.is_planted();
+        let made = if is_unfinished { Ok(()) } else { self.replace_route(index, change) };
+        ApplyOutcome::Inbox(made.map(|()| InboxChanged { is_unfinished, ..InboxChanged::default() }), Vec::new())
+    }
+
+    /// Applies `RecordBody::ChangeLink`.
+    pub(crate) fn change_link(&mut self, change: &LinkChange) -> ApplyOutcome {
+        let LinkChange { action, link } = change;
+        if *action == LinkAction::Forget {
+            self.sessions.end_link_sessions(link.cluster);
+            return ApplyOutcome::Changed;
+        }
+        let has_outboxes = (0..OUTBOXES).all(|number| self.inboxes.id_of(&links::outbox(&link.name, number)).is_some());
+        if !has_outboxes || self.why_cannot_change_link(change).is_some() {
+            return ApplyOutcome::Ignored;
+        }
+        self.links.change(change);
+        ApplyOutcome::Changed
+    }
+
+    fn check_postponement(&self, record: &Postponement) -> Result<(), Rejection> {
+        let Postponement { name, inbox, change, .. } = record;
+        if *inbox == ALL_INBOXES {
+            return Ok(());
+        }
+        if self.inboxes.name_of(*inbox) != Some(name) {
+            return Err((Refusal::UnknownReceiver, format!("{name:?} was unregistered meanwhile")));
+        }
+        self.check_rules(name, Some(*inbox), false, change)
+    }
+
+    fn replace_route(&mut self, index: LogIndex, change: &RouteChange) -> Result<(), Rejection> {
+        let name = &change.route.name;
+        if change.is_removed {
+            self.routes.remove(name);
+        } else {
+            let status = self.routes.status_with(index, change.route.clone(), self.inboxes.id_of(name));
+            self.check_route(&status.route)?;
+            self.routes.insert(status.into());
+        }
+        self.routes.revise(index);
+        Ok(())
+    }
+
+    fn check_route(&self, route: &Route) -> Result<(), Rejection> {
+        if !self.routes.contains(&route.name) && self.routes.all().len() >= ROUTES_MAX {
+            return Err((
+                Refusal::BadRequest,
+                format!("the cluster has {ROUTES_MAX} routes, and cannot have more: remove one"),
+            ));
+        }
+        for target in route.targets() {
+            self.links.check(target, 0)?;
+            if self.inboxes.id_of(target).is_none() {
+                return Err((Refusal::UnknownReceiver, self.no_inbox_text(target)));
+            }
+        }
+        if let Some(sealed) = route.targets().chain([&*route.name]).find(|name| !self.inboxes.seal_of(name).is_empty())
+        {
+            let text = format!(
+                "{sealed:?} takes only sealed images, whose details no rule can read: senders must name it themselves"
+            );
+            return Err((Refusal::BadRequest, text));
+        }
+        // A default that was added counts towards the limits.
+        route.check().map_err(|error| (Refusal::BadRequest, error.to_string()))
+    }
+}
+
+/// Why an ordered inbox refuses what only a pool can do.
+pub fn not_a_pool_text(name: &str) -> String {
+    format!(
+        "{name:?} is an ordered inbox, not a pool: a name becomes a pool when it is first registered, with `helio register NAME --pool`"
+    )
+}
+
+/// Why a pool refuses what only an ordered inbox can do.
+pub fn is_a_pool_text(name: &str) -> String {
+    format!("{name:?} is a pool: its images are leased and finished one by one, as `helio work` does")
+}

@@ -1,0 +1,349 @@
+//! What the records about pools mean: which image a worker gets, and when one is finished. `pools` has the stages of an
+//! image.
+
+use proto::audit::Author;
+use proto::dedup::WITHDRAWAL_LEASE;
+use proto::description::Description;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::lease_batches::{LEASE_BATCH_BYTES_MAX, lease_ids};
+use proto::pools::{GiveBackKind, InboxAction, InboxChange, InboxChanged, PLACES_MAX, PoolStage};
+use proto::refusal::Refusal;
+use proto::snapshot::FinisherItem;
+use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerInfo};
+
+use super::configuration::not_a_pool_text;
+use crate::group::state::inboxes::DeletionReason;
+use crate::group::state::pools::{LeaseKey, LeaseRequest};
+use crate::group::state::shared::ApplyRule;
+use crate::group::state::shared::{ApplyOutcome, Freed, Place, Rejection};
+use crate::group::state::{State, mutants};
+use crate::io::mutant::Mutant;
+
+/// For each image that it asks for, a lease looks at so many places for one that is near.
+const NEAR_PLACES: usize = 8;
+const DAMAGED_REASON: &str = "no node has its bytes any more";
+
+/// What is left of `fresh_near`.
+type NearPlaces = std::vec::IntoIter<InboxSeq>;
+
+impl State {
+    /// How many images of a pool this worker could lease at that log time, up to `limit`.
+    pub fn available(&self, inbox: InboxId, now_ms: u64, limit: usize, worker: Option<&WorkerInfo>) -> usize {
+        let has_fresh = self.inboxes.is_pool(inbox) && self.may_lease_fresh();
+        let fresh = if has_fresh { limit.min(self.fresh(inbox) as usize) } else { 0 };
+        fresh + self.due_for(inbox, now_ms, worker).take(limit - fresh).count()
+    }
+
+    /// Why this change cannot be made; `None` if it can.
+    pub fn why_cannot_change_inbox(&self, change: &InboxChange) -> Option<Rejection> {
+        let name = &change.name;
+        match &change.body {
+            InboxAction::Configure { is_pool, rules, seal } => {
+                let has_rules = |()| self.check_rules(name, self.inboxes.id_of(name), *is_pool, rules);
+                self.check_registration(name, seal).and_then(has_rules).err()
+            }
+            _ if let Err(rejection) = self.check_inbox(name, change.inbox) => Some(rejection),
+            InboxAction::EnforceLimits { .. } => None,
+            _ => (!self.inboxes.is_pool(change.inbox)).then(|| (Refusal::BadRequest, not_a_pool_text(name))),
+        }
+    }
+
+    /// Applies `RecordBody::ChangeInbox`.
+    pub(crate) fn change_inbox(
+        &mut self,
+        index: LogIndex,
+        change: &InboxChange,
+        worker: Option<&WorkerInfo>,
+        by: Option<&Author>,
+    ) -> ApplyOutcome {
+        if let Some(rejection) = self.why_cannot_change_inbox(change) {
+            return ApplyOutcome::Inbox(Err(rejection), Vec::new());
+        }
+        self.leases.forget_spent(self.log_time_ms);
+        let inbox = change.inbox;
+        let mut freed = Vec::new();
+        let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
+        match change.body {
+            InboxAction::Configure { is_pool, rules, ref seal } => {
+                changed.inbox = self.inboxes.register(index, &change.name, seal);
+                self.configure(changed.inbox, is_pool, rules);
+            }
+            InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
+                changed.images = self.finish_worked((inbox, done), None, &mut freed).into();
+                let reviewer = by.filter(|_| place.0 > 0).map(|by| reviewer_name(by, worker));
+                self.lease(
+                    &mut changed,
+                    LeaseRequest { number: lease, duration_ms: lease_ms, worker, reviewer },
+                    place,
+                );
+            }
+            InboxAction::Renew { lease, lease_ms } => {
+                self.renew(&mut changed, LeaseRequest { number: lease, duration_ms: lease_ms, worker, reviewer: None });
+            }
+            InboxAction::Done { ref places } => {
+                changed.images =
+                    places.iter().filter(|&&place| self.finish_worked((inbox, place), by, &mut freed)).count() as u64;
+            }
+            InboxAction::GiveBack { lease, how, ref reason } => {
+                changed.images = self.give_back((inbox, lease), how, reason, worker);
+            }
+            InboxAction::Retry { ref places } => {
+                changed.images = places.iter().filter(|&&place| self.leases.revive((inbox, place))).count() as u64;
+            }
+            InboxAction::Discard { ref places, is_received, lease } => {
+                self.discard(&mut changed, (places, lease), is_received, &mut freed)
+            }
+            InboxAction::EnforceLimits { may_drop } => {
+                self.leases.end_overdue(|inbox| self.inboxes.rules_of(inbox), self.apply_context());
+                changed.images = self.enforce_limits(inbox, may_drop, &mut freed);
+            }
+        }
+        ApplyOutcome::Inbox(Ok(changed), freed)
+    }
+
+    /// Removes an image unless it is fresh. Returns whether it did.
+    pub(crate) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        self.finish_by(place, None, freed)
+    }
+
+    /// The same. If a reviewer had the image, history keeps who has decided, which may be somebody else.
+    pub(super) fn finish_by(&mut self, place: Place, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
+        let decider = decider.filter(|_| self.leases.is_reviewed(place));
+        if self.leases.remove(place).is_none() {
+            return false;
+        }
+        self.receive(place, freed);
+        if let Some(name) = decider.filter(|_| self.history.is_retained(place.0, place.1)) {
+            let name = name[..name.floor_char_boundary(WORKER_NAME_BYTES_MAX)].to_owned();
+            self.history.set_finisher(FinisherItem { inbox: place.0, place: place.1, name });
+        }
+        true
+    }
+
+    /// Moves fresh images up to a place out of the queue, without an attempt. Returns whether none is left up to there.
+    pub(crate) fn dispatch_upto(&mut self, inbox: InboxId, upto: u64) -> bool {
+        for _ in 0..PLACES_MAX {
+            let Some(place) = self.first_fresh(inbox).filter(|place| place.0 <= upto) else { return true };
+            self.dispatch_fresh((inbox, place));
+        }
+        self.first_fresh(inbox).is_none_or(|place| place.0 > upto)
+    }
+
+    /// Moves these images out of the queue. Returns whether that is done: earlier versions move all before them, too.
+    fn dispatch_named(&mut self, inbox: InboxId, places: &[InboxSeq]) -> bool {
+        if !ApplyRule::OnlyNamedImagesLeave.applies_in(self.enabled()) {
+            let last = places.iter().filter(|place| **place <= self.inboxes.at(inbox).last).max();
+            return last.is_none_or(|last| self.dispatch_upto(inbox, last.0));
+        }
+        places.iter().for_each(|&place| self.dispatch_fresh((inbox, place)));
+        true
+    }
+
+    /// Removes an image unless no worker has seen it: without `ApplyRule::OnlyNamedImagesLeave`, naming a later
+    /// image took it out of the queue, too.
+    fn finish_worked(&mut self, place: Place, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
+        if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_dispatched(place) && place.1.0 > 0 {
+            return mutants::finish_next_fresh(self, place.0, freed);
+        }
+        let is_unseen = self.leases.get(place).is_some_and(|out| out.work.is_untried());
+        let reviewer = || self.leases.get(place).map(|out| out.reviewer.clone()).unwrap_or_default();
+        let name = by.map(|by| if by.key.is_empty() { reviewer() } else { by.name.clone() });
+        !(is_unseen && ApplyRule::UnseenImagesStay.applies_in(self.enabled()))
+            && self.finish_by(place, name.as_deref(), freed)
+    }
+
+    /// Answers with the image of this lease. A new lease gets the `named` one, or else the next.
+    fn lease(&mut self, changed: &mut InboxChanged, lease: LeaseRequest<'_>, named: InboxSeq) {
+        let inbox = changed.inbox;
+        if let Some(worker) = lease.worker {
+            // A worker that asks again has never seen the image of this lease.
+            self.leases.correct_lapsed((inbox, lease.number), GiveBackKind::Untouched, "", worker);
+        }
+        if !self.leases.knows(inbox, lease.number) && !self.begin_lease(changed, lease, named) {
+            return;
+        }
+        let Some(out) = self.leases.leased_by((inbox, lease.number)) else {
+            changed.is_over = true;
+            return;
+        };
+        changed.lease_ms = out.until_ms.saturating_sub(self.log_time_ms);
+        changed.was_failed = out.was_failed;
+        // Whoever answers the worker adds the description.
+        let image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
+        changed.leased = Some(Box::new(image));
+    }
+
+    /// Returns whether the lease has got an image.
+    fn begin_lease(&mut self, changed: &mut InboxChanged, lease: LeaseRequest<'_>, named: InboxSeq) -> bool {
+        let inbox = changed.inbox;
+        let mut near = lease.worker.and_then(|worker| self.fresh_near(inbox, worker)).unwrap_or_default().into_iter();
+        let found = match named.0 {
+            0 => self.next_to_lease(inbox, lease.worker, &mut near),
+            _ => self.named_to_lease(changed, named),
+        };
+        let Some(place) = found.map(|place| (inbox, place)) else { return false };
+        let is_untried = self.leases.at(place).work.is_untried();
+        let batching = lease.worker.filter(|worker| worker.batch > 0 && named.0 == 0);
+        if batching.is_some_and(|worker| worker.is_waiting) && !is_untried {
+            return false;
+        }
+        let batching = batching.filter(|_| is_untried);
+        self.leases.grant(place, lease, batching.is_some(), &self.inboxes.rules_of(inbox), self.log_time_ms);
+        if let Some(worker) = batching {
+            self.fill_batch(place, worker.batch, &mut near);
+        }
+        true
+    }
+
+    /// Adds images to one that was untried until it was leased just now.
+    fn fill_batch(&mut self, first: Place, batch: u32, near: &mut NearPlaces) {
+        let first = self.leases.at(first).clone();
+        let inbox = first.inbox;
+        let mut bytes = self.images.length_of(first.record);
+        for lease in lease_ids(first.lease, batch).skip(1) {
+            let Some(place) = self.next_untried(inbox, near).filter(|_| !self.leases.knows(inbox, lease)) else {
+                return;
+            };
+            let Some(record) = self.source_at((inbox, place)) else { return };
+            bytes += self.images.length_of(record);
+            if bytes > LEASE_BATCH_BYTES_MAX {
+                return;
+            }
+            self.dispatch_fresh((inbox, place));
+            self.leases.grant_in_batch(&first, place, lease);
+        }
+    }
+
+    /// One whose wait is over, or else a fresh one. Those fail that cannot have another attempt.
+    fn next_to_lease(
+        &mut self,
+        inbox: InboxId,
+        worker: Option<&WorkerInfo>,
+        near: &mut NearPlaces,
+    ) -> Option<InboxSeq> {
+        for _ in 0..PLACES_MAX {
+            let place =
+                self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.next_fresh(inbox, near))?;
+            self.dispatch_fresh((inbox, place));
+            let out = self.leases.at((inbox, place));
+            let is_damaged = self.images.is_damaged(out.record);
+            if !is_damaged && out.work.attempts < self.inboxes.rules_of(inbox).attempts() {
+                return Some(place);
+            }
+            self.leases.fail((inbox, place), is_damaged.then_some(DAMAGED_REASON));
+        }
+        None
+    }
+
+    fn named_to_lease(&mut self, changed: &mut InboxChanged, place: InboxSeq) -> Option<InboxSeq> {
+        let inbox = changed.inbox;
+        changed.is_unfinished = !self.dispatch_named(inbox, &[place]);
+        let out = self.leases.get((inbox, place)).filter(|out| out.work.stage != PoolStage::Leased)?;
+        if out.work.attempts >= self.inboxes.rules_of(inbox).attempts() {
+            self.leases.fail((inbox, place), None);
+        }
+        Some(place)
+    }
+
+    fn next_untried(&self, inbox: InboxId, near: &mut NearPlaces) -> Option<InboxSeq> {
+        let mut due = self.due_for(inbox, self.log_time_ms, None);
+        due.find(|&place| self.leases.at((inbox, place)).work.is_untried()).or_else(|| self.next_fresh(inbox, near))
+    }
+
+    fn next_fresh(&self, inbox: InboxId, near: &mut NearPlaces) -> Option<InboxSeq> {
+        near.next().or_else(|| self.first_fresh(inbox)).filter(|_| self.may_lease_fresh())
+    }
+
+    /// Fresh images that the worker's node holds. The search begins at the oldest, so fewer than `PLACES_MAX` ever pass
+    /// that.
+    fn fresh_near(&self, inbox: InboxId, worker: &WorkerInfo) -> Option<Vec<InboxSeq>> {
+        let oldest = (worker.near.0 != 0).then(|| self.first_fresh(inbox))??;
+        let count = worker.batch.max(1) as usize;
+        let end = oldest.0 + count.saturating_mul(NEAR_PLACES).min(PLACES_MAX) as u64;
+        let places = self.inboxes.places_after(inbox, InboxSeq(oldest.0 - 1)).take_while(|(place, _)| place.0 < end);
+        let is_near = |record| {
+            self.images.holders_of(record).into_iter().flatten().any(|holder| holder.address.node == worker.near)
+        };
+        let near = places.filter(|&(place, record)| !self.leases.is_dispatched((inbox, place)) && is_near(record));
+        Some(near.map(|(place, _)| place).take(count).collect())
+    }
+
+    fn due_for(&self, inbox: InboxId, now_ms: u64, worker: Option<&WorkerInfo>) -> impl Iterator<Item = InboxSeq> {
+        self.leases.due_for(inbox, self.inboxes.rules_of(inbox), now_ms, worker)
+    }
+
+    /// Renews one lease, or all of a batch.
+    fn renew(&mut self, changed: &mut InboxChanged, first: LeaseRequest<'_>) {
+        let rules = self.inboxes.rules_of(changed.inbox);
+        changed.is_over = true;
+        for number in lease_ids(first.number, first.worker.map_or(0, |worker| worker.batch)) {
+            if let Some(until_ms) =
+                self.leases.renew(changed.inbox, LeaseRequest { number, ..first }, &rules, self.log_time_ms)
+            {
+                changed.is_over = false;
+                changed.lease_ms = until_ms.saturating_sub(self.log_time_ms);
+            }
+        }
+    }
+
+    /// Ends one lease, or all of a batch. Returns how many images they had.
+    fn give_back(
+        &mut self,
+        (inbox, lease): LeaseKey,
+        how: GiveBackKind,
+        reason: &str,
+        worker: Option<&WorkerInfo>,
+    ) -> u64 {
+        let rules = self.inboxes.rules_of(inbox);
+        let now = self.apply_context();
+        if let Some(worker) = worker.filter(|worker| worker.batch > 0) {
+            let held: Vec<InboxSeq> = self.leases.held_by(inbox, lease, worker.batch).map(|out| out.place).collect();
+            held.iter().for_each(|&place| self.leases.give_back_from_batch((inbox, place), how, reason, &rules, now));
+            return held.len() as u64;
+        }
+        let stale = || Mutant::StaleLease.is_planted().then(|| mutants::any_leased(self, inbox))?;
+        let place = self.leases.leased_by((inbox, lease)).map(|out| out.place).or_else(stale);
+        if let Some(place) = place {
+            self.leases.give_back((inbox, place), how, reason, &rules, now);
+        } else if let Some(worker) = worker {
+            self.leases.correct_lapsed((inbox, lease), how, reason, worker);
+        }
+        place.is_some().into()
+    }
+
+    fn discard(
+        &mut self,
+        changed: &mut InboxChanged,
+        (places, lease): (&[InboxSeq], u64),
+        is_received: bool,
+        freed: &mut Vec<Freed>,
+    ) {
+        let inbox = changed.inbox;
+        changed.is_unfinished = !self.dispatch_named(inbox, places);
+        let is_withdrawal =
+            is_received && lease == WITHDRAWAL_LEASE && ApplyRule::WithdrawalEndsDedup.applies_in(self.enabled());
+        let lease = if is_withdrawal { 0 } else { lease };
+        for &place in places {
+            if let Some(out) = self.leases.get((inbox, place)).filter(|out| out.lease == lease) {
+                if is_withdrawal {
+                    self.withdraw((inbox, place), out.record);
+                }
+                match is_received {
+                    true => _ = self.finish((inbox, place), freed),
+                    false => self.delete((inbox, place), DeletionReason::Dropped, freed),
+                }
+                changed.images += 1;
+            }
+        }
+    }
+}
+
+/// Without keys, only the reviewer can say who that is.
+fn reviewer_name<'a>(by: &'a Author, worker: Option<&'a WorkerInfo>) -> &'a str {
+    worker.filter(|worker| by.key.is_empty() && !worker.name.is_empty()).map_or(&by.name, |worker| &worker.name)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "leases_test.rs"]
+pub(super) mod tests;

@@ -1,0 +1,169 @@
+//! An image leaves an inbox: it is received and perhaps retained, or it is deleted. Later it leaves the history.
+
+use proto::history::HistoryChange;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::inboxes::InboxDropped;
+use proto::limits::DROP_IMAGES_MAX;
+use proto::links::is_outbox;
+use proto::pools::PLACES_MAX;
+
+use super::history_changes;
+use crate::group::state::State;
+use crate::group::state::inboxes::DeletionReason;
+use crate::group::state::shared::ApplyRule;
+use crate::group::state::shared::{ApplyOutcome, Freed, Place};
+use crate::io::mutant::Mutant;
+
+impl State {
+    /// Applies `RecordBody::Acked`.
+    pub(crate) fn acknowledge(&mut self, upto: &[(InboxId, InboxSeq)]) -> ApplyOutcome {
+        let mut freed = Vec::new();
+        for &(inbox, seq) in upto {
+            self.receive_upto(inbox, seq, &mut freed);
+        }
+        ApplyOutcome::Acked(self.inboxes.acked(upto), freed)
+    }
+
+    /// Applies `RecordBody::Dropped`.
+    pub(crate) fn drop_images(&mut self, inbox: InboxId, upto: InboxSeq, unregister: bool) -> ApplyOutcome {
+        let Some(before) = self.inbox_status(inbox) else { return ApplyOutcome::Dropped(None, Vec::new()) };
+        if unregister && let Err(rejection) = self.check_unregistration(&before.name) {
+            return ApplyOutcome::Inbox(Err(rejection), Vec::new());
+        }
+        let mut freed = Vec::new();
+        let limit = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
+        // A relay acknowledges with `Acked`.
+        if (unregister || is_outbox(&before.name)) && before.pool.is_none() {
+            let leaving =
+                self.inboxes.places_after(inbox, InboxSeq(0)).take_while(|(place, _)| *place <= upto.min(limit));
+            for (_, record) in leaving.collect::<Vec<_>>() {
+                self.inboxes.remember_deleted(inbox, record);
+            }
+        }
+        self.receive_upto(inbox, upto.min(limit), &mut freed);
+        if before.pool.is_some() && unregister && upto.0 == u64::MAX {
+            self.empty_pool(inbox, &mut freed);
+        }
+        let left = self.inbox_status(inbox).expect("it was there above");
+        if unregister && left.images == 0 {
+            self.inboxes.unregister(inbox);
+            self.schedule_trim(inbox);
+        }
+        let images = left.acked.0 - before.acked.0;
+        let bytes = before.bytes - left.bytes;
+        ApplyOutcome::Dropped(Some(InboxDropped { images, bytes, left }), freed)
+    }
+
+    /// Applies `RecordBody::ChangeHistory`.
+    pub(crate) fn change_history(&mut self, change: &HistoryChange) -> ApplyOutcome {
+        history_changes::apply(self, change)
+    }
+
+    /// Deletes images that are too old or too many, the oldest first. Returns how many.
+    pub(super) fn enforce_limits(&mut self, inbox: InboxId, may_drop: bool, freed: &mut Vec<Freed>) -> u64 {
+        let now_ms = if Mutant::AgeByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        let mut count = 0;
+        while count < PLACES_MAX as u64 {
+            let why = match () {
+                () if self.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= now_ms) => DeletionReason::Expired,
+                () if may_drop && self.overflows(inbox) => DeletionReason::Dropped,
+                () => break,
+            };
+            let (place, _) = self.oldest_free(inbox).expect("both need one");
+            self.delete((inbox, place), why, freed);
+            count += 1;
+        }
+        count
+    }
+
+    /// A waiting image was received. It has left the queue, and is not out.
+    pub(crate) fn receive(&mut self, place: Place, freed: &mut Vec<Freed>) {
+        let record = self.inboxes.record_at(place).expect("the caller found an image");
+        if self.images.is_damaged(record) {
+            // Its receiver got only a notice that it was lost or erased.
+            self.inboxes.remember_deleted(place.0, record);
+        } else if self.retains(place.0) && !self.is_beyond_history(place.0, record) {
+            let length = self.images.begin_retention(record);
+            self.history.insert(place, record, length, self.apply_context());
+            self.schedule_trim(place.0);
+        }
+        self.leave_inbox(place, freed);
+    }
+
+    /// Deletes the first image of the queue, or one of a pool that is out.
+    pub(super) fn delete(&mut self, place: Place, why: DeletionReason, freed: &mut Vec<Freed>) {
+        let record = self.leases.remove(place).unwrap_or_else(|| self.inboxes.dequeue(place));
+        if ApplyRule::DeletionEndsDedup.applies_in(self.enabled()) {
+            self.withdraw(place, record);
+        }
+        self.leave_inbox(place, freed);
+        self.inboxes.count_deleted(place.0, record, why, self.log_time_ms);
+    }
+
+    /// The image of `record` is about to leave without being received. So no upload is a repetition of it any more.
+    pub(super) fn withdraw(&mut self, place: Place, record: LogIndex) {
+        self.deduplication.withdraw(place, self.images.at(record).fingerprint);
+    }
+
+    /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
+    pub(super) fn leave_inbox(&mut self, place: Place, freed: &mut Vec<Freed>) {
+        let inbox = self.inboxes.at(place.0);
+        if inbox.load().images < inbox.images
+            && let Some(image) = self.inboxes.record_at(place).and_then(|record| self.images.get(record))
+            && image.is_erased
+        {
+            self.inboxes.remove_erased(place.0, image.fingerprint.length);
+        }
+        self.inboxes.remove(place, |record| self.images.end_wait(record, freed));
+    }
+
+    /// Moves an image of a pool out of the queue, if it is fresh.
+    pub(super) fn dispatch_fresh(&mut self, place @ (inbox, seq): Place) {
+        let Some(record) = self.inboxes.record_at(place).filter(|_| !self.leases.is_dispatched(place)) else { return };
+        assert!(self.inboxes.is_pool(inbox), "{inbox} is no pool");
+        if self.first_fresh(inbox) == Some(seq) {
+            self.inboxes.dequeue(place);
+        }
+        self.leases.add(place, record);
+    }
+
+    /// Deletes a retained image.
+    pub(super) fn delete_retained(&mut self, place: Place, freed: &mut Vec<Freed>) {
+        let record = self.history.record_at(place).expect("the caller found it");
+        let length = self.images.end_retention(record, freed);
+        self.history.remove(place, length);
+        self.schedule_trim(place.0);
+    }
+
+    /// Deletes up to `count` retained images: those over a limit, and `bytes` of the default history. Returns how many.
+    pub(super) fn trim(&mut self, bytes: u64, count: u64, freed: &mut Vec<Freed>) -> u64 {
+        let mut limits = self.default_limits();
+        limits.bytes = limits.bytes.min(self.history.default_usage().bytes.saturating_sub(bytes));
+        let now_ms = if Mutant::TrimByWallClock.is_planted() { self.wall_ms } else { self.log_time_ms };
+        for done in 0..count {
+            let Some(place) = self.next_to_trim(now_ms, limits) else { return done };
+            self.delete_retained(place, freed);
+        }
+        count
+    }
+
+    /// Takes everything up to `seq` out of an ordered inbox.
+    fn receive_upto(&mut self, inbox: InboxId, seq: InboxSeq, freed: &mut Vec<Freed>) {
+        let Some(state) = self.inboxes.get(inbox).filter(|state| !state.is_pool()) else { return };
+        for place in (state.acked.0 + 1..=seq.min(state.last).0).map(InboxSeq) {
+            self.inboxes.dequeue((inbox, place));
+            self.receive((inbox, place), freed);
+        }
+        if Mutant::AckUnclamped.is_planted() {
+            self.inboxes.skip_to(inbox, seq);
+        }
+    }
+
+    /// Removes the first images of a pool, leased or not.
+    fn empty_pool(&mut self, inbox: InboxId, freed: &mut Vec<Freed>) {
+        for _ in 0..PLACES_MAX {
+            let Some((place, _)) = self.inboxes.places_after(inbox, InboxSeq(0)).next() else { return };
+            self.delete((inbox, place), DeletionReason::Dropped, freed);
+        }
+    }
+}

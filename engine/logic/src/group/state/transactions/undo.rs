@@ -1,0 +1,117 @@
+//! Whether a reviewer's decision can be taken back, and how its image returns to the pool.
+//!
+//! A result is withdrawn only while it waits untouched in every inbox that got it. Otherwise somebody has acted on the
+//! verdict, and would not learn of the correction.
+
+use std::sync::Arc;
+
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::refusal::Refusal;
+use proto::timelines::image_digest;
+use proto::workers::WORKER_NAME_BYTES_MAX;
+
+use crate::group::state::State;
+use crate::group::state::images::{ImageEntry, ReceiverInboxes};
+use crate::group::state::shared::{Place, Rejection};
+
+/// So many of a pool's newest images are searched for the one that a first request has put back.
+const REPETITION_SEARCH_MAX: usize = 1024;
+
+/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this
+/// one.
+pub fn returned_image_id(undo: LogIndex, former_place: InboxSeq) -> ImageId {
+    ImageId { session: SessionId(undo.0), sequence: Sequence(former_place.0) }
+}
+
+/// Whether the image of this place is known to have returned. It may have been decided again since.
+pub(super) fn has_returned(state: &State, (pool, place): Place) -> bool {
+    if state.history.is_retained(pool, place) {
+        return false;
+    }
+    let waiting = state.inboxes.places().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
+    let retained = state.history.table().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
+    let newest = waiting.rev().take(REPETITION_SEARCH_MAX).chain(retained.rev().take(REPETITION_SEARCH_MAX));
+    newest.map(LogIndex).any(|record| state.images.at(record).id == returned_image_id(record, place))
+}
+
+/// The record of an image that this reviewer has finished, if it can return.
+pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, receipt: u64) -> Result<LogIndex, Rejection> {
+    let refused = |text: &str| Err((Refusal::NotWaiting, text.to_owned()));
+    if state.inboxes.is_waiting(place.0, place.1) {
+        return refused("the image is not finished; a rejected one is retried instead");
+    }
+    let Some(record) = state.history.record_at(place).filter(|record| !state.images.is_damaged(*record)) else {
+        return refused("the pool's history does not have the image: it is deleted, not retained, or undone already");
+    };
+    let image = state.images.at(record);
+    if receipt != 0 && receipt != image_digest(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
+        return refused("the cluster was restored from an older copy, and has another image at that place");
+    }
+    let kept_name = &reviewer[..reviewer.floor_char_boundary(WORKER_NAME_BYTES_MAX)];
+    if state.history.finisher_of(place).is_none_or(|name| name != kept_name) {
+        let text = format!("{reviewer:?} has not decided this image: only its reviewer can undo that");
+        return Err((Refusal::NotPermitted, text));
+    }
+    state.why_full(place.0, state.images.length_of(record), None).map_or(Ok(record), Err)
+}
+
+/// The record of the result with which the reviewer has finished `input` at `place`, if it is `named` and can be
+/// withdrawn. `None` if none is named, and the cluster has none.
+pub(super) fn untouched_result(
+    state: &State,
+    place: Place,
+    input: LogIndex,
+    named: Option<ImageId>,
+    reviewer: &str,
+) -> Result<Option<LogIndex>, Rejection> {
+    let images = &state.images;
+    let too_late = |why: &str| (Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
+    // The time tells it from further outputs, and from the results of other pools that got the same image.
+    let decided_ms = state.history.received_log_ms(place);
+    let results = images.results_of(input).map(|record| (record, images.at(record)));
+    let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.log_ms) == decided_ms);
+    let Some((record, result)) = own.max_by_key(|(record, _)| *record) else {
+        return named.map_or(Ok(None), |_| Err(too_late("what was sent on has been received or deleted")));
+    };
+    if named != Some(result.id) {
+        let text = format!("this decision has sent on image {}: name that as its result", result.id);
+        return Err((Refusal::BadRequest, text));
+    }
+    if let Some(why) = result.receivers.as_slice().iter().find_map(|inbox| why_in_use(state, *inbox, record)) {
+        return Err(too_late(&why));
+    }
+    let is_replay =
+        |other: LogIndex| other != record && (result.owner == record || images.at(other).described == record);
+    if images.results_of(record).next().is_some() || images.forwards_of(result.owner).any(is_replay) {
+        return Err(too_late("what was sent on has been replayed or worked on"));
+    }
+    Ok(Some(record))
+}
+
+/// Appends the image of `record` to the pool again, as the record that is being applied.
+pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex) {
+    let index = state.applied;
+    let image = ImageEntry {
+        id: returned_image_id(index, place),
+        holders: Arc::default(),
+        receivers: ReceiverInboxes::new(&[pool]),
+        waiting_count: 1,
+        retained_count: 0,
+        log_ms: state.log_time_ms,
+        input: None,
+        ancestor: None,
+        ..state.images.at(record)
+    };
+    state.images.insert_sharing(index, &image);
+    state.inboxes.push(pool, index, image.fingerprint.length);
+}
+
+/// What an inbox has done with an image; `None` if that only waits there.
+fn why_in_use(state: &State, inbox: InboxId, record: LogIndex) -> Option<String> {
+    let Some(name) = state.inboxes.name_of(inbox) else { return Some("its receiver was unregistered".to_owned()) };
+    match state.find_place(inbox, record).filter(|place| state.inboxes.is_waiting(inbox, *place)) {
+        _ if name.contains('@') => Some("it was sent on to another cluster".to_owned()),
+        None => Some(format!("{name:?} has received or dropped it already")),
+        Some(place) => state.leases.is_dispatched((inbox, place)).then(|| format!("work on it has begun in {name:?}")),
+    }
+}

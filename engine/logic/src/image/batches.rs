@@ -1,0 +1,108 @@
+//! Gathers the holders' reports on small images, and asks the leader for all that have their copies at once.
+//!
+//! Each image keeps its own open request, which the single messages repeat if a batch is lost. So nothing here must
+//! be told that an image has ended: what has no open request is dropped. See `docs/design/batches.md`.
+
+use std::collections::BTreeMap;
+
+use proto::ids::{Fingerprint, Holder, ImageId, NodeId, ObjectId, RequestId, Sequence};
+use proto::intent_batches::{BATCH_IMAGES_MAX, IntentRun, batch_weight};
+use proto::limits::HOLDERS_MAX;
+use proto::peer::LeaderRequest;
+
+use crate::io::context::Context;
+use crate::io::mutant::sized;
+
+/// Batches the requests to accept small images that have their copies.
+#[derive(Debug, Default)]
+pub(super) struct IntentBatcher {
+    storing: BTreeMap<ImageId, BatchedIntent>,
+    complete: BTreeMap<ImageId, BatchedIntent>,
+    sent: Vec<(ImageId, BatchedIntent)>, // for the next leader
+    is_due: bool,                        // one of `complete` may be able to go
+}
+
+#[derive(Debug)]
+struct BatchedIntent {
+    request: RequestId,
+    fingerprint: Fingerprint,
+    holders: Vec<Holder>,
+}
+
+impl IntentBatcher {
+    /// An image begins whose request is deferred. One that passes its input on needs no holders.
+    pub fn add(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, has_bytes: bool) {
+        let images = if has_bytes { &mut self.storing } else { &mut self.complete };
+        images.insert(image, BatchedIntent { request, fingerprint, holders: Vec::new() });
+        self.is_due |= !has_bytes;
+    }
+
+    /// A core has all bytes. Whether it is still a target does not matter.
+    pub fn on_complete(&mut self, holder: Holder, ObjectId { image, fingerprint }: ObjectId, copies: u8) {
+        let Some(batched) = self.storing.get_mut(&image).filter(|found| found.fingerprint == fingerprint) else {
+            return;
+        };
+        batched.holders.retain(|known| known.address.node != holder.address.node);
+        batched.holders.push(holder);
+        if batched.holders.len() >= usize::from(copies).min(HOLDERS_MAX) {
+            self.complete.extend(self.storing.remove_entry(&image));
+            self.is_due = true;
+        }
+    }
+
+    /// Whether an image that was added still waits for its copies, and that node has not reported one.
+    pub fn lacks(&self, image: ImageId, node: NodeId) -> bool {
+        self.storing.get(&image).is_some_and(|batched| batched.holders.iter().all(|holder| holder.address.node != node))
+    }
+
+    /// Another leader is known: it does not know the holders.
+    pub fn on_leader_change(&mut self, cx: &Context<'_>) {
+        self.complete.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));
+        self.is_due = true;
+    }
+
+    /// Forgets what has ended.
+    pub fn on_tick(&mut self, cx: &Context<'_>) {
+        self.storing.retain(|_, batched| cx.requests.is_open(batched.request));
+        self.sent.retain(|(_, batched)| cx.requests.is_open(batched.request));
+        self.is_due = !self.complete.is_empty();
+    }
+
+    /// Sends the images that have their copies, unless the one before them is about to follow.
+    pub fn turn(&mut self, cx: &mut Context<'_>) {
+        if !std::mem::take(&mut self.is_due) {
+            return;
+        }
+        let (mut runs, mut weight): (Vec<IntentRun>, usize) = (Vec::new(), 0);
+        let mut last_held = None;
+        for (image, batched) in std::mem::take(&mut self.complete) {
+            let before = ImageId { sequence: Sequence(image.sequence.0 - 1), ..image };
+            let is_deferred = |before: &BatchedIntent| cx.requests.is_deferred(before.request);
+            let waits = last_held == Some(before) || self.storing.get(&before).is_some_and(is_deferred);
+            if waits && is_deferred(&batched) {
+                last_held = Some(image);
+                self.complete.insert(image, batched);
+                continue;
+            }
+            let Some(intent) = cx.requests.for_batch(cx.now, batched.request) else { continue };
+            let (request, holders) = (batched.request, batched.holders.clone());
+            weight += batch_weight(intent);
+            match runs.last_mut().filter(|run| run.is_continued_by(intent)) {
+                Some(run) => run.push(request, intent, holders),
+                None => runs.push(IntentRun { intent: intent.clone(), request, holders, rest: Vec::new() }),
+            }
+            self.sent.push((image, batched));
+            if weight >= sized(BATCH_IMAGES_MAX, 3) {
+                weight = 0;
+                cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs: std::mem::take(&mut runs) }, cx.out);
+            }
+        }
+        if !runs.is_empty() {
+            cx.requests.send_untracked(cx.me, LeaderRequest::Batch { runs }, cx.out);
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "batches_test.rs"]
+mod tests;

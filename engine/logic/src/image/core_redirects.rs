@@ -1,0 +1,29 @@
+//! Cores without room, and the core of the same node that takes their images meanwhile. Without that memory, every image would be
+//! sent twice.
+
+use proto::ids::{CoreAddress, CoreId};
+
+use crate::io::events::Now;
+use crate::io::limits::REDIRECT_TTL_US;
+use crate::io::small_map::SmallMap;
+
+/// Maps each full core to the core of the same node that takes its images. At most one entry for each core of the cluster.
+#[derive(Debug, Default)]
+pub(super) struct CoreRedirects {
+    by_planned: SmallMap<CoreAddress, (CoreId, u64)>, // and until when
+}
+
+impl CoreRedirects {
+    pub fn add(&mut self, planned: CoreAddress, other: CoreId, now: Now) {
+        self.by_planned.insert(planned, (other, now.mono_us + REDIRECT_TTL_US));
+    }
+
+    /// Where images for that core go now.
+    pub fn resolve(&self, planned: CoreAddress) -> CoreAddress {
+        self.by_planned.get(&planned).map_or(planned, |&(core, _)| CoreAddress { core, ..planned })
+    }
+
+    pub fn on_tick(&mut self, now: Now) {
+        self.by_planned.retain(|_, (_, until_us)| now.mono_us < *until_us);
+    }
+}

@@ -1,0 +1,20 @@
+//! Tells ingests which of their batched images are whole here.
+
+use proto::ids::{CoreAddress, ObjectId};
+use proto::intent_batches::BATCH_IMAGES_MAX;
+use proto::peer::PeerMessage;
+
+use crate::io::context::Context;
+use crate::io::events::Effect;
+
+/// Joins the reports that were made last, if one of them is for this ingest. So nothing waits, and no report can
+/// outlive a drive that fails.
+pub(super) fn report(cx: &mut Context<'_>, ingest: CoreAddress, object: ObjectId) {
+    for effect in cx.out.iter_mut().rev() {
+        let Effect::Send { to, message: PeerMessage::StoredBatch { objects, .. }, .. } = effect else { break };
+        if *to == ingest && objects.len() < BATCH_IMAGES_MAX {
+            return objects.push(object);
+        }
+    }
+    cx.send(ingest, PeerMessage::StoredBatch { objects: vec![object], incarnation: cx.view.incarnation });
+}

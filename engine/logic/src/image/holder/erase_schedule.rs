@@ -1,0 +1,127 @@
+//! When a core overwrites all its free blocks, so that nothing of an erased image is left in them.
+//!
+//! An erased image may lie where no slot tells: it was moved, or copied to another node, or a smaller image took its
+//! first block. So every erasure is followed by a *pass*, on every core of the cluster.
+//!
+//! ```text
+//! Done --an erasure--> Waiting --> Passing --> Landing --it was the last pass--> Done
+//!                         ^-----------------------'
+//! ```
+//! A pass is the last one if all erased bytes were free when it began, and it has left out no file. Only then does the
+//! bookmark get the erasure, so a start repeats whatever a crash has cut short.
+
+use proto::ids::LogIndex;
+
+use crate::image::store::chunks::ChunkStore;
+use crate::io::events::Ticket;
+use crate::io::limits::{OVERWRITE_PAUSE_US, OVERWRITE_STRAYS_US};
+use crate::io::mutant::Mutant;
+
+/// Schedules the passes that overwrite a core's free blocks after an erasure.
+#[derive(Debug, Default)]
+pub(super) struct EraseSchedule {
+    phase: PassPhase,
+    /// No erasure that this core knows of has a later record.
+    last_erasure: LogIndex,
+    /// Nothing is left of the erasures up to this record, on any drive.
+    pub overwritten_upto: LogIndex,
+    /// A pass that begins earlier is not the last.
+    quiet_us: u64,
+    /// Nor is one that begins before the reads and writes up to this one have ended: they keep extents.
+    awaited: Option<Ticket>,
+    /// Until then, a copy that no record names may be of an erased image.
+    strays_until_us: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum PassPhase {
+    #[default]
+    Done,
+    Waiting {
+        until_us: u64,
+    },
+    Running {
+        is_last: bool,
+    },
+    /// The pass has skipped the blocks of chunks that were being written. Those may not be on the disk yet.
+    Flushing {
+        is_last: bool,
+        awaited: Option<Ticket>,
+    },
+}
+
+impl EraseSchedule {
+    /// Core 0 names a record at or after the last erasure.
+    pub fn on_erasure(&mut self, chunks: &mut ChunkStore, index: LogIndex, now_us: u64) {
+        if index > self.last_erasure.max(self.overwritten_upto) {
+            self.last_erasure = index;
+            self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
+            self.schedule_pass(chunks, now_us);
+            if Mutant::ErasureNotedEarly.is_planted() {
+                self.overwritten_upto = index;
+            }
+        }
+    }
+
+    /// A chunk file was read.
+    pub fn on_file_found(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+        if self.last_erasure > self.overwritten_upto {
+            self.strays_until_us = now_us + OVERWRITE_STRAYS_US;
+            self.schedule_pass(chunks, now_us);
+        }
+    }
+
+    /// A copy that no record names was dropped, or a spare.
+    pub fn on_stray(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+        if now_us < self.strays_until_us {
+            self.overwritten_upto = self.overwritten_upto.min(LogIndex(self.last_erasure.0 - 1));
+            self.schedule_pass(chunks, now_us);
+        }
+    }
+
+    /// Whether the next tick begins a pass.
+    pub fn is_due(&self, now_us: u64) -> bool {
+        matches!(self.phase, PassPhase::Waiting { until_us } if now_us >= until_us)
+    }
+
+    /// Time passes. `is_reconciled`: the core has asked about all chunks that its start has found.
+    pub fn on_tick(&mut self, chunks: &mut ChunkStore, is_reconciled: bool, now_us: u64) {
+        self.phase = match self.phase {
+            PassPhase::Waiting { until_us } if now_us >= until_us => {
+                if !Mutant::OnlyErasedExtents.is_planted() {
+                    chunks.drives.begin_pass();
+                }
+                PassPhase::Running {
+                    is_last: is_reconciled && now_us >= self.quiet_us && chunks.has_ended(self.awaited),
+                }
+            }
+            PassPhase::Running { is_last } if chunks.drives.is_pass_over() => PassPhase::Flushing {
+                is_last: is_last && chunks.drives.was_pass_complete(),
+                awaited: chunks.last_transfer(),
+            },
+            PassPhase::Flushing { is_last: false, .. } => PassPhase::Waiting { until_us: now_us + OVERWRITE_PAUSE_US },
+            PassPhase::Flushing { awaited, .. } if chunks.has_ended(awaited) => {
+                chunks.drives.set_erase_pending(false);
+                if !chunks.drives.has_retired() && !chunks.drives.may_hide_chunks() {
+                    self.overwritten_upto = self.last_erasure;
+                }
+                PassPhase::Done
+            }
+            phase @ (PassPhase::Done
+            | PassPhase::Waiting { .. }
+            | PassPhase::Running { .. }
+            | PassPhase::Flushing { .. }) => phase,
+        };
+    }
+
+    fn schedule_pass(&mut self, chunks: &mut ChunkStore, now_us: u64) {
+        chunks.drives.set_erase_pending(true);
+        self.quiet_us = now_us + OVERWRITE_PAUSE_US;
+        self.awaited = chunks.last_transfer();
+        match &mut self.phase {
+            PassPhase::Done => self.phase = PassPhase::Waiting { until_us: self.quiet_us },
+            PassPhase::Waiting { .. } => {} // A stream of erasures must not put the pass off.
+            PassPhase::Running { is_last } | PassPhase::Flushing { is_last, .. } => *is_last = false,
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! What one client may take of a core, so that others do not notice it. Whoever exceeds a bound hears "busy" with its name.
+//!
+//! All connections with one key share one account. Without a key, each connection has its own, and only questions are counted: such
+//! nodes trust whoever reaches them.
+//!
+//! A request for image bytes or for news of an inbox is counted as a question, and given back once it has found some. So a client
+//! reads as fast as it takes the bytes, and still cannot ask without end for what is not there.
+
+use std::collections::BTreeMap;
+
+use proto::grants::{Grant, KeyId};
+use proto::request_class::RequestKind;
+
+use crate::image::rights::key_of;
+use crate::io::events::{Caller, ConnId};
+use crate::io::limits::{
+    ABANDONED_DECAY_US, QUERIES_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPEATED_BEGINS_PER_SECOND,
+    UNACCEPTED_BYTES_MAX,
+};
+use crate::io::view::GrantMap;
+
+/// See `RateQuota`.
+const BURST_US: u64 = 2_000_000;
+/// So many images may begin for one that may be refused.
+const REFUSAL_WEIGHT: u64 = 10;
+/// An image with an idempotency key needs a session, and `helio send` asks in a second one whether it was sent before.
+const SESSIONS_PER_IMAGE: u64 = 2;
+
+/// Whose account it is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum QuotaOwner {
+    Key(KeyId),
+    Conn(ConnId),
+}
+
+impl QuotaOwner {
+    pub fn new(caller: Caller, conn: ConnId) -> QuotaOwner {
+        key_of(caller).map_or(QuotaOwner::Conn(conn), QuotaOwner::Key)
+    }
+
+    /// What its key allows. A derived key has the rights of the one that pays for it.
+    pub fn grant(self, grants: &GrantMap) -> Option<&Grant> {
+        match self {
+            QuotaOwner::Key(key) => grants.get(&key).map(|grant| &**grant),
+            QuotaOwner::Conn(_) => None,
+        }
+    }
+}
+
+/// The accounts of one core.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas {
+    by_owner: BTreeMap<QuotaOwner, Quota>,
+}
+
+#[derive(Debug, Default)]
+struct Quota {
+    queries: RateQuota,
+    records: RateQuota,
+    refusals: RateQuota,
+    repeated_begins: RateQuota,
+    unaccepted: u64, // bytes of images that are on their way
+    abandoned: u64,  // bytes that were on their way when a connection ended; they are forgotten in time
+}
+
+/// So many a second, and as many as in `BURST_US` at once.
+#[derive(Debug, Default)]
+struct RateQuota {
+    due_us: u64, // when all that was taken will have been earned
+}
+
+impl RateQuota {
+    fn take(&mut self, now_us: u64, per_second: u64) -> bool {
+        let due_us = self.due_us.max(now_us) + 1_000_000 / per_second;
+        let is_allowed = due_us <= now_us + BURST_US;
+        if is_allowed {
+            self.due_us = due_us;
+        }
+        is_allowed
+    }
+
+    /// Something cost more than was known when it was taken.
+    fn spend(&mut self, now_us: u64, us: u64) {
+        self.due_us = (self.due_us.max(now_us) + us).min(now_us + BURST_US);
+    }
+
+    /// One of them did not count.
+    fn refund(&mut self, per_second: u64) {
+        self.due_us = self.due_us.saturating_sub(1_000_000 / per_second);
+    }
+}
+
+impl Quotas {
+    /// Why a request must wait; `None` if it need not. One that is allowed is counted.
+    pub fn take(&mut self, quota_owner: QuotaOwner, now_us: u64, kind: RequestKind) -> Option<String> {
+        let refused = |what: &str, count: u64| format!("more than {count} {what} a second from one client; try again");
+        match (kind, quota_owner) {
+            (RequestKind::Transfer | RequestKind::Work, _) | (RequestKind::Leader, QuotaOwner::Conn(_)) => None,
+            (RequestKind::Local | RequestKind::Query(_), _) => {
+                let is_allowed = self.quota(quota_owner).queries.take(now_us, QUERIES_PER_SECOND);
+                (!is_allowed).then(|| refused("questions", QUERIES_PER_SECOND))
+            }
+            (RequestKind::Leader, QuotaOwner::Key(_)) => {
+                let is_allowed = self.quota(quota_owner).records.take(now_us, RECORDS_PER_SECOND);
+                (!is_allowed).then(|| refused("changes", RECORDS_PER_SECOND))
+            }
+        }
+    }
+
+    /// A question has turned out to be a transfer, which has bounds of its own.
+    pub fn on_transfer(&mut self, quota_owner: QuotaOwner) {
+        self.quota(quota_owner).queries.refund(QUERIES_PER_SECOND);
+    }
+
+    /// Counts a new image of a client. Why it may not begin now; `None` if it may.
+    pub fn begin(&mut self, quota_owner: QuotaOwner, now_us: u64) -> Option<String> {
+        let quota = self.quota(quota_owner);
+        if quota.unaccepted + quota.abandoned > UNACCEPTED_BYTES_MAX {
+            let most = UNACCEPTED_BYTES_MAX;
+            return Some(format!("more than {most} bytes of unfinished images from one client; finish some"));
+        }
+        // As if it were refused: that is known only later.
+        let is_allowed = quota.refusals.take(now_us, REFUSALS_PER_SECOND);
+        (!is_allowed).then(|| format!("more than {REFUSALS_PER_SECOND} refusals a second for one client; try again"))
+    }
+
+    /// An image was announced again, or in vain. Returns whether the client should rest.
+    pub fn on_repeated(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
+        !self.quota(quota_owner).repeated_begins.take(now_us, REPEATED_BEGINS_PER_SECOND)
+    }
+
+    /// An image was not refused for good after all.
+    pub fn refund_refusal(&mut self, quota_owner: QuotaOwner) {
+        self.quota(quota_owner).refusals.refund(REFUSALS_PER_SECOND);
+    }
+
+    /// An image was refused for good. It counts as several: as long as nothing is accepted, little is to be refused.
+    pub fn charge_refusal(&mut self, quota_owner: QuotaOwner, now_us: u64) {
+        self.quota(quota_owner).refusals.spend(now_us, (REFUSAL_WEIGHT - 1) * 1_000_000 / REFUSALS_PER_SECOND);
+    }
+
+    /// Something was refused. Returns whether the client should rest: refusing costs as much as serving.
+    pub fn on_refused(&mut self, quota_owner: QuotaOwner, now_us: u64) -> bool {
+        !self.quota(quota_owner).refusals.take(now_us, REFUSALS_PER_SECOND)
+    }
+
+    /// Bytes that each client has under way now.
+    pub fn on_tick(&mut self, now_us: u64, tick_us: u64, in_flight: &BTreeMap<QuotaOwner, u64>) {
+        for (quota_owner, bytes) in in_flight {
+            self.quota(*quota_owner).unaccepted = *bytes;
+        }
+        let decay = UNACCEPTED_BYTES_MAX * tick_us / ABANDONED_DECAY_US;
+        self.by_owner.retain(|quota_owner, quota| {
+            quota.unaccepted = in_flight.get(quota_owner).copied().unwrap_or_default();
+            quota.abandoned = quota.abandoned.saturating_sub(decay);
+            let is_idle = [&quota.queries, &quota.records, &quota.refusals, &quota.repeated_begins]
+                .iter()
+                .all(|spent| spent.due_us <= now_us);
+            !is_idle || quota.unaccepted + quota.abandoned > 0
+        });
+    }
+
+    /// A connection ended with so many bytes under way. Others still store them.
+    pub fn on_abandoned(&mut self, quota_owner: QuotaOwner, bytes: u64) {
+        if let (QuotaOwner::Key(_), 1..) = (quota_owner, bytes) {
+            self.quota(quota_owner).abandoned += bytes;
+        }
+    }
+
+    /// An image was accepted: its client does not only begin, or only open sessions.
+    pub fn on_accepted(&mut self, quota_owner: QuotaOwner, bytes: u64) {
+        if let Some(quota) = self.by_owner.get_mut(&quota_owner) {
+            quota.abandoned = quota.abandoned.saturating_sub(bytes);
+            (0..SESSIONS_PER_IMAGE).for_each(|_| quota.records.refund(RECORDS_PER_SECOND));
+        }
+    }
+
+    fn quota(&mut self, quota_owner: QuotaOwner) -> &mut Quota {
+        self.by_owner.entry(quota_owner).or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::client::ClientRequest;
+    use proto::ids::RequestId;
+
+    const STATUS: ClientRequest = ClientRequest::Status { request: RequestId(1) };
+
+    fn register() -> ClientRequest {
+        ClientRequest::Register { request: RequestId(1), name: "a".into(), seal: String::new() }
+    }
+
+    #[test]
+    fn one_client_cannot_ask_without_end_and_others_do_not_notice() {
+        let (mut quotas, busy, other) =
+            (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])), QuotaOwner::Key(KeyId([2; 32])));
+        let allowed = |quotas: &mut Quotas, quota_owner, now_us, request: &ClientRequest| {
+            (0..100_000).filter(|_| quotas.take(quota_owner, now_us, request.class().kind).is_none()).count() as u64
+        };
+        assert_eq!(allowed(&mut quotas, busy, 0, &STATUS), 2 * QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &STATUS), QUERIES_PER_SECOND);
+        assert_eq!(allowed(&mut quotas, busy, 1_000_000, &register()), 2 * RECORDS_PER_SECOND);
+        assert_eq!(quotas.take(other, 1_000_000, STATUS.class().kind), None);
+        let keyless = QuotaOwner::Conn(ConnId(1));
+        assert_eq!(allowed(&mut quotas, keyless, 0, &register()), 100_000, "such nodes trust everybody");
+        quotas.on_tick(20_000_000, 50_000, &BTreeMap::new());
+        assert!(quotas.by_owner.is_empty(), "nothing is kept for ever");
+    }
+
+    #[test]
+    fn who_leaves_images_unfinished_must_finish_some_or_wait() {
+        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
+        quotas.on_tick(0, 50_000, &BTreeMap::from([(quota_owner, UNACCEPTED_BYTES_MAX)]));
+        let is_full = |quotas: &mut Quotas| quotas.begin(quota_owner, 0).is_some();
+        assert!(!is_full(&mut quotas));
+        quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX + 9);
+        quotas.on_tick(0, 0, &BTreeMap::new());
+        assert!(is_full(&mut quotas));
+        quotas.on_accepted(quota_owner, 10);
+        assert!(!is_full(&mut quotas));
+        quotas.on_abandoned(quota_owner, UNACCEPTED_BYTES_MAX);
+        quotas.on_tick(0, ABANDONED_DECAY_US, &BTreeMap::new());
+        assert!(!is_full(&mut quotas), "an hour later");
+    }
+
+    #[test]
+    fn who_sends_only_what_is_refused_must_wait() {
+        let (mut quotas, quota_owner) = (Quotas::default(), QuotaOwner::Key(KeyId([1; 32])));
+        let most = 2 * REFUSALS_PER_SECOND;
+        for _ in 0..3 * most {
+            assert_eq!(quotas.begin(quota_owner, 0), None, "accepted images do not count");
+            quotas.refund_refusal(quota_owner);
+        }
+        assert_eq!((0..2 * most).filter(|_| quotas.begin(quota_owner, 0).is_none()).count() as u64, most);
+        assert!(quotas.on_refused(quota_owner, 0));
+        let hasty = QuotaOwner::Key(KeyId([2; 32]));
+        let refused = (0..2 * most).take_while(|_| {
+            let may = quotas.begin(hasty, 0).is_none();
+            quotas.charge_refusal(hasty, 0);
+            may
+        });
+        assert_eq!(refused.count() as u64, most / REFUSAL_WEIGHT);
+        assert_eq!(quotas.begin(quota_owner, 1_000_000), None);
+    }
+}

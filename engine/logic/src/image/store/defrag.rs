@@ -1,0 +1,108 @@
+//! Joins the gaps of a full store, so that large chunks find room in a row.
+//!
+//! Each joined gap costs moving the chunks around it. So a core joins only as many as the images need that arrive. The
+//! first large image after many small ones hears "busy" meanwhile.
+
+use proto::limits::CHUNK_BYTES_MAX;
+
+use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
+use crate::image::store::space::{DefragAttempts, Draining, DriveSpace};
+use crate::io::limits::TICK_US;
+
+/// A core wants room for so many of the largest chunks, whatever arrives.
+const WANTED_CHUNKS_MIN: u64 = 4;
+/// An image counts as recent for one to two periods of ten minutes.
+const RECENT_TICKS: u64 = 600_000_000 / TICK_US;
+/// Gaps are joined only at some ticks. At the others, a chunk that waits in vain is refused.
+const DEFRAG_TICKS: u64 = 4;
+/// To join gaps, at most so many of the largest chunks move at a time. That must make room for one more.
+const DEFRAG_CHUNKS_MAX: u32 = 16;
+/// After so many attempts in a row without a gain, what does not fit is refused for good.
+const FAILURES_MAX: u8 = 3;
+/// Joining is sure to gain only while more than one block in so many is free.
+const SURE_PARTS: u64 = 8;
+
+/// The largest images that a core was offered lately.
+#[derive(Debug, Default)]
+pub(super) struct RecentDemand {
+    bytes: [u64; 2], // in this period, and in the one before
+    ticks: u64,
+}
+
+impl RecentDemand {
+    pub fn record(&mut self, image_bytes: u64) {
+        self.bytes[0] = self.bytes[0].max(image_bytes);
+    }
+
+    pub fn on_tick(&mut self) {
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(RECENT_TICKS) {
+            self.bytes = [0, self.bytes[0]];
+        }
+    }
+
+    /// Room for two of them.
+    pub fn wanted_chunks(&self) -> u64 {
+        WANTED_CHUNKS_MIN.max(2 * self.bytes[0].max(self.bytes[1]).div_ceil(CHUNK_BYTES_MAX as u64))
+    }
+}
+
+impl DriveSpace {
+    /// Time passes. If the core lacks room in a row, empties the stretch with the most small gaps.
+    pub(super) fn defragment(&mut self, is_wanted: bool) {
+        if !is_wanted {
+            self.defrag = DefragAttempts::default();
+            return;
+        }
+        if !self.is_short()
+            || !self.maintenance.ticks.is_multiple_of(DEFRAG_TICKS)
+            || self.maintenance.draining.is_some()
+        {
+            return;
+        }
+        if let Some((blocks, chunks)) = self.defrag.last {
+            let has_gained = self.free_chunks > chunks;
+            self.defrag.failures = if has_gained { 0 } else { self.defrag.failures.saturating_add(1) };
+            if !has_gained && self.free_blocks == blocks {
+                return; // It would end as the last one did.
+            }
+        }
+        self.defrag.last = Some((self.free_blocks, self.free_chunks));
+        let Some((id, file)) = self.candidates().max_by_key(|(_, file)| file.fragmented_blocks()) else { return };
+        let (gained, blocks) = file.most_fragmented(DEFRAG_CHUNKS_MAX * CHUNK_BLOCKS);
+        if gained >= CHUNK_BLOCKS {
+            // Each chunk may take the place of the one before it, so room for the first one is enough.
+            self.drain(Draining { file: id, blocks, takes_chunks: true });
+        }
+    }
+
+    /// Whether joining may still make room for another large chunk.
+    pub(super) fn may_defragment(&self) -> bool {
+        self.is_short()
+            && self.defrag.failures < FAILURES_MAX
+            && self.free_blocks >= (self.free_chunks + 1) * u64::from(CHUNK_BLOCKS)
+    }
+
+    /// How many of the largest chunks fit, at least, once gaps are joined.
+    pub(super) fn chunks_after_defrag(&self) -> u64 {
+        let unsure = self.file_count() * u64::from(FILE_BLOCKS) / SURE_PARTS;
+        let sure = self.available_blocks().saturating_sub(unsure) / u64::from(CHUNK_BLOCKS);
+        self.available_chunks().max(if self.may_defragment() && self.free_chunks > 0 { sure } else { 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn demand_follows_the_largest_recent_image() {
+        let mut demand = RecentDemand::default();
+        let mut wanted_after = |bytes| {
+            demand.record(bytes);
+            (0..RECENT_TICKS).for_each(|_| demand.on_tick());
+            demand.wanted_chunks()
+        };
+        assert_eq!([400_000, 25 << 20, 3 << 20, 0].map(&mut wanted_after), [4, 50, 6, 4]);
+    }
+}

@@ -1,0 +1,71 @@
+//! Clients whose key this node does not know, or knows as expired. The node may lag, so it does not answer their hello until it
+//! has applied everything that was committed when they came.
+
+use std::collections::BTreeMap;
+
+use proto::client::ClientRequest;
+
+use crate::io::events::{Caller, ConnId};
+use crate::io::limits::{UNKNOWN_KEY_CLIENTS_MAX, UNKNOWN_KEY_QUERY_INTERVAL_US, UNKNOWN_KEY_TIMEOUT_US};
+
+/// Those of one core, at most `UNKNOWN_KEY_CLIENTS_MAX`.
+#[derive(Debug, Default)]
+pub(super) struct UnknownKeys {
+    waiting: BTreeMap<ConnId, UnknownKeyClient>,
+    round: u64,         // of the last question to core 0
+    next_query_us: u64, // no question before this time
+}
+
+/// A client that waits.
+#[derive(Debug)]
+pub(super) struct UnknownKeyClient {
+    pub hello: ClientRequest,
+    pub caller: Caller,
+    round: u64, // the first question after it came
+    until_us: u64,
+}
+
+impl UnknownKeyClient {
+    /// Whether the answer to this question knows every key that was made before the client came.
+    pub fn is_answered_by(&self, round: u64) -> bool {
+        self.round <= round
+    }
+
+    /// Whether it has waited too long.
+    pub fn is_expired(&self, now_us: u64) -> bool {
+        now_us >= self.until_us
+    }
+}
+
+impl UnknownKeys {
+    /// Whether another one may wait.
+    pub fn has_capacity(&self) -> bool {
+        self.waiting.len() < UNKNOWN_KEY_CLIENTS_MAX
+    }
+
+    /// The caller must check `has_capacity`.
+    pub fn add(&mut self, now_us: u64, conn: ConnId, hello: ClientRequest, caller: Caller) {
+        let pending =
+            UnknownKeyClient { hello, caller, round: self.round + 1, until_us: now_us + UNKNOWN_KEY_TIMEOUT_US };
+        self.waiting.insert(conn, pending);
+    }
+
+    /// The round of the question that is due now, if one is.
+    pub fn next_query(&mut self, now_us: u64) -> Option<u64> {
+        if self.waiting.is_empty() || now_us < self.next_query_us {
+            return None;
+        }
+        (self.round, self.next_query_us) = (self.round + 1, now_us + UNKNOWN_KEY_QUERY_INTERVAL_US);
+        Some(self.round)
+    }
+
+    /// Takes those that need not wait any more.
+    pub fn take(&mut self, is_over: impl Fn(&UnknownKeyClient) -> bool) -> Vec<(ConnId, UnknownKeyClient)> {
+        self.waiting.extract_if(.., |_, pending| is_over(pending)).collect()
+    }
+
+    /// Forgets a connection. Returns whether it waited.
+    pub fn remove(&mut self, conn: ConnId) -> bool {
+        self.waiting.remove(&conn).is_some()
+    }
+}

@@ -1,0 +1,1129 @@
+//! The boundary between decisions and the world: everything a shard is told (`Input`) and everything it asks for
+//! (`Effect`).
+//!
+//! Rules (ARCHITECTURE.md, "Inputs and effects"):
+//! 1. `Shard::step(now, input, &mut effects)`: one input, any number of effects, no waiting, no local failure.
+//! 2. Effects have no order among themselves, except: log flushes run one after the other; messages to one core on one
+//!    lane, and frames to one connection, leave in the order of their effects. If B may happen only once A is durable,
+//!    logic holds B back until the completion of A arrives.
+//! 3. Image bytes never enter logic. It knows a buffer only by its `BufId`.
+//! 4. Each effect that can fail or finishes later has a completion input.
+//!
+//! Buffers. A `BufId` in an input gives logic one hold (a counted reference) on that buffer; `Effect::Release` gives it
+//! back. An effect that names a buffer has a hold of its own while the operation runs, so logic may release right after
+//! it. A chunk's buffer is laid out as on disk: header sector (the slot is written there before the chunk goes to disk),
+//! payload, zeros up to a whole block.
+//!
+//! Credit. Bytes that came over a connection keep their sender's credit until they are on disk and have left for the other holders,
+//! or until logic releases them or says `Effect::Cached`. The cache and the queues of receivers never keep credit.
+
+use std::sync::Arc;
+
+use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelayStatus};
+use proto::condition::FailedDrive;
+use proto::counters::NodeCounters;
+use proto::description::Description;
+use proto::discards::Discards;
+use proto::grants::{Grant, KeyId};
+use proto::ids::{
+    ClusterId, CoreAddress, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ObjectId,
+};
+use proto::limits::SLOT_BYTES;
+use proto::links::RelayTask;
+use proto::pages::PageRef;
+use proto::peer::{Lane, PeerMessage};
+use proto::refusal::Refusal;
+use proto::request_class::Freshness;
+
+use crate::io::traffic::{CoreTraffic, NetworkBytes};
+pub use crate::io::view::View;
+use crate::io::view::{GrantMap, KeyTerms};
+
+/// The time of an input. The clocks of two shards may differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct Now {
+    /// Microseconds since some moment; never runs backwards.
+    pub mono_us: u64,
+    /// Milliseconds since the Unix epoch; may jump.
+    pub wall_ms: u64,
+}
+
+impl Now {
+    pub(crate) fn after(self, wait_us: u64) -> Now {
+        Now { mono_us: self.mono_us + wait_us, wall_ms: self.wall_ms.saturating_add(wait_us / 1000) }
+    }
+}
+
+macro_rules! number {
+    ($(#[$meta:meta])* $name:ident) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+        pub struct $name(pub u64);
+    };
+}
+
+number!(
+    /// A buffer of the shell, valid while somebody has a hold on it. Ids are never reused in one process.
+    BufId);
+number!(
+    /// A client connection. Ids are never reused in one process.
+    ConnId);
+number!(
+    /// Identifies one disk operation; its completion carries it. Chosen by logic, unique in the shard.
+    Ticket);
+number!(
+    /// A segment of the log: file number, ascending in log order.
+    SegmentId);
+number!(
+    /// A chunk file of one core.
+    FileId);
+number!(
+    /// A directory for chunk files. The data directory is drive 0.
+    DriveId);
+
+/// A file of pages, which is stored twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PageFile {
+    /// The snapshot that wrote it.
+    pub index: LogIndex,
+    /// Which of that snapshot's files.
+    pub part: u32,
+}
+
+impl PageFile {
+    /// The file of a page.
+    pub fn from_page(page: &PageRef) -> PageFile {
+        PageFile { index: page.index, part: page.part }
+    }
+
+    /// Its two copies.
+    pub fn copies(self) -> [SnapshotFile; 2] {
+        [0, 1].map(|copy| SnapshotFile::Pages(self, copy))
+    }
+}
+
+/// A file in the folder of the snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SnapshotFile {
+    /// Copy 0 or 1 of a file of pages.
+    Pages(PageFile, u8),
+    /// The root of the snapshot after that record; without `ApplyRule::PagedSnapshots`, all of it.
+    Root(LogIndex),
+}
+
+/// Received image bytes. The shell computed the checksums from the bytes in the buffer. It drops a frame whose own
+/// checksum differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Body {
+    /// Where the bytes are; carries a hold.
+    pub buf: BufId,
+    /// Payload bytes.
+    pub length: u32,
+    /// CRC-32 of the payload.
+    pub crc32: u32,
+    /// CRC-64 of the payload.
+    pub crc64: u64,
+    /// Whether the payload begins as a sealed image does.
+    pub looks_sealed: bool,
+}
+
+/// Where a chunk lies in a core's store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Extent {
+    /// Which file.
+    pub file: FileId,
+    /// First block of its data region, in units of `BLOCK_BYTES` from the beginning of that region.
+    pub block: u32,
+    /// Whole blocks: header, payload and padding.
+    pub blocks: u32,
+}
+
+impl Extent {
+    /// Whether `next` begins where this one ends.
+    pub fn is_followed_by(&self, next: &Extent) -> bool {
+        (self.file, self.block + self.blocks) == (next.file, next.block)
+    }
+}
+
+/// How a disk operation failed. A failed write or sync is never reported here: it ends the process, or the use of a further
+/// drive (promise P6).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskError {
+    /// No room on the filesystem.
+    NoSpace,
+    /// The device could not read. It may do so later.
+    Unreadable,
+    /// The system refused to open or to read, for lack of permission, memory or descriptors. The data may be intact.
+    Refused,
+    /// The owner or mode of a chunk file forbids reading it, until an operator changes that.
+    Forbidden,
+}
+
+/// Room for new chunk files of a core.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FilesystemSpace {
+    /// Free bytes on the filesystem of the drive.
+    pub free_bytes: u64,
+}
+
+/// A chunk file as found.
+#[derive(Clone, Debug)]
+pub struct ChunkFileIndex {
+    /// Which file.
+    pub file: FileId,
+    /// Of its slots.
+    pub signature: u64,
+    /// The slots in it: a whole table, or a list. It is closed.
+    pub table: Vec<u8>,
+}
+
+/// What only the machine can tell about a node. See `Condition`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MachineFaults {
+    /// What has run out, and where.
+    pub shortages: Vec<String>,
+    /// Files that the next start would miss.
+    pub missing_files: Vec<String>,
+    /// For each drive, a file whose read is late, is forbidden, or has failed last. The last kind may be long over.
+    pub failed_reads: Vec<FailedDrive>,
+}
+
+/// Which of a core's chunk files on a drive have been read since the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DriveScanResult {
+    /// Every one.
+    All,
+    /// Some cannot be read.
+    Partly {
+        /// The last of those.
+        last: FileId,
+    },
+    /// The start has left some for `Effect::DriveScan`, because there are many.
+    Loading {
+        /// The last of those.
+        last: FileId,
+    },
+    /// Every one that is there. Others that the core had are absent.
+    Incomplete {
+        /// The last of those on this drive, if there is one.
+        last: Option<FileId>,
+    },
+    /// They cannot even be listed.
+    Nothing,
+}
+
+/// Who has connected, as far as the connection proves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// The node has no key: everybody may do everything.
+    Anyone,
+    /// Somebody with the certificate of an administrator.
+    Administrator(KeyId),
+    /// A node of this cluster.
+    Node(KeyId),
+    /// Somebody with a token, or without.
+    Client(KeyId),
+}
+
+/// What a shard is told.
+#[derive(Debug)]
+pub enum Input {
+    /// A client connection was handed to this core; `hello` is its first message, not yet answered.
+    ClientOpened {
+        /// The connection.
+        conn: ConnId,
+        /// Always `ClientRequest::Hello`.
+        hello: ClientRequest,
+        /// Who connected.
+        caller: Caller,
+    },
+    /// A message of a client, with the body if it has one.
+    Client {
+        /// The connection.
+        conn: ConnId,
+        /// What it says.
+        message: ClientRequest,
+        /// The bytes of `ClientRequest::Chunk` or `TakeBack`.
+        body: Option<Body>,
+    },
+    /// The connection is gone.
+    ClientClosed {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Bytes of that client are arriving slowly.
+    ClientKeepalive {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Bytes queue up on a lane, and are moving: on `Fetch` those from that core, and else those for it.
+    PeerKeepalive {
+        /// The other core.
+        at: CoreAddress,
+        /// The lane.
+        lane: Lane,
+    },
+    /// A message of another core (or this one).
+    Peer {
+        /// Who says it.
+        from: CoreAddress,
+        /// The sender's incarnation, from the handshake of the link.
+        incarnation: Incarnation,
+        /// Numbers the links that this process accepted from that shard: messages of an older link have a smaller
+        /// number and are stale. 0 for this node's own cores.
+        connection: u64,
+        /// What it says.
+        message: PeerMessage,
+        /// Bytes, for the messages that have them.
+        body: Option<Body>,
+    },
+    /// Bytes that another core sends here for storing queue up, and are moving.
+    StoreQueued {
+        /// That core.
+        from: CoreAddress,
+    },
+    /// The bytes that have passed the sockets of this core since the last such input.
+    Transferred(NetworkBytes),
+    /// A connection to `node` has ended with bytes that were never acknowledged, or in an unanswered handshake.
+    PeerStalled {
+        /// The node.
+        node: NodeId,
+    },
+    /// Completes `Effect::TestPackets`.
+    PacketsTested {
+        /// The node.
+        node: NodeId,
+        /// Which packets reach it.
+        result: PacketTestResult,
+    },
+    /// A connection to `node` was refused, or closed and then refused.
+    PeerUnreachable {
+        /// The node.
+        node: NodeId,
+    },
+    /// A node has refused a connection, because it is still reading its files.
+    PeerLoading {
+        /// Which.
+        node: NodeId,
+    },
+    /// A note of another core of this node (or this one).
+    Core {
+        /// Which core.
+        from: CoreId,
+        /// What it says.
+        note: CoreNote,
+    },
+    /// Completion of `Effect::ChunkWrite`: the chunks are durable.
+    ChunkWritten {
+        /// Which.
+        ticket: Ticket,
+    },
+    /// Completion of `Effect::Overwrite`.
+    Overwritten {
+        /// In which file.
+        file: FileId,
+        /// An error says that the file cannot be written now, and that its chunks are unharmed.
+        result: Result<(), DiskError>,
+    },
+    /// Completion of `Effect::ChunkRead`.
+    ChunkRead {
+        /// Which.
+        ticket: Ticket,
+        /// The payload with its checksums as computed from what was read.
+        result: Result<Body, DiskError>,
+    },
+    /// Completion of `Effect::FileCreate`.
+    FileCreated {
+        /// Which file.
+        file: FileId,
+        /// The random signature that it got, or why there is no file.
+        result: Result<u64, DiskError>,
+    },
+    /// Completion of `Effect::FileOpen`.
+    FileOpened {
+        /// Which file.
+        file: FileId,
+    },
+    /// Another completion of `Effect::FileOpen`: the file's owner or mode forbids writing. It stays closed.
+    FileForbidden {
+        /// Which file.
+        file: FileId,
+    },
+    /// Another completion of `Effect::FileOpen`: the file has holes, and its disk has no room for them. It stays closed.
+    FileUnallocated {
+        /// Which file.
+        file: FileId,
+    },
+    /// Completion of `Effect::FileClose`.
+    FileClosed {
+        /// Which file.
+        file: FileId,
+    },
+    /// Completion of `Effect::FileRemove`.
+    FileRemoved {
+        /// Which file.
+        file: FileId,
+    },
+    /// A write or sync on a further drive has failed, or hangs. Its writes under way need no completions any more. Every core hears it.
+    DriveFailed {
+        /// Never the data directory.
+        drive: DriveId,
+    },
+    /// `Effect::DriveScan` has read a file.
+    FileFound(ChunkFileIndex),
+    /// Completion of `Effect::DriveScan`. Also comes before all other inputs, for what the start has read.
+    DriveScanned {
+        /// Which drive.
+        drive: DriveId,
+        /// What is known of it now.
+        result: DriveScanResult,
+    },
+    /// What an earlier process wrote with `Effect::BookmarkWrite`, if anything. Comes before all other inputs.
+    BookmarkFound(Vec<u8>),
+    /// Room for new chunk files, measured about once a second.
+    FreeSpaceMeasured {
+        /// Where.
+        drive: DriveId,
+        /// The current room.
+        free_space: FilesystemSpace,
+    },
+    /// Completion of `Effect::LogFlush`: its writes are durable.
+    LogFlushed {
+        /// Which.
+        ticket: Ticket,
+    },
+    /// Completion of `Effect::SegmentPrepare`: preallocated, zeroed, header durable.
+    SegmentPrepared {
+        /// Which segment.
+        segment: SegmentId,
+        /// Whether the segment exists now.
+        result: Result<(), DiskError>,
+    },
+    /// Completion of `Effect::LogRead`.
+    LogRead {
+        /// Which.
+        ticket: Ticket,
+        /// The bytes.
+        result: Result<Vec<u8>, DiskError>,
+    },
+    /// Completion of `Effect::VoteWrite`: both copies are durable.
+    VoteWritten {
+        /// Which.
+        ticket: Ticket,
+    },
+    /// Completion of `Effect::SnapshotWrite`.
+    SnapshotWritten {
+        /// Which.
+        ticket: Ticket,
+        /// Whether there was room.
+        result: Result<(), DiskError>,
+    },
+    /// Completion of `Effect::SnapshotFinish`: it is durable under its name.
+    SnapshotFinished {
+        /// Which.
+        ticket: Ticket,
+        /// Whether there was room.
+        result: Result<(), DiskError>,
+    },
+    /// Completion of `Effect::SnapshotRead`.
+    SnapshotRead {
+        /// Which.
+        ticket: Ticket,
+        /// The bytes; fewer than asked for at the end of the file.
+        result: Result<Vec<u8>, DiskError>,
+    },
+    /// Completion of `Effect::IdentityWrite`.
+    IdentityWritten {
+        /// Which.
+        ticket: Ticket,
+    },
+    /// A relay reports how it gets on.
+    Relay {
+        /// Its outbox, and what the other cluster says.
+        status: RelayStatus,
+        /// It has not reached the other cluster for long.
+        is_stuck: bool,
+    },
+    /// A relay heard from the other cluster that too much waits for these.
+    RemoteInboxesFull {
+        /// As this cluster calls them.
+        receivers: Vec<String>,
+    },
+    /// The messages that the shell of this core has discarded since the start.
+    Discarded(Discards),
+    /// The shell, or the gateway beside it, has refused clients without asking logic.
+    Refused {
+        /// Why.
+        refusal: Refusal,
+        /// How often.
+        times: u64,
+    },
+    /// On core 0: what is wrong with the machine has changed.
+    MachineFaults(MachineFaults),
+    /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
+    End,
+    /// Time passes: every `limits::TICK_US`.
+    Tick,
+    /// All pending inputs were given: time to send what has gathered.
+    Turn,
+}
+
+/// What a shard asks for.
+#[derive(Debug)]
+pub enum Effect {
+    /// Sends to a client, in order per connection. A connection that is gone is no error.
+    ClientSend {
+        /// The connection.
+        conn: ConnId,
+        /// What to say.
+        message: ClientReply,
+        /// Bytes of `ClientReply::Chunk`.
+        body: Option<Body>,
+    },
+    /// Closes a connection after everything that was sent to it.
+    ClientClose {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Sends to a core of any node, this one included. The message may be lost; whoever needs the answer asks again.
+    Send {
+        /// To whom.
+        to: CoreAddress,
+        /// Messages on one lane keep their order. Chunks from an ingest and questions about them: `Store`; `Fetched`:
+        /// `Fetch`; all else: `Control`.
+        lane: Lane,
+        /// What to say.
+        message: PeerMessage,
+        /// Bytes, for the messages that have them.
+        body: Option<Body>,
+    },
+    /// Tells another core of this node; never lost, in order.
+    Notify {
+        /// Which core.
+        core: CoreId,
+        /// What to say.
+        note: CoreNote,
+    },
+    /// Gives back one hold on a buffer.
+    Release {
+        /// Which buffer.
+        buf: BufId,
+    },
+    /// Logic keeps a buffer in its cache without writing it: its sender gets the credit back.
+    Cached {
+        /// Which buffer.
+        buf: BufId,
+    },
+    /// Drops the image bytes that wait to be sent to a node, so that their senders get the credit back.
+    AbortTransfers {
+        /// The node. It is down, or does not answer.
+        node: NodeId,
+    },
+    /// Closes this core's connections to a node, except those on which bytes were acknowledged a moment ago.
+    Reconnect {
+        /// The node.
+        node: NodeId,
+    },
+    /// Closes all of this core's connections to a node. New ones use small packets, or the usual ones again.
+    SmallPackets {
+        /// The node.
+        node: NodeId,
+        /// Which of the two.
+        is_small: bool,
+    },
+    /// Tries on connections of their own which packets reach a node.
+    TestPackets {
+        /// The node.
+        node: NodeId,
+    },
+    /// Writes chunks next to each other, each with its slot in front, and makes them durable.
+    ChunkWrite {
+        /// For the completion.
+        ticket: Ticket,
+        /// Where to, for all of them.
+        extent: Extent,
+        /// The buffers and their slots.
+        chunks: Vec<(BufId, [u8; SLOT_BYTES])>,
+    },
+    /// Makes free blocks zeros, durably. Their file may be closed. One at a time for each drive.
+    Overwrite {
+        /// At least one, ascending, and all in one file.
+        extents: Vec<Extent>,
+        /// What must stay free on its filesystem, if the file shares blocks with a copy.
+        reserve_bytes: u64,
+    },
+    /// Reads a chunk into a new buffer, header included.
+    ChunkRead {
+        /// For the completion.
+        ticket: Ticket,
+        /// Where from.
+        extent: Extent,
+        /// Payload bytes.
+        length: u32,
+    },
+    /// Creates a chunk file, open: preallocated, header written, durable with its directory.
+    FileCreate {
+        /// Which file.
+        file: FileId,
+        /// What must stay free on its filesystem, also if other cores create files at the same time.
+        reserve_bytes: u64,
+    },
+    /// Notes durably that a chunk file gets new chunks: a start must read all of it.
+    FileOpen {
+        /// Which file.
+        file: FileId,
+        /// Its signature.
+        signature: u64,
+        /// Allocating its holes must leave this much free.
+        reserve_bytes: u64,
+    },
+    /// Writes the slot table of a chunk file, and then notes that it gets no new chunks: a start reads only the table.
+    FileClose {
+        /// Which file.
+        file: FileId,
+        /// Its signature.
+        signature: u64,
+        /// The slots.
+        table: Vec<u8>,
+        /// They are a list, not a whole table. Programs before 0.2.0 cannot read that.
+        is_list: bool,
+    },
+    /// Removes a closed chunk file. That need not become durable.
+    FileRemove {
+        /// Which file.
+        file: FileId,
+    },
+    /// Reads the chunk files that the start did not.
+    DriveScan {
+        /// Which drive.
+        drive: DriveId,
+        /// Unreadable blocks count as empty, and the rest of their file is used. Only on an operator's order.
+        skips_errors: bool,
+    },
+    /// Replaces this core's `bookmark`. It need not become durable, and has no completion.
+    BookmarkWrite(Vec<u8>),
+    /// Writes to the log and makes it durable. Only one flush runs at a time.
+    LogFlush {
+        /// For the completion.
+        ticket: Ticket,
+        /// Segments from this one on are removed once the writes are durable. Only used to repair or replace a log.
+        drop_from: Option<SegmentId>,
+        /// The writes. All belong to one flush round.
+        writes: Vec<LogWrite>,
+    },
+    /// Makes a segment ready for writing.
+    SegmentPrepare {
+        /// Which segment.
+        segment: SegmentId,
+        /// Its header sector.
+        header: Box<[u8; 512]>,
+    },
+    /// Reads from a segment.
+    LogRead {
+        /// For the completion.
+        ticket: Ticket,
+        /// Which segment.
+        segment: SegmentId,
+        /// From where.
+        offset: u32,
+        /// How much.
+        length: u32,
+    },
+    /// Recycles or removes the segments before `end`, the oldest first.
+    SegmentsRetire {
+        /// The first segment that is still needed.
+        end: SegmentId,
+    },
+    /// Writes a part of an unfinished snapshot file. Writes of one snapshot file run one after the other.
+    SnapshotWrite {
+        /// For the completion.
+        ticket: Ticket,
+        /// Its first write begins it.
+        file: SnapshotFile,
+        /// Where to; whole sectors.
+        offset: u64,
+        /// What; whole sectors.
+        bytes: Vec<u8>,
+    },
+    /// Makes a snapshot file durable and gives it its name.
+    SnapshotFinish {
+        /// For the completion.
+        ticket: Ticket,
+        /// Which.
+        file: SnapshotFile,
+    },
+    /// Reads from a finished snapshot file.
+    SnapshotRead {
+        /// For the completion.
+        ticket: Ticket,
+        /// Which.
+        file: SnapshotFile,
+        /// From where.
+        offset: u64,
+        /// Most bytes to read.
+        length: u32,
+    },
+    /// Removes a snapshot file, finished or not. It is gone at the latest when its name is used again.
+    SnapshotRemove {
+        /// Which.
+        file: SnapshotFile,
+    },
+    /// Keep so much room allocated for snapshots, as far as the disk has it.
+    Ballast {
+        /// How much.
+        bytes: u64,
+    },
+    /// Writes term and vote: first copy, sync, second copy, sync.
+    VoteWrite {
+        /// For the completion.
+        ticket: Ticket,
+        /// The content of each copy.
+        sector: Box<[u8; 512]>,
+    },
+    /// Replaces the identity file: new file, sync, rename, sync of the directory.
+    IdentityWrite {
+        /// For the completion.
+        ticket: Ticket,
+        /// The file's content.
+        bytes: Vec<u8>,
+    },
+    /// Nothing is read from a client for a moment: it is refused again and again.
+    ThrottleClient {
+        /// The connection.
+        conn: ConnId,
+    },
+    /// Links of nodes with these certificates are not accepted any more, and end. Replaces earlier ones.
+    Revoked {
+        /// Ascending.
+        keys: Vec<KeyId>,
+    },
+    /// From now on, connections with a derived key count as those of its parent.
+    KeyTerms {
+        /// Of all keys.
+        terms: Arc<KeyTerms>,
+    },
+    /// The cluster of this node is known now. Links that were made before must be made again.
+    ClusterKnown {
+        /// Its identity.
+        cluster: ClusterId,
+        /// This node's life.
+        incarnation: Incarnation,
+    },
+    /// The address of a peer, from the configuration or the ring.
+    PeerAddress {
+        /// Which node.
+        node: NodeId,
+        /// "host:port".
+        address: String,
+    },
+    /// From now on, run exactly these relays (`client::relay`). Each is a client of this core.
+    Relays {
+        /// What they send.
+        relays: Vec<RelayTask>,
+    },
+    /// The process ends in order.
+    End {
+        /// Nobody needs this node any more.
+        is_removed: bool,
+        /// For the operator.
+        text: String,
+    },
+    /// The process must end: the leader has refused to let this node rejoin.
+    NotAdmitted {
+        /// For the operator, with the remedy.
+        text: String,
+    },
+    /// The process must end: a promise could not be kept otherwise.
+    Fatal {
+        /// For the operator, with the remedy.
+        text: String,
+    },
+}
+
+/// One write of a log flush.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogWrite {
+    /// The file.
+    pub file: LogFile,
+    /// Byte offset in it.
+    pub offset: u32,
+    /// The bytes. They may begin and end inside a sector, whose other bytes stay unchanged.
+    pub bytes: Vec<u8>,
+}
+
+/// The files of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum LogFile {
+    /// A segment.
+    Segment(SegmentId),
+    /// The ring of round identifiers.
+    Rounds,
+}
+
+/// What the cores of one node tell each other. Never leaves the node.
+#[derive(Clone, Debug)]
+pub enum CoreNote {
+    /// From core 0: the state that every core needs to route and judge.
+    View(Arc<View>),
+    /// From core 0: records name this core as holder. At most `limits::CLAIMS_MAX`, in the order of their indexes.
+    Claims(Vec<Claim>),
+    /// From core 0: what applied records mean for the bytes of this core, in their order. At most `limits::CLAIMS_MAX`.
+    Applied(Vec<ClaimChange>),
+    /// From core 0: say when you can take more claims.
+    ClaimsReadyQuery,
+    /// To core 0: the answer.
+    ClaimsReady,
+    /// From core 0, after a start or a received snapshot: all claims were sent.
+    ClaimsComplete,
+    /// To core 0, after start and with each report: stored images that no claim names.
+    Unclaimed {
+        /// Which.
+        images: Vec<ImageId>,
+    },
+    /// To core 0: who has the bytes of that record?
+    HoldersQuery {
+        /// The image of the record.
+        image: ImageId,
+        /// The record.
+        index: LogIndex,
+    },
+    /// From core 0, the answer.
+    HoldersReply {
+        /// The image of the record.
+        image: ImageId,
+        /// The record.
+        index: LogIndex,
+        /// Empty if the image is damaged; `None` if no receiver of the record waits for it any more.
+        holders: Option<Vec<Holder>>,
+    },
+    /// From core 0, the answer to `Unclaimed`: no later record can name these images.
+    Finished {
+        /// Which.
+        images: Vec<ImageId>,
+    },
+    /// To `Unclaimed`: these are decided and damaged. A core that has one of them whole tells the leader.
+    Wanted {
+        /// Their bytes.
+        objects: Vec<ObjectId>,
+    },
+    /// To core 0: deliver this inbox to me from now on. At most once per connection.
+    InboxSubscribe {
+        /// The receiver.
+        name: String,
+        /// The connection that asks; the answer names it again.
+        conn: ConnId,
+    },
+    /// From core 0: the answer, from a state with everything that was committed before the question.
+    InboxSubscribed {
+        /// Who asked.
+        conn: ConnId,
+        /// The inbox and the last place that the receiver acknowledged, or the refusal.
+        result: Result<(InboxId, InboxSeq), Refusal>,
+    },
+    /// To core 0: what is the last place in the inbox of this connection, by everything that is committed now?
+    InboxEndQuery {
+        /// Who asks.
+        conn: ConnId,
+        /// Its request. A newer one replaces it.
+        request: proto::ids::RequestId,
+    },
+    /// To core 0: send me the entries after this one as they come.
+    InboxPull {
+        /// Who asks.
+        conn: ConnId,
+        /// The last entry that it has.
+        after: InboxSeq,
+    },
+    /// From core 0: the next entries in order, without gap; at most `limits::INBOX_PULL_ENTRIES`. If they begin later
+    /// than the pull asked, the entries between were acknowledged on another connection. Never empty: core 0 answers
+    /// once there are entries.
+    InboxEntries {
+        /// Who asked.
+        conn: ConnId,
+        /// What is next.
+        entries: Vec<InboxEntry>,
+    },
+    /// To core 0: the subscription ends.
+    InboxUnsubscribe {
+        /// The connection that subscribed.
+        conn: ConnId,
+    },
+    /// From core 0: the images up to `upto` were dropped from the inbox, or acknowledged on another connection.
+    InboxDropped {
+        /// The connection that subscribed to it.
+        conn: ConnId,
+        /// The last place that is gone.
+        upto: InboxSeq,
+    },
+    /// To core 0: a client asks something that the replicated state answers.
+    ClientQuery {
+        /// Who asks.
+        conn: ConnId,
+        /// A query.
+        message: ClientRequest,
+        /// How new the state must be.
+        freshness: Freshness,
+        /// What the client may see; everything if there is none.
+        grant: Option<Arc<Grant>>,
+    },
+    /// To core 0: what do keys allow, by everything that is committed now? Without a leader there is no answer.
+    GrantsQuery {
+        /// Counts the questions of the core. A newer one replaces an older one.
+        round: u64,
+    },
+    /// From core 0: the answer.
+    GrantsReply {
+        /// From the question.
+        round: u64,
+        /// What keys allow.
+        grants: Arc<GrantMap>,
+    },
+    /// From core 0: the answer to `ClientQuery` or `InboxEndQuery`.
+    ClientQueryReply {
+        /// Who asked.
+        conn: ConnId,
+        /// What to tell it.
+        message: ClientReply,
+        /// It tells of a change that the client waited for, so it does not count as one of its questions.
+        is_notification: bool,
+    },
+    /// From core 0: a client wants to see this piece of an image that waits.
+    Peek {
+        /// Who asks.
+        conn: ConnId,
+        /// Its request.
+        request: proto::ids::RequestId,
+        /// What it wants to see.
+        chunk: Box<PeekedChunk>,
+    },
+    /// To the own core: look for more receivers that belong elsewhere since the ring changed.
+    RecheckHomes,
+    /// An operator gives up what cannot be read now.
+    GiveUp,
+    /// From core 0: read a few chunks of each drive.
+    SampleRequest,
+    /// To core 0: that is done, and the report before this note has the faults.
+    Sampled {
+        /// False if it has chunks, and could read none.
+        has_read: bool,
+    },
+    /// From core 0: send a report now.
+    ReportRequest,
+    /// To core 0: the status of a core. Sent every `REPORT_INTERVAL_US`, and when core 0 asks.
+    Report(Box<CoreReport>),
+    /// From core 0: what each core stores, and its room. Only on a node with several cores.
+    CoreSpaces(Arc<[CoreSpace]>),
+    /// From core 0: how fast missing chunks may be fetched from now on.
+    RepairPace(RepairPace),
+    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_INTERVAL_US`.
+    Lag(CoreLag),
+    /// To core 0: what this core has carried. Sent every `REPORT_INTERVAL_US`.
+    Traffic(Box<CoreTraffic>),
+    /// To core 0: see `Input::PeerStalled`.
+    Stalled(NodeId),
+    /// From core 0: see `Effect::Reconnect`.
+    Reconnect(NodeId),
+    /// From core 0: see `Effect::SmallPackets`.
+    SmallPackets {
+        /// The node.
+        node: NodeId,
+        /// Whether they are used.
+        is_small: bool,
+    },
+    /// To core 0: this core waits for these nodes. Sent every `REPORT_INTERVAL_US`, if there are any.
+    Awaited(Vec<NodeId>),
+    /// To core 0: a client asks for the node's status.
+    StatusQuery {
+        /// Who asks.
+        conn: ConnId,
+        /// Its request.
+        request: proto::ids::RequestId,
+    },
+    /// From core 0: the answer.
+    StatusReply {
+        /// Who asked.
+        conn: ConnId,
+        /// Its request.
+        request: proto::ids::RequestId,
+        /// The node's state.
+        status: Box<proto::client::NodeStatus>,
+        /// Its faults.
+        condition: Box<proto::condition::NodeCondition>,
+    },
+}
+
+/// What a core reports about itself.
+#[derive(Clone, Debug)]
+pub struct CoreReport {
+    /// Its figures. The room is that of this core alone.
+    pub status: CoreStatus,
+    /// Its store.
+    pub store: StoreStatus,
+    /// Its relays.
+    pub relays: Vec<RelayStatus>,
+    /// The outboxes whose relays have neither an image nor a complaint.
+    pub idle_outboxes: Vec<String>,
+    /// What it has done.
+    pub counts: NodeCounters,
+    /// What it has discarded.
+    pub discards: Discards,
+    /// Its part of `Condition::recent_refusals`. A reason may occur several times.
+    pub recent_refusals: Vec<(Refusal, u64)>,
+    /// Frames to and from other nodes.
+    pub frames: u64,
+    /// Uploads that make no progress (`stalls`).
+    pub stalled_uploads: u64,
+    /// The holders for which they wait.
+    pub stalled_by: Vec<NodeId>,
+    /// The same for deliveries.
+    pub stalled_deliveries: u64,
+}
+
+/// See `CoreNote::Applied`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimChange {
+    /// A record names this core as holder.
+    Added(Claim),
+    /// This core need not keep the bytes for that record any more.
+    Freed(ImageId, LogIndex),
+    /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
+    Lost(ImageId, LogIndex),
+    /// The same as `Freed`, because the image was erased.
+    Erased(ImageId, LogIndex),
+    /// Something was erased, at the latest by this record. The core has heard of all claims that have ended until then.
+    Erasure(LogIndex),
+    /// The core has now heard what all records up to this one mean for it.
+    AppliedUpto(LogIndex),
+}
+
+/// A core's part of its node's drives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CoreSpace {
+    /// Image bytes in its store.
+    pub image_bytes: u64,
+    /// Room in its chunk files, which only this core can fill.
+    pub free_bytes: u64,
+}
+
+/// Which packets reach another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PacketTestResult {
+    /// Also the largest ones that the two nodes would use.
+    All,
+    /// Small ones do, and the largest ones do not.
+    OnlySmall,
+    /// The node does not answer, so nothing is known.
+    None,
+}
+
+/// How long a core was held up since its last report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CoreLag {
+    /// By pauses.
+    pub ticks_us: u64,
+    /// By writes, beyond what its own bytes explain.
+    pub writes_us: u64,
+    /// What it wrote meanwhile.
+    pub written_bytes: u64,
+}
+
+/// What a core reports about its store.
+#[derive(Clone, Debug)]
+pub struct StoreStatus {
+    /// Its part of each drive, in the same order on every core.
+    pub drives: Vec<DriveStatus>,
+    /// Of the room on each drive, what lies in its own chunk files.
+    pub free_bytes: Vec<u64>,
+    /// How long its scrub takes, if that is too long; else 0.
+    pub scrub_seconds: u64,
+    /// The drives on which its reads or writes fail.
+    pub failed_drives: Vec<FailedDrive>,
+    /// Images that it cannot read.
+    pub unreadable: u64,
+    /// Those of them that no other holder supplied.
+    pub stranded: u64,
+    /// Those of its repairs that are new copies without a fault.
+    pub new_copies: u64,
+    /// Whether its scrub is late and has found faults, so that more are likely.
+    pub expects_faults: bool,
+    /// The largest image that it can store now.
+    pub largest_image_bytes: u64,
+    /// Whether it has freed what its start found of images that nobody needs. Until then it seems fuller than it is.
+    pub is_settled: bool,
+    /// Bytes that it has fetched or moved for repairs and new copies since its start.
+    pub repaired_bytes: u64,
+}
+
+/// What a core that fetches missing chunks must leave room for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepairPace {
+    /// The cluster has accepted no image lately.
+    pub is_idle: bool,
+    /// Cores of this node that fetch.
+    pub cores: u16,
+    /// They fetch at least so much together, whatever that costs the senders.
+    pub bytes_per_second_min: u64,
+}
+
+/// A record names a core as holder of an image's bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// Which image.
+    pub image: ImageId,
+    /// Which bytes.
+    pub fingerprint: Fingerprint,
+    /// The record.
+    pub index: LogIndex,
+    /// The core need not have the bytes yet. It counts as a holder once it has told the leader that it does.
+    pub is_new_copy: bool,
+    /// If the core lacks them.
+    pub priority: RepairPriority,
+}
+
+/// How soon an image needs another copy. The least comes first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RepairPriority {
+    /// Its other copies on nodes that are up. Without any, nothing can be fetched, and this is the largest number.
+    pub copies: u8,
+    /// Whether nobody waits for it.
+    pub is_received: bool,
+}
+
+/// An image in an inbox, as the home needs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InboxEntry {
+    /// Place in the inbox.
+    pub seq: InboxSeq,
+    /// Which image.
+    pub image: ImageId,
+    /// Length and checksum.
+    pub fingerprint: Fingerprint,
+    /// Who sent it.
+    pub sender: Arc<str>,
+    /// What its sender says about it.
+    pub description: Description,
+    /// In an outbox: for whom it is in the other cluster.
+    pub receivers: Vec<String>,
+    /// Who has the bytes.
+    pub holders: Vec<Holder>,
+    /// The record.
+    pub index: LogIndex,
+    /// The image whose bytes it has: itself, unless it is a forward.
+    pub original: ImageId,
+    /// The record of that one.
+    pub owner: LogIndex,
+}
+
+/// A chunk of an image that waits in an inbox.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeekedChunk {
+    /// Of the first byte.
+    pub offset: u64,
+    /// The image.
+    pub entry: InboxEntry,
+    /// The same, as a client is told.
+    pub placed: proto::inboxes::PlacedImage,
+    /// The image after it in that inbox.
+    pub next: Option<InboxEntry>,
+}

@@ -1,0 +1,143 @@
+//! When the lanes to other cores last moved, and which nodes this core avoids.
+//!
+//! An answer that is late because bytes queue before it is not lost. A lane moves while its reader sends keep-alives.
+//! If a holder's drive is the limit, there are none. But a lane keeps its order, so it also moves while the holder
+//! stores images that are older than the query.
+
+use proto::ids::{CoreAddress, NodeId};
+use proto::peer::Lane;
+
+use crate::io::events::Now;
+use crate::io::limits::{BACKLOG_US_MAX, HEDGED_AVOID_US, LANE_MOVING_US, RETRANSMIT_TIMEOUT_US, SUSPECT_TTL_US};
+use crate::io::mutant::Mutant;
+use crate::io::small_map::SmallMap;
+
+/// Why a node gets no images for `SUSPECT_TTL_US`, if another one can take them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Suspicion {
+    /// It is down, or has refused a connection or an image. Any message of it ends that.
+    Unavailable,
+    /// It has not answered about an image. Small messages do not prove that it carries images, so only a stored one
+    /// ends that.
+    Unresponsive,
+}
+
+/// When each connection to another core last made progress. At most three entries for each core of the cluster, and one for each node.
+#[derive(Debug, Default)]
+pub(crate) struct Lanes {
+    moved_us: SmallMap<(CoreAddress, Lane), u64>,
+    advanced_us: SmallMap<CoreAddress, u64>, // the begin of the oldest upload that it has advanced in this tick
+    nodes: SmallMap<NodeId, NodeHealth>,
+}
+
+#[derive(Debug, Default)]
+struct NodeHealth {
+    finished_us: u64, // when it last stored an image whole
+    hedged_until_us: u64,
+    suspicion: Option<(Suspicion, u64)>, // and until when
+}
+
+impl Lanes {
+    /// Bytes queue up on a lane, and arrive.
+    pub fn on_keepalive(&mut self, at: CoreAddress, lane: Lane, now: Now) {
+        self.moved_us.insert((at, lane), now.mono_us);
+    }
+
+    /// A holder has stored bytes of an upload that began at `started_us`.
+    pub fn on_advanced(&mut self, holder: CoreAddress, started_us: u64) {
+        let oldest_us = self.advanced_us.entry(holder).or_insert(started_us);
+        *oldest_us = started_us.min(*oldest_us);
+    }
+
+    /// A node has stored an image whole.
+    pub fn on_finished(&mut self, node: NodeId, now: Now) {
+        let health = self.nodes.entry(node).or_default();
+        health.finished_us = now.mono_us;
+        health.suspicion = None;
+    }
+
+    /// Any message of a node has come.
+    pub fn on_message(&mut self, node: NodeId) {
+        if let Some(health) = self.nodes.get_mut(&node) {
+            health.suspicion.take_if(|(suspicion, _)| *suspicion == Suspicion::Unavailable);
+        }
+    }
+
+    /// Time passes. `queries`: each holder that owes an answer, and since when.
+    pub fn on_tick(&mut self, now: Now, queries: impl Iterator<Item = (CoreAddress, u64)>) {
+        for (holder, queried_us) in queries {
+            let is_hedged = now.mono_us >= queried_us + RETRANSMIT_TIMEOUT_US;
+            let is_queued = self.advanced_us.get(&holder).is_some_and(|started_us| *started_us <= queried_us);
+            if is_hedged && is_queued && !Mutant::BusyIsSilent.is_planted() {
+                self.on_keepalive(holder, Lane::Store, now);
+            }
+        }
+        self.advanced_us.clear();
+    }
+
+    pub fn suspect(&mut self, node: NodeId, suspicion: Suspicion, now: Now) {
+        let known = &mut self.nodes.entry(node).or_default().suspicion;
+        let stays_unresponsive = matches!(*known, Some((Suspicion::Unresponsive, until_us)) if now.mono_us < until_us);
+        if suspicion == Suspicion::Unresponsive || !stays_unresponsive {
+            *known = Some((suspicion, now.mono_us + SUSPECT_TTL_US));
+        }
+    }
+
+    /// A holder got a rival. Others are preferred for `HEDGED_AVOID_US`.
+    pub fn on_hedged(&mut self, node: NodeId, now: Now) {
+        if !self.is_hedged(node, now) {
+            self.nodes.entry(node).or_default().hedged_until_us = now.mono_us + HEDGED_AVOID_US;
+        }
+    }
+
+    /// Whether bytes queue up on a lane, and arrive.
+    pub fn is_moving(&self, at: CoreAddress, lane: Lane, now: Now) -> bool {
+        self.moved_us.get(&(at, lane)).is_some_and(|moved_us| now.mono_us < moved_us + LANE_MOVING_US)
+    }
+
+    /// For how long something that was due on a lane at `since_us` has been waited for. Time in which bytes moved there
+    /// does not count.
+    pub fn waited_us(&self, at: CoreAddress, lane: Lane, since_us: u64, now: Now) -> u64 {
+        let moved_us = self.moved_us.get(&(at, lane)).copied().unwrap_or(0);
+        now.mono_us.saturating_sub(moved_us.clamp(since_us, since_us + BACKLOG_US_MAX))
+    }
+
+    /// When a node last stored an image whole; 0 if it never did.
+    pub fn finished_us(&self, node: NodeId) -> u64 {
+        self.nodes.get(&node).map_or(0, |health| health.finished_us)
+    }
+
+    pub fn is_suspect(&self, node: NodeId, now: Now) -> bool {
+        let suspicion = self.nodes.get(&node).and_then(|health| health.suspicion);
+        suspicion.is_some_and(|(_, until_us)| now.mono_us < until_us)
+    }
+
+    pub fn is_hedged(&self, node: NodeId, now: Now) -> bool {
+        self.nodes.get(&node).is_some_and(|health| now.mono_us < health.hedged_until_us)
+    }
+
+    /// The nodes that are suspect or late.
+    pub fn avoided(&self, now: Now) -> impl Iterator<Item = NodeId> {
+        self.nodes.keys().copied().filter(move |node| self.is_suspect(*node, now) || self.is_hedged(*node, now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stored_image_or_time_clears_a_silent_holder() {
+        let (node, now) = (NodeId(2), Now::default());
+        let mut lanes = Lanes::default();
+        lanes.suspect(node, Suspicion::Unavailable, now);
+        lanes.on_message(node);
+        assert!(!lanes.is_suspect(node, now));
+        lanes.suspect(node, Suspicion::Unresponsive, now);
+        lanes.suspect(node, Suspicion::Unavailable, now);
+        lanes.on_message(node);
+        assert!(lanes.is_suspect(node, now) && !lanes.is_suspect(node, now.after(SUSPECT_TTL_US)));
+        lanes.on_finished(node, now);
+        assert!(!lanes.is_suspect(node, now));
+    }
+}

@@ -1,0 +1,35 @@
+//! When a part of the log or of a snapshot is read again after an error, and when the error counts as lasting.
+
+use crate::io::limits::{READ_RETRIES_MAX, READ_RETRY_US, TICK_US};
+use crate::io::mutant::Mutant;
+
+/// The attempts at one part.
+#[derive(Debug, Default)]
+pub(crate) struct ReadRetry {
+    waited_us: u64,
+    failures: u32,
+}
+
+impl ReadRetry {
+    pub fn on_tick(&mut self) {
+        self.waited_us += TICK_US;
+    }
+
+    /// Whether to try now.
+    pub fn take_due(&mut self) -> bool {
+        let is_due = self.waited_us >= READ_RETRY_US;
+        if is_due {
+            self.waited_us = 0;
+        }
+        is_due
+    }
+
+    pub fn on_failure(&mut self) {
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Whether the part should be replaced.
+    pub fn is_permanent(&self) -> bool {
+        self.failures >= READ_RETRIES_MAX || Mutant::LogErrorIsCorruption.is_planted()
+    }
+}

@@ -1,0 +1,105 @@
+//! Notices work that makes no progress, whatever the cause.
+//!
+//! A stage looks at its work every `REPORT_INTERVAL_US`, and names what waits for the cluster while all nodes that it needs are up. What is
+//! named again and again at the same progress is stalled. Entries outlast retries and connections. Time is counted in looks, so a
+//! pause of the process proves nothing.
+
+use std::collections::BTreeMap;
+
+use crate::io::limits::{STALL_CHECKS, STALL_EXPIRY_CHECKS, STALLS_MAX};
+
+/// A watchdog that reports work whose progress does not change.
+#[derive(Debug)]
+pub(crate) struct StallDetector<K> {
+    watches: BTreeMap<K, StallWatch>,
+    check: u64,
+}
+
+#[derive(Debug)]
+struct StallWatch {
+    progress: u64, // the most so far
+    first_check: u64,
+    last_check: u64,
+}
+
+impl<K> Default for StallDetector<K> {
+    fn default() -> StallDetector<K> {
+        StallDetector { watches: BTreeMap::new(), check: 0 }
+    }
+}
+
+impl<K: Ord> StallDetector<K> {
+    /// Another look begins.
+    pub fn begin_check(&mut self) {
+        self.check += 1;
+        self.watches.retain(|_, watch| self.check <= watch.last_check + STALL_EXPIRY_CHECKS);
+    }
+
+    /// This waits now, and has come so far.
+    pub fn observe(&mut self, key: K, progress: u64) {
+        let new = StallWatch { progress, first_check: self.check, last_check: self.check };
+        let has_capacity = self.watches.len() < STALLS_MAX;
+        match self.watches.get_mut(&key) {
+            Some(watch) if progress <= watch.progress => watch.last_check = self.check,
+            Some(watch) => *watch = new,
+            None if has_capacity => drop(self.watches.insert(key, new)),
+            None => {}
+        }
+    }
+
+    /// This has made progress, or is done.
+    pub fn clear(&mut self, key: &K) {
+        self.watches.remove(key);
+    }
+
+    /// The same for all that have come further than they had.
+    pub fn clear_if(&mut self, is_further: impl Fn(&K, u64) -> bool) {
+        self.watches.retain(|key, watch| !is_further(key, watch.progress));
+    }
+
+    /// How many are stalled.
+    pub fn count(&self) -> u64 {
+        self.stalled().count() as u64
+    }
+
+    /// Which.
+    pub fn stalled(&self) -> impl Iterator<Item = &K> {
+        self.watches
+            .iter()
+            .filter(|(_, watch)| watch.last_check >= watch.first_check + STALL_CHECKS)
+            .map(|(key, _)| key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each look has the progress of one piece of work, if that waits.
+    fn after(looks: impl IntoIterator<Item = Option<u64>>) -> StallDetector<()> {
+        let mut stalls = StallDetector::default();
+        for progress in looks {
+            stalls.begin_check();
+            progress.into_iter().for_each(|progress| stalls.observe((), progress));
+        }
+        stalls
+    }
+
+    #[test]
+    fn work_is_stalled_when_it_stands_still_also_between_retries() {
+        assert_eq!(after((0..STALL_CHECKS).map(|_| Some(5))).count(), 0);
+        assert_eq!(after((0..=STALL_CHECKS).map(|_| Some(5))).count(), 1);
+        assert_eq!(after((0..=STALL_CHECKS).map(|check| (check % 4 == 0).then_some(5))).count(), 1);
+        assert_eq!(after((0..=STALL_CHECKS + 2).map(|check| Some(check % 2))).count(), 1, "it goes back and forth");
+    }
+
+    #[test]
+    fn slow_finished_and_abandoned_work_is_not() {
+        assert_eq!(after((0..200).map(|check| Some(check / STALL_CHECKS))).count(), 0);
+        let stalled = || (0..=STALL_CHECKS).map(|_| Some(0));
+        assert_eq!(after(stalled().chain((0..=STALL_EXPIRY_CHECKS).map(|_| None))).count(), 0);
+        let mut stalls = after(stalled());
+        stalls.clear(&());
+        assert_eq!(stalls.count(), 0);
+    }
+}

@@ -1,0 +1,66 @@
+//! Connections to the port for clients that are meant for another part of this process: the gateway.
+//!
+//! ```text
+//! guest                                        node
+//! Hello, unencrypted, with the mark --------->
+//!                                   <--------- the mark, outside any frame
+//! whatever the two speak <-------------------> whoever takes the socket
+//! ```
+//! The mark stands in the `credentials` of the hello, and is no secret. The node checks nothing: whoever takes the socket encrypts it,
+//! judges the guest, and bounds such connections. A node that takes no guests answers with a frame, as it does to any hello.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use link::{AcceptedConnection, sleep};
+
+use logic::io::events::Input;
+use logic::io::limits::REPORT_INTERVAL_US;
+use logic::io::traffic::NetworkBytes;
+use proto::client::ClientRequest;
+use proto::codec::decode_client_request;
+
+use crate::core::Core;
+
+/// Who takes the connections that ask for it.
+#[derive(Clone)]
+pub struct Handover {
+    /// What such a connection says in its hello.
+    pub magic: &'static [u8],
+    /// Gets each socket, which is non-blocking. It runs on a core, so it must not block.
+    pub take: Arc<dyn Fn(TcpStream) + Send + Sync>,
+    /// What the taker has received and sent since the last call, on all its sockets. They share this node's port.
+    pub traffic: fn() -> (u64, u64),
+}
+
+/// Keeps the logic told of `Handover::traffic`.
+pub(crate) async fn report_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
+    loop {
+        sleep(Duration::from_micros(REPORT_INTERVAL_US / 2)).await;
+        let (received, sent) = traffic();
+        if received + sent > 0 {
+            core.inputs.push(Input::Transferred(NetworkBytes { received, from_nodes: 0, sent }));
+        }
+    }
+}
+
+impl Handover {
+    /// Whether a new connection asks to be handed over.
+    pub(crate) fn is_requested_by(&self, accepted: &AcceptedConnection) -> bool {
+        let hello = decode_client_request(&accepted.header, &accepted.meta);
+        !accepted.is_secure()
+            && matches!(hello, Ok(ClientRequest::Hello { credentials, .. }) if credentials == self.magic)
+    }
+
+    /// Confirms that, and hands it over.
+    pub(crate) fn hand_over(&self, accepted: AcceptedConnection) {
+        let Some(mut socket) = accepted.into_plain() else { return };
+        // The socket is empty, so this fails only if the guest is gone.
+        if socket.write_all(self.magic).is_ok() {
+            (self.take)(socket);
+        }
+    }
+}

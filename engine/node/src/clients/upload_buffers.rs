@@ -1,0 +1,166 @@
+//! Memory for the chunks that clients send. A slow client keeps nobody waiting, and loses nothing with its connection.
+//!
+//! ```text
+//! share and pool --slow--> Arriving --complete--> share and pool
+//!                            |   ^
+//!           connection ends  v   |  on a new connection: `Begin` that resumes, `Kept` to the client, the rest of the body
+//!                             Cut --too old, or room is needed--> dropped
+//! ```
+//! The pool is for bytes that leave within milliseconds. A chunk that takes longer counts in `slow_chunks` instead. Without room there, it
+//! stays in the pool and in its client's share.
+
+use std::cell::Cell;
+
+use disk::{ChunkBuffer, Permit};
+use link::{BufferSource, SendQueue, with_timeout};
+
+use logic::io::events::{Caller, ConnId};
+use proto::client::ClientRequest;
+use proto::codec::decode_client_request;
+use proto::frame::{BodyPrefix, FrameHeader};
+use proto::ids::ImageId;
+
+use crate::core::Core;
+use crate::core::shares::ClientShare;
+use crate::core::slow_chunks::{SlowChunk, SlowChunkState};
+use crate::limits::TAKE_OVER_TIMEOUT;
+
+/// A buffer that counts as part of a share until its bytes are on disk.
+pub(crate) struct ClientBuffer {
+    pub(crate) chunk: ChunkBuffer,
+    pub(crate) share: Option<Permit>,
+}
+
+impl AsMut<[u8]> for ClientBuffer {
+    fn as_mut(&mut self) -> &mut [u8] {
+        self.chunk.bytes_mut()
+    }
+}
+
+/// The buffers of one connection. While its client's share is used up, only that client's connections wait.
+pub(crate) struct UploadBuffers<'a> {
+    core: &'a Core,
+    conn: ConnId,
+    caller: Caller,
+    share: Option<ClientShare>,
+    send_queue: &'a SendQueue,
+    is_slow: Cell<bool>,           // its chunk is `Arriving`
+    offered: Cell<Option<ConnId>>, // the client was told of the chunk of that connection
+}
+
+impl<'a> UploadBuffers<'a> {
+    pub(crate) fn new(
+        core: &'a Core,
+        (conn, caller): (ConnId, Caller),
+        share: Option<ClientShare>,
+        send_queue: &'a SendQueue,
+    ) -> UploadBuffers<'a> {
+        UploadBuffers { core, conn, caller, share, send_queue, is_slow: Cell::new(false), offered: Cell::new(None) }
+    }
+
+    /// A body is complete. If it was slow, waits until it has room in the share and in the pool again.
+    pub(crate) async fn on_complete(&self, buffer: &mut ClientBuffer) {
+        if self.is_slow.get() {
+            buffer.share = self.take_share(buffer.chunk.blocks()).await;
+            self.core.pools.for_clients().readmit(&mut buffer.chunk).await;
+            self.end_slow();
+        }
+    }
+
+    /// The client continues an image: tells it what has arrived of one of its chunks, if anything.
+    pub(crate) async fn offer_prefix(&self, image: ImageId) {
+        if let Some(prefix) = self.take_over(image).await {
+            self.core.replies.offer_prefix(self.send_queue, prefix);
+        }
+    }
+
+    /// The connection that brought the chunk may seem open, since a line can die without a word. It is ended.
+    async fn take_over(&self, image: ImageId) -> Option<BodyPrefix> {
+        let slow = &self.core.slow_chunks;
+        let conn = {
+            let chunks = slow.chunks.borrow();
+            if self.offered.get().and_then(|conn| chunks.get(&conn)).is_some_and(|other| other.image != image) {
+                return None; // One at a time, and images are continued in their order.
+            }
+            let found = chunks.iter().filter(|(_, slow)| (slow.caller, slow.image) == (self.caller, image));
+            let (&conn, found) = found.max_by_key(|(conn, _)| **conn)?;
+            if let SlowChunkState::Arriving(send_queue) = &found.state {
+                send_queue.abort();
+            }
+            conn
+        };
+        let settled = || match slow.chunks.borrow_mut().get_mut(&conn).map(|slow| &mut slow.state) {
+            Some(SlowChunkState::Arriving(_)) => None,
+            Some(SlowChunkState::Interrupted { prefix, since_us, .. }) => {
+                *since_us = self.core.clock.now().mono_us;
+                Some(Some(*prefix))
+            }
+            None => Some(None),
+        };
+        let prefix = with_timeout(TAKE_OVER_TIMEOUT, slow.changed.until(settled)).await??;
+        self.offered.set(Some(conn));
+        Some(prefix)
+    }
+
+    async fn take_share(&self, blocks: u32) -> Option<Permit> {
+        Some(self.share.as_ref()?.memory.acquire(u64::from(blocks)).await)
+    }
+
+    fn begin_slow(&self, image: ImageId) {
+        let slow = SlowChunk { caller: self.caller, image, state: SlowChunkState::Arriving(self.send_queue.clone()) };
+        self.core.slow_chunks.chunks.borrow_mut().insert(self.conn, slow);
+        self.is_slow.set(true);
+    }
+
+    fn end_slow(&self) {
+        if self.is_slow.take() {
+            self.core.slow_chunks.chunks.borrow_mut().remove(&self.conn);
+            self.core.slow_chunks.changed.notify();
+        }
+    }
+}
+
+impl BufferSource for UploadBuffers<'_> {
+    type Buffer = ClientBuffer;
+
+    async fn take(&self, payload_bytes: usize) -> ClientBuffer {
+        let share = self.take_share(disk::blocks_for(payload_bytes)).await;
+        ClientBuffer { chunk: self.core.pools.for_clients().take(payload_bytes).await, share }
+    }
+
+    fn on_slow(&self, header: &FrameHeader, meta: &[u8], buffer: &mut ClientBuffer) {
+        if let Ok(ClientRequest::Chunk(head)) = decode_client_request(header, meta)
+            && !self.is_slow.get()
+            && self.core.slow_chunks.reserve(self.caller)
+        {
+            self.begin_slow(head.image);
+            drop((buffer.share.take(), buffer.chunk.take_permit()));
+        }
+    }
+
+    fn on_interrupted(&self, prefix: BodyPrefix, ClientBuffer { chunk, .. }: ClientBuffer) {
+        let slow = &self.core.slow_chunks;
+        if let Some(own) = slow.chunks.borrow_mut().get_mut(&self.conn) {
+            own.state = SlowChunkState::Interrupted { prefix, chunk, since_us: self.core.clock.now().mono_us };
+        }
+        self.is_slow.set(false);
+        slow.changed.notify();
+    }
+
+    fn take_partial(&self, omitted: BodyPrefix) -> Option<ClientBuffer> {
+        let found = self.core.slow_chunks.chunks.borrow_mut().remove(&self.offered.take()?)?;
+        match found.state {
+            SlowChunkState::Interrupted { prefix, chunk, .. } if prefix == omitted => {
+                self.begin_slow(found.image);
+                Some(ClientBuffer { chunk, share: None })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Drop for UploadBuffers<'_> {
+    fn drop(&mut self) {
+        self.end_slow();
+    }
+}

@@ -1,0 +1,150 @@
+//! Notices a disk that hangs: writes are under way on a drive, and none ends. The whole node pauses then, as if its process was stopped,
+//! and goes on when the disk does, or when that drive is retired.
+//!
+//! A node that went on answering would stay the home of its receivers, and images would wait for its copy for ever. While it is silent,
+//! the others take its place. They do the same for a process that was paused or a machine that is gone, so nothing else has to know.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use logic::io::events::DriveId;
+use logic::io::limits::DISK_HANG_TIMEOUT_US;
+
+use crate::core::clock::CoreClock;
+
+/// The writes of all cores of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct WriteWatchdog {
+    clock: CoreClock,
+    drives: Arc<BTreeMap<DriveId, DriveWrites>>,
+}
+
+#[derive(Debug, Default)]
+struct DriveWrites {
+    under_way: AtomicU64,
+    is_retired: AtomicBool,
+    last_activity_us: AtomicU64, // when one ended, or the first one began
+}
+
+/// A write that is under way.
+#[derive(Debug)]
+pub(crate) struct WatchedWrite<'a> {
+    clock: CoreClock,
+    drive: &'a DriveWrites,
+}
+
+impl WriteWatchdog {
+    pub(crate) fn new(clock: CoreClock, drives: impl IntoIterator<Item = DriveId>) -> WriteWatchdog {
+        WriteWatchdog {
+            clock,
+            drives: Arc::new(drives.into_iter().map(|drive| (drive, DriveWrites::default())).collect()),
+        }
+    }
+
+    /// A write begins. It ends when the returned value is dropped.
+    pub(crate) fn begin(&self, drive: DriveId) -> WatchedWrite<'_> {
+        let write = WatchedWrite { clock: self.clock, drive: &self.drives[&drive] };
+        if write.drive.under_way.load(Ordering::Relaxed) == 0 {
+            write.note_activity(); // Before it counts, or another core could take a quiet disk for one that hangs.
+        }
+        write.drive.under_way.fetch_add(1, Ordering::Release);
+        write
+    }
+
+    /// Whether a disk hangs.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.is_hung_at(self.clock.now().mono_us)
+    }
+
+    /// Whether the disk of the data directory hangs.
+    pub(crate) fn is_data_dir_hung(&self) -> bool {
+        self.drives[&DriveId(0)].is_hung_at(self.clock.now().mono_us)
+    }
+
+    /// A file was made on this drive, which shows that it works.
+    pub(crate) fn note_new_file(&self, drive: DriveId) {
+        self.drives[&drive].last_activity_us.store(self.clock.now().mono_us, Ordering::Release);
+    }
+
+    /// How long no core has had news of this drive.
+    pub(crate) fn silent_us(&self, drive: DriveId) -> u64 {
+        self.clock.now().mono_us.saturating_sub(self.drives[&drive].last_activity_us.load(Ordering::Acquire))
+    }
+
+    /// No core may confirm a write on this drive any more. Returns whether that is news.
+    pub(crate) fn retire(&self, drive: DriveId) -> bool {
+        !self.drives[&drive].is_retired.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn is_retired(&self, drive: DriveId) -> bool {
+        self.drives[&drive].is_retired.load(Ordering::Acquire)
+    }
+
+    fn is_hung_at(&self, now_us: u64) -> bool {
+        self.drives.values().any(|drive| drive.is_hung_at(now_us))
+    }
+}
+
+impl DriveWrites {
+    fn is_hung_at(&self, now_us: u64) -> bool {
+        self.under_way.load(Ordering::Acquire) > 0
+            && now_us >= self.last_activity_us.load(Ordering::Acquire) + DISK_HANG_TIMEOUT_US
+            && !self.is_retired.load(Ordering::Acquire)
+    }
+}
+
+impl WatchedWrite<'_> {
+    fn note_activity(&self) {
+        self.drive.last_activity_us.store(self.clock.now().mono_us, Ordering::Release);
+    }
+}
+
+impl Drop for WatchedWrite<'_> {
+    fn drop(&mut self) {
+        self.note_activity();
+        self.drive.under_way.fetch_sub(1, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
+    use logic::io::events::DriveId;
+    use logic::io::limits::DISK_HANG_TIMEOUT_US;
+
+    use super::WriteWatchdog;
+    use crate::core::clock::CoreClock;
+
+    #[test]
+    fn work_of_any_core_ends_the_silence_of_a_drive() {
+        let writes = WriteWatchdog::new(CoreClock::start(), [DriveId(0), DriveId(1), DriveId(2)]);
+        let other_core = writes.clone();
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        drop(other_core.begin(DriveId(1)));
+        other_core.note_new_file(DriveId(2));
+        let [idle, written, extended] = [0, 1, 2].map(|id| writes.drives[&DriveId(id)].last_activity_us.load(Relaxed));
+        assert!(idle < written && idle < extended);
+        assert!(writes.silent_us(DriveId(0)) >= 2000);
+    }
+
+    #[test]
+    fn disk_hangs_when_writes_are_under_way_and_none_ends() {
+        let writes = WriteWatchdog::new(CoreClock::start(), [DriveId(0), DriveId(3)]);
+        let later_us = || writes.clock.now().mono_us + DISK_HANG_TIMEOUT_US;
+        assert!(!writes.is_hung_at(later_us()), "nothing is under way");
+        let (one, other) = (writes.begin(DriveId(3)), writes.begin(DriveId(3)));
+        assert!(!writes.is_hung(), "they began just now");
+        let hung_us = later_us();
+        assert!(writes.is_hung_at(hung_us));
+        while writes.clock.now().mono_us <= hung_us - DISK_HANG_TIMEOUT_US {}
+        drop(writes.begin(DriveId(0)));
+        assert!(writes.is_hung_at(hung_us), "only another drive works");
+        drop(one);
+        assert!(!writes.is_hung_at(hung_us), "one ended since");
+        assert!(writes.is_hung_at(later_us()));
+        drop(other);
+        assert!(!writes.is_hung_at(later_us()));
+    }
+}

@@ -1,0 +1,278 @@
+//! Runs the relays that logic asks for. Each sends the images of an outbox to another cluster (`client::relay`).
+//!
+//! ```text
+//! logic <--Input::Client, Effect::ClientSend--> relay task <--frames--> a node of the other cluster
+//! ```
+//! To logic a relay is a client with a connection like any other, only without a socket. The bytes of a chunk go from the
+//! buffer into which they were read straight to the other cluster's socket.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::connecting::actions::{ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
+use client::relay::{RelayEvent, RelayInput, RelaySession};
+use client::{Credentials, KeyError};
+use link::{
+    ConnectionEnd, DialError, ExpectedPeer, FrameReader, FreshBuffers, OutBody, ReadError, SendQueue, SendQueueLimits,
+    connect, with_timeout,
+};
+
+use logic::io::events::{Caller, ConnId, Input};
+use proto::client::{ClientReply, ClientRequest, CoreSelector, RelayStatus};
+use proto::codec::{Encoder, decode_body_prefix, decode_client_reply, encode_client_request};
+use proto::discards::DiscardReason;
+use proto::frame::{FrameKind, FrameLimits};
+use proto::ids::ClusterId;
+use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::links::RelayTask;
+
+use crate::core::Core;
+use crate::core::relays::{RelayMailbox, RelayMessage};
+use crate::limits::{RELAY_CONNECT_TIMEOUT, RELAY_REPORT_US, RELAY_WAIT};
+
+/// `Effect::Relays`: starts those that are new, and ends those that are not wanted any more.
+pub(crate) fn run(core: &Rc<Core>, wanted: Vec<RelayTask>) {
+    for (relay, mailbox) in core.relays.change(wanted) {
+        core.spawn_background("relay", run_relay(core.clone(), mailbox, relay));
+    }
+}
+
+/// A relay with its connections.
+struct RunningRelay {
+    core: Rc<Core>,
+    mailbox: Rc<RelayMailbox>,
+    access: Arc<str>, // the key file for the other cluster, or empty
+    session: RelaySession,
+    home: Option<ConnId>,
+    remote: Option<(ConnectionId, SendQueue)>,
+    encoder: Encoder,
+    reported: RelayStatus, // what logic knows
+    report_us: u64,        // when it hears news; `u64::MAX` if there are none
+}
+
+/// `Effect::ClientClose` for the connection of a relay, or the relay has closed it.
+pub(crate) fn close(core: &Core, conn: ConnId) {
+    if core.relays.close(conn) {
+        core.inputs.push(Input::ClientClosed { conn });
+    }
+}
+
+async fn run_relay(core: Rc<Core>, mailbox: Rc<RelayMailbox>, relay: RelayTask) {
+    let seed = getrandom::u64().unwrap_or_else(|_| core.clock.now().mono_us);
+    let access: Arc<str> = relay.link.access.as_str().into();
+    let session = RelaySession::new(relay, seed);
+    let (reported, report_us) = (session.status(), u64::MAX);
+    let mut relay = RunningRelay {
+        core,
+        mailbox: mailbox.clone(),
+        access,
+        session,
+        home: None,
+        remote: None,
+        encoder: Encoder::new(),
+        reported,
+        report_us,
+    };
+    relay.step(RelayInput::Tick, None);
+    while !mailbox.is_stopped.get() {
+        let now_us = relay.core.clock.now().mono_us;
+        relay.report(now_us);
+        let wait_us = relay.session.wake_at().min(relay.report_us).saturating_sub(now_us);
+        let wait = Duration::from_micros(wait_us).clamp(RELAY_WAIT.0, RELAY_WAIT.1);
+        let message = with_timeout(wait, mailbox.messages.next()).await;
+        match message {
+            None => relay.step(RelayInput::Tick, None),
+            Some(RelayMessage::Home(conn, reply, body)) if relay.home == Some(conn) => {
+                relay.step(RelayInput::HomeConnection(reply), body);
+            }
+            Some(RelayMessage::HomeClosed(conn)) if relay.home == Some(conn) => {
+                relay.home = None;
+                relay.step(RelayInput::HomeClosed, None);
+            }
+            Some(RelayMessage::Remote(input)) => relay.step(RelayInput::Connection(input), None),
+            Some(RelayMessage::Home(..)) => relay.core.discarded.count(DiscardReason::ClientGone),
+            Some(RelayMessage::HomeClosed(_) | RelayMessage::Stop) => {}
+        }
+    }
+    relay.close_home();
+    relay.remote.into_iter().for_each(|(_, send_queue)| send_queue.abort());
+}
+
+impl RunningRelay {
+    /// `body` are the bytes of `ClientReply::Chunk`.
+    fn step(&mut self, input: RelayInput, body: Option<OutBody>) {
+        let now_us = self.core.clock.now().mono_us;
+        let mut actions = Vec::new();
+        self.session.step(now_us, input, &mut actions);
+        self.report_us = self.report_us.min(now_us + RELAY_REPORT_US);
+        for action in actions {
+            match action {
+                SessionAction::Connect { connection, address, target, cluster } => {
+                    let send_queue = SendQueue::new(SendQueueLimits::CHUNKS);
+                    self.remote = Some((connection, send_queue.clone()));
+                    let hello = hello(target, cluster);
+                    let access = self.access.clone();
+                    self.core.connections.spawn(
+                        "link",
+                        run_connection(self.mailbox.clone(), send_queue, connection, address, access, hello),
+                    );
+                }
+                SessionAction::Close { connection } => {
+                    let closed = self.remote.take_if(|(open, _)| *open == connection);
+                    closed.into_iter().for_each(|(_, send_queue)| send_queue.abort());
+                }
+                SessionAction::Send { connection, request } => self.send(connection, &request, None),
+                SessionAction::Event(RelayEvent::Forward(link, head)) => {
+                    self.send(link, &ClientRequest::Chunk(head), body.clone());
+                }
+                SessionAction::Event(RelayEvent::Open) => {
+                    self.open_home();
+                }
+                SessionAction::Event(RelayEvent::Close) => self.close_home(),
+                SessionAction::Event(RelayEvent::Ask(message)) => {
+                    let ask = |conn| Input::Client { conn, message, body: None };
+                    self.home.map(ask).into_iter().for_each(|input| self.core.inputs.push(input));
+                }
+                SessionAction::Event(RelayEvent::FullThere(receivers)) => {
+                    self.core.inputs.push(Input::RemoteInboxesFull { receivers });
+                }
+                SessionAction::Event(RelayEvent::Stuck) => {
+                    let status = self.session.status();
+                    self.core.inputs.push(Input::Relay { status, is_stuck: true });
+                }
+            }
+        }
+    }
+
+    /// A connection whose queue is full is closed: the session starts over.
+    fn send(&mut self, link: ConnectionId, request: &ClientRequest, body: Option<OutBody>) {
+        let Some((_, send_queue)) = self.remote.as_ref().filter(|(open, _)| *open == link) else {
+            return self.core.discarded.count(DiscardReason::Unreachable);
+        };
+        let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
+        let encoder = &mut self.encoder;
+        if send_queue.try_send(body, |out| encode_client_request(encoder, request, body_bytes, out)).is_err() {
+            self.core.discarded.count(if send_queue.is_closed() {
+                DiscardReason::Unreachable
+            } else {
+                DiscardReason::QueueFull
+            });
+            send_queue.abort();
+        }
+    }
+
+    fn open_home(&mut self) {
+        let conn = self.core.relays.open(&self.mailbox);
+        let hello = hello(CoreSelector::Core(self.core.me.core), ClusterId::UNKNOWN);
+        self.core.inputs.push(Input::ClientOpened { conn, hello, caller: Caller::Anyone });
+        self.home = Some(conn);
+    }
+
+    fn close_home(&mut self) {
+        self.home.take().into_iter().for_each(|conn| close(&self.core, conn));
+    }
+
+    /// Tells logic how it gets on, now and then.
+    fn report(&mut self, now_us: u64) {
+        if now_us < self.report_us {
+            return;
+        }
+        self.report_us = u64::MAX;
+        let status = self.session.status();
+        if status != self.reported {
+            self.reported.clone_from(&status);
+            self.core.inputs.push(Input::Relay { status, is_stuck: false });
+        }
+    }
+}
+
+/// Connects to the other cluster, and passes on what it says until the connection ends.
+async fn run_connection(
+    mailbox: Rc<RelayMailbox>,
+    send_queue: SendQueue,
+    link: ConnectionId,
+    address: String,
+    access: Arc<str>,
+    mut hello: ClientRequest,
+) {
+    let send_input = |input| mailbox.messages.push(RelayMessage::Remote(input));
+    let unreachable =
+        |text| ConnectionInput::ConnectFailed { connection: link, failure: ConnectFailure::Unreachable { text } };
+    let expected = match expected(&access, &mut hello) {
+        Ok(expected) => expected,
+        Err(error) => return send_input(unreachable(format!("the key for that cluster: {error}"))),
+    };
+    let connection = match connect(&address, RELAY_CONNECT_TIMEOUT, expected.as_ref()).await {
+        Ok(connection) => connection,
+        // The address is told with it.
+        Err(DialError::Connect { error, .. }) => return send_input(unreachable(error.to_string())),
+        Err(error) => return send_input(unreachable(error.to_string())),
+    };
+    send_input(ConnectionInput::Progress { connection: link });
+    let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
+    let handshake = async {
+        let mut bytes = Vec::new();
+        encode_client_request(&mut Encoder::new(), &hello, 0, &mut bytes);
+        connection.write_first(&bytes).await?;
+        next_reply(&mut reader, &send_queue).await
+    };
+    match with_timeout(RELAY_CONNECT_TIMEOUT, handshake)
+        .await
+        .unwrap_or(Err(ReadError::TimedOut(RELAY_CONNECT_TIMEOUT)))
+    {
+        Err(error) => return send_input(unreachable(error.to_string())),
+        Ok(reply) => match Welcome::from_reply(reply).map_err(|other| *other) {
+            Ok(welcome) => send_input(ConnectionInput::Connected { connection: link, welcome: Box::new(welcome) }),
+            Err(ClientReply::Failure { refusal, text, .. }) => {
+                return send_input(ConnectionInput::ConnectFailed {
+                    connection: link,
+                    failure: ConnectFailure::Refused { refusal, text },
+                });
+            }
+            Err(_) => return send_input(unreachable("it does not answer like a Heliograph node".to_owned())),
+        },
+    }
+    let reading = async {
+        loop {
+            match next_reply(&mut reader, &send_queue).await {
+                Ok(reply) => send_input(ConnectionInput::Reply { connection: link, reply, body: None }),
+                Err(error) => return error,
+            }
+        }
+    };
+    let text = match connection.serve(&send_queue, reading).await {
+        ConnectionEnd::Read(error) => error.to_string(),
+        ConnectionEnd::Write(error) => error.to_string(),
+        ConnectionEnd::Finished | ConnectionEnd::Aborted => "closed".to_owned(),
+    };
+    send_input(ConnectionInput::Disconnected { connection: link, text });
+}
+
+/// With a key, the other cluster must prove who it is, and learns who this one is.
+fn expected(access: &str, hello: &mut ClientRequest) -> Result<Option<ExpectedPeer>, KeyError> {
+    if access.is_empty() {
+        return Ok(None);
+    }
+    let key = Credentials::parse(access)?;
+    if let ClientRequest::Hello { credentials, .. } = hello {
+        *credentials = key.token().to_vec();
+    }
+    Ok(Some(ExpectedPeer::any_node(key.client_config()?)))
+}
+
+/// What the other cluster has kept of a chunk concerns only the outbox.
+async fn next_reply(reader: &mut FrameReader, send_queue: &SendQueue) -> Result<ClientReply, ReadError> {
+    loop {
+        let frame = reader.next(&FreshBuffers).await?;
+        match frame.header.kind() {
+            FrameKind::LinkKept => send_queue.omit(decode_body_prefix(&frame.header, frame.meta)?),
+            _ => return Ok(decode_client_reply(&frame.header, frame.meta)?),
+        }
+    }
+}
+
+fn hello(target: CoreSelector, cluster: ClusterId) -> ClientRequest {
+    let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);
+    ClientRequest::Hello { version_min, version_max, cluster, target, credentials: Vec::new() }
+}

@@ -1,0 +1,86 @@
+//! Finds the pictures whose later stage contradicts the labels of an erasure, as when a reviewer corrects a model.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::description::Details;
+use proto::ids::{ImageId, LogIndex};
+use proto::query::FoundImage;
+use proto::refusal::Refusal;
+
+use crate::administering::family::FamilyMembers;
+use crate::error::ClientError;
+use crate::files::file_name::printable;
+
+/// A picture that an erasure keeps, by its newest stage that has another value for a label of the filter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overturned {
+    /// The id of that stage.
+    pub image: ImageId,
+    /// Its path or name.
+    pub path: String,
+    /// `KEY=VALUE`, as it has it.
+    pub label: String,
+}
+
+impl Overturned {
+    /// For a stage that the cluster need not have.
+    pub fn new(image: ImageId, path: String, label: String) -> Overturned {
+        Overturned { image, path, label }
+    }
+
+    /// The error of an erasure that cannot keep it: it takes all that was made of its images.
+    pub fn refusal(&self) -> ClientError {
+        let Overturned { image, path, label } = self;
+        let text = format!(
+            "{} was made of an image that would be erased, but its later stage {image} has {}: leave the results \
+             out of the erasure, or erase {image} by its id first",
+            printable(path),
+            printable(label)
+        );
+        ClientError::Refused { refusal: Refusal::BadRequest, text }
+    }
+}
+
+/// What each image says about the labels. It sees the images before they lose their descriptions, in any order.
+pub(super) struct LabelConflicts<'a> {
+    labels: &'a Details,
+    matches: BTreeSet<LogIndex>,
+    others: BTreeMap<LogIndex, Overturned>,
+}
+
+impl<'a> LabelConflicts<'a> {
+    pub fn new(labels: &'a Details) -> LabelConflicts<'a> {
+        LabelConflicts { labels, matches: BTreeSet::new(), others: BTreeMap::new() }
+    }
+
+    pub fn add(&mut self, image: &FoundImage) {
+        let details = image.description.details();
+        if details.has_labels_of(self.labels) {
+            self.matches.insert(image.record);
+        } else if let Some((key, value)) = details.label_against(self.labels) {
+            let path = image.description.shown().to_owned();
+            self.others.insert(image.record, Overturned::new(image.image, path, format!("{key}={value}")));
+        }
+    }
+
+    /// By their originals. A match after the contradiction counts only if it was made of that: any other may have
+    /// inherited its labels from before.
+    pub fn overturned(mut self, members: &FamilyMembers) -> BTreeMap<LogIndex, Overturned> {
+        let mut matched = BTreeSet::new();
+        let mut contradictions = BTreeMap::new();
+        for image in members.values() {
+            let original = image.original_record;
+            if self.matches.contains(&image.record) {
+                matched.insert(original);
+                if contradictions.get(&original).copied() == image.input {
+                    contradictions.remove(&original);
+                }
+            } else if self.others.contains_key(&image.record) && matched.contains(&original) {
+                contradictions.insert(original, image.record);
+            }
+        }
+        let stages = contradictions.into_iter();
+        stages.filter_map(|(original, stage)| Some((original, self.others.remove(&stage)?))).collect()
+    }
+}

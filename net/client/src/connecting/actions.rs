@@ -1,0 +1,259 @@
+//! What all pure sessions share: options, inputs about connections, and actions.
+//!
+//! A session has no clock, socket or thread. A shell carries out its actions in their order and tells it what happened:
+//!
+//! ```text
+//! Connect{link,..} -> dial, Hello, read one reply -> LinkInput::Connected | ConnectFailed
+//! Send{link,..}    -> encode and write                 every frame read   -> LinkInput::Reply
+//! Close{link}      -> close, no answer due             the socket ended   -> LinkInput::Disconnected
+//! ```
+//!
+//! A session has at most one link that is not closed. What comes from an older one is ignored.
+
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::home_info::HomeInfo;
+use proto::ids::{ClusterId, CoreId, NodeId};
+use proto::refusal::Refusal;
+use proto::versions::Version;
+
+/// A session's number for a connection. It is never used twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ConnectionId(pub u64);
+
+/// Chosen by the user of a session to name an image or a request; unique among the unfinished ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestKey(pub u64);
+
+/// Which node a sender goes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Routing {
+    /// The home node and core of the next image's first receiver; any other node if that one does not answer. A sender
+    /// does not move for a small image whose receiver differs from the last one. Senders to a pool or a route, and
+    /// workers, use their first address, and return to it after a failure.
+    #[default]
+    Home,
+    /// The given nodes in their order, then those that the cluster names; stays as long as one works.
+    Any,
+    /// Only the given nodes, in their order; stays as long as one works.
+    Fixed,
+    /// As `Any`, but goes on to the next node after each image, whenever nothing is in flight.
+    Rotate,
+}
+
+/// The options of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionOptions {
+    /// Where to begin, "host:port", tried in this order.
+    pub nodes: Vec<String>,
+    /// The expected cluster, or `ClusterId::UNKNOWN` to take the first that answers (and from then on only that one).
+    pub cluster: ClusterId,
+    /// Which node to prefer.
+    pub routing: Routing,
+    /// For jitter; any number, different for each session.
+    pub seed: u64,
+    /// Identifies the cluster's session of a sender. The same key finds it again.
+    pub session_key: u128,
+    /// The key may have been used before, for the one image that is sent now: its first answer counts, unless it was refused.
+    pub is_repeated: bool,
+    /// Microseconds without progress after which an image or a request is given up. `None`: never.
+    pub deadline_us: Option<u64>,
+}
+
+/// The facts of `ClientReply::Welcome`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Welcome {
+    /// The version both speak.
+    pub version: u16,
+    /// The node's cluster.
+    pub cluster: ClusterId,
+    /// Which node this is.
+    pub node: NodeId,
+    /// Which core serves the connection.
+    pub core: CoreId,
+    /// The nodes for the name in the target.
+    pub guide: HomeInfo,
+    /// Largest image that the cluster accepts.
+    pub image_bytes_max: u64,
+    /// Body bytes permitted since the connection began.
+    pub credit: u64,
+    /// The cluster has enabled at least this version.
+    pub enabled: Version,
+}
+
+impl Welcome {
+    /// The facts, if `reply` is a welcome; else the reply as it was.
+    pub fn from_reply(reply: ClientReply) -> Result<Welcome, Box<ClientReply>> {
+        match reply {
+            ClientReply::Welcome {
+                version,
+                cluster,
+                node,
+                core,
+                home_info,
+                image_bytes_max,
+                credit,
+                enabled,
+                restored: _,
+            } => Ok(Welcome { version, cluster, node, core, guide: home_info, image_bytes_max, credit, enabled }),
+            other => Err(Box::new(other)),
+        }
+    }
+}
+
+/// Why connecting failed.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ConnectFailure {
+    /// No connection, or it ended during the handshake, or the other end does not speak the protocol.
+    Unreachable {
+        /// For people.
+        text: String,
+    },
+    /// The node answered `Failure`.
+    Refused {
+        /// Why.
+        refusal: Refusal,
+        /// For people.
+        text: String,
+    },
+}
+
+/// The body of a received frame, as the shell computed it. The frame's own checksum was right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BodyFacts {
+    /// Bytes.
+    pub length: u64,
+    /// CRC-64 of the bytes.
+    pub crc64: u64,
+}
+
+/// An input about a connection.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::large_enum_variant)] // Nearly all are replies, and a box would cost each an allocation.
+pub enum ConnectionInput {
+    /// Answers `SessionAction::Connect`: the handshake succeeded.
+    Connected {
+        /// Which.
+        connection: ConnectionId,
+        /// What the node said.
+        welcome: Box<Welcome>,
+    },
+    /// Answers `SessionAction::Connect`: connecting failed.
+    ConnectFailed {
+        /// Which.
+        connection: ConnectionId,
+        /// Why.
+        failure: ConnectFailure,
+    },
+    /// The connection ended, not by `SessionAction::Close`.
+    Disconnected {
+        /// Which.
+        connection: ConnectionId,
+        /// For people.
+        text: String,
+    },
+    /// Bytes moved that make no whole frame yet, or a step of connecting is done. A shell that never says so needs fast lines.
+    Progress {
+        /// On which.
+        connection: ConnectionId,
+    },
+    /// A frame came in.
+    Reply {
+        /// On which.
+        connection: ConnectionId,
+        /// What the node says.
+        reply: ClientReply,
+        /// For `ClientReply::Chunk`.
+        body: Option<BodyFacts>,
+    },
+}
+
+/// What a session asks its shell to do. `E` are the events of this kind of session.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SessionAction<E> {
+    /// Connect and shake hands. Answered by `ConnectionInput::Connected` or `ConnectFailed`, unless closed before.
+    Connect {
+        /// The new link.
+        connection: ConnectionId,
+        /// "host:port".
+        address: String,
+        /// For `Hello`.
+        target: CoreSelector,
+        /// For `Hello`.
+        cluster: ClusterId,
+    },
+    /// Close the link, or stop connecting. No answer is needed.
+    Close {
+        /// Which.
+        connection: ConnectionId,
+    },
+    /// Send a message without body.
+    Send {
+        /// On which link.
+        connection: ConnectionId,
+        /// What to say.
+        request: ClientRequest,
+    },
+    /// See the session.
+    Event(E),
+}
+
+/// A problem with a node, for errors that end a wait.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AddressError {
+    /// The address concerned.
+    pub address: String,
+    /// The refusal, if a node refused.
+    pub refusal: Option<Refusal>,
+    /// For people.
+    pub text: String,
+}
+
+/// Why a whole session ended. Nothing more comes from it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SessionFailure {
+    /// The nodes belong to another cluster than expected.
+    WrongCluster {
+        /// Which node.
+        address: String,
+        /// For people.
+        text: String,
+    },
+    /// No common protocol version.
+    VersionUnsupported {
+        /// Which node.
+        address: String,
+        /// For people.
+        text: String,
+    },
+    /// The cluster no longer knows the sending session, so nobody can tell whether unconfirmed images were accepted.
+    SessionUnknown {
+        /// For people.
+        text: String,
+    },
+    /// A newer session of the same inbox took over.
+    Superseded {
+        /// For people.
+        text: String,
+    },
+    /// No client of that name is registered.
+    UnknownReceiver {
+        /// The name.
+        name: String,
+    },
+    /// The name has another inbox than before: it was registered again, or the cluster was restored or replaced.
+    InboxChanged {
+        /// The inbox so far.
+        expected: proto::ids::InboxId,
+        /// The inbox now.
+        found: proto::ids::InboxId,
+    },
+    /// Refused permanently for another reason.
+    Refused {
+        /// Which node.
+        address: String,
+        /// Why.
+        refusal: Refusal,
+        /// For people.
+        text: String,
+    },
+}

@@ -1,0 +1,802 @@
+//! The one connection of a session: which node, when, and whether it still lives.
+//!
+//! ```text
+//!          advance, due             Connected
+//!   Down ---------------> Dialing ------------> Up
+//!    ^  wait until              |                |
+//!    +--------------------------+----------------+   failed, closed, silent, given up
+//! ```
+//!
+//! Invariants: at most one link is open; its number is larger than all before; once a node of one cluster has answered, no other
+//! cluster is accepted, except after `move_to`.
+//!
+//! A node that refuses the cluster or the key is skipped. `refusals` decides when that ends the session.
+//!
+//! The addresses that the cluster names for its nodes may be out of this client's reach: see `reachability`. A client that needs no
+//! certain node returns to its first address (`failback`), and stays if the status there says that the node is fit.
+//!
+//! Any byte shows that a node lives (`ConnectionInput::Progress`). A node that receives slowly says so by repeating its credit: a pulse.
+//! It keeps a chunk that is cut off, so the line goes back there: at once, or as soon as another node shows that the network works.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::home_info::{HomeInfo, NodeContact};
+use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
+use proto::refusal::Refusal;
+use proto::ring::serving_core;
+use proto::versions::Version;
+
+use crate::connecting::actions::{
+    AddressError, BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, Routing, SessionAction, SessionFailure,
+    SessionOptions, Welcome,
+};
+use crate::connecting::address_errors::AddressErrors;
+use crate::connecting::backoff::Backoff;
+use crate::connecting::failback::Failback;
+use crate::connecting::reachability::Reachability;
+use crate::connecting::refusals::HandshakeRefusals;
+pub(crate) use crate::connecting::refusals::may_be_foreign;
+use crate::connecting::timeouts::Timeouts;
+use crate::health::is_ready_for_clients;
+use crate::limits::{
+    BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
+    KEEPALIVE_RECENT_US, PING_AFTER_US,
+};
+
+/// The request for the status of a node to which the line returns. No session has a request on that link yet.
+const READINESS_REQUEST: RequestId = RequestId(0);
+
+/// What an input about the connection means to its session.
+#[derive(Debug)]
+pub(crate) enum ConnectorEvent {
+    /// Nothing.
+    Nothing,
+    /// The line is up.
+    Established(Box<Welcome>),
+    /// The line was up, and is down now.
+    Down,
+    /// A reply on the line that is not about the line itself.
+    Reply(ClientReply, Option<BodyFacts>),
+    /// The session cannot go on with any node.
+    Fatal(SessionFailure),
+}
+
+#[derive(Debug)]
+enum ConnectorState {
+    Down { retry_at: u64 },
+    Dialing { connection: ConnectionId, address: String, target: CoreSelector, until: u64, check: ReadinessCheck },
+    Established(Established),
+}
+
+/// Whether a node must be fit before the line is up.
+#[derive(Debug)]
+enum ReadinessCheck {
+    None,
+    Due,
+    Asked(Box<Welcome>),
+}
+
+/// A line that is up.
+#[derive(Debug)]
+pub(crate) struct Established {
+    pub(crate) connection: ConnectionId,
+    pub(crate) address: String,
+    pub(crate) node: NodeId,
+    pub(crate) core: CoreId,
+    pub(crate) since: u64,
+    target: CoreSelector,
+    home_lookup: String, // whose home the node was asked for last
+    credit: u64,         // as the node last said
+    keepalive_at: Option<u64>,
+    heard_at: u64,
+    pinged_at: Option<u64>,   // >= heard_at
+    missed: BTreeSet<String>, // addresses that failed just before this one answered
+}
+
+/// What is known about an address that failed.
+#[derive(Clone, Copy, Debug)]
+struct AddressBackoff {
+    failures: u32,
+    avoid_until: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct NodeConnector {
+    nodes: Vec<String>,
+    reachability: Reachability,
+    failback: Failback,
+    routing: Routing,
+    needs_home: bool, // only the home serves this session
+    sends_images: bool,
+    cluster: ClusterId,
+    answered: bool, // a node of `cluster` has answered
+    guide: HomeInfo,
+    unpinned_receiver: Option<String>, // a pool or route, whose senders may use any node
+    older_since: Option<u64>,          // from then on, nodes sent only older guides
+    state: ConnectorState,
+    connection_last: u64,
+    backoffs: BTreeMap<String, AddressBackoff>, // at most one for each given node and contact
+    failed: BTreeSet<String>,                   // could not be connected to since a node of the cluster last answered
+    refusals: HandshakeRefusals,                // among those
+    cursor: Option<String>,                     // where the search for the next address begins
+    backoff: Backoff,
+    timeouts: Timeouts,
+    moved_at: u64,                                                // the last pulse or progress
+    was_slow: bool,                                               // there ever was a pulse
+    cut_at: Option<(String, CoreId)>,                             // where a slow upload was cut off
+    next_attempt: Option<(String, CoreSelector, ReadinessCheck)>, // where the next attempt goes
+    last_errors: AddressErrors,
+}
+
+impl NodeConnector {
+    pub(crate) fn new(options: &SessionOptions, needs_home: bool) -> NodeConnector {
+        NodeConnector {
+            nodes: options.nodes.clone(),
+            reachability: Reachability::new(&options.nodes),
+            failback: Failback::new(&options.nodes),
+            routing: options.routing,
+            needs_home,
+            sends_images: false,
+            cluster: options.cluster,
+            answered: false,
+            guide: HomeInfo::default(),
+            unpinned_receiver: None,
+            older_since: None,
+            state: ConnectorState::Down { retry_at: 0 },
+            connection_last: 0,
+            backoffs: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            refusals: HandshakeRefusals::default(),
+            cursor: None,
+            backoff: Backoff::new(options.seed),
+            timeouts: Timeouts::new(),
+            moved_at: 0,
+            was_slow: false,
+            cut_at: None,
+            next_attempt: None,
+            last_errors: AddressErrors::default(),
+        }
+    }
+
+    /// It waits until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients a few seconds
+    /// before that, and would drop the details of images, or their order.
+    pub(crate) fn for_images(self) -> NodeConnector {
+        NodeConnector { sends_images: true, ..self }
+    }
+
+    /// Only the first address came from a user. The cluster named the others.
+    pub(crate) fn with_first_given(self) -> NodeConnector {
+        NodeConnector { reachability: Reachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
+    }
+
+    /// The present node does not pass the connection on to the home, so the home's own address is worth another try.
+    pub(crate) fn on_not_passed(&mut self) {
+        self.reachability.release();
+    }
+
+    pub(crate) fn up(&self) -> Option<&Established> {
+        match &self.state {
+            ConnectorState::Established(up) => Some(up),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// The last problem with each address.
+    pub(crate) fn last_errors(&self) -> AddressErrors {
+        let mut last_errors = self.last_errors.clone();
+        if self.is_outage() {
+            self.refusals.addresses().for_each(|address| last_errors.count_as_down(address));
+        }
+        if self.reachability.is_confined() && self.reachability.has_working_address(&self.failed) {
+            // That the other nodes cannot be reached from here does not mean that they are down.
+            return last_errors.with_quorum_check(&HomeInfo::default());
+        }
+        last_errors.with_quorum_check(&self.guide)
+    }
+
+    /// When an answer is overdue that was asked for at `since_us` and takes up to `local_us` on a local network. It may be queued
+    /// behind other bytes, so the time counts from when those last moved.
+    pub(crate) fn due_at(&self, since_us: u64, local_us: u64) -> u64 {
+        since_us.max(self.moved_at) + self.timeouts.timeout_us(local_us)
+    }
+
+    /// When bytes last moved without completing a message.
+    pub(crate) fn moved_at(&self) -> u64 {
+        self.moved_at
+    }
+
+    /// Whether a node ever received slowly.
+    pub(crate) fn was_slow(&self) -> bool {
+        self.was_slow
+    }
+
+    /// Whether the node was receiving slowly when it was last heard.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.up().is_some_and(|up| up.keepalive_at.is_some_and(|at| up.heard_at <= at + KEEPALIVE_RECENT_US))
+    }
+
+    /// A wait after `failures` failures in a row, for the session's own retries.
+    pub(crate) fn wait_us(&mut self, failures: u32) -> u64 {
+        self.backoff.wait_us(failures)
+    }
+
+    /// Takes over what a node says, unless something newer is known. If no node confirms the newer guide for a while, it is given
+    /// up: the cluster may have been restored from an older copy.
+    fn take_guide(&mut self, now_us: u64, guide: HomeInfo) {
+        let is_older = guide.name == self.guide.name && guide.epoch < self.guide.epoch;
+        if !is_older || now_us >= *self.older_since.get_or_insert(now_us) + GUIDE_UNCONFIRMED_US_MAX {
+            // A node that names itself as the home, without an address, asks a sender to stay.
+            if let Some(home) = guide.home().filter(|home| self.up().is_some_and(|up| up.node == home.node)) {
+                self.unpinned_receiver = home.address.is_empty().then(|| guide.name.clone());
+            }
+            (self.guide, self.older_since) = (guide, None);
+        }
+    }
+
+    /// Whether the home of `client` is known. If not, the node is asked for it, once.
+    pub(crate) fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
+        if self.guide.name == client {
+            return true;
+        }
+        if let ConnectorState::Established(up) = &mut self.state
+            && up.home_lookup != client
+        {
+            client.clone_into(&mut up.home_lookup);
+            actions.push(SessionAction::Send {
+                connection: up.connection,
+                request: ClientRequest::Locate { name: client.to_owned() },
+            });
+        }
+        false
+    }
+
+    /// Notes a refusal by the node of the present link.
+    pub(crate) fn note_refusal(&mut self, refusal: Refusal, text: &str) -> AddressError {
+        let address = match &self.state {
+            ConnectorState::Down { .. } => String::new(),
+            ConnectorState::Dialing { address, .. } => address.clone(),
+            ConnectorState::Established(up) => up.address.clone(),
+        };
+        let last_error = AddressError { address, refusal: Some(refusal), text: text.to_owned() };
+        self.last_errors.note(last_error.clone());
+        last_error
+    }
+
+    /// The node did what was asked, so its earlier failures no longer count.
+    pub(crate) fn on_success(&mut self) {
+        if let ConnectorState::Established(up) = &self.state {
+            self.backoffs.remove(&up.address);
+            self.last_errors.forget(&up.address);
+        }
+    }
+
+    /// Handles an input. Inputs of other links than the present one are ignored.
+    pub(crate) fn on_input<E>(
+        &mut self,
+        now_us: u64,
+        input: ConnectionInput,
+        actions: &mut Vec<SessionAction<E>>,
+    ) -> ConnectorEvent {
+        match input {
+            ConnectionInput::Connected { connection, welcome } => {
+                self.on_connected(now_us, connection, welcome, actions)
+            }
+            ConnectionInput::ConnectFailed { connection, failure } => {
+                self.on_connect_failed(now_us, connection, failure)
+            }
+            ConnectionInput::Disconnected { connection, text } => match &self.state {
+                ConnectorState::Established(up) if up.connection == connection => {
+                    self.last_errors.note(AddressError { address: up.address.clone(), refusal: None, text });
+                    self.mark_failed(now_us);
+                    ConnectorEvent::Down
+                }
+                _ => ConnectorEvent::Nothing,
+            },
+            ConnectionInput::Progress { connection } => {
+                self.on_progress(now_us, connection);
+                ConnectorEvent::Nothing
+            }
+            ConnectionInput::Reply { connection, reply, body } => match &mut self.state {
+                ConnectorState::Established(up) if up.connection == connection => {
+                    if let (ClientReply::Pong, Some(pinged_at)) = (&reply, up.pinged_at) {
+                        self.timeouts.on_pong(now_us.saturating_sub(pinged_at));
+                    } else if let ClientReply::Credit { credit } = reply {
+                        if credit <= up.credit {
+                            (up.keepalive_at, self.moved_at, self.was_slow) = (Some(now_us), now_us, true);
+                        }
+                        up.credit = up.credit.max(credit);
+                    } else if let ClientReply::Failure { request: None, .. } = reply {
+                        // The node sends this client away, so a cut-off chunk is no reason to come back.
+                        up.keepalive_at = None;
+                    }
+                    up.heard_at = now_us;
+                    up.pinged_at = None;
+                    self.on_reply(now_us, reply, body, actions)
+                }
+                ConnectorState::Dialing { connection: dialled, .. } if *dialled == connection => {
+                    self.on_checked(now_us, connection, reply, actions)
+                }
+                _ => ConnectorEvent::Nothing,
+            },
+        }
+    }
+
+    /// Closes the link because its node failed; others are preferred for a while.
+    pub(crate) fn fail_over<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+        self.close(actions);
+        self.mark_failed(now_us);
+    }
+
+    /// Closes the link to go on elsewhere at once; the node did nothing wrong.
+    pub(crate) fn switch_node<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+        if let Some(address) = self.address() {
+            let all = self.candidates();
+            let at = all.iter().position(|other| *other == address);
+            self.cursor = at.map(|at| all[(at + 1) % all.len()].clone());
+        }
+        self.close(actions);
+        self.state = ConnectorState::Down { retry_at: now_us };
+    }
+
+    /// Closes the link to go back to the first address.
+    pub(crate) fn fail_back<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+        self.close(actions);
+        self.next_attempt = Some((self.failback.begin(), CoreSelector::Any, ReadinessCheck::Due));
+        self.state = ConnectorState::Down { retry_at: now_us };
+    }
+
+    /// Closes the link and connects again after `wait_us`; the node did nothing wrong.
+    pub(crate) fn pause<E>(&mut self, now_us: u64, wait_us: u64, actions: &mut Vec<SessionAction<E>>) {
+        self.switch_node(now_us, actions);
+        self.state = ConnectorState::Down { retry_at: now_us + wait_us };
+    }
+
+    /// Closes the link, forgets what its cluster has said, and accepts only `cluster` from now on. All its addresses must
+    /// have come from the user.
+    pub(crate) fn move_to<E>(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
+        self.close(actions);
+        let options = SessionOptions {
+            nodes: std::mem::take(&mut self.nodes),
+            cluster,
+            routing: self.routing,
+            seed: self.backoff.wait_us(1) ^ now_us,
+            session_key: 0,
+            is_repeated: false,
+            deadline_us: None,
+        };
+        *self =
+            NodeConnector { connection_last: self.connection_last, ..NodeConnector::new(&options, self.needs_home) };
+    }
+
+    /// Ends the line for good.
+    pub(crate) fn stop<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
+        self.close(actions);
+        self.state = ConnectorState::Down { retry_at: u64::MAX };
+    }
+
+    /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
+    /// and gives up a silent one. Then it returns `Down`.
+    pub(crate) fn advance<E>(
+        &mut self,
+        now_us: u64,
+        client: Option<&str>,
+        actions: &mut Vec<SessionAction<E>>,
+    ) -> ConnectorEvent {
+        self.reachability.advance(now_us);
+        match &mut self.state {
+            ConnectorState::Down { retry_at } if *retry_at > now_us => ConnectorEvent::Nothing,
+            ConnectorState::Down { .. } => {
+                self.dial(now_us, client, actions);
+                ConnectorEvent::Nothing
+            }
+            ConnectorState::Dialing { until, .. } if now_us < *until => ConnectorEvent::Nothing,
+            ConnectorState::Dialing { address, .. } => {
+                let address = address.clone();
+                self.note("no answer to the attempt to connect");
+                self.timeouts.on_unanswered();
+                self.fail_over(now_us, actions);
+                self.refusals.forget(&address);
+                self.on_failed(address)
+            }
+            ConnectorState::Established(up) => match up.pinged_at {
+                None if now_us.saturating_sub(up.heard_at) >= PING_AFTER_US => {
+                    up.pinged_at = Some(now_us);
+                    self.timeouts.on_ping(now_us);
+                    actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ping });
+                    ConnectorEvent::Nothing
+                }
+                Some(pinged_at) if now_us.saturating_sub(pinged_at) >= self.timeouts.silence_us() => {
+                    self.timeouts.on_silent(now_us);
+                    self.note("the node no longer responds");
+                    self.fail_over(now_us, actions);
+                    ConnectorEvent::Down
+                }
+                _ => ConnectorEvent::Nothing,
+            },
+        }
+    }
+
+    /// When `advance` has something to do.
+    pub(crate) fn wake_at(&self) -> u64 {
+        match &self.state {
+            ConnectorState::Down { retry_at } => *retry_at,
+            ConnectorState::Dialing { until, .. } => *until,
+            ConnectorState::Established(Established { pinged_at: Some(pinged_at), .. }) => {
+                pinged_at.saturating_add(self.timeouts.silence_us())
+            }
+            ConnectorState::Established(up) => up.heard_at.saturating_add(PING_AFTER_US),
+        }
+    }
+
+    /// Whether another node than the present one is known and not failing.
+    pub(crate) fn has_other(&self, now_us: u64) -> bool {
+        let here = self.address();
+        self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now_us, &other))
+    }
+
+    /// Whether the line is up, but not to the home node and core of `client`, although that home seems reachable.
+    pub(crate) fn is_away_from_home(&self, now_us: u64, client: &str) -> bool {
+        let (Some(up), Some(home)) = (self.up(), self.home(now_us, client)) else { return false };
+        if up.node != home.node {
+            // The address may lead to another node than the guide says: do not try the same again.
+            // A receiver that has just missed its home asks this node to pass it on.
+            return up.address != home.address && !(self.needs_home && up.missed.contains(&home.address));
+        }
+        // A node that was asked for this client's core and chose another one knows better.
+        up.core != serving_core(client, home.cores) && up.target != CoreSelector::Client(client.to_owned())
+    }
+
+    /// Whether the line is up to another node than the first, and it is time to try that again.
+    pub(crate) fn is_failback_due(&self, now_us: u64) -> bool {
+        self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now_us, &self.guide)
+    }
+
+    /// Whether a node has said that senders to `client` may use any node.
+    pub(crate) fn is_unpinned(&self, client: &str) -> bool {
+        self.unpinned_receiver.as_deref() == Some(client)
+    }
+
+    /// Whether the line is up to the node and core that are the home of `client` by the newest guide.
+    pub(crate) fn is_at_home(&self, client: &str) -> bool {
+        let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
+        (up.node, up.core) == (home.node, serving_core(client, home.cores))
+    }
+
+    fn on_progress(&mut self, now_us: u64, on: ConnectionId) {
+        let local_us = self.address().map_or(0, |address| self.timeout_us(&address));
+        match &mut self.state {
+            ConnectorState::Dialing { connection, until, .. } if *connection == on => {
+                *until = self.timeouts.on_step(now_us, local_us)
+            }
+            ConnectorState::Established(up) if up.connection == on => {
+                (up.heard_at, up.pinged_at, self.moved_at) = (now_us, None, now_us)
+            }
+            ConnectorState::Down { .. } | ConnectorState::Dialing { .. } | ConnectorState::Established(_) => {} // Of an older link.
+        }
+    }
+
+    fn on_connected<E>(
+        &mut self,
+        now_us: u64,
+        connection: ConnectionId,
+        welcome: Box<Welcome>,
+        actions: &mut Vec<SessionAction<E>>,
+    ) -> ConnectorEvent {
+        let ConnectorState::Dialing { connection: dialled, address, target, check, .. } = &mut self.state else {
+            return ConnectorEvent::Nothing;
+        };
+        if *dialled != connection {
+            return ConnectorEvent::Nothing;
+        }
+        if matches!(check, ReadinessCheck::Due) {
+            *check = ReadinessCheck::Asked(welcome);
+            actions.push(SessionAction::Send {
+                connection,
+                request: ClientRequest::Status { request: READINESS_REQUEST },
+            });
+            self.on_progress(now_us, connection);
+            return ConnectorEvent::Nothing;
+        }
+        let (address, target) = (address.clone(), target.clone());
+        if self.cluster != ClusterId::UNKNOWN && welcome.cluster != self.cluster {
+            let text = format!("belongs to cluster {}, expected {}", welcome.cluster, self.cluster);
+            self.close(actions);
+            return self.on_wrong_node(now_us, address, Refusal::WrongCluster, text);
+        }
+        if self.sends_images && welcome.enabled < Version::BASE {
+            let text = format!(
+                "its cluster uses version {}, and images need {}: wait if it is new, or else upgrade or start the nodes \
+                 that `helio status` shows as older or down",
+                welcome.enabled,
+                Version::BASE
+            );
+            self.close(actions);
+            return self.on_wrong_node(now_us, address, Refusal::NotReady, text);
+        }
+        self.timeouts.on_connected(now_us);
+        if let Some((there, core)) = self.cut_at.take().filter(|(there, _)| *there != address) {
+            self.close(actions);
+            self.next_attempt = Some((there, CoreSelector::Core(core), ReadinessCheck::None));
+            self.state = ConnectorState::Down { retry_at: now_us };
+            return ConnectorEvent::Nothing;
+        }
+        self.cluster = welcome.cluster;
+        self.answered = true;
+        let missed = std::mem::take(&mut self.failed);
+        self.reachability.on_answer(now_us, &address);
+        self.failback.on_connected(now_us, &address, welcome.node);
+        self.refusals = HandshakeRefusals::default();
+        self.cursor = Some(address.clone());
+        self.last_errors.on_reached(&address);
+        self.take_guide(now_us, welcome.guide.clone());
+        let (node, core) = (welcome.node, welcome.core);
+        let home_lookup = String::new();
+        self.state = ConnectorState::Established(Established {
+            connection,
+            address,
+            node,
+            core,
+            since: now_us,
+            target,
+            home_lookup,
+            credit: welcome.credit,
+            keepalive_at: None,
+            heard_at: now_us,
+            pinged_at: None,
+            missed,
+        });
+        ConnectorEvent::Established(welcome)
+    }
+
+    /// A node to which the line returns says something, after it was asked for its status.
+    fn on_checked<E>(
+        &mut self,
+        now_us: u64,
+        connection: ConnectionId,
+        reply: ClientReply,
+        actions: &mut Vec<SessionAction<E>>,
+    ) -> ConnectorEvent {
+        let ConnectorState::Dialing { check, .. } = &mut self.state else { return ConnectorEvent::Nothing };
+        match (std::mem::replace(check, ReadinessCheck::None), reply) {
+            (ReadinessCheck::Asked(welcome), ClientReply::Status { status, condition: Some(condition), .. })
+                if is_ready_for_clients(&status, &condition) =>
+            {
+                self.on_connected(now_us, connection, welcome, actions)
+            }
+            (ReadinessCheck::Asked(mut welcome), ClientReply::HomeInfo(guide)) => {
+                welcome.guide = guide;
+                *check = ReadinessCheck::Asked(welcome);
+                ConnectorEvent::Nothing
+            }
+            _ => {
+                self.fail_over(now_us, actions);
+                ConnectorEvent::Nothing
+            }
+        }
+    }
+
+    fn on_connect_failed(&mut self, now_us: u64, connection: ConnectionId, failure: ConnectFailure) -> ConnectorEvent {
+        let ConnectorState::Dialing { connection: dialled, address, .. } = &self.state else {
+            return ConnectorEvent::Nothing;
+        };
+        if *dialled != connection {
+            return ConnectorEvent::Nothing;
+        }
+        let address = address.clone();
+        match failure {
+            ConnectFailure::Unreachable { text } => {
+                self.last_errors.note(AddressError { address: address.clone(), refusal: None, text });
+                self.mark_failed(now_us);
+                self.refusals.forget(&address);
+                self.on_failed(address)
+            }
+            ConnectFailure::Refused { refusal, text } => self.on_wrong_node(now_us, address, refusal, text),
+        }
+    }
+
+    /// A node refused the handshake. A wrong version ends the session only if no node has ever answered, and no other
+    /// is left to try: one member may have missed an upgrade.
+    fn on_wrong_node(&mut self, now_us: u64, address: String, refusal: Refusal, text: String) -> ConnectorEvent {
+        self.last_errors.note(AddressError { address: address.clone(), refusal: Some(refusal), text: text.clone() });
+        self.mark_failed(now_us);
+        match refusal {
+            Refusal::WrongCluster | Refusal::NotPermitted => {
+                self.refusals.note(&address, refusal, text);
+                self.on_failed(address)
+            }
+            Refusal::VersionUnsupported if !self.answered => {
+                self.refusals.note(&address, refusal, text);
+                self.on_failed(address)
+            }
+            _ => {
+                self.failed.remove(&address);
+                self.refusals.forget(&address);
+                ConnectorEvent::Nothing
+            }
+        }
+    }
+
+    /// A node could not be reached, or has refused this client. A refusal ends the session once all nodes were tried,
+    /// unless its cluster may only be down.
+    fn on_failed(&mut self, address: String) -> ConnectorEvent {
+        self.reachability.on_failed(&address);
+        self.failed.insert(address);
+        if self.is_outage() || !self.candidates().iter().all(|other| self.failed.contains(other)) {
+            return ConnectorEvent::Nothing;
+        }
+        self.refusals.failure().map_or(ConnectorEvent::Nothing, ConnectorEvent::Fatal)
+    }
+
+    /// Whether the refusals may all come from strangers, while this client's own cluster is down.
+    fn is_outage(&self) -> bool {
+        self.cluster != ClusterId::UNKNOWN && !self.refusals.are_final(self.reachability.given())
+    }
+
+    fn on_reply<E>(
+        &mut self,
+        now_us: u64,
+        reply: ClientReply,
+        body: Option<BodyFacts>,
+        actions: &mut Vec<SessionAction<E>>,
+    ) -> ConnectorEvent {
+        match reply {
+            ClientReply::Pong => ConnectorEvent::Nothing,
+            ClientReply::HomeInfo(guide) => {
+                self.take_guide(now_us, guide);
+                ConnectorEvent::Nothing
+            }
+            ClientReply::Welcome { .. } => {
+                self.note("a second welcome on one connection");
+                self.fail_over(now_us, actions);
+                ConnectorEvent::Down
+            }
+            other => ConnectorEvent::Reply(other, body),
+        }
+    }
+
+    fn dial<E>(&mut self, now_us: u64, client: Option<&str>, actions: &mut Vec<SessionAction<E>>) {
+        let next_attempt = self.next_attempt.take().map(Ok);
+        let choose = || self.choose(now_us, client).map(|(address, target)| (address, target, ReadinessCheck::None));
+        let (address, target, check) = match next_attempt.unwrap_or_else(choose) {
+            Ok(chosen) => chosen,
+            Err(retry_at) => {
+                self.state = ConnectorState::Down { retry_at };
+                return;
+            }
+        };
+        self.connection_last += 1;
+        let connection = ConnectionId(self.connection_last);
+        self.cursor = Some(address.clone());
+        actions.push(SessionAction::Connect {
+            connection,
+            address: address.clone(),
+            target: target.clone(),
+            cluster: self.cluster,
+        });
+        let until = self.timeouts.on_dial(now_us, self.timeout_us(&address));
+        let until = until.min(now_us.saturating_add(self.reachability.on_dial(now_us, &address, &self.failed)));
+        self.state = ConnectorState::Dialing { connection, address, target, until, check };
+    }
+
+    /// How long to wait for a node that does not answer: less while there is another one that may.
+    fn timeout_us(&self, address: &str) -> u64 {
+        let has_other = self.candidates().iter().any(|other| other != address && !self.failed.contains(other));
+        if has_other { CONNECT_FIRST_US_MAX } else { CONNECT_US_MAX }
+    }
+
+    /// The next address, or when to look again.
+    fn choose(&self, now_us: u64, client: Option<&str>) -> Result<(String, CoreSelector), u64> {
+        // The welcome for a pool would name its home on the ring, and draw all its senders there.
+        let named = client.filter(|client| !self.is_unpinned(client));
+        let target = named.map_or(CoreSelector::Any, |client| CoreSelector::Client(client.to_owned()));
+        if let Some(home) = client.and_then(|client| self.home(now_us, client)) {
+            return Ok((home.address.clone(), target));
+        }
+        let all = self.candidates();
+        let failures = |address: &str| self.backoffs.get(address).map_or(0, |backoff| backoff.failures);
+        if let Some(address) = self.reachability.choose(&all, failures) {
+            let due = self.backoffs.get(address).map_or(0, |backoff| backoff.avoid_until);
+            return if due > now_us { Err(due) } else { Ok((address.clone(), target)) };
+        }
+        let start = all.iter().position(|other| Some(other) == self.cursor.as_ref()).unwrap_or(0);
+        for step in 0..all.len() {
+            let address = &all[(start + step) % all.len()];
+            if !self.is_avoided(now_us, address) {
+                return Ok((address.clone(), target));
+            }
+        }
+        let first =
+            all.iter().filter_map(|address| self.backoffs.get(address)).map(|backoff| backoff.avoid_until).min();
+        Err(first.unwrap_or(now_us + BACKOFF_FIRST_US))
+    }
+
+    /// Addresses in the order of preference, none twice.
+    fn candidates(&self) -> Vec<String> {
+        let mut found: Vec<String> = Vec::with_capacity(self.nodes.len());
+        let contacts = self.guide.contacts.iter().filter(|contact| contact.up && self.routing != Routing::Fixed);
+        for address in self.nodes.iter().chain(contacts.map(|contact| &contact.address)) {
+            if !address.is_empty() && !found.contains(address) {
+                found.push(address.clone());
+            }
+        }
+        found
+    }
+
+    /// The home of `client`, if it seems reachable.
+    fn home(&self, now_us: u64, client: &str) -> Option<&NodeContact> {
+        let home = self.known_home(client).filter(|home| home.cores > 0 && !home.address.is_empty())?;
+        if self.reachability.excludes(&home.address) {
+            return None;
+        }
+        let backoff = self.backoffs.get(&home.address);
+        // Any node serves a sender, so an unreachable home is not worth a try at every image.
+        let is_hopeless = !self.needs_home
+            && backoff.is_some_and(|backoff| {
+                backoff.failures >= HOME_FAILURES_MAX && backoff.avoid_until.saturating_add(HOME_AGAIN_US) > now_us
+            });
+        (!is_hopeless && !self.is_avoided(now_us, &home.address)).then_some(home)
+    }
+
+    fn known_home(&self, client: &str) -> Option<&NodeContact> {
+        self.guide.home().filter(|_| self.guide.name == client)
+    }
+
+    fn is_avoided(&self, now_us: u64, address: &str) -> bool {
+        self.backoffs.get(address).is_some_and(|backoff| backoff.avoid_until > now_us)
+    }
+
+    fn address(&self) -> Option<String> {
+        match &self.state {
+            ConnectorState::Down { .. } => None,
+            ConnectorState::Dialing { address, .. } | ConnectorState::Established(Established { address, .. }) => {
+                Some(address.clone())
+            }
+        }
+    }
+
+    fn note(&mut self, text: &str) {
+        let address = self.address().unwrap_or_default();
+        self.last_errors.note(AddressError { address, refusal: None, text: text.to_owned() });
+    }
+
+    fn close<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
+        match &self.state {
+            ConnectorState::Down { .. } => {}
+            ConnectorState::Dialing { connection, .. }
+            | ConnectorState::Established(Established { connection, .. }) => {
+                actions.push(SessionAction::Close { connection: *connection })
+            }
+        }
+    }
+
+    /// The present address failed: avoid it for a while, look for another one at once.
+    fn mark_failed(&mut self, now_us: u64) {
+        if let Some(up) = self.up().filter(|_| self.is_slow()) {
+            let (address, core) = (up.address.clone(), up.core);
+            self.next_attempt = Some((address.clone(), CoreSelector::Core(core), ReadinessCheck::None));
+            self.cut_at = Some((address, core));
+        }
+        if let Some(address) = self.address() {
+            let failures = self.backoffs.get(&address).map_or(0, |backoff| backoff.failures).saturating_add(1);
+            let avoid_until = now_us + self.backoff.wait_us(failures);
+            self.forget_unknown_addresses();
+            self.backoffs.insert(address, AddressBackoff { failures, avoid_until });
+        }
+        self.state = ConnectorState::Down { retry_at: now_us };
+    }
+
+    /// Keeps `backoffs` bounded: removes addresses that are neither given nor a contact's.
+    fn forget_unknown_addresses(&mut self) {
+        let (nodes, contacts) = (&self.nodes, &self.guide.contacts);
+        if self.backoffs.len() > nodes.len() + contacts.len() {
+            let is_known =
+                |address: &String| nodes.contains(address) || contacts.iter().any(|other| other.address == *address);
+            self.backoffs.retain(|address, _| is_known(address));
+        }
+    }
+}

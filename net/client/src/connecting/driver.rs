@@ -1,0 +1,419 @@
+//! Carries out what a pure session asks of its connection.
+//!
+//! The thread or task that drives the session reads and writes the socket itself, so a message wakes nobody else. Dialling may take
+//! seconds, so each attempt runs beside it. Its result and the user's commands arrive through one channel. Those who send commands
+//! bound their number.
+
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use rustix::event::{EventfdFlags, eventfd};
+
+use proto::checksum::crc64;
+use proto::client::{ClientReply, ClientRequest, CoreSelector};
+use proto::ids::ClusterId;
+
+use crate::connecting::actions::{BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
+use crate::connecting::connection::{Connection, DialEvent, Dialer, PartialBody};
+use crate::connecting::credentials::KeySource;
+use crate::connecting::foreign_clusters;
+use crate::connecting::options::random_u64;
+use crate::connecting::runtime::Runtime;
+use crate::limits::{CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
+
+/// So that no clock mistake can make a driver sleep for ever.
+const LISTEN_MAX: Duration = Duration::from_secs(1);
+
+/// A message to the driver of a session, from its link or its user.
+#[derive(Debug)]
+pub(crate) enum DriverInput<C> {
+    Frame { id: ConnectionId, reply: ClientReply, body: Vec<u8>, facts: Option<BodyFacts> },
+    Connection(ConnectionInput),
+    Command(C),
+}
+
+/// A message from another thread.
+enum DriverMessage<C> {
+    Dialing(ConnectionId, DialEvent),
+    /// A node has welcomed the client at this address.
+    Reached(String),
+    Dialed(ConnectionId, Result<Box<(Connection, Welcome)>, ConnectFailure>),
+    Command(C),
+}
+
+/// The connection of one session.
+#[derive(Debug)]
+pub(crate) struct ConnectionDriver<C> {
+    pub restored: u64, // as the last welcome said
+    started: Instant,
+    key: Option<KeySource>,
+    messages: Receiver<DriverMessage<C>>,
+    sender: CommandSender<C>,
+    pub runtime: Runtime,
+    open: Option<(ConnectionId, Connection)>,
+    dialing: Option<ConnectionId>,   // never while one is open
+    broken: Option<ConnectionInput>, // a failure that the session must still hear of
+    cut: Option<PartialBody>,        // of the last connection
+    progress_at: Instant,            // when the session may hear again that bytes move
+    body_bytes: u64,
+    rate: Option<u64>,                      // bytes a second that it sends at most
+    rotation: Option<u64>,                  // of the last `Dialer`
+    foreign_node: Option<(String, String)>, // the last one since the last connection, and what it said
+}
+
+impl<C: Send + 'static> ConnectionDriver<C> {
+    /// `key` is the key file, if there is one.
+    pub(crate) fn new(runtime: Runtime, key: Option<KeySource>) -> ConnectionDriver<C> {
+        let (sender, messages) = channel();
+        let started = Instant::now();
+        ConnectionDriver {
+            restored: 0,
+            started,
+            key,
+            messages,
+            sender: CommandSender {
+                sender,
+                wakeup: None,
+                #[cfg(feature = "tokio")]
+                notify: Arc::default(),
+            },
+            runtime,
+            open: None,
+            dialing: None,
+            broken: None,
+            cut: None,
+            progress_at: started,
+            body_bytes: 0,
+            rate: None,
+            rotation: None,
+            foreign_node: None,
+        }
+    }
+
+    /// Lets others send commands. Call it once.
+    pub(crate) fn command_sender(&mut self) -> io::Result<CommandSender<C>> {
+        if self.runtime == Runtime::Threads {
+            let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+            self.sender.wakeup = Some(Arc::new(Wakeup { event, is_armed: AtomicBool::new(false) }));
+        }
+        Ok(self.sender.clone())
+    }
+
+    /// For this connection and all later ones.
+    pub(crate) fn limit_rate(&mut self, bytes_per_second: u64) {
+        self.rate = Some(bytes_per_second);
+        self.open.iter_mut().for_each(|(_, connection)| connection.limit_rate(bytes_per_second));
+    }
+
+    pub(crate) fn now_us(&self) -> u64 {
+        self.started.elapsed().as_micros() as u64
+    }
+
+    /// Bytes of bodies received so far, whole or not.
+    pub(crate) fn body_bytes(&self) -> u64 {
+        self.body_bytes
+    }
+
+    /// The next message. Waits until `wake_at` (on the clock of `now_us`) or `until` at most.
+    pub(crate) async fn listen(&mut self, wake_at: Option<u64>, until: Option<Instant>) -> Option<DriverInput<C>> {
+        let wake_at = wake_at.and_then(|wake_at| self.started.checked_add(Duration::from_micros(wake_at)));
+        let due = [wake_at, until].into_iter().flatten().fold(Instant::now() + LISTEN_MAX, Instant::min);
+        loop {
+            // A busy connection must let other tasks run.
+            #[cfg(feature = "tokio")]
+            if self.runtime == Runtime::Tokio {
+                tokio::task::coop::consume_budget().await;
+            }
+            // Before looking, so that a command is either seen or rings.
+            self.sender.wakeup.iter().for_each(|wakeup| wakeup.arm());
+            if let Some(input) = self.listen_now() {
+                return Some(input);
+            }
+            let (now, mut until) = (Instant::now(), due);
+            if let Some((id, connection)) = self.open.as_mut().filter(|(_, connection)| connection.has_moved()) {
+                if now >= self.progress_at {
+                    connection.forget_moves();
+                    self.progress_at = now + Duration::from_micros(PROGRESS_GAP_US);
+                    return Some(DriverInput::Connection(ConnectionInput::Progress { connection: *id }));
+                }
+                until = until.min(self.progress_at);
+            }
+            let wait = until.checked_duration_since(now)?;
+            #[cfg(feature = "tokio")]
+            if self.runtime == Runtime::Tokio {
+                let notify = self.sender.notify.clone();
+                futures_lite::future::or(notify.notified(), self.wait_for_socket(wait)).await;
+                continue;
+            }
+            if self.open.is_some() {
+                self.wait_for_socket(wait).await;
+            } else if let Some(input) = self.on_message(self.messages.recv_timeout(wait).ok()?) {
+                return Some(input);
+            }
+        }
+    }
+
+    /// The next command or dialled connection. Meanwhile the socket is left alone.
+    #[cfg(feature = "tokio")]
+    pub(crate) async fn idle(&mut self) -> DriverInput<C> {
+        loop {
+            match self.messages.try_recv().map(|messages| self.on_message(messages)) {
+                Ok(Some(input)) => return input,
+                Ok(None) => {}
+                Err(_) => self.sender.notify.notified().await,
+            }
+        }
+    }
+
+    /// The next message, if one has already arrived.
+    pub(crate) fn listen_now(&mut self) -> Option<DriverInput<C>> {
+        while self.broken.is_none()
+            && let Ok(messages) = self.messages.try_recv()
+        {
+            if let Some(input) = self.on_message(messages) {
+                return Some(input);
+            }
+        }
+        self.read_now()
+    }
+
+    /// The same, but only of the open connection.
+    pub(crate) fn read_now(&mut self) -> Option<DriverInput<C>> {
+        if self.open.as_ref().is_some_and(|(_, connection)| connection.has_backlog()) {
+            self.flush();
+        }
+        if let Some((id, Some((reply, body)))) = self.attempt(Connection::receive_now) {
+            // Whoever peeks compares the checksum itself.
+            let is_delivery = !body.is_empty() && !matches!(reply, ClientReply::Peeked { .. });
+            let facts = is_delivery.then(|| BodyFacts { length: body.len() as u64, crc64: crc64(&body) });
+            return Some(DriverInput::Frame { id, reply, body, facts });
+        }
+        self.broken.take().map(DriverInput::Connection)
+    }
+
+    /// Returns an event, which is for the driver.
+    pub(crate) fn execute<E>(&mut self, action: SessionAction<E>) -> Option<E> {
+        match action {
+            SessionAction::Connect { connection: id, address, target, cluster } => {
+                self.connect(id, address, target, cluster)
+            }
+            SessionAction::Close { connection: id } => self.close(id),
+            SessionAction::Send { connection: id, request } => self.send(id, &request),
+            SessionAction::Event(event) => return Some(event),
+        }
+        None
+    }
+
+    fn connect(&mut self, id: ConnectionId, address: String, target: CoreSelector, cluster: ClusterId) {
+        self.disconnect();
+        self.dialing = Some(id);
+        let goes_back = matches!(target, CoreSelector::Core(_)); // To the node that keeps a part of a chunk.
+        let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
+        let mut dial = Dialer::new(self.runtime, self.key.clone(), target, cluster, timeout);
+        if let Some(last) = self.rotation {
+            // A node may welcome clients that it cannot serve, so the next attempt begins anywhere.
+            dial.rotation = if goes_back { last } else { random_u64() };
+        }
+        self.rotation = Some(dial.rotation);
+        let sender = self.sender.clone();
+        let work = async move {
+            let opened = dial.open(&address, |event| _ = sender.post(DriverMessage::Dialing(id, event))).await;
+            if opened.is_ok() {
+                sender.post(DriverMessage::Reached(address));
+            }
+            sender.post(DriverMessage::Dialed(id, opened.map(Box::new)));
+        };
+        if let Err(error) = self.runtime.spawn("heliograph-dial", work) {
+            let failure = ConnectFailure::Unreachable { text: format!("cannot start a thread: {error}") };
+            self.broken = Some(ConnectionInput::ConnectFailed { connection: id, failure });
+        }
+    }
+
+    fn close(&mut self, id: ConnectionId) {
+        self.dialing.take_if(|dialing| *dialing == id);
+        if let Some((_, connection)) = self.open.as_mut().filter(|(open, _)| *open == id) {
+            // Earlier messages, such as an acknowledgement, still leave if they can.
+            let _ = connection.push();
+            self.disconnect();
+        }
+    }
+
+    pub(crate) fn send(&mut self, id: ConnectionId, request: &ClientRequest) {
+        if self.open.as_ref().is_some_and(|(open, _)| *open == id) {
+            self.attempt(|connection| connection.queue(request, &[]));
+        }
+    }
+
+    pub(crate) async fn send_chunk(&mut self, id: ConnectionId, request: &ClientRequest, body: &[u8]) {
+        if let Some((_, connection)) = self.open.as_mut().filter(|(open, _)| *open == id) {
+            let queued = connection.queue_chunk(request, body).await;
+            self.attempt(|_| queued);
+        }
+    }
+
+    /// Sends what is buffered. On a slow line, the rest leaves while the driver listens.
+    pub(crate) fn flush(&mut self) {
+        self.attempt(Connection::push);
+    }
+
+    fn disconnect(&mut self) {
+        if let Some((_, connection)) = self.open.take() {
+            self.cut = connection.close();
+        }
+    }
+
+    /// `None` if it does not concern the session, as for a link that was closed while it was dialled.
+    fn on_message(&mut self, messages: DriverMessage<C>) -> Option<DriverInput<C>> {
+        let (id, opened) = match messages {
+            DriverMessage::Command(command) => return Some(DriverInput::Command(command)),
+            DriverMessage::Dialing(id, DialEvent::Step) => {
+                return Some(DriverInput::Connection(ConnectionInput::Progress { connection: id }));
+            }
+            DriverMessage::Dialing(_, DialEvent::ForeignNode(address, why)) => {
+                self.foreign_node = Some((address, why));
+                return None;
+            }
+            DriverMessage::Reached(reached) => {
+                // If the same address admits the client now, its key file was replaced.
+                if let Some((address, why)) = self.foreign_node.take().filter(|(address, _)| *address != reached) {
+                    foreign_clusters::warn(&address, &why);
+                }
+                return None;
+            }
+            DriverMessage::Dialed(id, opened) => (self.dialing.take_if(|dialing| *dialing == id)?, opened),
+        };
+        Some(DriverInput::Connection(match opened.map(|opened| *opened) {
+            Ok((mut connection, welcome)) => {
+                if let Some(cut) = self.cut.take() {
+                    connection.offer(cut);
+                }
+                self.rate.into_iter().for_each(|rate| connection.limit_rate(rate));
+                self.restored = connection.restored;
+                self.open = Some((id, connection));
+                ConnectionInput::Connected { connection: id, welcome: Box::new(welcome) }
+            }
+            Err(failure) => ConnectionInput::ConnectFailed { connection: id, failure },
+        }))
+    }
+
+    async fn wait_for_socket(&mut self, timeout: Duration) {
+        let Some((_, connection)) = &self.open else { return self.runtime.sleep(timeout).await };
+        let event = self.sender.wakeup.as_ref().map(|wakeup| wakeup.event.as_fd());
+        let waited = connection.wait(event, Some(timeout)).await;
+        if let Some((_, true)) = self.attempt(|_| waited) {
+            self.sender.wakeup.iter().for_each(|wakeup| wakeup.reset());
+        }
+    }
+
+    /// Does something with the open connection, if there is one. An error ends it.
+    fn attempt<T>(&mut self, action: impl FnOnce(&mut Connection) -> io::Result<T>) -> Option<(ConnectionId, T)> {
+        let &mut (id, ref mut connection) = self.open.as_mut()?;
+        let outcome = action(connection);
+        self.body_bytes += connection.take_body_bytes();
+        match outcome {
+            Ok(value) => Some((id, value)),
+            Err(error) => {
+                self.disconnect();
+                self.broken = Some(ConnectionInput::Disconnected { connection: id, text: error.to_string() });
+                None
+            }
+        }
+    }
+}
+
+impl<C> Drop for ConnectionDriver<C> {
+    fn drop(&mut self) {
+        if let Some((_, connection)) = &mut self.open {
+            let _ = connection.push();
+        }
+    }
+}
+
+/// Sends commands to the driver of a session.
+#[derive(Debug)]
+pub(crate) struct CommandSender<C> {
+    sender: Sender<DriverMessage<C>>,
+    wakeup: Option<Arc<Wakeup>>, // for a thread
+    #[cfg(feature = "tokio")]
+    notify: Arc<tokio::sync::Notify>, // for a task
+}
+
+impl<C> CommandSender<C> {
+    /// False if the driver has ended.
+    pub(crate) fn send(&self, command: C) -> bool {
+        self.post(DriverMessage::Command(command))
+    }
+
+    fn post(&self, messages: DriverMessage<C>) -> bool {
+        let is_sent = self.sender.send(messages).is_ok();
+        self.wakeup.iter().for_each(|wakeup| wakeup.wake());
+        #[cfg(feature = "tokio")]
+        self.notify.notify_one();
+        is_sent
+    }
+}
+
+impl<C> Clone for CommandSender<C> {
+    fn clone(&self) -> CommandSender<C> {
+        CommandSender {
+            sender: self.sender.clone(),
+            wakeup: self.wakeup.clone(),
+            #[cfg(feature = "tokio")]
+            notify: self.notify.clone(),
+        }
+    }
+}
+
+/// Wakes a driver that waits for its socket. Only the first command after each wait costs a system call.
+#[derive(Debug)]
+struct Wakeup {
+    event: OwnedFd,
+    is_armed: AtomicBool, // both sides swap it, so that the driver sees every command that did not ring
+}
+
+impl Wakeup {
+    fn arm(&self) {
+        self.is_armed.swap(true, Ordering::AcqRel);
+    }
+
+    fn wake(&self) {
+        if self.is_armed.swap(false, Ordering::AcqRel) {
+            // Fails only if the counter is full, and then it rings already.
+            let _ = rustix::io::write(&self.event, &1u64.to_ne_bytes());
+        }
+    }
+
+    fn reset(&self) {
+        // Fails only if it does not ring.
+        let _ = rustix::io::read(&self.event, &mut [0; 8]);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_ring_once_after_the_driver_has_listened() {
+        let mut io = ConnectionDriver::new(Runtime::Threads, None);
+        let command_sender = io.command_sender().unwrap();
+        for _ in 0..2 {
+            assert!(futures_lite::future::block_on(io.listen(Some(0), None)).is_none());
+            assert!(command_sender.send(1) && command_sender.send(2));
+            let mut rings = [0; 8];
+            rustix::io::read(&command_sender.wakeup.as_ref().unwrap().event, &mut rings).unwrap();
+            assert_eq!(u64::from_ne_bytes(rings), 1);
+            assert!(matches!(
+                [io.listen_now(), io.listen_now()],
+                [Some(DriverInput::Command(1)), Some(DriverInput::Command(2))]
+            ));
+        }
+        drop(io);
+        assert!(!command_sender.send(3));
+    }
+}

@@ -1,0 +1,110 @@
+//! Whether this client can reach the addresses that the cluster names for its nodes.
+//!
+//! Behind a tunnel or a balancer it cannot: only the addresses that its user gave it work, and the others may swallow every packet. Any
+//! node serves a sender and passes a receiver on, so the other addresses only save a hop. They get one short try.
+//!
+//! ```text
+//!             a named address fails
+//!   Untried -------------------------> Confined: stays at the given addresses while they work
+//!      |    <-------------------------     |
+//!      |     time passes, or `release`     |
+//!      +------------> Open <---------------+   a named address answers
+//! ```
+
+use std::collections::BTreeSet;
+
+/// Time for the first try of a named address, beyond twice what the last handshake took.
+const TRIAL_US: u64 = 250_000;
+/// After this long, named addresses get another try: the one that failed may have been down.
+const CONFINED_US: u64 = 600_000_000;
+/// A confined client tries a named address only once each given one has failed more than this much more often.
+const ADVERTISED_PENALTY: u32 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AdvertisedState {
+    Untried,
+    Confined { since_us: u64 },
+    Open,
+}
+
+/// Tracks whether the nodes' advertised addresses are reachable from this client.
+#[derive(Debug)]
+pub(crate) struct Reachability {
+    given: Vec<String>,
+    state: AdvertisedState,
+    dialled_at: u64,
+    handshake_us: Option<u64>, // of the last connection
+}
+
+impl Reachability {
+    pub(crate) fn new(given: &[String]) -> Reachability {
+        Reachability { given: given.to_vec(), state: AdvertisedState::Untried, dialled_at: 0, handshake_us: None }
+    }
+
+    /// The addresses that came from the user.
+    pub(crate) fn given(&self) -> &[String] {
+        &self.given
+    }
+
+    pub(crate) fn is_confined(&self) -> bool {
+        matches!(self.state, AdvertisedState::Confined { .. })
+    }
+
+    /// Whether `address` is not worth leaving another node for.
+    pub(crate) fn excludes(&self, address: &str) -> bool {
+        self.is_confined() && !self.is_given(address)
+    }
+
+    /// Whether a given address is not among those that have `failed`.
+    pub(crate) fn has_working_address(&self, failed: &BTreeSet<String>) -> bool {
+        self.given.iter().any(|address| !failed.contains(address))
+    }
+
+    /// If the client is confined: which of `all` addresses is next, by their failures in a row.
+    pub(crate) fn choose<'a>(&self, all: &'a [String], failures: impl Fn(&str) -> u32) -> Option<&'a String> {
+        let penalty = |address: &str| if self.is_given(address) { 0 } else { ADVERTISED_PENALTY };
+        let all = self.is_confined().then_some(all)?;
+        all.iter().min_by_key(|address| failures(address).saturating_add(penalty(address)))
+    }
+
+    /// An attempt to connect begins. Returns how long it is worth waiting for, as far as it concerns this file.
+    pub(crate) fn on_dial(&mut self, now_us: u64, address: &str, failed: &BTreeSet<String>) -> u64 {
+        self.dialled_at = now_us;
+        let is_trial =
+            self.state != AdvertisedState::Open && !self.is_given(address) && self.has_working_address(failed);
+        self.handshake_us.filter(|_| is_trial).map_or(u64::MAX, |handshake_us| TRIAL_US + 2 * handshake_us)
+    }
+
+    /// A node of the cluster has answered at `address`.
+    pub(crate) fn on_answer(&mut self, now_us: u64, address: &str) {
+        self.handshake_us = Some(now_us.saturating_sub(self.dialled_at));
+        if !self.is_given(address) {
+            self.state = AdvertisedState::Open;
+        }
+    }
+
+    /// No node of the cluster has answered at `address`.
+    pub(crate) fn on_failed(&mut self, address: &str) {
+        if self.state == AdvertisedState::Untried && self.handshake_us.is_some() && !self.is_given(address) {
+            self.state = AdvertisedState::Confined { since_us: self.dialled_at };
+        }
+    }
+
+    /// Time passes.
+    pub(crate) fn advance(&mut self, now_us: u64) {
+        if matches!(self.state, AdvertisedState::Confined { since_us } if now_us >= since_us + CONFINED_US) {
+            self.release();
+        }
+    }
+
+    /// Gives the named addresses another try.
+    pub(crate) fn release(&mut self) {
+        if self.is_confined() {
+            self.state = AdvertisedState::Untried;
+        }
+    }
+
+    fn is_given(&self, address: &str) -> bool {
+        self.given.iter().any(|given| given == address)
+    }
+}

@@ -1,0 +1,115 @@
+//! Drafts, and the proof that one was renamed although its file has been moved away since.
+//!
+//! ```text
+//! .heliograph-partial-RUN-nN   a draft: an image that has no name yet; RUN is random, and N counts
+//! ```
+//! The rename that shows an image atomically leaves a whiteout under the draft's name. So a draft was delivered if the
+//! record has it and a whiteout has its name, which is never used twice. Whoever deletes one of these files only takes
+//! proof away. docs/design/receiving.md has the reasons and the limits.
+
+use std::collections::VecDeque;
+use std::io;
+
+use proto::checksum::crc64;
+use proto::ids::InboxSeq;
+
+use crate::connecting::options::random_u64;
+use crate::limits::INBOX_RECORD_PLACES;
+use crate::receiving::directory::LockedDirectory;
+use crate::receiving::filesystem::AtomicRenames;
+use crate::receiving::record::{DraftId, ReceiveRecord};
+
+/// How the names of drafts begin.
+pub(super) const PARTIAL: &str = ".heliograph-partial";
+
+/// Names the drafts of one receiver, and keeps their whiteouts until the cluster has confirmed the images.
+#[derive(Debug)]
+pub(super) struct DeliveryProofs {
+    renames: AtomicRenames,
+    run: u64,           // random, so that no receiver on another machine takes our draft for its own
+    number: u64,        // of the next draft
+    stamp: Option<u64>, // none without a record, or where a whiteout proves nothing
+    whiteouts: VecDeque<(InboxSeq, DraftId)>, // oldest first; at most INBOX_RECORD_PLACES
+}
+
+impl DeliveryProofs {
+    pub fn new(renames: AtomicRenames) -> DeliveryProofs {
+        DeliveryProofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
+    }
+
+    /// A name for a file that is no image, and is renamed or removed at once.
+    pub fn scratch_name(&self) -> String {
+        format!("{PARTIAL}-{:016x}-0", self.run)
+    }
+
+    /// From now on, proofs hold only for this very file of the record. A backup may have a whiteout and miss its image,
+    /// by reading one too late and the other too early.
+    pub fn bind(&mut self, record: &ReceiveRecord) {
+        let period = match &self.renames {
+            AtomicRenames::Always => "",
+            AtomicRenames::While(period) => period,
+            AtomicRenames::Never => return,
+        };
+        self.stamp = record.identity().ok().map(|identity| crc64(format!("{identity} {period}").as_bytes()));
+    }
+
+    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of these.
+    pub fn inherit(
+        &mut self,
+        directory: &LockedDirectory,
+        record: Option<&ReceiveRecord>,
+    ) -> io::Result<Option<InboxSeq>> {
+        let mut left = directory.names_matching(is_partial)?;
+        if let Some(record) = record {
+            self.bind(record);
+            let mut lines = if left.is_empty() { Vec::new() } else { record.drafts()? };
+            lines.retain(|(_, draft)| self.is_delivered(directory, draft) && left.remove(&name_of(draft)));
+            lines.sort_by_key(|(seq, _)| *seq);
+            self.whiteouts = lines.into();
+        }
+        // They may belong to another user.
+        left.iter().for_each(|name| drop(directory.remove(name)));
+        Ok(self.whiteouts.back().map(|(seq, _)| *seq))
+    }
+
+    /// The name of a new draft, and its line for the record if a whiteout proves anything here.
+    pub fn next_draft(&mut self) -> (String, Option<DraftId>) {
+        let draft = DraftId { run: self.run, number: self.number, stamp: self.stamp.unwrap_or_default() };
+        self.number += 1;
+        (name_of(&draft), self.stamp.map(|_| draft))
+    }
+
+    /// This draft is about to be renamed.
+    pub fn expect(&mut self, directory: &LockedDirectory, seq: InboxSeq, draft: DraftId) {
+        // The record has moved past the oldest one.
+        if self.whiteouts.len() as u64 >= INBOX_RECORD_PLACES
+            && let Some((_, oldest)) = self.whiteouts.pop_front()
+        {
+            let _ = directory.remove(&name_of(&oldest));
+        }
+        self.whiteouts.push_back((seq, draft));
+    }
+
+    /// Whether this draft of the record was renamed.
+    pub fn is_delivered(&self, directory: &LockedDirectory, draft: &DraftId) -> bool {
+        self.stamp == Some(draft.stamp) && directory.has_whiteout(&name_of(draft))
+    }
+
+    /// Removes the whiteouts up to a place. One that stays is removed after the next start.
+    pub fn release(&mut self, directory: &LockedDirectory, upto: InboxSeq) {
+        while let Some((_, draft)) = self.whiteouts.pop_front_if(|(seq, _)| *seq <= upto) {
+            let _ = directory.remove(&name_of(&draft));
+        }
+    }
+}
+
+fn name_of(DraftId { run, number, .. }: &DraftId) -> String {
+    format!("{PARTIAL}-{run:016x}-n{number}")
+}
+
+/// Whether a receiver has made this name. Earlier versions also made some without a run, or without a number.
+fn is_partial(name: &str) -> bool {
+    let Some(rest) = name.strip_prefix(PARTIAL) else { return false };
+    let is_ours = |letter: char| matches!(letter, '-' | 'n') || letter.is_ascii_hexdigit();
+    rest.is_empty() || rest.starts_with('-') && rest.chars().all(is_ours)
+}

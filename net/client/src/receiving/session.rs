@@ -1,0 +1,598 @@
+//! The pure session of a receiver: from the home's delivery to the committed acknowledgement.
+//!
+//! - It connects to the home that the nodes name, follows when the home moves, and ends when a newer session takes over. If it
+//!   cannot reach the home, it opens the inbox at another node, which passes the connection on.
+//! - Images come in the order of the inbox. When a link breaks, the bytes written so far stay, and repeated bytes are
+//!   skipped. An image is finished only if its checksum, combined from its pieces, is the sender's.
+//! - An image that was stored is never given out again. If it is delivered again, it is only acknowledged again.
+//! - A place is acknowledged only after its `Head` came on the same connection and named the stored image: a cluster that
+//!   was restored from an older copy gives the same places to other images.
+//!
+//! Invariants: `acked_upto <= stored_upto`; every image up to `stored_upto` is durable with the user (or was
+//! acknowledged before); while one inbox session lives, images are given out in order and without gaps.
+
+use std::collections::BTreeMap;
+
+use proto::checksum::{CRC64_EMPTY, crc64_combine};
+use proto::client::{ClientReply, ClientRequest, ImageHead};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq};
+use proto::name::{NameError, check_name};
+use proto::refusal::Refusal;
+
+use crate::connecting::actions::{BodyFacts, SessionAction, SessionFailure, SessionOptions};
+use crate::connecting::address_errors::AddressErrors;
+use crate::connecting::connector::{ConnectorEvent, NodeConnector};
+use crate::connecting::replies::replies_of;
+use crate::limits::{
+    ACK_GAP_US, HOME_POLL_US_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
+    REQUEST_AGAIN_US, UNKNOWN_RECEIVER_GRACE_US,
+};
+use crate::receiving::end_query::EndQuery;
+pub use crate::receiving::events::{InboxEvent, InboxInput};
+
+/// The pure session of a receiver.
+#[derive(Debug)]
+pub struct InboxSession {
+    connector: NodeConnector,
+    name: String,
+    phase: InboxPhase,
+    inbox: Option<InboxId>,                       // none: accept whichever the name has
+    delivered: BTreeMap<InboxSeq, ReceivedImage>, // given out whole: all after acked_upto, and the last ones up to it
+    stored_upto: InboxSeq,                        // everything up to here is durable
+    partial: Option<PartialImage>,                // given out in part; may outlive its link
+    ack_sent_upto: InboxSeq,                      // the last acknowledgement sent on this link; < next_seq
+    ack_sent_at: u64,
+    acked_upto: InboxSeq, // committed, as far as the home of this link knows
+    incoming: Option<IncomingImage>,
+    next_seq: InboxSeq, // the next Head on this link
+    credit: u64,        // permitted on this link
+    received: u64,      // body bytes on this link; <= credit
+    unknown_since: Option<u64>,
+    not_home_replies: u32, // answers of "not home" in a row
+    end: EndQuery,
+    is_claim_only: bool, // it gives no credit
+}
+
+/// How far the connection to the home is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InboxPhase {
+    /// Before `Start`.
+    Idle,
+    /// No inbox open on a link.
+    Closed,
+    /// `OpenInbox` was sent.
+    Asked { at: u64 },
+    /// Deliveries come.
+    Open,
+    /// Ended.
+    Failed,
+}
+
+/// An image that the user has whole.
+#[derive(Clone, Copy, Debug)]
+struct ReceivedImage {
+    image: ImageId,
+    fingerprint: Fingerprint,
+    is_stored: bool, // as the user reported
+}
+
+impl ReceivedImage {
+    fn new(head: &ImageHead) -> ReceivedImage {
+        ReceivedImage { image: head.image, fingerprint: head.fingerprint, is_stored: false }
+    }
+}
+
+/// An image of which the user has the bytes below `end`.
+#[derive(Debug)]
+struct PartialImage {
+    head: Box<ImageHead>,
+    end: u64,
+    crc64: u64, // of the bytes below `end`
+}
+
+/// The image whose chunks come on this link.
+#[derive(Clone, Copy, Debug)]
+struct IncomingImage {
+    seq: InboxSeq,
+    length: u64,
+    end: u64,    // of the bytes that came on this link; 0 before the first chunk
+    begun: bool, // a chunk came
+    skip: bool,  // the user has it already
+}
+
+type Actions = Vec<SessionAction<InboxEvent>>;
+
+impl InboxSession {
+    /// A session of the receiver `name`, not yet started. If `inbox` is given and the name has another one, the session
+    /// fails.
+    pub fn new(options: SessionOptions, name: &str, inbox: Option<InboxId>) -> Result<InboxSession, NameError> {
+        check_name(name)?;
+        Ok(InboxSession {
+            connector: NodeConnector::new(&options, true),
+            name: name.to_owned(),
+            phase: InboxPhase::Idle,
+            inbox,
+            delivered: BTreeMap::new(),
+            stored_upto: InboxSeq(0),
+            partial: None,
+            ack_sent_upto: InboxSeq(0),
+            ack_sent_at: 0,
+            acked_upto: InboxSeq(0),
+            incoming: None,
+            next_seq: InboxSeq(0),
+            credit: 0,
+            received: 0,
+            unknown_since: None,
+            not_home_replies: 0,
+            end: EndQuery::new(),
+            is_claim_only: false,
+        })
+    }
+
+    /// The same session, but it takes no images. It still ends the receiver before it, and a newer one ends it.
+    pub(crate) fn without_images(self) -> InboxSession {
+        InboxSession { is_claim_only: true, ..self }
+    }
+
+    /// Takes one input, and appends any number of actions in the order in which they must be carried out.
+    pub fn step(&mut self, now_us: u64, input: InboxInput, actions: &mut Vec<SessionAction<InboxEvent>>) {
+        match input {
+            InboxInput::Start if self.phase == InboxPhase::Idle => self.phase = InboxPhase::Closed,
+            InboxInput::Start | InboxInput::Tick => {}
+            InboxInput::Stored(seq) => self.on_stored(seq),
+            InboxInput::AlreadyStored(seq) => self.on_had(seq),
+            InboxInput::Lost(seq) => self.on_lost(now_us, seq, actions),
+            InboxInput::AskCaughtUp => self.end.want(),
+            InboxInput::Reopen => self.reopen(now_us, actions),
+            InboxInput::Connection(input) => {
+                let event = self.connector.on_input(now_us, input, actions);
+                self.on_connector_event(now_us, event, actions);
+            }
+        }
+        if matches!(self.phase, InboxPhase::Idle | InboxPhase::Failed) {
+            return;
+        }
+        if let InboxPhase::Asked { at } = self.phase
+            && now_us >= self.connector.due_at(at, REQUEST_AGAIN_US)
+        {
+            self.connector.note_refusal(Refusal::NotReady, "the node does not open the inbox");
+            self.fail_over(now_us, actions);
+        }
+        self.acknowledge(now_us, actions);
+        self.end.on_done(self.ack_sent_upto.max(self.acked_upto));
+        self.grant_credit(actions);
+        self.ask_end(now_us, actions);
+        let name = self.name.clone();
+        let event = self.connector.advance(now_us, Some(&name), actions);
+        self.on_connector_event(now_us, event, actions);
+    }
+
+    /// When `InboxInput::Tick` is due, if at all.
+    pub fn wake_at(&self) -> Option<u64> {
+        let mut connector = self.connector.wake_at();
+        if self.phase == InboxPhase::Open {
+            connector = connector.min(self.end.wake_at().unwrap_or(u64::MAX));
+        }
+        match self.phase {
+            InboxPhase::Idle | InboxPhase::Failed => None,
+            InboxPhase::Asked { at } => Some(connector.min(self.connector.due_at(at, REQUEST_AGAIN_US))),
+            InboxPhase::Open if self.ready_upto() > self.ack_sent_upto => {
+                Some(connector.min(self.ack_sent_at + ACK_GAP_US))
+            }
+            _ => Some(connector),
+        }
+    }
+
+    /// Everything up to here is durable with the user.
+    pub fn stored_upto(&self) -> InboxSeq {
+        self.stored_upto
+    }
+
+    /// Images that are stored, but whose acknowledgement is not committed.
+    pub fn unconfirmed(&self) -> u64 {
+        self.ready_upto().0.saturating_sub(self.acked_upto.0)
+    }
+
+    /// Acknowledgements up to here are committed, as far as the connected home knows.
+    pub fn acked_upto(&self) -> InboxSeq {
+        self.acked_upto
+    }
+
+    /// Whether the inbox is open at its home.
+    pub fn is_open(&self) -> bool {
+        self.phase == InboxPhase::Open
+    }
+
+    /// Whether `reply` brings nothing new: it is no delivery, or delivers an image that the user has.
+    pub fn is_redundant(&self, reply: &ClientReply) -> bool {
+        match reply {
+            ClientReply::Head(head) => self.has(head),
+            ClientReply::Chunk { .. } => self.incoming.is_some_and(|incoming| incoming.skip),
+            _ => true,
+        }
+    }
+
+    /// Whether all images are stored and acknowledged that any node accepted for this receiver before the first
+    /// `InboxInput::AskCaughtUp` that is not answered yet. Asking costs a log record. Never true while the home reaches
+    /// no majority.
+    pub fn is_caught_up(&self) -> bool {
+        self.end.is_reached()
+    }
+
+    /// The last problem with each node.
+    pub fn last_errors(&self) -> AddressErrors {
+        self.connector.last_errors()
+    }
+
+    fn on_connector_event(&mut self, now_us: u64, event: ConnectorEvent, actions: &mut Actions) {
+        match event {
+            ConnectorEvent::Nothing => {}
+            ConnectorEvent::Established(_) => self.on_up(now_us, actions),
+            ConnectorEvent::Down => self.on_down(),
+            ConnectorEvent::Reply(reply, body) => self.on_reply(now_us, reply, body, actions),
+            ConnectorEvent::Fatal(failure) => self.fail(failure, actions),
+        }
+    }
+
+    fn on_up(&mut self, now_us: u64, actions: &mut Actions) {
+        if self.connector.is_away_from_home(now_us, &self.name) {
+            self.connector.switch_node(now_us, actions);
+            return;
+        }
+        let connection = self.connector.up().expect("the line just came up").connection;
+        (self.credit, self.received) = (if self.is_claim_only { 0 } else { INBOX_CREDIT_BYTES }, 0);
+        self.phase = InboxPhase::Asked { at: now_us };
+        let (resume_seq, resume_from) =
+            self.partial.as_ref().map_or((InboxSeq(0), 0), |partial| (partial.head.seq, partial.end));
+        let name = self.name.clone();
+        let request = ClientRequest::OpenInbox { name, credit: self.credit, resume_seq, resume_from };
+        actions.push(SessionAction::Send { connection, request });
+    }
+
+    fn on_down(&mut self) {
+        self.incoming = None;
+        self.phase = InboxPhase::Closed;
+        self.end.on_down();
+    }
+
+    fn on_reply(&mut self, now_us: u64, reply: ClientReply, body: Option<BodyFacts>, actions: &mut Actions) {
+        let open = self.phase == InboxPhase::Open;
+        let verdict = match reply {
+            ClientReply::InboxOpened { inbox, acked_upto } if matches!(self.phase, InboxPhase::Asked { .. }) => {
+                self.on_opened(inbox, acked_upto, actions);
+                Ok(())
+            }
+            ClientReply::Head(head) if open => self.on_head(head, actions),
+            ClientReply::Chunk { inbox, seq, offset, .. } if open => {
+                self.on_chunk(now_us, inbox, seq, offset, body, actions)
+            }
+            ClientReply::Acked { inbox, upto } if open && Some(inbox) == self.inbox => {
+                if upto > self.acked_upto && upto <= self.stored_upto {
+                    self.acked_upto = upto;
+                    actions.push(SessionAction::Event(InboxEvent::Acked { upto }));
+                }
+                Ok(())
+            }
+            ClientReply::InboxEnd { request, last } => {
+                self.end.on_answer(request, last);
+                Ok(())
+            }
+            ClientReply::Failure { request, refusal, text } => {
+                match request {
+                    Some(request) if self.end.on_refused(now_us, request) => {
+                        self.connector.note_refusal(refusal, &text);
+                    }
+                    _ => self.on_failure(now_us, refusal, text, actions),
+                }
+                Ok(())
+            }
+            ClientReply::Head(_) | ClientReply::Chunk { .. } => Err("a delivery before the inbox was opened"),
+            // Nothing waits for them in this phase, or they are of another inbox.
+            ClientReply::InboxOpened { .. } | ClientReply::Acked { .. } => Ok(()),
+            replies_of!(line, sender, questions) => Ok(()),
+        };
+        if let Err(text) = verdict {
+            self.connector.note_refusal(Refusal::BadRequest, text);
+            self.fail_over(now_us, actions);
+        }
+    }
+
+    fn on_opened(&mut self, inbox: InboxId, acked_upto: InboxSeq, actions: &mut Actions) {
+        let expected = *self.inbox.get_or_insert(inbox);
+        if expected != inbox {
+            self.fail(SessionFailure::InboxChanged { expected, found: inbox }, actions);
+            return;
+        }
+        self.next_seq = InboxSeq(acked_upto.0 + 1);
+        (self.ack_sent_upto, self.acked_upto) = (acked_upto, acked_upto);
+        // The home delivers nothing that is acknowledged, whoever stored it.
+        self.stored_upto = self.stored_upto.max(acked_upto);
+        self.advance_stored();
+        if self.partial.as_ref().is_some_and(|partial| partial.head.seq <= acked_upto) {
+            self.abort(actions);
+        }
+        self.phase = InboxPhase::Open;
+        (self.unknown_since, self.not_home_replies) = (None, 0);
+        self.connector.on_success();
+        actions.push(SessionAction::Event(InboxEvent::Opened { inbox, acked_upto }));
+    }
+
+    fn on_head(&mut self, head: ImageHead, actions: &mut Actions) -> Result<(), &'static str> {
+        if Some(head.inbox) != self.inbox {
+            return Err("an image of another inbox");
+        }
+        if head.is_damaged && self.incoming.is_some_and(|incoming| incoming.seq == head.seq) {
+            // The last copy was lost while its chunks were being sent.
+            self.incoming = None;
+            self.next_seq = head.seq;
+        }
+        if head.seq != self.next_seq {
+            return Err("an image out of order");
+        }
+        if self.is_incoming() {
+            return Err("an image before the last one was complete");
+        }
+        if head.fingerprint.length == 0 {
+            return Err("an image without bytes");
+        }
+        let skip = self.has(&head);
+        if !skip {
+            self.forget(head.seq)?;
+        }
+        self.next_seq = InboxSeq(head.seq.0 + 1);
+        if head.is_damaged {
+            if !skip {
+                self.abort(actions);
+                self.delivered.insert(head.seq, ReceivedImage::new(&head));
+                actions.push(SessionAction::Event(InboxEvent::Damaged { head: Box::new(head) }));
+            }
+            return Ok(());
+        }
+        let (seq, length) = (head.seq, head.fingerprint.length);
+        self.incoming = Some(IncomingImage { seq, length, end: 0, begun: false, skip });
+        if skip || self.partial.as_ref().is_some_and(|partial| *partial.head == head) {
+            return Ok(());
+        }
+        self.abort(actions);
+        let head = Box::new(head);
+        actions.push(SessionAction::Event(InboxEvent::Begin { head: head.clone() }));
+        self.partial = Some(PartialImage { head, end: 0, crc64: CRC64_EMPTY });
+        Ok(())
+    }
+
+    /// Forgets what the user had at a place that now has another image: the cluster was restored from an older copy.
+    fn forget(&mut self, seq: InboxSeq) -> Result<(), &'static str> {
+        if self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored) {
+            // When the user reports the old image as stored, that would count for the new one.
+            return Err("another image at a place that is not acknowledged yet");
+        }
+        self.delivered.remove(&seq);
+        self.stored_upto = self.stored_upto.min(InboxSeq(seq.0 - 1));
+        self.acked_upto = self.acked_upto.min(self.stored_upto);
+        Ok(())
+    }
+
+    fn on_chunk(
+        &mut self,
+        now_us: u64,
+        inbox: InboxId,
+        seq: InboxSeq,
+        offset: u64,
+        body: Option<BodyFacts>,
+        actions: &mut Actions,
+    ) -> Result<(), &'static str> {
+        let (Some(incoming), Some(body)) = (&mut self.incoming, body) else { return Err("a chunk without an image") };
+        if Some(inbox) != self.inbox || seq != incoming.seq {
+            return Err("a chunk of another image");
+        }
+        self.received = self.received.saturating_add(body.length);
+        if self.received > self.credit {
+            return Err("more bytes than permitted");
+        }
+        // The home may resume where this receiver stopped, or start over.
+        let held = self.partial.as_ref().filter(|partial| partial.head.seq == seq).map_or(0, |partial| partial.end);
+        let in_place = if incoming.begun { offset == incoming.end } else { offset == 0 || offset == held };
+        if !in_place || body.length > incoming.length.saturating_sub(offset) {
+            return Err("a chunk out of place");
+        }
+        incoming.begun = true;
+        incoming.end = offset + body.length;
+        let whole = incoming.end == incoming.length;
+        let skip = incoming.skip;
+        if whole {
+            self.incoming = None;
+        }
+        if skip {
+            return Ok(());
+        }
+        let partial = self.partial.as_mut().expect("an image that is not skipped has its partial");
+        if offset + body.length <= partial.end {
+            return Ok(()); // Came before the link broke.
+        }
+        if offset != partial.end {
+            return Err("a chunk that overlaps earlier ones");
+        }
+        partial.crc64 = crc64_combine(partial.crc64, body.crc64, body.length);
+        partial.end += body.length;
+        actions.push(SessionAction::Event(InboxEvent::Write { seq, offset }));
+        if whole {
+            self.on_whole(now_us, actions);
+        }
+        Ok(())
+    }
+
+    /// The user has all bytes of the image. Finishes it, or throws it away if its checksum is wrong.
+    fn on_whole(&mut self, now_us: u64, actions: &mut Actions) {
+        let partial = self.partial.take().expect("the caller just wrote its last byte");
+        let (seq, expected, found) = (partial.head.seq, partial.head.fingerprint.checksum, partial.crc64);
+        assert_eq!(partial.end, partial.head.fingerprint.length, "the last byte of {seq} was written");
+        if expected == found {
+            self.delivered.insert(seq, ReceivedImage::new(&partial.head));
+            actions.push(SessionAction::Event(InboxEvent::Finish { seq }));
+            return;
+        }
+        actions.push(SessionAction::Event(InboxEvent::Corrupt { seq, expected, found }));
+        actions.push(SessionAction::Event(InboxEvent::Abort { seq }));
+        self.connector.note_refusal(Refusal::NotHeld, "the image arrived with a wrong checksum");
+        self.fail_over(now_us, actions);
+    }
+
+    fn on_had(&mut self, seq: InboxSeq) {
+        if let Some(partial) = self.partial.take_if(|partial| partial.head.seq == seq) {
+            self.delivered.insert(seq, ReceivedImage::new(&partial.head));
+            if let Some(incoming) = self.incoming.as_mut().filter(|incoming| incoming.seq == seq) {
+                incoming.skip = true;
+            }
+        }
+        self.on_stored(seq);
+    }
+
+    fn on_stored(&mut self, seq: InboxSeq) {
+        if let Some(delivered) = self.delivered.get_mut(&seq) {
+            delivered.is_stored = true;
+            self.advance_stored();
+        }
+    }
+
+    /// Reconnects, since the home delivers an image again only on a new connection.
+    fn on_lost(&mut self, now_us: u64, seq: InboxSeq, actions: &mut Actions) {
+        let partly = self.partial.take_if(|partial| partial.head.seq == seq).is_some();
+        let wholly = self.delivered.get(&seq).is_some_and(|delivered| !delivered.is_stored)
+            && self.delivered.remove(&seq).is_some();
+        if partly || wholly {
+            self.reopen(now_us, actions);
+        }
+    }
+
+    fn reopen(&mut self, now_us: u64, actions: &mut Actions) {
+        if self.connector.up().is_some() {
+            self.connector.switch_node(now_us, actions);
+            self.on_down();
+        }
+    }
+
+    fn on_failure(&mut self, now_us: u64, refusal: Refusal, text: String, actions: &mut Actions) {
+        if refusal == Refusal::NotHome && self.connector.is_at_home(&self.name) {
+            // By the newest guide this node is the home. It refuses because it has no contact with a leader, so only other nodes can
+            // know whether it was replaced.
+            self.connector.note_refusal(Refusal::NoLeader, "the receiver's node has no contact with a leader");
+            self.fail_over(now_us, actions);
+            return;
+        }
+        self.connector.note_refusal(refusal, &text);
+        match refusal {
+            Refusal::Superseded => self.fail(SessionFailure::Superseded { text }, actions),
+            Refusal::UnknownReceiver => {
+                let since = *self.unknown_since.get_or_insert(now_us);
+                if now_us.saturating_sub(since) >= UNKNOWN_RECEIVER_GRACE_US {
+                    self.fail(SessionFailure::UnknownReceiver { name: self.name.clone() }, actions);
+                } else {
+                    self.fail_over(now_us, actions);
+                }
+            }
+            _ if refusal.is_transient() => {
+                let name = self.name.clone();
+                // With a newer guide the home may be elsewhere: go there at once. Otherwise wait until the ring changes.
+                if self.connector.is_away_from_home(now_us, &name) {
+                    self.connector.switch_node(now_us, actions);
+                    self.on_down();
+                } else if refusal == Refusal::NotHome {
+                    // It is not this node's fault that the home does not answer.
+                    self.not_home_replies = self.not_home_replies.saturating_add(1);
+                    if self.not_home_replies > 1 {
+                        self.connector.on_not_passed();
+                    }
+                    let wait_us = self.connector.wait_us(self.not_home_replies).min(HOME_POLL_US_MAX);
+                    self.connector.pause(now_us, wait_us, actions);
+                    self.on_down();
+                } else {
+                    self.fail_over(now_us, actions);
+                }
+            }
+            _ => {
+                let address = self.connector.up().map(|up| up.address.clone()).unwrap_or_default();
+                self.fail(SessionFailure::Refused { address, refusal, text }, actions);
+            }
+        }
+    }
+
+    /// Acknowledges what became durable, at most once in `ACK_GAP_US`.
+    fn acknowledge(&mut self, now_us: u64, actions: &mut Actions) {
+        let (InboxPhase::Open, Some(up), Some(inbox)) = (self.phase, self.connector.up(), self.inbox) else { return };
+        let upto = self.ready_upto();
+        if upto <= self.ack_sent_upto || now_us < self.ack_sent_at.saturating_add(ACK_GAP_US) {
+            return;
+        }
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::Ack { inbox, upto } });
+        (self.ack_sent_upto, self.ack_sent_at) = (upto, now_us);
+    }
+
+    fn ask_end(&mut self, now_us: u64, actions: &mut Actions) {
+        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
+        actions.extend(self.end.ask(now_us).map(|request| SessionAction::Send { connection: up.connection, request }));
+    }
+
+    /// Everything up to here is stored, and this link's `Head`s named the same images.
+    fn ready_upto(&self) -> InboxSeq {
+        self.stored_upto.min(InboxSeq(self.next_seq.0.saturating_sub(1)))
+    }
+
+    /// Whether chunks of an image are still due. The home need not send the rest of an image that was stored before and
+    /// is acknowledged on this link.
+    fn is_incoming(&self) -> bool {
+        self.incoming.is_some_and(|incoming| !incoming.skip || incoming.seq > self.ack_sent_upto)
+    }
+
+    /// Raises the credit in steps, unless too many images wait to be stored.
+    fn grant_credit(&mut self, actions: &mut Actions) {
+        let (InboxPhase::Open, Some(up)) = (self.phase, self.connector.up()) else { return };
+        let credit = self.received.saturating_add(INBOX_CREDIT_BYTES);
+        if self.is_claim_only || credit < self.credit + INBOX_CREDIT_STEP_BYTES {
+            return;
+        }
+        let beyond = self.delivered.range(InboxSeq(self.stored_upto.0 + 1)..);
+        if beyond.filter(|(_, delivered)| !delivered.is_stored).count() >= INBOX_UNSTORED_MAX {
+            return;
+        }
+        self.credit = credit;
+        actions.push(SessionAction::Send { connection: up.connection, request: ClientRequest::InboxCredit { credit } });
+    }
+
+    fn fail_over(&mut self, now_us: u64, actions: &mut Actions) {
+        self.connector.fail_over(now_us, actions);
+        self.on_down();
+    }
+
+    fn fail(&mut self, failure: SessionFailure, actions: &mut Actions) {
+        self.abort(actions);
+        self.connector.stop(actions);
+        self.on_down();
+        self.phase = InboxPhase::Failed;
+        actions.push(SessionAction::Event(InboxEvent::Failed(failure)));
+    }
+
+    fn abort(&mut self, actions: &mut Actions) {
+        if let Some(partial) = self.partial.take() {
+            actions.push(SessionAction::Event(InboxEvent::Abort { seq: partial.head.seq }));
+        }
+    }
+
+    /// Whether the user has exactly this image.
+    fn has(&self, head: &ImageHead) -> bool {
+        let delivered = self.delivered.get(&head.seq);
+        delivered.is_some_and(|delivered| (delivered.image, delivered.fingerprint) == (head.image, head.fingerprint))
+    }
+
+    /// Advances `stored_upto` to the last durable image before a gap, and forgets images that will hardly come again.
+    fn advance_stored(&mut self) {
+        while self.delivered.get(&InboxSeq(self.stored_upto.0 + 1)).is_some_and(|delivered| delivered.is_stored) {
+            self.stored_upto = InboxSeq(self.stored_upto.0 + 1);
+        }
+        assert!(self.acked_upto <= self.stored_upto, "acked {} stored {}", self.acked_upto, self.stored_upto);
+        while self.delivered.len() as u64 > INBOX_RECORD_PLACES
+            && self.delivered.first_key_value().is_some_and(|(seq, _)| *seq <= self.acked_upto)
+        {
+            self.delivered.pop_first();
+        }
+    }
+}

@@ -1,0 +1,370 @@
+//! The thread or task of a sender. It drives the session, and reads each image a chunk at a time, when credit allows.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use futures_channel::oneshot;
+use proto::checksum::crc32;
+use proto::client::{ChunkHead, ClientRequest};
+use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
+use proto::limits::CHUNK_BYTES_MAX;
+use proto::refusal::Refusal;
+use proto::timelines::TimelinePosition;
+
+use super::pending::{OutcomeSlot, Receipt};
+use super::shared::SenderShared;
+use crate::connecting::actions::{ConnectionId, ConnectionInput, RequestKey, SessionAction, SessionFailure};
+use crate::connecting::driver::{ConnectionDriver, DriverInput};
+use crate::connecting::runtime::Runtime;
+use crate::error::{ClientError, SendError};
+use crate::limits::SENDER_INPUTS_PER_FLUSH_MAX;
+use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput, SenderSession};
+use crate::sending::sealer::Outgoing;
+use crate::sending::source::bytes_of;
+
+#[derive(Debug)]
+pub(crate) enum SenderCommand {
+    Submit(ImageJob, Box<SubmittedImage>),
+    OpenKey(RequestKey, u128, KeyWaiter),
+    EndSession(SessionId, u128),
+    CountRefusal(Refusal),
+    LimitRate(u64),
+    MakeStrict,
+    MoveTo(ClusterId, oneshot::Sender<()>),
+    Stop,
+}
+
+/// Gets the next image id in the session of an idempotency key or a track, and what a track accepted last.
+type KeyWaiter = oneshot::Sender<Result<(ImageId, Sequence), SendError>>;
+
+/// What the driver keeps of an image until its outcome.
+pub(crate) struct SubmittedImage {
+    pub image: Outgoing,
+    pub begun: Instant, // when it was handed over, later when it was begun
+    pub slot: Arc<OutcomeSlot>,
+    pub keyed: Option<KeyedId>,
+    pub input: Option<PoolInput>,
+}
+
+impl SubmittedImage {
+    /// Reads a chunk for the second time, and returns it with its CRC-32.
+    async fn read_chunk<'a>(
+        &'a self,
+        runtime: Runtime,
+        offset: u64,
+        length: usize,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<(&'a [u8], u32), SendError> {
+        let Outgoing { source, chunks, description, .. } = &self.image;
+        let unread = |error| SendError::source(description.shown(), error);
+        let known = chunks.as_ref().map(|chunks| chunks[(offset / CHUNK_BYTES_MAX as u64) as usize]);
+        if source.in_memory().is_some() {
+            // Bytes that are lent from memory cannot have changed.
+            let bytes = bytes_of(&**source, offset, length, buffer).map_err(unread)?;
+            return Ok((bytes, known.unwrap_or_else(|| crc32(bytes))));
+        }
+        let source = source.clone();
+        let mut lent = std::mem::take(buffer);
+        let read = move || io::Result::Ok((crc32(bytes_of(&*source, offset, length, &mut lent)?), lent));
+        let (found, filled) = runtime.offload(true, read).await.map_err(unread)?;
+        *buffer = filled;
+        if known.is_some_and(|known| known != found) {
+            return Err(SendError::SourceChanged { name: description.shown().to_owned() });
+        }
+        Ok((buffer, found))
+    }
+}
+
+impl std::fmt::Debug for SubmittedImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Upload").field("description", &self.image.description).finish_non_exhaustive()
+    }
+}
+
+impl Drop for SubmittedImage {
+    /// Ends the wait for an image that still had no outcome when its sender ended.
+    fn drop(&mut self) {
+        self.slot.finish(Err(ClientError::Closed.into()));
+    }
+}
+
+pub(crate) struct SenderDriver {
+    io: ConnectionDriver<SenderCommand>,
+    session: SenderSession,
+    shared: Arc<SenderShared>,
+    running: BTreeMap<RequestKey, Box<SubmittedImage>>,
+    opening: BTreeMap<RequestKey, KeyWaiter>,
+    buffer: Vec<u8>,
+    actions: Vec<SessionAction<SenderEvent>>,
+    failure: Option<SessionFailure>,
+    deadline_seconds: u64,
+}
+
+impl SenderDriver {
+    pub fn new(
+        io: ConnectionDriver<SenderCommand>,
+        session: SenderSession,
+        shared: Arc<SenderShared>,
+        deadline_seconds: u64,
+    ) -> SenderDriver {
+        SenderDriver {
+            io,
+            session,
+            shared,
+            running: BTreeMap::new(),
+            opening: BTreeMap::new(),
+            buffer: Vec::new(),
+            actions: Vec::new(),
+            failure: None,
+            deadline_seconds,
+        }
+    }
+
+    pub async fn run(mut self) {
+        self.step(SenderInput::Start).await;
+        while self.failure.is_none() {
+            let mut next_input = self.io.listen(self.session.wake_at(), None).await;
+            if next_input.is_none() {
+                self.step(SenderInput::Tick).await;
+            }
+            // Handle everything that has already arrived before sending, so that the answers leave together.
+            let mut taken = 0;
+            while let Some(next) = next_input.take() {
+                if !self.on_driver_input(next).await {
+                    return;
+                }
+                taken += 1;
+                if taken < SENDER_INPUTS_PER_FLUSH_MAX {
+                    next_input = self.io.listen_now();
+                }
+            }
+            self.flush();
+        }
+    }
+
+    /// Returns false when the sender is to stop.
+    async fn on_driver_input(&mut self, next_input: DriverInput<SenderCommand>) -> bool {
+        match next_input {
+            DriverInput::Frame { id: connection, reply, facts, .. } => {
+                self.step(SenderInput::Connection(ConnectionInput::Reply { connection, reply, body: facts })).await;
+            }
+            DriverInput::Connection(input) => {
+                self.shared.lock().connections += u64::from(matches!(input, ConnectionInput::Connected { .. }));
+                self.step(SenderInput::Connection(input)).await;
+            }
+            DriverInput::Command(SenderCommand::Submit(job, mut image)) => {
+                let (details, keyed, input) =
+                    (image.image.description.details().clone(), image.keyed, image.input.take());
+                self.running.insert(job.key, image);
+                self.step(match (keyed, input) {
+                    (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
+                    (None, Some(input)) => SenderInput::SubmitOf(job, details, input),
+                    (None, None) => SenderInput::SubmitWith(job, details),
+                })
+                .await;
+            }
+            DriverInput::Command(SenderCommand::OpenKey(key, secret, waiter)) => {
+                self.opening.insert(key, waiter);
+                self.step(SenderInput::OpenKey { key, secret }).await;
+            }
+            DriverInput::Command(SenderCommand::EndSession(session, key)) => {
+                if let Some(connection) = self.session.connection() {
+                    self.io.send(connection, &ClientRequest::EndSession { session, key });
+                }
+            }
+            DriverInput::Command(SenderCommand::CountRefusal(refusal)) => {
+                if let Some(connection) = self.session.connection() {
+                    self.io.send(connection, &ClientRequest::CountRefusals { refusal, times: 1 });
+                    self.io.flush();
+                }
+            }
+            DriverInput::Command(SenderCommand::LimitRate(bytes_per_second)) => self.io.limit_rate(bytes_per_second),
+            DriverInput::Command(SenderCommand::MakeStrict) => self.session.make_strict(),
+            DriverInput::Command(SenderCommand::MoveTo(cluster, reply_to)) => {
+                self.move_to(cluster).await;
+                let _ = reply_to.send(()); // Fails only if nobody waits any more.
+            }
+            DriverInput::Command(SenderCommand::Stop) => {
+                if let Some((connection, request)) = self.session.end() {
+                    self.io.send(connection, &request);
+                    self.io.flush();
+                }
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn move_to(&mut self, cluster: ClusterId) {
+        {
+            let mut state = self.shared.lock();
+            if state.is_bound || !self.session.is_idle() {
+                return;
+            }
+            state.cluster = cluster;
+            state.is_bound = true;
+            state.is_open = false;
+        }
+        self.session.move_to(self.io.now_us(), cluster, &mut self.actions);
+        self.step(SenderInput::Tick).await;
+    }
+
+    fn flush(&mut self) {
+        self.io.flush();
+        self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
+        if self.session.session().is_none() {
+            self.shared.lock().last_errors = self.session.last_errors();
+        }
+    }
+
+    async fn step(&mut self, input: SenderInput) {
+        let mut actions = std::mem::take(&mut self.actions);
+        self.session.step(self.io.now_us(), input, &mut actions);
+        // `Failed` comes last, but the images that end before it report its reason.
+        if let Some(SessionAction::Event(SenderEvent::Failed(failure))) = actions.last() {
+            self.failure = Some(failure.clone());
+            self.shared.change(|state| state.failure = Some(failure.clone()));
+        }
+        let mut unread: BTreeMap<RequestKey, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
+        for action in actions.drain(..) {
+            match self.io.execute(action) {
+                None => {}
+                Some(SenderEvent::SendChunk { connection, key, image, offset, length }) => {
+                    let is_sent = self.send_chunk(connection, key, image, offset, length).await;
+                    if !is_sent {
+                        *unread.entry(key).or_default() += u64::from(length);
+                    }
+                }
+                Some(event) => self.on_event(event).await,
+            }
+        }
+        self.actions = actions;
+        for (key, unsent) in unread {
+            Box::pin(self.step(SenderInput::Withdraw { key, unsent })).await;
+        }
+    }
+
+    /// Returns false if the bytes cannot be read: then the image has failed.
+    async fn send_chunk(
+        &mut self,
+        connection: ConnectionId,
+        key: RequestKey,
+        image: ImageId,
+        offset: u64,
+        length: u32,
+    ) -> bool {
+        let Some(running) = self.running.get(&key) else { return false };
+        match running.read_chunk(self.io.runtime, offset, length as usize, &mut self.buffer).await {
+            Ok((bytes, crc32)) => {
+                let head = ChunkHead { image, offset, crc32 };
+                self.io.send_chunk(connection, &ClientRequest::Chunk(head), bytes).await;
+                true
+            }
+            Err(error) => {
+                self.finish(key, Err(error)).await;
+                false
+            }
+        }
+    }
+
+    async fn on_event(&mut self, event: SenderEvent) {
+        match event {
+            SenderEvent::SendChunk { .. } => {}
+            SenderEvent::Begun { key, .. } => {
+                if let Some(image) = self.running.get_mut(&key) {
+                    image.begun = Instant::now();
+                }
+            }
+            SenderEvent::SessionOpened { session } => {
+                tracing::debug!(%session, "session opened");
+                self.shared.change(|state| {
+                    state.is_open = true;
+                    state.session = session;
+                    state.cluster = self.session.cluster();
+                    state.image_bytes_max = self.session.image_bytes_max();
+                });
+            }
+            SenderEvent::KeyOpened { key, session, next, accepted } => {
+                let next = ImageId { session, sequence: next };
+                // Fails only if nobody wants to know any more.
+                let _ = self.take_waiter(key).map(|waiter| waiter.send(Ok((next, accepted))));
+            }
+            SenderEvent::Progress { key, durable_end } => {
+                if let Some(image) = self.running.get(&key) {
+                    image.slot.lock().durable_end = durable_end;
+                    image.slot.changed.notify_all();
+                }
+            }
+            SenderEvent::Accepted { key, image, records, holders, timeline } => {
+                let Some(running) = self.running.get(&key) else { return };
+                let (fingerprint, elapsed) = (running.image.fingerprint, running.begun.elapsed());
+                let index = records.last().copied().unwrap_or_default();
+                let past = (timeline != 0).then_some(TimelinePosition { timeline, index });
+                running.slot.lock().note_accepted(fingerprint.length, past);
+                past.into_iter().for_each(|past| self.shared.lock().note_past(past));
+                self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed })).await;
+            }
+            SenderEvent::Refused { key, refusal, text } => {
+                if refusal == Refusal::WrongSeal {
+                    self.shared.lock().was_wrong_seal = true;
+                }
+                self.finish(key, Err(SendError::Refused { refusal, text })).await;
+            }
+            SenderEvent::GaveUp { key, begun, last_errors } => {
+                let error = match &self.failure {
+                    Some(failure) => ClientError::Session(failure.clone()).into(),
+                    None => SendError::Unconfirmed { begun, seconds: self.deadline_seconds, last_errors },
+                };
+                self.finish(key, Err(error)).await;
+            }
+            SenderEvent::Failed(failure) => tracing::debug!(?failure, "session ended"),
+        }
+    }
+
+    fn take_waiter(&mut self, key: RequestKey) -> Option<KeyWaiter> {
+        self.opening.remove(&key).inspect(|_| self.shared.release_slot())
+    }
+
+    async fn finish(&mut self, key: RequestKey, outcome: Result<Receipt, SendError>) {
+        let Some(mut image) = self.running.remove(&key) else {
+            if let (Some(waiter), Err(error)) = (self.take_waiter(key), outcome) {
+                let _ = waiter.send(Err(error)); // Fails only if nobody wants to know any more.
+            }
+            return;
+        };
+        if !matches!(outcome, Err(SendError::Refused { .. } | SendError::Unconfirmed { begun: false, .. })) {
+            self.shared.bind();
+        }
+        self.shared.release_slot();
+        if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.cache_files.take(), &outcome) {
+            let is_accepted = outcome.is_ok();
+            self.io.runtime.offload(true, move || repeat.settle(is_accepted)).await;
+        }
+        image.slot.finish(outcome);
+    }
+}
+
+impl Drop for SenderDriver {
+    /// Ends all waits, however the thread ended.
+    fn drop(&mut self) {
+        let panicking = std::thread::panicking();
+        self.shared.change(|state| state.ended = true);
+        // Submissions that were on their way when the session ended.
+        while let Some(next_input) = self.io.listen_now() {
+            if let DriverInput::Command(SenderCommand::Submit(job, image)) = next_input {
+                self.running.insert(job.key, image);
+            }
+        }
+        for (_, image) in std::mem::take(&mut self.running) {
+            let error = match &self.failure {
+                Some(failure) => ClientError::Session(failure.clone()),
+                None if panicking => ClientError::ThreadEnded,
+                None => ClientError::Closed,
+            };
+            image.slot.finish(Err(error.into()));
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Sending images: the inputs and events of the session. The session itself is in `sender/session.rs`.
+
+pub use crate::sending::session::SenderSession;
+pub(crate) use crate::sending::session::too_large;
+
+use proto::description::Details;
+use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
+use proto::pools::PoolPlace;
+use proto::refusal::Refusal;
+
+use crate::connecting::actions::{ConnectionId, ConnectionInput, RequestKey, SessionFailure};
+use crate::connecting::address_errors::AddressErrors;
+
+/// An image to send. The bytes stay with the shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImageJob {
+    /// The user's name for it.
+    pub key: RequestKey,
+    /// Names, 1 to `RECEIVERS_MAX`, none twice.
+    pub receivers: Vec<String>,
+    /// Length and checksum of the bytes.
+    pub fingerprint: Fingerprint,
+    /// File name for the receiver.
+    pub name: String,
+    /// For which public keys the bytes are sealed: see `proto::seals::number_of`.
+    pub seals: u64,
+}
+
+/// The image of a pool of which a result or output is made.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PoolInput {
+    pub(crate) place: Box<PoolPlace>,
+    pub(crate) is_passed: bool, // the result shares its bytes
+    pub(crate) output: u32,     // see `Begin::output`
+    pub(crate) proof: u64,      // see `Begin::proof`
+}
+
+/// The place of an image in the session of an idempotency key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyedId {
+    /// Its id: that session, and the sequence `next` of `SenderEvent::KeyOpened`.
+    pub image: ImageId,
+    /// With which that session was opened.
+    pub secret: u128,
+    /// The id is the one before `next`. The cluster is only asked whether this image was accepted under it.
+    pub is_recall: bool,
+}
+
+/// An input of a sender session.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SenderInput {
+    /// Begin: connect and open the session.
+    Start,
+    /// About the connection.
+    Connection(ConnectionInput),
+    /// Send this image.
+    Submit(ImageJob),
+    /// Send this image with details.
+    SubmitWith(ImageJob, Details),
+    /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
+    OpenKey {
+        /// The user's name for this request; no image has it.
+        key: RequestKey,
+        /// See `proto::checksum::session_key`.
+        secret: u128,
+    },
+    /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
+    SubmitKeyed(ImageJob, Details, KeyedId),
+    /// Send the result of an image of a pool: see `Begin::input`.
+    SubmitResult(ImageJob, Details, Box<PoolPlace>),
+    /// The same without sending bytes: see `Begin::passes`.
+    SubmitPass(ImageJob, Details, Box<PoolPlace>),
+    /// Send a further output: see `Begin::output`.
+    SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
+    /// Any of the last three, with the witness of its input.
+    SubmitOf(ImageJob, Details, PoolInput),
+    /// Forget this image: its bytes cannot be read any more. No later event names it.
+    Withdraw {
+        /// Which.
+        key: RequestKey,
+        /// Bytes that `SendChunk` asked for since the last input and that did not leave.
+        unsent: u64,
+    },
+    /// Time passed; due at `wake_at`.
+    Tick,
+}
+
+/// An event of a sender session, in addition to the common actions.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SenderEvent {
+    /// Read these bytes of the image, and send them as `ClientRequest::Chunk` with their CRC-32.
+    SendChunk {
+        /// On which link.
+        connection: ConnectionId,
+        /// Whose bytes.
+        key: RequestKey,
+        /// Which image.
+        image: ImageId,
+        /// First byte.
+        offset: u64,
+        /// `CHUNK_BYTES_MAX`, or less for the last one.
+        length: u32,
+    },
+    /// The session is open.
+    SessionOpened {
+        /// Its id.
+        session: SessionId,
+    },
+    /// The session of an idempotency key is open.
+    KeyOpened {
+        /// From `SenderInput::OpenKey`.
+        key: RequestKey,
+        /// Its id.
+        session: SessionId,
+        /// Its first image that is neither accepted nor refused.
+        next: Sequence,
+        /// Of a track: its last image if that was accepted.
+        accepted: Sequence,
+    },
+    /// The image has its id, which it keeps for ever.
+    Begun {
+        /// Which.
+        key: RequestKey,
+        /// Its id.
+        image: ImageId,
+    },
+    /// Bytes of the image are durable.
+    Progress {
+        /// Which.
+        key: RequestKey,
+        /// Exclusive end of the durable prefix. May fall when a home changes.
+        durable_end: u64,
+    },
+    /// Promise P1 holds for the image. Finished.
+    Accepted {
+        /// Which.
+        key: RequestKey,
+        /// Its id.
+        image: ImageId,
+        /// Its records, ascending: one for each home of its receivers.
+        records: Vec<LogIndex>,
+        /// Who has the bytes.
+        holders: Vec<Holder>,
+        /// The timeline of its records; 0 if they have none.
+        timeline: u64,
+    },
+    /// The image was refused permanently. Finished. (With `NoSpace` and several receivers, those whose home had room
+    /// may still get it, once. `NoSpace` ends only a first attempt: a later one cannot tell whether an earlier one will
+    /// still succeed.)
+    Refused {
+        /// Which.
+        key: RequestKey,
+        /// Why.
+        refusal: Refusal,
+        /// For people.
+        text: String,
+    },
+    /// No progress until the deadline. Finished for the session; if `begun`, the cluster may still accept it.
+    GaveUp {
+        /// Which.
+        key: RequestKey,
+        /// Whether the image was ever announced to a node.
+        begun: bool,
+        /// The last problem with each node.
+        last_errors: AddressErrors,
+    },
+    /// The session ended. Every unfinished image was reported before, by `Refused` or `GaveUp`.
+    Failed(SessionFailure),
+}

@@ -1,0 +1,191 @@
+//! One image of a sender session, from its first `Begin` to its outcome.
+//!
+//! ```text
+//!   (new) --Begin, bytes follow at once--> Sending <------+
+//!                                           |  ^          | BeginAnswer: from `resume_from`
+//!        link lost: Parked <----------------+  |          |
+//!          |   transient refusal: Pausing <----+          |
+//!          |                         | time is up         |
+//!          +--- link up, Begin ------+----------------> Asking
+//! ```
+
+use proto::description::Description;
+use proto::ids::ImageId;
+use proto::limits::CHUNK_BYTES_MAX;
+
+use crate::connecting::actions::AddressError;
+use crate::sending::events::{ImageJob, KeyedId, PoolInput};
+
+const CHUNK: u64 = CHUNK_BYTES_MAX as u64;
+
+/// What an image waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendStage {
+    /// For a link, to begin again.
+    Parked,
+    /// For a moment, to begin again.
+    Pausing {
+        /// Which moment.
+        until: u64,
+    },
+    /// For the answer to a repeated `Begin`, which says where to go on.
+    Asking,
+    /// For credit while bytes are left, then for the outcome.
+    Sending,
+}
+
+impl SendStage {
+    fn may_become(self, next: SendStage) -> bool {
+        use SendStage::{Asking, Parked, Pausing, Sending};
+        matches!(
+            (self, next),
+            (Parked, Asking)
+                | (Pausing { .. }, Asking | Parked)
+                | (Asking, Asking | Sending | Pausing { .. } | Parked)
+                | (Sending, Asking | Pausing { .. } | Parked)
+        )
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    pub(crate) job: ImageJob,
+    pub(crate) description: Description,
+    pub(crate) image: ImageId,
+    pub(crate) keyed: Option<KeyedId>,
+    pub(crate) input: Option<PoolInput>,
+    pub(crate) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
+    stage: SendStage,
+    sent_end: u64,           // <= length; end of the bytes sent on this link
+    durable_end: u64,        // <= length; as last told
+    durable_best: u64,       // >= durable_end
+    pub(crate) sent_at: u64, // its last chunk, or else its first `Begin`
+    pub(crate) last_activity: u64,
+    pub(crate) progressed_at: u64,
+    pub(crate) refusals: u32, // in a row
+    pub(crate) last_error: Option<AddressError>,
+}
+
+/// What an answer or a report changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProgressChange {
+    Nothing,
+    Durable(u64),
+    /// The reported position is past the end of the image.
+    Impossible,
+}
+
+impl InFlight {
+    /// An image whose first `Begin` is sent now, followed by its bytes.
+    pub(crate) fn new(job: ImageJob, description: Description, image: ImageId, now_us: u64) -> InFlight {
+        InFlight {
+            job,
+            description,
+            image,
+            keyed: None,
+            input: None,
+            is_decided: false,
+            stage: SendStage::Sending,
+            sent_end: 0,
+            durable_end: 0,
+            durable_best: 0,
+            sent_at: now_us,
+            last_activity: now_us,
+            progressed_at: now_us,
+            refusals: 0,
+            last_error: None,
+        }
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.job.fingerprint.length
+    }
+
+    /// Whether the cluster has its bytes already.
+    pub(crate) fn passes(&self) -> bool {
+        self.input.as_ref().is_some_and(|input| input.is_passed)
+    }
+
+    /// Whether it keeps its order by naming the image before it.
+    pub(crate) fn is_chained(&self) -> bool {
+        self.keyed.is_some_and(|keyed| !keyed.is_recall)
+    }
+
+    pub(crate) fn stage(&self) -> SendStage {
+        self.stage
+    }
+
+    /// The next piece to send: offset and length.
+    pub(crate) fn next_chunk(&self) -> Option<(u64, u64)> {
+        if self.stage != SendStage::Sending || self.sent_end == self.length() || self.passes() {
+            return None;
+        }
+        Some((self.sent_end, (self.length() - self.sent_end).min(CHUNK)))
+    }
+
+    pub(crate) fn on_chunk_sent(&mut self, now_us: u64) {
+        let (offset, length) = self.next_chunk().expect("the caller sent what next_chunk gave");
+        self.sent_end = offset + length;
+        self.sent_at = now_us;
+        self.last_activity = now_us;
+    }
+
+    pub(crate) fn become_stage(&mut self, next: SendStage, now_us: u64) {
+        assert!(self.stage.may_become(next), "{:?} becomes {next:?}", self.stage);
+        self.stage = next;
+        self.last_activity = now_us;
+    }
+
+    pub(crate) fn on_begin_answer(&mut self, now_us: u64, resume_from: u64) -> ProgressChange {
+        if resume_from > self.length() {
+            return ProgressChange::Impossible;
+        }
+        // Chunks begin at multiples of their size, so a partly durable chunk is sent again.
+        let resume_from = if resume_from == self.length() { resume_from } else { resume_from - resume_from % CHUNK };
+        match self.stage {
+            // It answers a `Begin` from before the last refusal or lost link.
+            SendStage::Parked | SendStage::Pausing { .. } => return ProgressChange::Nothing,
+            SendStage::Asking => {
+                self.become_stage(SendStage::Sending, now_us);
+                self.sent_end = resume_from;
+            }
+            SendStage::Sending => self.sent_end = resume_from,
+        }
+        self.on_durable(now_us, resume_from)
+    }
+
+    pub(crate) fn on_progress(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
+        if durable_end > self.length() {
+            return ProgressChange::Impossible;
+        }
+        if self.stage == SendStage::Sending && durable_end > self.sent_end {
+            self.sent_end = if durable_end == self.length() { durable_end } else { durable_end - durable_end % CHUNK };
+        }
+        self.on_durable(now_us, durable_end)
+    }
+
+    fn on_durable(&mut self, now_us: u64, durable_end: u64) -> ProgressChange {
+        self.last_activity = now_us;
+        if durable_end > self.durable_best {
+            self.durable_best = durable_end;
+            self.progressed_at = now_us;
+            self.refusals = 0;
+        }
+        if durable_end == self.durable_end {
+            return ProgressChange::Nothing;
+        }
+        self.durable_end = durable_end;
+        assert!(self.durable_end <= self.durable_best && self.durable_best <= self.length());
+        ProgressChange::Durable(durable_end)
+    }
+
+    /// Whether bytes from `offset` on were sent and are under way, as far as this image knows.
+    pub(crate) fn has_sent(&self, offset: u64) -> bool {
+        self.stage == SendStage::Sending && offset < self.sent_end
+    }
+
+    /// Whether this image has bytes left and waits for its turn to send them.
+    pub(crate) fn waits_for_credit(&self) -> bool {
+        self.next_chunk().is_some()
+    }
+}

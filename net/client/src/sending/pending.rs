@@ -1,0 +1,151 @@
+//! An image under way, and its outcome.
+
+use std::pin::Pin;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use proto::ids::{Fingerprint, Holder, ImageId, LogIndex};
+use proto::timelines::TimelinePosition;
+
+use crate::error::SendError;
+
+/// Proof of promise P1 for one image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// The image's id.
+    pub image: ImageId,
+    /// Length and checksum.
+    pub fingerprint: Fingerprint,
+    /// The log record that made it accepted; the last one if there were several.
+    pub index: LogIndex,
+    /// All of them, ascending: one for each server that delivers it. For `Client::wait_settled`.
+    pub records: Vec<LogIndex>,
+    /// Who has the bytes.
+    pub holders: Vec<Holder>,
+    /// From the first message about this image to the answer: how long it waited for its turn does not count.
+    pub elapsed: Duration,
+}
+
+/// An image under way. Dropping it does not stop the image.
+///
+/// A thread waits with `wait`, a task with `await`; any async runtime will do.
+#[derive(Debug)]
+pub struct PendingImage {
+    pub(crate) slot: Arc<OutcomeSlot>,
+    pub(crate) length: u64,
+}
+
+impl PendingImage {
+    /// One that was accepted earlier.
+    pub(crate) fn accepted(receipt: Receipt) -> PendingImage {
+        let length = receipt.fingerprint.length;
+        let state =
+            OutcomeState { durable_end: length, done: true, outcome: Some(Ok(receipt)), ..OutcomeState::default() };
+        PendingImage { slot: Arc::new(OutcomeSlot { state: Mutex::new(state), changed: Condvar::new() }), length }
+    }
+
+    /// Blocks until the image is accepted or not. In a task, await it instead: this could stall the sender.
+    pub fn wait(self) -> Result<Receipt, SendError> {
+        self.wait_with(|_, _| {})
+    }
+
+    /// As `wait`, and calls `on_progress` with (durable bytes, all bytes) whenever it changed.
+    pub fn wait_with(self, mut on_progress: impl FnMut(u64, u64)) -> Result<Receipt, SendError> {
+        let mut reported = None;
+        loop {
+            let mut state = self.slot.lock();
+            while state.outcome.is_none() && reported == Some(state.durable_end) {
+                state.has_thread = true;
+                state = self.slot.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            }
+            let (outcome, durable_end) = (state.outcome.take(), state.durable_end);
+            drop(state);
+            if reported != Some(durable_end) {
+                reported = Some(durable_end);
+                on_progress(durable_end, self.length);
+            }
+            if let Some(outcome) = outcome {
+                return outcome;
+            }
+        }
+    }
+
+    /// The outcome, if there is one; it is given once.
+    pub fn outcome(&self) -> Option<Result<Receipt, SendError>> {
+        self.slot.lock().outcome.take()
+    }
+
+    pub(crate) fn has_outcome(&self) -> bool {
+        self.slot.lock().done
+    }
+
+    /// Durable bytes so far, as last reported by the cluster.
+    pub fn durable_end(&self) -> u64 {
+        self.slot.lock().durable_end
+    }
+
+    /// Once it is accepted: its record among all pasts of the cluster, if that has timelines. For `Client::check_past`.
+    pub fn past(&self) -> Option<TimelinePosition> {
+        self.slot.lock().past
+    }
+}
+
+impl Future for PendingImage {
+    type Output = Result<Receipt, SendError>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut state = self.slot.lock();
+        match state.outcome.take() {
+            Some(outcome) => Poll::Ready(outcome),
+            None => {
+                state.waker = Some(context.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+/// The state of one image, shared by the driver and the thread that waits for the outcome.
+#[derive(Debug, Default)]
+pub(crate) struct OutcomeSlot {
+    state: Mutex<OutcomeState>,
+    pub(crate) changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct OutcomeState {
+    pub(crate) durable_end: u64,
+    past: Option<TimelinePosition>,
+    done: bool,
+    outcome: Option<Result<Receipt, SendError>>,
+    waker: Option<Waker>, // of the task that waits
+    has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
+}
+
+impl OutcomeState {
+    pub(crate) fn note_accepted(&mut self, length: u64, past: Option<TimelinePosition>) {
+        self.durable_end = length;
+        self.past = past;
+    }
+}
+
+impl OutcomeSlot {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, OutcomeState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The first outcome counts.
+    pub(crate) fn finish(&self, outcome: Result<Receipt, SendError>) {
+        let mut state = self.lock();
+        if !state.done {
+            (state.done, state.outcome) = (true, Some(outcome));
+            let (waker, has_thread) = (state.waker.take(), state.has_thread);
+            drop(state); // First, or whoever wakes up waits for the lock.
+            if has_thread {
+                self.changed.notify_all();
+            }
+            waker.into_iter().for_each(Waker::wake);
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! The sender.
+//!
+//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender, however large
+//! the images, and on a slow line as much as the credit.
+
+mod choosing;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use client_macros::blocking;
+use futures_channel::oneshot;
+use futures_lite::future::block_on;
+use proto::checksum::session_key;
+use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
+use proto::limits::SEQUENCE_MAX;
+use proto::refusal::Refusal;
+use proto::timelines::TimelinePosition;
+use proto::tracks::track_secret;
+
+use crate::connecting::actions::RequestKey;
+use crate::connecting::affinity::ClusterAffinity;
+use crate::connecting::driver::{CommandSender, ConnectionDriver};
+use crate::connecting::options::Options;
+use crate::connecting::runtime::Runtime;
+use crate::error::{ClientError, SendError};
+use crate::sending::driver::{SenderCommand, SenderDriver, SubmittedImage};
+use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderSession, too_large};
+pub use crate::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
+use crate::sending::image::{Image, ImageIdentity};
+pub use crate::sending::pending::{PendingImage, Receipt};
+use crate::sending::sealer::{Outgoing, Sealer};
+use crate::sending::shared::SenderShared;
+
+/// What an idempotency key stands for: see `Sender::recall`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recalled {
+    /// This very image was accepted under it.
+    Accepted(Receipt),
+    /// Another image was.
+    Other,
+    /// It is free for an image.
+    Nothing,
+}
+
+/// A sender: one session, driven by a thread of its own. Dropping it ends the connection, and does not wait for images
+/// that are not accepted yet. May be shared by threads.
+#[derive(Debug)]
+pub struct Sender(AsyncSender);
+
+/// A [`Sender`] for tokio, driven by a task of its own. An image whose call is cancelled may still be accepted.
+#[derive(Debug)]
+pub struct AsyncSender {
+    runtime: Runtime,
+    name: String,
+    options: Options,
+    looked_at: async_lock::Mutex<Option<Instant>>, // when it last looked for its receivers in vain
+    commander: CommandSender<SenderCommand>,
+    shared: Arc<SenderShared>,
+    key_last: AtomicU64,
+    sealer: Arc<Sealer>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Sender {
+    /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
+    pub fn connect(options: Options, sender: &str) -> Result<Sender, ClientError> {
+        block_on(AsyncSender::on(Runtime::Threads, options, sender)).map(Sender)
+    }
+}
+
+#[blocking(Sender)]
+impl AsyncSender {
+    /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
+    #[cfg(feature = "tokio")]
+    pub async fn connect(options: Options, sender: &str) -> Result<AsyncSender, ClientError> {
+        AsyncSender::on(Runtime::Tokio, options, sender).await
+    }
+
+    pub(crate) async fn on(runtime: Runtime, mut options: Options, sender: &str) -> Result<AsyncSender, ClientError> {
+        options.rotate_nodes();
+        let mut of_session = options.session()?;
+        if let Some(key) = &options.idempotency_key {
+            (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);
+        }
+        let session = SenderSession::new(of_session, sender)
+            .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
+        let mut io = ConnectionDriver::new(runtime, options.key.clone());
+        let commander = io.command_sender().map_err(ClientError::Resources)?;
+        let shared = Arc::new(SenderShared::default());
+        shared.lock().is_bound = !options.is_cluster_ambiguous();
+        let driver = SenderDriver::new(io, session, shared.clone(), options.deadline_seconds());
+        let sender = AsyncSender {
+            runtime,
+            name: sender.to_owned(),
+            options: options.clone(),
+            looked_at: async_lock::Mutex::default(),
+            commander,
+            shared,
+            key_last: AtomicU64::new(0),
+            sealer: Arc::new(Sealer::new(runtime, &options, sender)),
+            thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
+        };
+        let opened = sender.shared.wait_opened(runtime, options.deadline).await;
+        if let Err(ClientError::Session(failure)) = &opened {
+            ClusterAffinity::find(&options).inspect(|affinity| affinity.on_failure(options.cluster, failure));
+        }
+        opened.map(|()| sender)
+    }
+
+    /// The session's id.
+    pub fn session(&self) -> SessionId {
+        self.shared.lock().session
+    }
+
+    /// The cluster that all its receipts are from. Put it into `Options::cluster` before you ask about them.
+    /// The sender stays with it from now on: see `choose_cluster`.
+    pub fn cluster(&self) -> ClusterId {
+        self.shared.bind()
+    }
+
+    /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
+    pub fn pasts(&self) -> Vec<TimelinePosition> {
+        self.shared.lock().pasts.clone()
+    }
+
+    /// How often it has connected.
+    pub fn connections(&self) -> u64 {
+        self.shared.lock().connections
+    }
+
+    /// Whether it can send nothing more, as when another cluster has taken the addresses of its own.
+    pub fn has_ended(&self) -> bool {
+        self.shared.lock().ended
+    }
+
+    /// Sends an image, and waits until it is accepted.
+    pub async fn send(&self, image: Image) -> Result<Receipt, SendError> {
+        match self.start(image.clone()).await?.await {
+            // A receiver got another key since this sender asked. What was refused never arrives.
+            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) if image.may_be_sealed_anew() => {
+                self.start(image).await?.await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
+    /// order of these calls. It waits while `PENDING_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
+    pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
+        let identity = image.identities.pop();
+        if !image.identities.is_empty() {
+            return Err(invalid("an image has at most one idempotency key, track or input"));
+        }
+        let _choosing = self.choose_for(&image.receivers).await?;
+        let key = match (identity, image.previous) {
+            (Some(ImageIdentity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
+                let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
+                if id.session.0 == 0 || id.sequence.0 > SEQUENCE_MAX {
+                    return Err(invalid(format!("no image follows {previous}")));
+                }
+                let keyed = KeyedId { image: id, secret: session_key(&self.name, &key), is_recall: false };
+                return self.submit(image, Numbering::Key(keyed)).await;
+            }
+            (_, Some(_)) => return Err(invalid("`Image::after` needs `idempotency_key` and `fingerprint`")),
+            (None, None) => return self.submit(image, Numbering::Session(None)).await,
+            (Some(ImageIdentity::Result(input)), None) => {
+                return self.submit(image, Numbering::Session(Some(input))).await;
+            }
+            (Some(ImageIdentity::Track(track)), None) => {
+                let keyed =
+                    KeyedId { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
+                return self.submit(image, Numbering::Track(keyed)).await;
+            }
+            (Some(ImageIdentity::Key(key)), None) => self.open(session_key(&self.name, &key)).await?.await?,
+            (Some(ImageIdentity::OpenKey(key)), None) => key,
+        };
+        match self.recall(key, &image).await? {
+            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
+            Recalled::Other => {
+                let text = "another image was accepted under this key; use a new key".to_owned();
+                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
+            }
+            Recalled::Nothing => {
+                self.submit(image, Numbering::Key(KeyedId { image: key.next, secret: key.secret, is_recall: false }))
+                    .await
+            }
+        }
+    }
+
+    /// Asks whether this image was accepted under the key, and never sends it.
+    pub async fn recall(&self, key: OpenKey, image: &Image) -> Result<Recalled, SendError> {
+        if !key.was_used() {
+            return Ok(Recalled::Nothing);
+        }
+        let id = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
+        let keyed = KeyedId { image: id, secret: key.secret, is_recall: true };
+        let pending = self.submit(image.clone(), Numbering::Key(keyed)).await?;
+        // The cluster would not be asked about an image that sealing has made too large.
+        self.check_length(pending.length)?;
+        match pending.await {
+            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
+            Err(SendError::Refused { refusal, .. }) if refusal != Refusal::SessionUnknown => Ok(Recalled::Nothing),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Opens an idempotency key for `Image::under`. That takes a commit, so open keys some images ahead.
+    pub async fn open_key(&self, idempotency_key: &str) -> Result<PendingKey, SendError> {
+        self.shared.bind();
+        self.open(session_key(&self.name, idempotency_key)).await
+    }
+
+    /// Opens a track, or asks about one. That takes a commit.
+    pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
+        self.shared.bind();
+        Ok(PendingTrack { name, answer: self.open(track_secret(&self.name, name)).await?.answer })
+    }
+
+    /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
+    pub fn close_track(&self, track: Track) {
+        self.commander.send(SenderCommand::EndSession(track.image.session, track_secret(&self.name, track.name)));
+    }
+
+    /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
+    /// and only whole chunks count as progress of an image.
+    pub fn watch_transfer(&self) -> impl FnMut() -> bool + Send + 'static {
+        let (shared, mut known) = (self.shared.clone(), 0);
+        move || {
+            let moved_at = shared.moved_at.load(Ordering::Relaxed);
+            std::mem::replace(&mut known, moved_at) != moved_at
+        }
+    }
+
+    /// From now on it sends at most so many bytes a second, evenly. Less than `limits::RATE_MIN` counts as that.
+    pub fn limit_rate(&self, bytes_per_second: u64) {
+        self.commander.send(SenderCommand::LimitRate(bytes_per_second));
+    }
+
+    /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
+    /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
+    pub fn halt_at_passing_refusal(&self) {
+        self.commander.send(SenderCommand::MakeStrict);
+    }
+
+    /// Largest image that the cluster accepts.
+    pub fn image_bytes_max(&self) -> u64 {
+        self.shared.lock().image_bytes_max
+    }
+
+    fn check_length(&self, length: u64) -> Result<(), SendError> {
+        let image_bytes_max = self.image_bytes_max();
+        if length <= image_bytes_max {
+            return Ok(());
+        }
+        let text = too_large(length, image_bytes_max);
+        Err(SendError::Refused { refusal: Refusal::ImageTooLarge, text })
+    }
+
+    /// No node is offered an image that is empty or too large, but operators must hear of it.
+    fn count_invalid_length(&self, length: u64) {
+        if length == 0 {
+            self.commander.send(SenderCommand::CountRefusal(Refusal::ImageEmpty));
+        } else if length > self.image_bytes_max() {
+            self.commander.send(SenderCommand::CountRefusal(Refusal::ImageTooLarge));
+        }
+    }
+
+    fn next_key(&self) -> RequestKey {
+        RequestKey(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    /// It asks for the receivers' keys again once an image was refused for them.
+    fn sealer(&self) -> &Arc<Sealer> {
+        let mut state = self.shared.lock();
+        self.sealer.follow(state.cluster);
+        if std::mem::take(&mut state.was_wrong_seal) {
+            self.sealer.forget();
+        }
+        &self.sealer
+    }
+
+    async fn open(&self, secret: u128) -> Result<PendingKey, SendError> {
+        let (reply_to, answer) = oneshot::channel();
+        self.shared.acquire_slot().await?;
+        self.command(SenderCommand::OpenKey(self.next_key(), secret, reply_to))?;
+        Ok(PendingKey { secret, answer })
+    }
+
+    async fn submit(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
+        let (keyed, secret, input) = match numbering {
+            Numbering::Session(input) => (None, None, input),
+            Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
+            Numbering::Track(keyed) => (Some(keyed), None, None),
+        };
+        if input.is_none() {
+            self.count_invalid_length(image.source.length());
+        }
+        if image.fingerprint.is_none() {
+            self.check_length(image.source.length())?;
+        }
+        let mut image = self.sealer().prepare(image, secret).await?;
+        self.shared.acquire_slot().await?;
+        let Outgoing { fingerprint, seals, .. } = image;
+        let receivers = std::mem::take(&mut image.receivers);
+        let job =
+            ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
+        let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
+        let upload = SubmittedImage { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
+        self.command(SenderCommand::Submit(job, Box::new(upload)))?;
+        Ok(pending)
+    }
+
+    fn command(&self, command: SenderCommand) -> Result<(), ClientError> {
+        self.commander.send(command).then_some(()).ok_or_else(|| self.shared.end_error())
+    }
+}
+
+/// Where an image's id comes from.
+enum Numbering {
+    /// With the input whose result it is.
+    Session(Option<PoolInput>),
+    Key(KeyedId),
+    Track(KeyedId),
+}
+
+impl Drop for AsyncSender {
+    fn drop(&mut self) {
+        self.commander.send(SenderCommand::Stop);
+        if let Some(thread) = self.thread.take() {
+            // If the driver panicked, `SenderDriver::drop` has told every image.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn invalid(text: impl Into<String>) -> SendError {
+    SendError::Refused { refusal: Refusal::BadRequest, text: text.into() }
+}

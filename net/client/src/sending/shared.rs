@@ -1,0 +1,126 @@
+//! What a sender and its driver both know.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use event_listener::Event;
+use proto::ids::{ClusterId, SessionId};
+use proto::timelines::{TIMELINES_MAX, TimelinePosition};
+
+use crate::connecting::actions::SessionFailure;
+use crate::connecting::address_errors::AddressErrors;
+use crate::connecting::runtime::Runtime;
+use crate::error::ClientError;
+use crate::limits::PENDING_IMAGES_MAX;
+
+#[derive(Debug, Default)]
+pub(crate) struct SenderShared {
+    pub moved_at: AtomicU64, // see `SenderSession::moved_at`
+    state: Mutex<SenderState>,
+    changed: Event,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SenderState {
+    pub is_open: bool,
+    pub session: SessionId, // that was opened last
+    pub cluster: ClusterId,
+    /// It never moves to another cluster: this one may have accepted an image, or the user has learned an id of it.
+    pub is_bound: bool,
+    under_way: usize, // <= SHELL_IMAGES_MAX
+    pub last_errors: AddressErrors,
+    pub image_bytes_max: u64, // since it was opened
+    pub failure: Option<SessionFailure>,
+    pub ended: bool,
+    pub pasts: Vec<TimelinePosition>, // the last accepted record of each timeline, <= TIMELINES_MAX
+    pub connections: u64,
+    pub was_wrong_seal: bool, // an image was refused for that
+}
+
+impl SenderShared {
+    pub fn lock(&self) -> MutexGuard<'_, SenderState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut SenderState)) {
+        change(&mut self.lock());
+        self.changed.notify(usize::MAX);
+    }
+
+    /// The sender stays with this cluster from now on.
+    pub fn bind(&self) -> ClusterId {
+        let mut state = self.lock();
+        state.is_bound = true;
+        state.cluster
+    }
+
+    pub async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<(), ClientError> {
+        let began = Instant::now();
+        let deadline = deadline.unwrap_or(Duration::MAX);
+        loop {
+            let changed = self.changed.listen();
+            if self.lock().is_open {
+                return Ok(());
+            }
+            self.lock().check()?;
+            let Some(left) = deadline.checked_sub(began.elapsed()) else {
+                let last_errors = self.lock().last_errors.clone();
+                return Err(ClientError::TimedOut {
+                    what: "opening a session",
+                    seconds: deadline.as_secs(),
+                    last_errors,
+                });
+            };
+            runtime.wait(changed, left.min(Duration::from_secs(3600))).await;
+        }
+    }
+
+    /// For an image, or a key that is being opened.
+    pub async fn acquire_slot(&self) -> Result<(), ClientError> {
+        loop {
+            let changed = {
+                let mut state = self.lock();
+                state.check()?;
+                if state.under_way < PENDING_IMAGES_MAX {
+                    state.under_way += 1;
+                    return Ok(());
+                }
+                self.changed.listen()
+            };
+            changed.await;
+        }
+    }
+
+    pub fn release_slot(&self) {
+        let mut state = self.lock();
+        if state.under_way == PENDING_IMAGES_MAX {
+            self.changed.notify(usize::MAX);
+        }
+        state.under_way -= 1;
+    }
+
+    pub fn end_error(&self) -> ClientError {
+        self.lock().check().err().unwrap_or(ClientError::ThreadEnded)
+    }
+}
+
+impl SenderState {
+    pub fn note_past(&mut self, past: TimelinePosition) {
+        match self.pasts.iter_mut().rfind(|known| known.timeline == past.timeline) {
+            Some(known) => *known = past.max(*known),
+            None => {
+                self.pasts.drain(..self.pasts.len().saturating_sub(TIMELINES_MAX - 1));
+                self.pasts.push(past);
+            }
+        }
+    }
+
+    fn check(&self) -> Result<(), ClientError> {
+        match &self.failure {
+            Some(failure) => Err(ClientError::Session(failure.clone())),
+            None if self.ended => Err(ClientError::ThreadEnded),
+            None => Ok(()),
+        }
+    }
+}

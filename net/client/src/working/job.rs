@@ -1,0 +1,132 @@
+//! A leased image, and how its job can end.
+
+use proto::client::ImageHead;
+use proto::ids::{ClusterId, InboxId, LogIndex};
+use proto::inboxes::WaitingImage;
+use proto::lease_batches::{BatchLeases, LeasedImage};
+use proto::pools::{InboxAction, InboxChanged, WorkStatus};
+use proto::timelines::ImageProof;
+
+use crate::administering::session::RpcReply;
+
+/// A leased image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Job {
+    /// Its id, place, sender, name and details. Those of a sealed image are known once it is read. `index` is 0.
+    pub head: ImageHead,
+    /// 1 for the first attempt.
+    pub attempt: u32,
+    /// It may have crashed its last worker: see `JobGuard`.
+    pub is_suspect: bool,
+    accepted_ms: u64,
+    pub(crate) lease: u64,
+    pub(crate) proof: ImageProof,
+    pub(crate) is_shared: bool, // see `LeaseGrant::is_shared`
+    pub(crate) pool: (ClusterId, InboxId),
+    pub(crate) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
+    pub(crate) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
+}
+
+impl Job {
+    /// The image's first sender, also after other pools or a replay.
+    pub fn first_sender(&self) -> &str {
+        self.head.details.origin().unwrap_or(&self.head.sender)
+    }
+
+    /// When the image was accepted, in milliseconds since 1970.
+    pub fn accepted_ms(&self) -> u64 {
+        self.accepted_ms
+    }
+}
+
+/// Why a worker's function has no result. Any error becomes `Failed` with `?`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// This attempt failed. The image gets another after a while, unless it was the last.
+    Failed(String),
+    /// No attempt can succeed. The image fails at once.
+    Rejected(String),
+}
+
+impl<E: std::error::Error> From<E> for Fault {
+    fn from(error: E) -> Fault {
+        Fault::Failed(error.to_string())
+    }
+}
+
+/// What has become of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The image is done, and its result is accepted if it has one.
+    Done,
+    /// Another attempt has ended it or goes on with it, or it was deleted. Or it was given back untouched, for a stop or an outage.
+    Superseded,
+    /// It was given back for that.
+    Fault(Fault),
+}
+
+/// What a worker's request has leased.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LeaseGrant {
+    /// In the order of their leases.
+    pub images: Vec<LeasedImage>,
+    /// How long the leases last from now.
+    pub lease_ms: u64,
+    /// The first lease has no image any more, and never gets another.
+    pub is_over: bool,
+    /// If the leases run out, that costs no attempt. Only such images should wait behind others.
+    pub is_shared: bool,
+}
+
+impl LeaseGrant {
+    /// `None` if that is no answer to a worker.
+    #[doc(hidden)]
+    pub fn from_reply(action: &InboxAction, answer: RpcReply) -> Option<LeaseGrant> {
+        let lease = if let InboxAction::Lease { lease, .. } = *action { lease } else { 0 };
+        match answer {
+            RpcReply::Leased(BatchLeases { images, lease_ms, is_over }) => {
+                let work = images.first().and_then(|first| first.image.work.as_ref());
+                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
+                Some(LeaseGrant { images, lease_ms, is_over, is_shared })
+            }
+            RpcReply::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
+                let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
+                Some(LeaseGrant { images, lease_ms, is_over, is_shared: false })
+            }
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn jobs_of(pool: (ClusterId, InboxId), grant: LeaseGrant) -> Vec<Job> {
+    grant.images.into_iter().map(|leased| job_of(pool, leased, grant.is_shared)).collect()
+}
+
+fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+    let proof = ImageProof::from_image(&image);
+    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
+    let (receivers, index) = (Vec::new(), LogIndex(0));
+    let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
+    Job {
+        head,
+        is_suspect: work.as_ref().is_some_and(WorkStatus::is_suspect),
+        attempt: work.map_or(1, |work| work.attempts),
+        accepted_ms,
+        lease,
+        proof,
+        is_shared,
+        pool: (cluster, inbox),
+        unread: None,
+        outer: None,
+    }
+}
+
+/// The `WorkerFacts::batch` that covers these jobs.
+pub(super) fn span_of(jobs: &[Job]) -> u32 {
+    match jobs {
+        [first, .., last] => (last.lease - first.lease) as u32 + 1,
+        _ => 0,
+    }
+}

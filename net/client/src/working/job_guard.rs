@@ -1,0 +1,80 @@
+//! Shares one `ExclusiveLock` among the workers of this process, and waits as it says.
+
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use event_listener::Event;
+use futures_lite::future::block_on;
+
+use crate::connecting::runtime::Runtime;
+use crate::working::{ExclusiveLock, JobPermit};
+
+static LOCK: Mutex<ExclusiveLock> = Mutex::new(ExclusiveLock::EMPTY);
+static CHANGED: Event = Event::new();
+/// The workers of a process need the same time.
+pub(crate) static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// A worker's time from asking for an image until its job has ended. `Worker::run` has one by itself; a thread needs at most one.
+#[derive(Debug)]
+pub struct JobGuard {
+    permit: JobPermit,
+}
+
+impl JobGuard {
+    /// Waits while another worker has a suspect image, for some seconds at most.
+    pub fn begin() -> JobGuard {
+        block_on(JobGuard::begin_on(Runtime::Threads))
+    }
+
+    /// Whether a job may run. For a suspect image it waits until all other shifts have ended, for some seconds at most. If another
+    /// one has such an image already, the job must be given back untouched.
+    pub fn admits(&mut self, is_suspect: bool) -> bool {
+        block_on(self.admits_on(Runtime::Threads, is_suspect))
+    }
+
+    pub(crate) async fn begin_on(runtime: Runtime) -> JobGuard {
+        JobGuard { permit: wait_for(runtime, ExclusiveLock::begin).await }
+    }
+
+    pub(crate) async fn admits_on(&mut self, runtime: Runtime, is_suspect: bool) -> bool {
+        let is_admitted = wait_for(runtime, |lock, now| lock.admit(now, &mut self.permit, is_suspect)).await;
+        if is_suspect {
+            CHANGED.notify(usize::MAX);
+        }
+        is_admitted
+    }
+
+    /// Whether a shift of this process has a suspect image.
+    pub(crate) fn any_has_suspect() -> bool {
+        lock().has_suspect()
+    }
+
+    /// Whether `begin` would wait.
+    pub(crate) fn must_wait() -> bool {
+        lock().closed_for(EPOCH.elapsed()).is_some()
+    }
+}
+
+impl Drop for JobGuard {
+    fn drop(&mut self) {
+        lock().end(&self.permit);
+        CHANGED.notify(usize::MAX);
+    }
+}
+
+async fn wait_for<T>(runtime: Runtime, mut step: impl FnMut(&mut ExclusiveLock, Duration) -> Result<T, Duration>) -> T {
+    loop {
+        let (changed, left) = {
+            let mut lock = lock();
+            match step(&mut lock, EPOCH.elapsed()) {
+                Ok(outcome) => return outcome,
+                Err(left) => (CHANGED.listen(), left),
+            }
+        };
+        runtime.wait(changed, left).await;
+    }
+}
+
+fn lock() -> MutexGuard<'static, ExclusiveLock> {
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}

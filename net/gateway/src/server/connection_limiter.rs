@@ -1,0 +1,76 @@
+//! How many connections are open, and which one must go when there are too many.
+//!
+//! In a full gateway, a new connection replaces one that is idle or stalled. If all make progress, the new one is surplus: it may probe,
+//! and hears "busy" for anything else. So neither descriptors nor memory grow, and clients that stall keep nobody out.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use super::connection::HttpConnection;
+use crate::shared::limits::SURPLUS_MAX;
+use crate::shared::wait_budget::WaitBudget;
+
+/// Bounds the open connections, and evicts idle or stalled ones.
+pub struct ConnectionLimiter {
+    served: Vec<Weak<HttpConnection>>, // at most `served_max` and those that wait; some may have ended
+    surplus: VecDeque<Weak<HttpConnection>>, // at most `SURPLUS_MAX`, the oldest first
+    served_max: usize,
+    waiting: Arc<WaitBudget>,
+    sockets: Arc<Semaphore>, // also counts those that are evicted and not closed yet
+}
+
+/// The right to stay connected.
+pub struct ConnectionSlot {
+    pub is_surplus: bool,
+    _socket: OwnedSemaphorePermit,
+}
+
+impl ConnectionLimiter {
+    pub fn new(served_max: usize, waiting: Arc<WaitBudget>) -> ConnectionLimiter {
+        let sockets = Arc::new(Semaphore::new(served_max + waiting.descriptors_max + SURPLUS_MAX));
+        ConnectionLimiter { served: Vec::new(), surplus: VecDeque::new(), served_max, waiting, sockets }
+    }
+
+    /// Finds a place for a new connection. Waits at most until an evicted one is closed.
+    pub async fn admit(&mut self, connection: &Arc<HttpConnection>) -> ConnectionSlot {
+        let is_surplus = !self.evict_if_full();
+        if is_surplus {
+            self.surplus.retain(|other| other.strong_count() > 0);
+            if self.surplus.len() >= SURPLUS_MAX {
+                self.surplus.pop_front().iter().for_each(evict);
+            }
+            self.surplus.push_back(Arc::downgrade(connection));
+        } else {
+            self.served.push(Arc::downgrade(connection));
+        }
+        let socket = self.sockets.clone().acquire_owned().await.expect("nobody closes the semaphore");
+        ConnectionSlot { is_surplus, _socket: socket }
+    }
+
+    /// Whether one more can be served.
+    fn evict_if_full(&mut self) -> bool {
+        let served_max = self.served_max + self.waiting.clients();
+        if self.served.len() >= served_max {
+            self.served.retain(|connection| connection.strong_count() > 0);
+        }
+        if self.served.len() < served_max {
+            return true;
+        }
+        let idle = self
+            .served
+            .iter()
+            .enumerate()
+            .filter_map(|(at, connection)| Some((connection.upgrade()?.evictable_at()?, at)));
+        let first = idle.min().filter(|(evictable_at, _)| *evictable_at <= Instant::now());
+        first.inspect(|(_, at)| evict(&self.served.swap_remove(*at))).is_some()
+    }
+}
+
+fn evict(connection: &Weak<HttpConnection>) {
+    if let Some(connection) = connection.upgrade() {
+        connection.evict();
+    }
+}

@@ -1,0 +1,32 @@
+//! What all requests share.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use client::{ClientError, Options};
+use proto::ids::NodeId;
+use serde_json::Value;
+
+use crate::shared::body_files::BodyFiles;
+use crate::shared::callers::Callers;
+use crate::shared::wait_budget::WaitBudget;
+
+/// Says how the cluster is, as JSON; it may block.
+pub type ReportSource = Arc<dyn Fn() -> Value + Send + Sync>;
+
+/// Says what a node has done, as Prometheus reads it; it may block.
+pub type MetricsSource = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
+
+/// The state of one gateway.
+pub struct Gateway {
+    pub callers: Callers,
+    pub body_files: Arc<BodyFiles>,
+    pub options: Options,
+    pub node: Option<NodeId>,
+    pub waiting: Arc<WaitBudget>,
+    pub report: ReportSource,
+    pub metrics: Option<MetricsSource>,
+}
+
+/// How a handler gets it.
+pub type GatewayState = State<Arc<Gateway>>;

@@ -1,0 +1,93 @@
+//! Takes the bytes of a connection as they arrive, and tells a slow line from a dead one.
+//!
+//! Between frames a connection may be silent for ever. While the reader waits inside frames, it looks every `READER_KEEPALIVE_INTERVAL`
+//! whether bytes have arrived: any byte is progress, and causes a pulse. A line that is fast enough lets the reader wait between
+//! frames, and never gets that far.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use crate::limits::{FRAME_TIMEOUT, READER_KEEPALIVE_INTERVAL};
+use crate::read_error::ReadError;
+use crate::stream::SharedStream;
+use crate::timers::Deadline;
+use crate::yield_budget::YieldBudget;
+
+/// The receiving side of a connection.
+pub(crate) struct TimedReader {
+    stream: SharedStream,
+    /// Longest time without a byte inside a frame.
+    pub(crate) timeout: Duration,
+    /// Called with the bytes that arrived since the last look.
+    pub(crate) on_keepalive: Option<Box<dyn Fn(u64)>>,
+    /// The first byte of a frame has arrived.
+    pub(crate) is_inside_frame: bool,
+    check: Option<ProgressCheck>,
+    yield_budget: YieldBudget,
+}
+
+/// The next look at a reader that waits inside frames.
+struct ProgressCheck {
+    due: Deadline,
+    received: u64,  // at the last one
+    idle: Duration, // since the last one that found new bytes
+}
+
+impl TimedReader {
+    pub(crate) fn new(stream: SharedStream) -> TimedReader {
+        TimedReader {
+            stream,
+            timeout: FRAME_TIMEOUT,
+            on_keepalive: None,
+            is_inside_frame: false,
+            check: None,
+            yield_budget: YieldBudget::default(),
+        }
+    }
+
+    /// The reader had to wait for something else than bytes. That does not count against the line.
+    pub(crate) fn restart(&mut self) {
+        self.check = None;
+    }
+
+    /// Reads some bytes, or returns 0 after a look that found the line slow.
+    pub(crate) async fn read(&mut self, into: &mut [u8]) -> Result<usize, ReadError> {
+        assert!(!into.is_empty());
+        self.yield_budget.yield_if_due(1).await;
+        poll_fn(|context| match self.stream.poll_read(context, into)? {
+            Poll::Ready(0) if self.is_inside_frame => Poll::Ready(Err(ReadError::Truncated)),
+            Poll::Ready(0) => Poll::Ready(Err(ReadError::Closed)),
+            Poll::Ready(read) => {
+                self.is_inside_frame = true;
+                self.yield_budget.add(read);
+                Poll::Ready(Ok(read))
+            }
+            Poll::Pending => {
+                self.yield_budget.reset();
+                self.poll_progress(context).map_ok(|()| 0)
+            }
+        })
+        .await
+    }
+
+    fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<Result<(), ReadError>> {
+        if !self.is_inside_frame && !self.stream.is_inside_record() {
+            self.check = None;
+            return Poll::Pending;
+        }
+        let (interval, received) = (READER_KEEPALIVE_INTERVAL.min(self.timeout), self.stream.received());
+        let next = |idle| ProgressCheck { due: Deadline::after(interval), received, idle };
+        let check = self.check.get_or_insert_with(|| next(Duration::ZERO));
+        ready!(check.due.poll(context));
+        let arrived = received - check.received;
+        *check = next(if arrived > 0 { Duration::ZERO } else { check.idle + interval });
+        if check.idle >= self.timeout {
+            return Poll::Ready(Err(ReadError::TimedOut(self.timeout)));
+        }
+        if let Some(on_keepalive) = self.on_keepalive.as_ref().filter(|_| arrived > 0) {
+            on_keepalive(arrived);
+        }
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,57 @@
+//! When a task that moves bytes without waiting lets the executor poll its I/O.
+//!
+//! Images that are read or sent in one go share their wake-ups, disk flushes and rounds of the log. So a task may go on
+//! up to `YIELD_BYTES_MAX`. On a slow or crowded core that would delay heartbeats, so all its tasks together get only
+//! `OVERTIME` between two polls. After that, each stops at `YIELD_BYTES`.
+
+use std::cell::Cell;
+use std::time::Instant;
+
+use crate::limits::{OVERTIME, YIELD_BYTES, YIELD_BYTES_MAX, YIELD_BYTES_MIN};
+use crate::tasks::yield_to_io;
+
+thread_local! {
+    /// When the first task went beyond `YIELD_BYTES`, since the executor last polled its I/O.
+    static OVERTIME_BEGUN: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// The bytes that a task has moved since it last waited.
+#[derive(Default)]
+pub struct YieldBudget {
+    bytes: usize,
+}
+
+impl YieldBudget {
+    /// The task has moved further bytes.
+    pub fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    /// The task has waited.
+    pub fn reset(&mut self) {
+        self.bytes = 0;
+    }
+
+    /// Breathes if that is due. So many `tasks` share the limits: together they take about as long as a single one.
+    pub async fn yield_if_due(&mut self, tasks: usize) {
+        let share = |bytes: usize| (bytes / tasks).max(YIELD_BYTES_MIN);
+        if self.bytes >= share(YIELD_BYTES_MAX) || self.bytes >= share(YIELD_BYTES) && !has_overtime() {
+            self.reset();
+            yield_to_io().await;
+        }
+    }
+}
+
+fn has_overtime() -> bool {
+    if let Some(begun) = OVERTIME_BEGUN.get() {
+        return begun.elapsed() < OVERTIME;
+    }
+    OVERTIME_BEGUN.set(Some(Instant::now()));
+    // The caller may wait for its socket next, and never breathe.
+    let renewal = async {
+        yield_to_io().await;
+        OVERTIME_BEGUN.set(None);
+    };
+    glommio::spawn_local(renewal).detach();
+    true
+}

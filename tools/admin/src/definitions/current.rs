@@ -1,0 +1,144 @@
+//! The definitions that a cluster has.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Client, Retention, RouteStatus, Rules};
+use proto::cluster_change::{ClusterSettings, LeaveMode};
+use proto::grants::{Grant, KeyId};
+use proto::ids::ClusterId;
+use proto::links::{ALL_REMOTE, Link, link_of};
+use proto::versions::Version;
+use terminal::exit::{Cause, Failure};
+
+use crate::inboxes::{history, pages};
+use crate::settings;
+
+/// Between two looks at a cluster that forms.
+const FORMING_PAUSE: Duration = Duration::from_millis(100);
+
+/// It has every change that was confirmed before it was read. Postponed limits count as begun.
+pub struct CurrentDefinitions {
+    pub cluster: ClusterId,
+    /// It is a new cluster of 0.6.0, and chooses its defaults when a founder is back that failed in its first second.
+    pub awaits_founder: bool,
+    pub settings: ClusterSettings,
+    pub retain_ms: u64,
+    pub nodes: usize,
+    pub staying_nodes: usize,                       // without those that leave
+    pub inboxes: BTreeMap<String, InboxDefinition>, // also receivers behind links, but no outboxes
+    pub used: BTreeSet<String>,                     // the inboxes that have ever had an image
+    pub links: BTreeMap<String, Link>,              // also removed ones
+    pub routes: BTreeMap<String, RouteStatus>,
+    pub keys: BTreeMap<KeyId, KeyDefinition>, // without sign-ins and revoked tokens
+    pub sign_ins: usize,
+    pub has_postponed_limits: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InboxDefinition {
+    pub is_pool: bool,
+    pub seal: String,
+    pub rules: Rules,
+    pub retention: Option<Retention>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyDefinition {
+    pub grant: Grant,
+    pub is_restricted: bool,
+}
+
+impl CurrentDefinitions {
+    /// Fails without a leader, or without an administrator's key.
+    pub fn read(client: &mut Client, timeout_seconds: u64) -> Result<CurrentDefinitions, Failure> {
+        // Only administrators may ask this. The other lists would silently leave out what a key may not see.
+        client.links()?;
+        wait_for_defaults(client, timeout_seconds)?;
+        let mut page = pages::first_page(client, "")?;
+        pages::require_leader_contact(&page)?;
+        let postponed = client.postponed_limits()?;
+        let coming = |inbox| postponed.iter().find(|limits| limits.inbox == inbox).map(|limits| limits.change);
+        let histories = client.histories()?;
+        let (mut inboxes, mut used) = (BTreeMap::new(), BTreeSet::new());
+        loop {
+            for status in &page.inboxes {
+                let inbox = InboxDefinition {
+                    is_pool: status.pool.is_some(),
+                    seal: status.seal.clone(),
+                    rules: status.rules.changed_by(coming(Some(status.inbox)).unwrap_or_default()),
+                    retention: normalize_retention(
+                        history::lookup(&histories, status.inbox).and_then(|history| history.retention),
+                    ),
+                };
+                inboxes.insert(status.name.clone(), inbox);
+                used.extend((status.acked.0 + status.images > 0).then(|| status.name.clone()));
+            }
+            let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
+            page = client.inboxes("", &last.name)?;
+        }
+        let status = client.status()?;
+        let Rules { max_images, max_bytes, .. } = coming(None).unwrap_or_default();
+        let limits =
+            ClusterSettings { inbox_images_max: max_images, inbox_bytes_max: max_bytes, ..ClusterSettings::default() };
+        let (keys, sign_ins): (Vec<_>, Vec<_>) = client.keys()?.into_iter().partition(|key| key.parent.is_none());
+        let mut current = CurrentDefinitions {
+            cluster: status.cluster,
+            awaits_founder: status.enabled < Version::BASE,
+            settings: settings::changed(&status.settings, &limits),
+            retain_ms: histories.default_ms,
+            nodes: status.ring.members().len(),
+            staying_nodes: status.ring.members().iter().filter(|member| member.leaving == LeaveMode::No).count(),
+            inboxes,
+            used,
+            links: client.links()?.into_iter().map(|link| (link.name.clone(), link)).collect(),
+            routes: client.routes()?.into_iter().map(|status| (status.route.name.clone(), status)).collect(),
+            keys: keys
+                .into_iter()
+                .map(|key| (key.grant.key, KeyDefinition { grant: key.grant, is_restricted: key.is_restricted }))
+                .collect(),
+            sign_ins: sign_ins.len(),
+            has_postponed_limits: !postponed.is_empty(),
+        };
+        current.find_remote_receivers(client)?;
+        Ok(current)
+    }
+
+    /// Whether the name is local, or behind a link that takes images.
+    pub fn reaches(&self, name: &str) -> bool {
+        link_of(name).is_none_or(|link| self.links.get(link).is_some_and(|link| link.is_open))
+    }
+
+    /// Adds the receivers behind links, which only this prefix lists.
+    fn find_remote_receivers(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let mut after = Some(String::new());
+        while let Some(last) = after {
+            let page = client.inboxes(ALL_REMOTE, &last)?;
+            after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
+            for status in page.inboxes {
+                self.inboxes.insert(status.name, InboxDefinition { seal: status.seal, ..InboxDefinition::default() });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A new cluster chooses its retention and its limits a moment after it has formed. A plan that was made earlier would
+/// skip the settings that only seem to be there.
+fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Failure> {
+    let began = Instant::now();
+    while client.status()?.is_enabling {
+        if began.elapsed().as_secs() >= timeout_seconds.max(1) {
+            let text = "the cluster is still forming or upgrading, or has no leader: see `helio status`, and try again";
+            return Err(Failure::new(Cause::Unreachable, text));
+        }
+        thread::sleep(FORMING_PAUSE);
+    }
+    Ok(())
+}
+
+/// All ways to retain nothing become one.
+pub fn normalize_retention(retention: Option<Retention>) -> Option<Retention> {
+    retention.map(|retention| if retention.is_off() { Retention::OFF } else { retention })
+}

@@ -1,0 +1,143 @@
+//! What a plan does that cannot be undone, or that shuts senders out. It is counted as the single commands count it.
+
+use client::{Client, Options, Retention, Route, Rules};
+use proto::cluster_change::ClusterSettings;
+use proto::grants::KeyId;
+use proto::inboxes::InboxStatus;
+use ring::digest::{SHA256, digest};
+use terminal::exit::{Cause, Failure};
+use terminal::table::counted;
+use terminal::utc_time::now_ms;
+
+use super::current::{CurrentDefinitions, InboxDefinition};
+use super::plan::ApplyPlan;
+use super::step::{ApplyStep, change_between};
+use crate::inboxes::history;
+use crate::inboxes::limit_changes::{DeletionEstimate, explain_cluster_limits};
+use crate::routing::effects::{risk, starvation_warning};
+use crate::settings;
+
+/// A plan that took the rights of its own key could neither finish nor be repeated.
+pub fn check_own_key(plan: &ApplyPlan<'_>, options: &Options) -> Result<(), Failure> {
+    let Some(Ok(own)) = options.key.as_ref().map(|key| key.load()) else { return Ok(()) };
+    let hash = digest(&SHA256, own.certificate().map_or(own.token(), |certificate| certificate.as_ref()));
+    let is_own = |id: &KeyId| id.0 == hash.as_ref();
+    for change in &plan.changes {
+        let ends_own_key = match &change.step {
+            ApplyStep::Key(key) => {
+                is_own(&key.grant.key) && (!key.grant.administer || (1..=now_ms()).contains(&key.grant.until_ms))
+            }
+            ApplyStep::RemoveKey(id) => is_own(id),
+            _ => false,
+        };
+        if ends_own_key {
+            let remedy = "keep it in the file, or use another administrator's key";
+            let text = format!("{} runs this command, and would lose its rights: {remedy}", change.subject);
+            return Err(Failure::new(Cause::Refused, text));
+        }
+    }
+    Ok(())
+}
+
+/// Each reason to ask first.
+pub fn risks(client: &mut Client, plan: &ApplyPlan<'_>, current: &CurrentDefinitions) -> Result<Vec<String>, Failure> {
+    let mut set = ClusterSettings::default();
+    let mut default_ms = current.retain_ms;
+    for change in &plan.changes {
+        match &change.step {
+            ApplyStep::Settings(more) => set = settings::changed(&set, more),
+            ApplyStep::DefaultRetention(ms) => default_ms = *ms,
+            _ => {}
+        }
+    }
+    let limits = Rules { max_images: set.inbox_images_max, max_bytes: set.inbox_bytes_max, ..Rules::default() };
+    let mut images = explain_cluster_limits(client, limits)?.images + trimmed(client, plan, default_ms)?;
+    let mut risks = Vec::new();
+    let mut keys = 0;
+    for change in &plan.changes {
+        match &change.step {
+            ApplyStep::Inbox { name, before: Some(before), after } => {
+                images += over_limits(client, name, before, after, limits)?;
+                if !before.seal.is_empty() && before.seal != after.seal {
+                    risks.push(format!("'{name}' would get another public key"));
+                }
+            }
+            ApplyStep::RemoveInbox { name, seen } => {
+                let inbox = client.inbox(name)?;
+                images += removed_with(client, seen.get_or_init(|| inbox))?;
+            }
+            ApplyStep::Route { name, desired, has_inbox, prunes } => {
+                let known = current.routes.get(*name);
+                let before = known.map_or_else(|| Route::new(name), |known| Route::clone(&known.route));
+                let after = desired.applied_to(&before, *has_inbox, *prunes);
+                risks.extend(known.and_then(|known| risk(known, &after)));
+                let is_fed = plan.is_in_use(name) && (known.is_none() || before.feeds_own_inbox());
+                if *has_inbox && is_fed && !after.feeds_own_inbox() {
+                    risks.push(starvation_warning(name));
+                }
+            }
+            ApplyStep::RemoveRoute(name) if !plan.has_inbox(name) => {
+                risks.extend(risk(&current.routes[*name], &Route::new(name)));
+            }
+            ApplyStep::RemoveKey(_) => keys += 1,
+            _ => {}
+        }
+    }
+    risks.extend((keys > 0).then(|| format!("{} would be revoked for good", counted(keys, "key"))));
+    risks.extend((images > 0).then(|| format!("up to {} would be deleted", counted(images, "image"))));
+    Ok(risks)
+}
+
+/// What an inbox loses by its new limits. If it begins to drop, the cluster's new `limits` count, too.
+fn over_limits(
+    client: &mut Client,
+    name: &str,
+    before: &InboxDefinition,
+    after: &InboxDefinition,
+    limits: Rules,
+) -> Result<u64, Failure> {
+    let mut change = change_between(before.rules, after.rules).limits();
+    if change == Rules::default() {
+        return Ok(0);
+    }
+    if change.is_dropping() {
+        let lower = |own: Option<u64>, most: Option<u64>| most.map(|most| own.map_or(most, |own| own.min(most)));
+        change.max_images = lower(after.rules.max_images, limits.max_images).or(change.max_images);
+        change.max_bytes = lower(after.rules.max_bytes, limits.max_bytes).or(change.max_bytes);
+    }
+    let inbox = client.inbox(name)?;
+    let mut loss = DeletionEstimate::default();
+    loss.add(client, &inbox, change)?;
+    loss.add_expiring(client, &inbox, change)?;
+    Ok(loss.images + loss.retained())
+}
+
+/// What inboxes lose by their own new retention, or by the cluster's.
+fn trimmed(client: &mut Client, plan: &ApplyPlan<'_>, default_ms: u64) -> Result<u64, Failure> {
+    let all = client.histories()?;
+    let mut loss = DeletionEstimate::default();
+    for inbox in all.inboxes.iter().filter(|inbox| inbox.images > 0 && plan.has_inbox(&inbox.name)) {
+        let planned = plan.changes.iter().find_map(|change| match &change.step {
+            ApplyStep::Inbox { name, after, .. } if *name == inbox.name => Some(after.retention),
+            _ => None,
+        });
+        let after = planned.unwrap_or(inbox.retention);
+        if after != inbox.retention {
+            loss.add_trimmed(client, inbox, after)?;
+        }
+        if after.is_none() && default_ms < all.default_ms {
+            loss.add_trimmed(client, inbox, Some(Retention::new(Some(default_ms), None)))?;
+        }
+    }
+    Ok(loss.retained())
+}
+
+/// As for `helio unregister`, the default history needs no consent.
+fn removed_with(client: &mut Client, inbox: &InboxStatus) -> Result<u64, Failure> {
+    let history = history::for_inbox(client, &inbox.name)?.unwrap_or_default();
+    if inbox.images + history.images > 0 {
+        let retained = counted(history.images, "retained image");
+        note!("{}: removing it deletes {} and {retained}.", inbox.name, counted(inbox.images, "waiting image"));
+    }
+    Ok(inbox.images + history.retention.map_or(0, |_| history.images))
+}

@@ -1,0 +1,117 @@
+//! Sends the inboxes of a stopped cluster to a running one, several at a time, for `helio migrate` and `helio salvage`.
+
+use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+
+use clap::Args;
+use client::{Client, Options, Routing};
+use terminal::exit::{Cause, Failure};
+
+use crate::access::connect::{self, Nodes, StallMonitor};
+use crate::migration::progress::ProgressFolder;
+use crate::migration::transfer::{InDoubt, InboxTransfer, StoppedCluster, TransferOptions, TransferOutcome};
+
+/// Inboxes that are sent at a time. Each has one image under way, and one chunk in memory.
+const INBOXES_AT_ONCE: usize = 8;
+
+/// The new cluster, and how to go on there.
+#[derive(Args, Debug)]
+pub struct DestinationArguments {
+    /// The folder that records what was sent [default: ~/.local/state/heliograph/migrations]
+    #[arg(long, value_name = "DIR")]
+    pub progress: Option<PathBuf>,
+    /// Also send into inboxes that have got other images already. The old images come after those.
+    #[arg(long)]
+    pub append: bool,
+    /// What to do with an image that may have arrived, if the command stops and asks for this.
+    #[arg(long, value_name = "WHAT")]
+    pub in_doubt: Option<InDoubt>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+}
+
+/// As `send`, but only reads and checks the images.
+pub fn dry_run(source: &StoppedCluster<'_>) -> Result<Vec<Failure>, Failure> {
+    for (number, inbox) in source.inboxes.iter().enumerate() {
+        for position in 0..inbox.images.len() {
+            let outcome =
+                (source.bytes_of)(number, position)?.map_or(TransferOutcome::Lost, |_| TransferOutcome::Intact);
+            (source.on_image)(number, position, outcome);
+        }
+    }
+    Ok(Vec::new())
+}
+
+/// Returns why inboxes are unfinished.
+pub fn send(source: &StoppedCluster<'_>, destination: &DestinationArguments) -> Result<Vec<Failure>, Failure> {
+    let default = || Some(connect::user_folder("XDG_STATE_HOME", ".local/state")?.join("migrations"));
+    let Some(folder) = destination.progress.clone().or_else(default) else {
+        return Err(Failure::new(Cause::Usage, "you have no home folder: name a folder with --progress"));
+    };
+    check_outside(&folder, "--progress", source.paths)?;
+    let watch = StallMonitor::start(&destination.nodes, |text| note!("{text}"))?;
+    // Each image has a connection of its own, so looking for the best node would cost more than it saves.
+    let mut options = Options { routing: Routing::Any, ..connect::pinned_options(&destination.nodes)? };
+    let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
+    options.cluster = status?.cluster;
+    drop(watch);
+    let progress = ProgressFolder::open(&folder.join(format!("{}-{}", source.cluster, options.cluster)))?;
+    options.seals.kept = Some(progress.sealed_folder());
+    let choices = TransferOptions { append: destination.append, in_doubt: destination.in_doubt };
+    let numbers = Mutex::new(0..source.inboxes.len());
+    let failures = Mutex::new(Vec::<Failure>::new());
+    let failed = || failures.lock().unwrap_or_else(PoisonError::into_inner);
+    let next = || {
+        // Without a cluster, every further inbox would only wait for its timeout.
+        let is_unreachable = failed().iter().any(|failure| failure.cause == Cause::Unreachable);
+        numbers.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !is_unreachable)
+    };
+    let work = || {
+        while let Some(number) = next() {
+            if let Err(failure) =
+                InboxTransfer::begin(source, number, choices, &options, &progress).and_then(InboxTransfer::run)
+            {
+                failed().push(Failure::new(failure.cause, format!("{}: {failure}", source.inboxes[number].name)));
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..INBOXES_AT_ONCE {
+            scope.spawn(work);
+        }
+    });
+    Ok(std::mem::take(&mut *failed()))
+}
+
+/// Prints what `send` returned, and fails unless that is nothing.
+pub fn check_finished(what: &str, failures: &[Failure]) -> Result<(), Failure> {
+    let Some(first) = failures.first() else { return Ok(()) };
+    failures.iter().for_each(|failure| note!("{failure}"));
+    Err(Failure::new(first.cause, format!("{what} is not finished, for the reasons above; run it again to go on")))
+}
+
+/// Refuses a folder that lies in one of the `inputs`, or would once it is made.
+pub fn check_outside(folder: &Path, flag: &str, inputs: &[&Path]) -> Result<(), Failure> {
+    let real = resolved(folder);
+    let Some(input) = inputs.iter().find(|input| real.starts_with(resolved(input))) else { return Ok(()) };
+    let text = format!(
+        "{} is in {}, which must not change: name another folder with {flag}",
+        folder.display(),
+        input.display()
+    );
+    Err(Failure::new(Cause::Usage, text))
+}
+
+/// Where a path leads, although its last parts may not exist.
+fn resolved(path: &Path) -> PathBuf {
+    let mut real = PathBuf::new();
+    for part in std::path::absolute(path).unwrap_or_default().components() {
+        match part {
+            Component::ParentDir => _ = real.pop(),
+            part => real.push(part),
+        }
+        real = real.canonicalize().unwrap_or(real);
+    }
+    real
+}

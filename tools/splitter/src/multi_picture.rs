@@ -1,0 +1,62 @@
+//! A JPEG with the further pictures that it announces, such as a gain map or a second view.
+//!
+//! An editor may have removed those. So the next picture belongs to it only if it has the announced length, or says
+//! so itself. Otherwise it may be the next frame.
+
+use crate::embedded::{EmbeddedImages, SecondaryImage};
+use crate::jpeg::JpegScanner;
+use crate::stream::{JPEG_START, PADDING, PNG_START, ScanResult, StreamView};
+
+#[derive(Default)]
+pub struct MultiPictureJpeg {
+    first: JpegScanner,
+    taken: usize, // further pictures
+    end: usize,   // of the last one that is taken
+    at: usize,    // of the next one, or of the search for it
+    next: JpegScanner,
+}
+
+impl MultiPictureJpeg {
+    pub fn embedded(&self) -> &EmbeddedImages {
+        &self.first.embedded
+    }
+
+    pub fn pass(&mut self, input: StreamView<'_>) -> Option<ScanResult> {
+        match self.first.pass(input)? {
+            Ok(length) => self.end = self.end.max(length),
+            broken => return Some(broken),
+        }
+        while let Some(&wanted) = self.first.embedded.further.get(self.taken)
+            && input.decided(self.take(input, wanted))?
+        {
+            self.taken += 1;
+            self.next = JpegScanner::default();
+        }
+        Some(Ok(self.end))
+    }
+
+    fn take(&mut self, input: StreamView<'_>, wanted: SecondaryImage) -> Option<bool> {
+        self.at = self.at.max(self.end);
+        // Makers put their own data before the announced offset.
+        while !input.has(self.at, if self.at == wanted.offset { &JPEG_START[..2] } else { JPEG_START })? {
+            let [byte] = input.array(self.at)?;
+            if input.has(self.at, PNG_START)? || self.at >= wanted.offset && !PADDING.contains(&byte) {
+                return Some(false);
+            }
+            self.at += 1;
+        }
+        let image = input.after(self.at);
+        let outcome = self.next.pass(image)?;
+        let Some(length) = outcome.ok().filter(|_| self.next.embedded.further.is_empty()) else { return Some(false) };
+        // The announced length may include padding.
+        let other = (length..wanted.length).map(|at| image.array(at)).find(|byte| !matches!(byte, Some([0 | 0xff])));
+        let is_padded = length < wanted.length
+            && image.decided(other.map_or(Some(true), |byte| byte.map(|_| false)))?
+            && !image.has(wanted.length - 1, JPEG_START)?;
+        let belongs = length == wanted.length || is_padded || self.next.embedded.is_secondary();
+        if belongs {
+            self.end = self.at + if is_padded { wanted.length } else { length };
+        }
+        Some(belongs)
+    }
+}

@@ -1,0 +1,29 @@
+//! What the user is told and asked before anything is erased.
+
+use client::Overturned;
+use client::files::file_name::printable;
+use terminal::table::counted;
+
+/// Pictures that are listed.
+const LISTED_MAX: usize = 10;
+
+/// Also for a dry run, and with --yes.
+pub fn print_kept(overturned: &[Overturned]) {
+    if overturned.is_empty() {
+        return;
+    }
+    note!(
+        "Keeping {} whose later stage contradicts the filter. To erase one, name it by its id:",
+        counted(overturned.len() as u64, "picture")
+    );
+    for Overturned { image, path, label, .. } in overturned.iter().take(LISTED_MAX) {
+        note!("  {}: image {image} has {}", printable(path), printable(label));
+    }
+    if overturned.len() > LISTED_MAX {
+        note!("  and {} more: --json has all", overturned.len() - LISTED_MAX);
+    }
+}
+
+pub fn text(images: u64) -> String {
+    format!("Erase {} for good?", counted(images, "image"))
+}

@@ -1,0 +1,151 @@
+//! What `helio send` prints: a progress bar on a terminal, and a line for each image: accepted, or why not.
+
+use std::io::IsTerminal;
+use std::time::Instant;
+
+use client::files::file_name::printable;
+use client::{Details, Receipt};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde_json::json;
+use sources::image::ImageName;
+use terminal::details;
+use terminal::exit::{Cause, Failure};
+use terminal::table::counted;
+
+use super::arguments::{SendArguments, WaitFor};
+use crate::output::holders::node_names;
+
+/// The results of all images.
+pub struct SendReport<'a> {
+    arguments: &'a SendArguments,
+    /// Counts bytes.
+    pub bar: ProgressBar,
+    /// Whether the cluster did not answer until the deadline.
+    pub is_unreachable: bool,
+    /// Of images whose receipt is awaited.
+    pub receipts: Vec<(ImageName, Receipt)>,
+    start: Instant,
+    accepted: usize,
+    accepted_bytes: u64,
+    failed: usize,
+    first: Option<Cause>,
+    last_reason: String, // without its numbers
+}
+
+impl SendReport<'_> {
+    /// No results yet.
+    pub fn new(arguments: &SendArguments) -> SendReport<'_> {
+        let is_endless = arguments.watching.watch || arguments.frames;
+        let is_shown = !arguments.json && !is_endless && std::io::stderr().is_terminal();
+        let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+        let style = ProgressStyle::with_template(
+            "{bar:30} {binary_bytes} of {binary_total_bytes}  {binary_bytes_per_sec}  {msg}",
+        )
+        .expect("the template is constant");
+        SendReport {
+            arguments,
+            bar: ProgressBar::with_draw_target(Some(0), target).with_style(style),
+            is_unreachable: false,
+            receipts: Vec::new(),
+            start: Instant::now(),
+            accepted: 0,
+            accepted_bytes: 0,
+            failed: 0,
+            first: None,
+            last_reason: String::new(),
+        }
+    }
+
+    /// Reports an image that was accepted with these details.
+    pub fn accepted(&mut self, subject: &ImageName, sent: &Details, receipt: Receipt) {
+        let bytes = receipt.fingerprint.length;
+        self.accepted += 1;
+        self.accepted_bytes += bytes;
+        let ms = receipt.elapsed.as_secs_f64() * 1e3;
+        if self.arguments.json {
+            let line = json!({ "accepted": true, "image": receipt.image.to_string(), "bytes": bytes,
+                "checksum": format!("{:016x}", receipt.fingerprint.checksum), "index": receipt.index.0,
+                "holders": receipt.holders.iter().map(|holder| holder.address.node.0).collect::<Vec<_>>(),
+                "accepted_ms": ms });
+            say!("{}", details::add_to_json(subject.add_to_json(line), "relative_path", sent));
+        } else {
+            let stored = match receipt.holders.is_empty() {
+                true => "and no node has it any more".to_owned(),
+                false => format!("on {}", node_names(&receipt.holders)),
+            };
+            let line = format!(
+                "{}: accepted as {}, {} in {ms:.1} ms, log index {}, {stored}",
+                subject.brief(),
+                receipt.image,
+                counted(bytes, "byte"),
+                receipt.index,
+            );
+            self.bar.suspend(|| say!("{line}"));
+        }
+        if self.arguments.wait == WaitFor::Received {
+            self.receipts.push((subject.clone(), receipt));
+        }
+    }
+
+    /// Reports an image whose acceptance was not heard of at the time.
+    pub fn accepted_earlier(&self, subject: &ImageName, image: proto::ids::ImageId) {
+        if self.arguments.json {
+            say!("{}", subject.add_to_json(json!({ "accepted": true, "image": image.to_string() })));
+        } else {
+            say!("{subject}: was accepted earlier, as {image}");
+        }
+    }
+
+    /// Reports what was not sent, or not accepted.
+    pub fn failed(&mut self, subject: &ImageName, failure: &Failure) {
+        self.failed += 1;
+        self.first.get_or_insert(failure.cause);
+        self.is_unreachable |= failure.cause == Cause::Unreachable;
+        self.skipped(subject, failure);
+        self.last_reason = without_numbers(&failure.text);
+    }
+
+    /// As `failed`, without counting it.
+    pub fn skipped(&self, subject: &ImageName, failure: &Failure) {
+        if self.arguments.json {
+            let code = failure.cause as u8;
+            say!("{}", subject.add_to_json(json!({ "accepted": false, "error": failure.text, "exit_code": code })));
+        }
+        if failure.cause == Cause::NoSpace && without_numbers(&failure.text) == self.last_reason {
+            return self.warn(subject, "not accepted, for the same reason");
+        }
+        // The text may begin with the image's name or path already.
+        let parts = failure.text.split_once(&format!("{}: ", subject.name));
+        let rest = parts.filter(|(folders, _)| folders.is_empty() || folders.ends_with('/'));
+        self.warn(subject, rest.map_or(&failure.text, |(_, rest)| rest));
+    }
+
+    /// Tells the user something about a file.
+    pub fn warn(&self, subject: &ImageName, text: &str) {
+        self.bar.suspend(|| note!("helio: {subject}: {}", printable(text)));
+    }
+
+    /// Prints the sum, or fails with the cause of the first image that failed.
+    pub fn finish(self) -> Result<(), Failure> {
+        self.bar.finish_and_clear();
+        let seconds = self.start.elapsed().as_secs_f64();
+        let all = self.accepted + self.failed;
+        if let Some(cause) = self.first {
+            if all == 1 {
+                return Err(Failure::already_printed(cause));
+            }
+            return Err(Failure::new(cause, format!("{} of {all} images accepted", self.accepted)));
+        }
+        if all > 1 && !self.arguments.json {
+            let rate = self.accepted_bytes as f64 / 1e6 / seconds.max(1e-9);
+            let (images, bytes) = (counted(all as u64, "image"), counted(self.accepted_bytes, "byte"));
+            say!("{images} accepted, {bytes} in {seconds:.2} s, {rate:.1} MB/s");
+        }
+        Ok(())
+    }
+}
+
+/// A lack of space is the same reason, whichever node or size it names.
+fn without_numbers(text: &str) -> String {
+    text.replace(|letter: char| letter.is_ascii_digit(), "")
+}
