@@ -53,6 +53,7 @@ pub mod text_matching;
 pub mod timelines;
 pub mod tls;
 pub mod tracks;
+pub mod units;
 mod version_gate;
 pub mod versions;
 mod wire;

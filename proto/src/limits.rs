@@ -1,5 +1,5 @@
 //! Limits of the protocols. Every other queue, buffer and retry has its limit in `logic::io::limits` or
-//! `link::limits`.
+//! `transport::limits`.
 
 /// The highest number of an image in its session. No sender gets there; it keeps sums from overflowing.
 pub const SEQUENCE_MAX: u64 = 1 << 62;

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+// The upgrade step of 0.7.0, which a program takes in its manifest: `client = { package = "heliograph", .. }`.
+extern crate heliograph as client;
+
 mod script;
 
 // Frozen code follows neither later lints nor later formatting.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use client::{Client, Image, Inbox, Options, Outcome, Rules, Sender, Worker};
+use heliograph::{Client, Image, Inbox, Options, Outcome, Rules, Sender, Worker};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
@@ -68,7 +68,7 @@ fn work(mut worker: Worker, ledger: &Ledger) -> Result<()> {
     while !ledger.is_finished() {
         worker.run_until_idle(RECEIVE_WAIT, |_, image| match ledger.on_received(&image) {
             Ok(()) => Ok(None),
-            Err(error) => Err(client::Fault::Rejected(error.to_string())),
+            Err(error) => Err(heliograph::Fault::Rejected(error.to_string())),
         })?;
     }
     Ok(())

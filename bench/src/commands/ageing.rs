@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::{Args, value_parser};
-use client::{Client, ClientError, Retention};
+use heliograph::{Client, ClientError, Retention};
 use serde_json::json;
 
 use self::report::Turnover;
@@ -40,7 +40,7 @@ const SETTLING: Duration = Duration::from_secs(3);
 #[derive(Args, Debug)]
 pub struct AgeingArguments {
     /// Room for images on each of the three nodes, at least 768M. Each needs 500M more.
-    #[arg(long, default_value = "2G", value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[arg(long, default_value = "2G", value_name = "SIZE", value_parser = proto::units::size::<u64>)]
     store: u64,
     /// How often as many bytes are sent as the store retains, at least 3. The first turnover fills it.
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = value_parser!(u64).range(3..=1000))]

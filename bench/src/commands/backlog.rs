@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{ProbeLoad, ProbePlan};
 use hdrhistogram::Histogram;
+use heliograph::{ProbeLoad, ProbePlan};
 use proto::client::CoreSelector;
 
 use crate::failure::text;
@@ -47,7 +47,7 @@ pub struct BacklogArguments {
     #[arg(long, default_value_t = 100_000, value_name = "N")]
     images: u64,
     /// Size of each image.
-    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Receivers; each image goes to one of them, in turn.
     #[arg(long, default_value_t = 50, value_name = "N")]
@@ -56,7 +56,7 @@ pub struct BacklogArguments {
     #[arg(long, default_value_t = 4, value_name = "N")]
     senders: u64,
     /// How long to measure commits.
-    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Receive all images instead, and show what is left on disk.
     #[arg(long)]

@@ -13,13 +13,13 @@ use crate::measure::ceiling::{Blocks, rate};
 #[derive(Args, Debug)]
 pub struct CeilingArguments {
     /// Size of each image.
-    #[arg(long, default_value = "64K", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "64K", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 64, value_name = "N")]
     in_flight: usize,
     /// How long to measure.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// A directory on the disk to measure.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]

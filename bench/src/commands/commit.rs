@@ -18,10 +18,10 @@ use std::time::Duration;
 use ::node::units;
 use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
-use client::limits::PROBES_IN_FLIGHT_MAX;
-use client::{Options, Routing};
 use cluster::Shape;
 use cluster::wait::poll;
+use heliograph::limits::PROBES_IN_FLIGHT_MAX;
+use heliograph::{Options, Routing};
 use proto::client::NodeStatus;
 use proto::limits::PROBE_BYTES_MAX;
 
@@ -53,7 +53,7 @@ pub struct CommitArguments {
     #[arg(long, default_value = "leader")]
     via: Via,
     /// Size of each record, at most 1024.
-    #[arg(long, default_value_t = 150, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 150, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Requests in flight; each number is measured by itself. With --rate, it is an upper limit and
     /// defaults to 1024.
@@ -65,7 +65,7 @@ pub struct CommitArguments {
     #[arg(long, value_delimiter = ',', value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Vec<u32>,
     /// How long to measure each number, after a warm-up of a quarter of that time. The baseline takes as long again.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Directory for the data of started nodes, and for the baseline.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
@@ -190,7 +190,7 @@ fn status(options: &Options) -> Result<NodeStatus, String> {
 fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStatus) -> Result<String, String> {
     let leader = status.ring.member(status.leader).ok_or("the leader is leaving the cluster; try again")?;
     let is_follower = |address: &&String| {
-        client::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT)
+        heliograph::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT)
             .is_ok_and(|own| own.node != leader.node)
     };
     let follower = match arguments.via {

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use ::disk::baseline::durable_bandwidths;
 use ::node::units;
 use clap::Args;
-use client::{Image, MemorySource, Options, Sender};
 use cluster::ledger::bytes_of;
 use cluster::wait::poll;
+use heliograph::{Image, MemorySource, Options, Sender};
 use proto::cluster_change::ClusterChange;
 use proto::ids::NodeId;
 use serde_json::json;
@@ -50,13 +50,13 @@ const GOAL_FACTOR: f64 = 2.0;
 #[derive(Args, Debug)]
 pub struct CopiesArguments {
     /// Bytes of the images that wait. The disk needs room for three times as much.
-    #[arg(long, default_value = "768M", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "768M", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     stored: usize,
     /// Size of each of them.
-    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     stored_size: usize,
     /// Size of each image of the sender.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Images in flight of the sender; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
@@ -68,7 +68,7 @@ pub struct CopiesArguments {
     #[arg(long, value_name = "PROGRAM")]
     helio: Option<PathBuf>,
     /// How long to measure each number, alone and beside the copying; less if --stored does not last so long.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Turns of each.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use ::node::{cpus, units};
 use clap::Args;
-use client::{ProbeLoad, ProbePlan};
 use cluster::Shape;
 use hdrhistogram::Histogram;
+use heliograph::{ProbeLoad, ProbePlan};
 use proto::client::CoreSelector;
 use serde_json::json;
 
@@ -31,10 +31,10 @@ const GOAL: f64 = 2.0 / 3.0;
 #[derive(Args, Debug)]
 pub struct CoresArguments {
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// How long to measure commits, and then images, in each turn.
-    #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// The node's CPU. The one that takes the disk's interrupts is best [default: the last]
     #[arg(long, value_name = "N")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
-use client::Options;
+use heliograph::Options;
 use serde_json::json;
 
 use crate::failure::failed;
@@ -28,10 +28,10 @@ pub struct CrowdArguments {
     #[arg(long, default_value_t = 500, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=2_000))]
     clients: u64,
     /// Size of each image.
-    #[arg(long, default_value_t = 262_144, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 262_144, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// How long to measure each turn, after a warm-up.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Turns of each.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]

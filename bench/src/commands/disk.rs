@@ -35,7 +35,7 @@ pub struct DiskArguments {
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
     /// Length of each measurement.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Print JSON.
     #[arg(long)]

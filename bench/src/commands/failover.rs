@@ -55,7 +55,7 @@ pub struct FailoverArguments {
     #[arg(long, default_value = "10", value_name = "TIME", requires = "slow", value_parser = slow::duration)]
     seconds: Duration,
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 16, value_name = "N")]

@@ -1,6 +1,6 @@
 //! A gateway in a process of its own, which `bench http` starts and measures.
 
-use client::Options;
+use heliograph::Options;
 
 use crate::failure::failed;
 use crate::harness::testbed::serve_http;

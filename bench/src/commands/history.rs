@@ -5,8 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Details, Forward, FoundImage, Query, Retention};
 use cluster::Shape;
+use heliograph::{Client, Details, Forward, FoundImage, Query, Retention};
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;

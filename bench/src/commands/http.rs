@@ -44,7 +44,7 @@ pub struct HttpArguments {
     )]
     routes: Vec<HttpCase>,
     /// Size of each image.
-    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Images in flight.
     #[arg(long, default_value_t = 64, value_name = "N")]
@@ -62,7 +62,7 @@ pub struct HttpArguments {
     #[arg(long, default_value_t = 3, value_name = "N")]
     rounds: usize,
     /// Length of each turn.
-    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use ::disk::baseline::{BaselineFile, flush_baseline};
 use ::node::units;
 use clap::{ArgGroup, Args};
-use client::{Client, Options};
 use cluster::Shape;
 use hdrhistogram::Histogram;
+use heliograph::{Client, Options};
 use seal::Keys;
 use serde_json::{Value, json};
 
@@ -63,7 +63,7 @@ pub struct ImagesArguments {
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
     /// Size of each image.
-    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Send the photographs of this directory instead, in turn.
     #[arg(long, value_name = "DIR")]
@@ -102,7 +102,7 @@ pub struct ImagesArguments {
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     /// How long to measure each number, after a warm-up of a quarter of that time.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Directory for the data of started nodes, and for measuring the speed of the disk.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]

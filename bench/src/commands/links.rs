@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
-use client::find_link;
+use heliograph::find_link;
 use proto::links::LinkAction;
 use serde_json::json;
 
@@ -31,16 +31,16 @@ const GOALS: [f64; 2] = [0.45, 0.35];
 #[derive(Args, Debug)]
 pub struct LinksArguments {
     /// Size of each image.
-    #[arg(long, default_value_t = 1 << 20, value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value_t = 1 << 20, value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Sessions that send at the same time. One alone is measured, too.
     #[arg(long, default_value_t = 32, value_name = "N")]
     senders: usize,
     /// Round trip between the clusters in the second measurement.
-    #[arg(long, default_value_t = 40, value_name = "MS", value_parser = units::whole::<u64>(units::MILLISECONDS, 0..=u64::MAX))]
+    #[arg(long, default_value_t = 40, value_name = "MS", value_parser = proto::units::whole::<u64>(proto::units::MILLISECONDS, 0..=u64::MAX))]
     round_trip_ms: u64,
     /// How long to send in each measurement.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]

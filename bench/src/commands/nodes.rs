@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Image, MemorySource, Options, Routing, Sender};
 use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, Shape, problem};
+use heliograph::{Client, Image, MemorySource, Options, Routing, Sender};
 use proto::description::Description;
 
 use crate::failure::text;
@@ -34,7 +34,7 @@ pub struct NodesArguments {
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(3..=200))]
     count: u64,
     /// How long nodes are killed.
-    #[arg(long, default_value_t = 300.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 300.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]

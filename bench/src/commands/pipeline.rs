@@ -36,7 +36,7 @@ pub struct PipelineArguments {
     #[arg(long, default_value_t = 2000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     images: u64,
     /// Size of each image; at least 16 bytes.
-    #[arg(long, default_value = "256K", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "256K", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     size: usize,
     /// Turns of each.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
@@ -74,7 +74,7 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
             turns.xargs()?,
             turns.python_worker(&far)?,
             turns.python_sender(&near)?,
-            turns.rust_worker(client::limits::PREFETCH)?,
+            turns.rust_worker(heliograph::limits::PREFETCH)?,
             turns.rust_worker(0)?,
             turns.command(&helio)?,
             turns.command_with_results(&helio)?,

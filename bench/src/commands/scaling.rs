@@ -75,14 +75,14 @@ pub struct ScalingArguments {
     #[arg(long, default_value_t = 4, value_name = "N", value_parser = value_parser!(u16).range(1..=256))]
     in_flight: u16,
     /// Size of each image, at most 64M.
-    #[arg(long, default_value = "256K", value_name = "SIZE", value_parser = units::size::<usize>)]
+    #[arg(long, default_value = "256K", value_name = "SIZE", value_parser = proto::units::size::<usize>)]
     #[arg(default_value_if("bandwidth", IsPresent, "64K"))]
     size: usize,
     /// Nodes that store each image. Clusters of all sizes get the same number, if they have as many nodes.
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = value_parser!(u8).range(1..=7))]
     copies: u8,
     /// How long the cameras send in each run, after a warm-up of a quarter of that time.
-    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     #[arg(default_value_if("bandwidth", IsPresent, "12"))]
     seconds: f64,
     /// Runs of each combination; the results are their medians.

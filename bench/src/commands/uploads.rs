@@ -22,13 +22,13 @@ use crate::traffic::sending::post_to;
 pub struct UploadsArguments {
     /// Sizes of the images.
     #[arg(long, value_delimiter = ',', default_value = "64K,1M,5M", value_name = "SIZE,...")]
-    #[arg(value_parser = units::size::<usize>)]
+    #[arg(value_parser = proto::units::size::<usize>)]
     size: Vec<usize>,
     /// Connections, each with one request at a time.
     #[arg(long, default_value_t = 16, value_name = "N", value_parser = value_parser!(u16).range(1..=512))]
     connections: u16,
     /// Length of each turn. Its images stay on the disk until it ends.
-    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = proto::units::seconds)]
     seconds: f64,
     /// Turns of each size, after one that warms up; the results are their medians.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = value_parser!(u16).range(1..=100))]

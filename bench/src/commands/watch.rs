@@ -8,9 +8,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::Client;
 use cluster::NodeProcess;
 use cluster::ledger::bytes_of;
+use heliograph::Client;
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ::node::keys::key_id;
 use admin::keys::authority::KeyFolder;
-use client::connecting::credentials::KeySource;
-use client::{Client, Options};
+use heliograph::connecting::credentials::KeySource;
+use heliograph::{Client, Options};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::ids::NodeId;
@@ -49,7 +49,7 @@ pub fn make(nodes: u64) -> Result<TempDir, String> {
 pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<String>, String> {
     let mut administrator = Client::new(options.clone()).map_err(text)?;
     let grant = |number: usize| {
-        let mut token = [0; client::connecting::credentials::TOKEN_BYTES];
+        let mut token = [0; heliograph::connecting::credentials::TOKEN_BYTES];
         getrandom::fill(&mut token).map_err(failed("random numbers"))?;
         let name = format!("camera-{number}");
         let (send_as, send_to) = (vec![name.clone()], vec![to.to_owned()]);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use client::{Client, ClientError, Options, Retention, RouteRule, Rules};
+use heliograph::{Client, ClientError, Options, Retention, RouteRule, Rules};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;

@@ -6,10 +6,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Options, Routing, Rules};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Setup, Shape};
 use gateway::{GatewayConfig, RunningGateway};
+use heliograph::{Client, Options, Routing, Rules};
 use proto::client::NodeStatus;
 use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;

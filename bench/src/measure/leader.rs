@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use client::{Client, Options};
+use heliograph::{Client, Options};
 use proto::ids::{CoreId, NodeId};
 use proto::ring::Member;
 use serde_json::{Value, json};
@@ -64,7 +64,7 @@ impl LeaderCounters {
     pub fn now(options: &Options) -> Option<LeaderCounters> {
         let status = Client::new(options.clone()).ok()?.status().ok()?;
         let address = &status.ring.member(status.leader)?.client_address;
-        let report = client::report_of(address, options.key.as_ref(), status.cluster, TIMEOUT).ok()?;
+        let report = heliograph::report_of(address, options.key.as_ref(), status.cluster, TIMEOUT).ok()?;
         Some(LeaderCounters { node: status.leader, frames: report.condition.frames })
     }
 

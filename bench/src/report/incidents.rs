@@ -10,9 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use client::{ClientError, Options, Routing};
 use cluster::Cluster;
 use cluster::nodes::ClusterEvent;
+use heliograph::{ClientError, Options, Routing};
 use proto::client::NodeStatus;
 use proto::ids::{NodeId, Term};
 use serde_json::{Value, json};
@@ -234,7 +234,7 @@ fn work_of(status: &NodeStatus) -> u64 {
 }
 
 fn ask_all(options: &Options) -> Vec<Result<NodeStatus, ClientError>> {
-    let ask = |address| client::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT);
+    let ask = |address| heliograph::status_of(address, options.key.as_ref(), options.cluster, TIMEOUT);
     thread::scope(|scope| {
         let asking = Vec::from_iter(options.nodes.iter().map(|address| scope.spawn(move || ask(address))));
         asking.into_iter().map(|thread| thread.join().expect("a request does not panic")).collect()

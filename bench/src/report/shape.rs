@@ -1,7 +1,7 @@
 //! The shape of a measured cluster, which stands beside each result.
 
-use client::{Client, ClientError, Options};
 use cluster::Shape;
+use heliograph::{Client, ClientError, Options};
 use serde_json::{Value, json};
 
 /// Three nodes with so many cores and one drive each, without keys and history.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use client::{Image, MemorySource, Options, Sender};
 use hdrhistogram::Histogram;
+use heliograph::{Image, MemorySource, Options, Sender};
 use proto::description::{Description, Details, DetailsError};
 
 use super::sending::keep_in_flight;

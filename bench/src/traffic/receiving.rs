@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{Inbox, Options, Worker};
+use heliograph::{Inbox, Options, Worker};
 
 use super::audit::{ArrivalTally, DeliveryAudit};
 use super::sending::SendTotals;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Image, MemorySource, Sender};
+use heliograph::{Image, MemorySource, Sender};
 
 use super::gateway_connection::GatewayConnection;
 use super::stream::StreamPlan;

@@ -12,9 +12,9 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Description, Image, Inbox, MemorySource, Options, PendingImage, Sender};
 use cluster::ledger::bytes_of;
 use hdrhistogram::Histogram;
+use heliograph::{Description, Image, Inbox, MemorySource, Options, PendingImage, Sender};
 use proto::checksum::crc64;
 use seal::Keys;
 

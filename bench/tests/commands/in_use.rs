@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use client::{Client, Image, Query, Retention, RouteRule, Routing, Sender};
 use cluster::{Cluster, NodeProcess, Problem, Setup};
+use heliograph::{Client, Image, Query, Retention, RouteRule, Routing, Sender};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::ids::InboxSeq;

@@ -3,7 +3,7 @@
 //! Rules, each learned by experiment (docs/design/data-path.md#the-runtime):
 //! - **The preempt timer never fires.** If a thread loses the CPU for longer than glommio's preempt timer (100 ms by
 //!   default) at the wrong moment, the executor sleeps for ever although tasks could run. With a timer of an hour that
-//!   does not happen. But then nothing preempts a task: each must soon await I/O or `link::breathe`, and loops of
+//!   does not happen. But then nothing preempts a task: each must soon await I/O or `transport::breathe`, and loops of
 //!   `yield_now` starve the core. A turn of logic takes about 500 us, and connections that move images take up to 20 ms
 //!   together (`link/breaths`). Other long work goes to `blocking`.
 //! - **Little registered memory.** All processes of a user share one limit of locked memory, often 8 MiB.

@@ -20,12 +20,12 @@ use std::future;
 use std::rc::Rc;
 
 use futures_lite::future::or;
-use link::{
+use transport::{
     AcceptedConnection, CreditMeter, FrameReader, Listener, PairAcceptor, RawStream, ReadError, ReceivedBody,
     ReceivedFrame, SendQueue, SendQueueLimits, sleep,
 };
 
-use client::connecting::in_process::InProcessNode;
+use heliograph::connecting::in_process::InProcessNode;
 use logic::io::events::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::codec::{DecodeError, decode_body_prefix, decode_client_request};

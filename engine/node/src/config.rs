@@ -16,10 +16,10 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
-use client::files::text_file;
 use disk::drives::DriveOptions;
+use heliograph::files::text_file;
+use proto::units::SECONDS;
 use serde::{Deserialize, Serialize};
-use units::SECONDS;
 
 use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, DRIVES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
@@ -129,53 +129,53 @@ pub struct NodeConfig {
     #[arg(long, value_name = "N")]
     pub machine_cpus: u16,
     /// Choose all sizes as on a machine with this much memory; 0 for that of the machine or cgroup [default: 0]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub machine_memory_bytes: u64,
     /// Nodes that must store an image before it is accepted [default: one more than the voters that may fail]
     #[arg(long, value_name = "N")]
     pub copies: u8,
     /// Largest image, at most 1G [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub image_bytes_max: u64,
     /// Size of a log segment: a multiple of 1M, at most 1G [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u32>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u32>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub segment_bytes: u32,
     /// Recent image bytes each core keeps in memory [default: 64M]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub cache_bytes: u64,
     /// Memory for waiting images and idempotency keys; 0 for half of the machine's or cgroup's memory that remains
     /// after the cores and the gateway [default: 0]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub memory_bytes: u64,
     /// Disk space that images never take [default: 256M]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub reserve_bytes: u64,
     /// How the log becomes durable [default: auto]
     #[arg(long)]
     pub flush: FlushChoice,
     /// Drop incomplete uploads after this long without progress [default: 1h]
-    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
-    #[serde(deserialize_with = "units::seconds_key")]
+    #[arg(long, value_name = "SECONDS", value_parser = proto::units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[serde(deserialize_with = "proto::units::seconds_key")]
     pub upload_idle_seconds: u64,
     /// End a sender's session after this long without use [default: 7d]
-    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
-    #[serde(deserialize_with = "units::seconds_key")]
+    #[arg(long, value_name = "SECONDS", value_parser = proto::units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[serde(deserialize_with = "proto::units::seconds_key")]
     pub session_idle_seconds: u64,
     /// Time in which all stored data is read and checked once; 0 for never [default: 1d, and longer for drives with
     /// over 1.7 TB]
-    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
+    #[arg(long, value_name = "SECONDS", value_parser = proto::units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "some_seconds", skip_serializing_if = "Option::is_none")]
     pub scrub_seconds: Option<u64>,
     /// Most image bytes that this node fetches per second for new copies and repairs; 0 for whatever bandwidth senders
     /// do not use [default: 0]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub copy_bytes_per_second: u64,
     /// Maximum client connections at a time; 0 for 512 for each core, and at least 4096 [default: 0]
     #[arg(long, value_name = "N")]
@@ -196,8 +196,8 @@ pub struct NodeConfig {
     #[arg(long, value_name = "N")]
     pub http_threads: u16,
     /// Memory for images on their way through HTTP and S3; 0 for 16M for each thread, as memory allows [default: 0]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
-    #[serde(deserialize_with = "units::size_key")]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
+    #[serde(deserialize_with = "proto::units::size_key")]
     pub http_memory_bytes: u64,
     /// Maximum HTTP and S3 connections at a time; 0 for 2048 to 8192, by the size of the machine [default: 0]
     #[arg(long, value_name = "N")]
@@ -603,7 +603,7 @@ impl FromArgMatches for Flags {
 }
 
 fn some_seconds<'de, D: serde::Deserializer<'de>>(key: D) -> Result<Option<u64>, D::Error> {
-    units::seconds_key(key).map(Some)
+    proto::units::seconds_key(key).map(Some)
 }
 
 fn parse_member(text: &str) -> Result<MemberConfig, String> {
@@ -623,8 +623,8 @@ pub(crate) fn resolve(address: &str) -> std::io::Result<Vec<SocketAddr>> {
 fn missing_quotes(line: &str) -> Option<String> {
     let (key, value) = line.split('#').next()?.split_once('=')?;
     let (key, value) = (key.trim(), value.trim());
-    let has_unit =
-        value.parse::<f64>().is_err() && (units::size::<u64>(value).is_ok() || units::seconds(value).is_ok());
+    let has_unit = value.parse::<f64>().is_err()
+        && (proto::units::size::<u64>(value).is_ok() || proto::units::seconds(value).is_ok());
     has_unit.then(|| format!("a value with a unit needs quotes: {key} = \"{value}\""))
 }
 

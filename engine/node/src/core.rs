@@ -33,7 +33,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use disk::{ChunkFiles, DataDirView, LogDevice, SnapshotFiles};
-use link::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
+use transport::{AcceptedConnection, MeshEndpoint, Peers, TaskSet, TlsKeys};
 
 use logic::io::events::{CoreNote, DriveId, SnapshotFile, Ticket};
 use logic::io::view::View;
@@ -142,7 +142,7 @@ pub(crate) struct Core {
     pub(crate) me: CoreAddress,
     pub(crate) cores: u16,
     pub(crate) clock: CoreClock,
-    pub(crate) ticked: link::Notify,
+    pub(crate) ticked: transport::Notify,
     pub(crate) writes: WriteWatchdog,
     pub(crate) new_files: FileCreations,
     pub(crate) read_faults: ReadFaults,
@@ -160,7 +160,7 @@ pub(crate) struct Core {
     pub(crate) overflow: Rc<OverflowQueues>, // for room in the queues of `peers`
     pub(crate) members: RefCell<KnownPeers>,
     pub(crate) membership: Cell<ClusterMembership>,
-    pub(crate) membership_changed: link::Notify,
+    pub(crate) membership_changed: transport::Notify,
     pub(crate) refused: RefCell<Vec<NodeId>>, // whose refused connections were reported to the operator
     pub(crate) chunks: ChunkFiles,
     pub(crate) dir: DataDirView,

@@ -7,9 +7,9 @@ use std::io;
 use std::thread;
 
 use disk::machine::{MachineIssue, Severity};
-use link::yield_to_io;
 use rustix::io::Errno;
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
+use transport::yield_to_io;
 
 /// Reads a list as `taskset` takes it, like "2-5,8". The order stays. An error is the rule that the text breaks.
 pub(crate) fn parse(text: &str) -> Result<Vec<usize>, String> {

@@ -5,10 +5,10 @@ use std::future;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use client::health::AUTHORITY_DAYS;
-use client::{Credentials, KeyError, read_key_file};
-use link::{AcceptedConnection, TlsConfigs, TlsKeys, with_timeout};
+use heliograph::health::AUTHORITY_DAYS;
+use heliograph::{Credentials, KeyError, read_key_file};
 use ring::digest::{SHA256, digest};
+use transport::{AcceptedConnection, TlsConfigs, TlsKeys, with_timeout};
 
 use logic::io::events::Caller;
 use proto::grants::KeyId;

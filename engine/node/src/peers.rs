@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use disk::ChunkBuffer;
 use futures_lite::future::or;
-use link::{AcceptedConnection, ConnectionEnd, IncomingMessage, IncomingPeer, ReadError, WelcomeError};
+use transport::{AcceptedConnection, ConnectionEnd, IncomingMessage, IncomingPeer, ReadError, WelcomeError};
 
 use logic::io::events::Input;
 use proto::codec::{decode_client_request, decode_peer_hello};

@@ -1,4 +1,4 @@
-//! Runs the relays that logic asks for. Each sends the images of an outbox to another cluster (`client::relay`).
+//! Runs the relays that logic asks for. Each sends the images of an outbox to another cluster (`relay`).
 //!
 //! ```text
 //! logic <--Input::Client, Effect::ClientSend--> relay task <--frames--> a node of the other cluster
@@ -10,10 +10,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::connecting::actions::{ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
-use client::relay::{RelayEvent, RelayInput, RelaySession};
-use client::{Credentials, KeyError};
-use link::{
+use heliograph::connecting::actions::{ConnectFailure, ConnectionId, ConnectionInput, SessionAction, Welcome};
+use heliograph::{Credentials, KeyError};
+use relay::{RelayEvent, RelayInput, RelaySession};
+use transport::{
     ConnectionEnd, DialError, ExpectedPeer, FrameReader, FreshBuffers, OutBody, ReadError, SendQueue, SendQueueLimits,
     connect, with_timeout,
 };

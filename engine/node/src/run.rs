@@ -23,7 +23,7 @@ use disk::log_device::FlushMethod;
 use disk::machine::Severity;
 use disk::{DataDir, drives, last_start};
 use executor::{JoinHandle, PinnedCpu};
-use link::{BoundPort, ListenError, TlsKeys};
+use transport::{BoundPort, ListenError, TlsKeys};
 
 use logic::io::start::{InitialMember, ShardConfig, StartMode};
 use proto::ids::{CoreAddress, CoreId, NodeId};
@@ -320,7 +320,7 @@ fn start_cores(
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });
     let (mut threads, mut go_senders) = (Vec::new(), Vec::new());
-    let endpoints = link::mesh(cores);
+    let endpoints = transport::mesh(cores);
     join::schedule_discovery(config, &endpoints[0]);
     for (endpoint, core) in endpoints.into_iter().zip(0..) {
         let (go_sender, go) = mpsc::channel();

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use disk::SmallFiles;
 use disk::error::{is_device_fault, is_forbidden, is_no_descriptor, is_no_space};
 use disk::wipe::DirtyBlocks;
-use link::sleep;
+use transport::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
 use logic::io::events::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};

@@ -9,8 +9,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, own_host, shape};
+use heliograph::{Client, Image, Inbox, Options, Sender};
 use node::{NodeConfig, NodeError, NodeErrorKind, StopHandle, run};
 use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, decode_peer_welcome, encode_client_request, encode_peer_hello, encode_peer_message};

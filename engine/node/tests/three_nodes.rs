@@ -6,8 +6,8 @@ mod harness;
 
 use std::time::Duration;
 
-use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, shape};
+use heliograph::{Client, Image, Inbox, Options, Sender};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -15,7 +15,7 @@ fn options(nodes: Vec<String>) -> Options {
     Options { deadline: Some(TIMEOUT), ..Options::new(nodes) }
 }
 
-fn receive(inbox: &mut Inbox) -> client::Delivery {
+fn receive(inbox: &mut Inbox) -> heliograph::Delivery {
     inbox.receive(TIMEOUT).unwrap().expect("an image within the time")
 }
 
@@ -100,7 +100,7 @@ fn stopped_node_has_released_its_ports_and_directory() {
         cluster.stop_node(0);
         // Without the retries of `Listeners::bind`.
         for address in cluster.client_addresses().into_iter().chain(cluster.peer_addresses()) {
-            drop(link::BoundPort::bind(address.parse().unwrap()).unwrap());
+            drop(transport::BoundPort::bind(address.parse().unwrap()).unwrap());
         }
         cluster.start_node(0);
     }

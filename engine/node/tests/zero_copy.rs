@@ -11,8 +11,8 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, UNEXPECTED_DISCARD, image};
+use heliograph::{Client, Image, Inbox, Options, Sender};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CHUNKS: usize = 3;

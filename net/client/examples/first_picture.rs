@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Client, DirectoryInbox, Image, Options, Sender};
+use heliograph::{Client, DirectoryInbox, Image, Options, Sender};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = Options::new(["127.0.0.1:7400"]);

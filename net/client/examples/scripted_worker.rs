@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::working::worker::{Outcome, Output};
-use client::{Batching, ClientError, DirectoryInbox, Fault, Job, KeySource, Options, SendError, Worker};
+use heliograph::working::worker::{Outcome, Output};
+use heliograph::{Batching, ClientError, DirectoryInbox, Fault, Job, KeySource, Options, SendError, Worker};
 use serde_json::{Map, Value, json};
 use signal_hook::consts::{SIGKILL, SIGTERM};
 

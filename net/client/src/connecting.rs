@@ -18,7 +18,8 @@ pub mod address_errors;
 pub mod affinity;
 pub(crate) mod backoff;
 pub mod connection;
-pub(crate) mod connector;
+#[doc(hidden)]
+pub mod connector;
 pub mod credentials;
 pub(crate) mod driver;
 pub(crate) mod failback;

@@ -268,7 +268,8 @@ fn describe_address_error(last_error: &AddressError) -> String {
 }
 
 /// What a refusal means for people, the node's own words, and what to do.
-pub(crate) fn describe_refusal(refusal: Refusal, text: &str) -> String {
+#[doc(hidden)]
+pub fn describe_refusal(refusal: Refusal, text: &str) -> String {
     let (meaning, remedy) = meaning_and_remedy(refusal);
     let text = sanitize(text);
     match text.as_str() {

@@ -4,7 +4,7 @@
 //! use std::path::Path;
 //! use std::time::Duration;
 //!
-//! use client::{Client, DirectoryInbox, Image, Options, Sender};
+//! use heliograph::{Client, DirectoryInbox, Image, Options, Sender};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let options = Options::new(["127.0.0.1:7001", "127.0.0.1:7002"]);
@@ -47,12 +47,7 @@ pub mod files;
 pub mod health;
 pub mod limits;
 pub mod receiving;
-pub mod relay;
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod relay_test;
 pub mod sending;
-mod set_aside;
 #[doc(hidden)]
 pub mod working;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use client::connecting::actions::SessionFailure;
-use client::{
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::{
     Client, ClientError, DirectoryInbox, Image, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan,
     Routing, SendError, Sender,
 };
@@ -352,7 +352,7 @@ fn restarted_receiver_takes_nothing_twice() {
 fn receiver_waits_while_its_record_is_full_of_unconfirmed_images() {
     let fake = Fake::start(1);
     let directory = tempfile::tempdir().unwrap();
-    let places = client::limits::INBOX_RECORD_PLACES;
+    let places = heliograph::limits::INBOX_RECORD_PLACES;
     (0..places + 5).for_each(|seq| fake.deliver("gallery", "x", image(10, seq)));
     fake.faults(|faults| faults.lost_acks = u32::MAX);
     let mut inbox = DirectoryInbox::open(options(&fake), "gallery", directory.path()).unwrap();
@@ -374,7 +374,7 @@ fn image_that_cannot_be_stored_stops_its_batch_and_loses_nothing() {
         1 => directory.path().join("000000000140-x"),
         _ => directory.path().join(format!("000000000140-{attempt}-x")),
     };
-    (1..=client::limits::FILE_NAMES_TRIED_MAX).for_each(|attempt| std::fs::write(taken(attempt), "other").unwrap());
+    (1..=heliograph::limits::FILE_NAMES_TRIED_MAX).for_each(|attempt| std::fs::write(taken(attempt), "other").unwrap());
     let mut inbox = DirectoryInbox::open(options(&fake), "gallery", directory.path()).unwrap();
     let mut files = Vec::new();
     let error = loop {
@@ -398,7 +398,7 @@ fn image_that_cannot_be_stored_stops_its_batch_and_loses_nothing() {
     assert!(inbox.flush(SOON).unwrap());
     assert_eq!(fake.acked("gallery"), 300);
     let entries = std::fs::read_dir(directory.path()).unwrap().count();
-    assert_eq!(entries, 300 + client::limits::FILE_NAMES_TRIED_MAX as usize, "the others' files and the record");
+    assert_eq!(entries, 300 + heliograph::limits::FILE_NAMES_TRIED_MAX as usize, "the others' files and the record");
 }
 
 #[test]
@@ -521,12 +521,12 @@ fn receiver_learns_that_there_is_nothing_more() {
 fn status_is_asked_once_and_fails_at_once() {
     let fake = Fake::start(2);
     fake.faults(|faults| faults.not_ready = vec![2]);
-    assert_eq!(client::status_of(&fake.addresses[0], None, CLUSTER, SOON).unwrap().node, NodeId(1));
-    let error = client::status_of(&fake.addresses[1], None, CLUSTER, SOON).unwrap_err();
+    assert_eq!(heliograph::status_of(&fake.addresses[0], None, CLUSTER, SOON).unwrap().node, NodeId(1));
+    let error = heliograph::status_of(&fake.addresses[1], None, CLUSTER, SOON).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::NotReady, .. }), "{error}");
     let since = Instant::now();
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    let error = client::status_of(&nobody, None, CLUSTER, SOON).unwrap_err();
+    let error = heliograph::status_of(&nobody, None, CLUSTER, SOON).unwrap_err();
     assert!(matches!(&error, ClientError::Connection { address, .. } if *address == nobody), "{error}");
     assert!(since.elapsed() < SOON / 2, "{:?}", since.elapsed());
 }
@@ -542,7 +542,7 @@ fn unknown_receiver_is_an_error_of_its_own() {
 #[test]
 fn failing_sink_leaves_the_image_for_the_next_call() {
     struct Full(u32, Vec<u8>);
-    impl client::ImageSink for Full {
+    impl heliograph::ImageSink for Full {
         fn begin(&mut self, _head: &proto::client::ImageHead) -> Result<(), ClientError> {
             self.1.clear();
             Ok(())

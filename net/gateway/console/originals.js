@@ -3,7 +3,7 @@
 
 /** Bytes that `maySuit` needs. */
 export const HEAD_BYTES = 32;
-/** What is transparent has this colour in previews: `BACKGROUND` in tools/picture. */
+/** What is transparent has this colour in previews: `BACKGROUND` in net/gateway/thumbnailer. */
 const BACKGROUND = "rgb(200,200,200)";
 /** Chunks of a PNG that describe its colours, or animate it. */
 const PNG_IGNORED = ["iCCP", "gAMA", "cHRM", "sRGB", "cICP", "acTL"];

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::files::sidecar::is_json;
+use heliograph::files::sidecar::is_json;
 
 use crate::claims::FileClaim;
 use crate::stamp::{FileStamp, FileVersion, RelativePath};

@@ -2,8 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use client::connecting::actions::SessionFailure;
-use client::{ClientError, Options, Sender};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::{ClientError, Options, Sender};
 use proto::ids::ClusterId;
 
 /// Connects a watcher, at its start and after each outage. [`Options`] is one; write your own to name the sender or limit its rate.

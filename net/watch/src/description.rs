@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use client::{Description, Details, DetailsError};
+use heliograph::{Description, Details, DetailsError};
 
 /// Adds a file's path, time and content type to the details `given` for all files. `warn` is told what has to be left out.
 pub fn describe(

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, ClientError, Options, RouteStatus};
+use heliograph::{Client, ClientError, Options, RouteStatus};
 use proto::ids::{ClusterId, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
-use client::connecting::actions::SessionFailure;
-use client::files::file_name::printable_path;
-use client::{ClientError, SendError};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::files::file_name::printable_path;
+use heliograph::{ClientError, SendError};
 use proto::refusal::Refusal;
 
 use crate::journal::JournalError;

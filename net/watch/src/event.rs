@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::{Description, Receipt};
+use heliograph::{Description, Receipt};
 use proto::ids::ImageId;
 
 use crate::error::Error;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::files::sidecar;
-use client::files::writers;
+use heliograph::files::sidecar;
+use heliograph::files::writers;
 use proto::ids::ClusterId;
 use proto::timelines::Timelines;
 

@@ -7,8 +7,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use client::files::file_name::printable_path;
-use client::files::folder::{KnownFolders, OpenFolder, Replaced};
+use heliograph::files::file_name::printable_path;
+use heliograph::files::folder::{KnownFolders, OpenFolder, Replaced};
 
 use crate::event::Events;
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::files::file_name::name_as_text;
-use client::files::sidecar::is_sidecar;
-use client::files::writers;
-use client::{Description, Details, ImageSource};
+use heliograph::files::file_name::name_as_text;
+use heliograph::files::sidecar::is_sidecar;
+use heliograph::files::writers;
+use heliograph::{Description, Details, ImageSource};
 
 use crate::backlog::{BacklogEntry, StableSince};
 use crate::claims::{FileClaim, FileClaims};
@@ -150,7 +150,7 @@ impl<'a> FileInspector<'a> {
     fn detect_loop(&self, name: &RelativePath) -> Option<FileVerdict> {
         let is_subfolder = |folder: &Path| !folder.as_os_str().is_empty();
         let folder = Path::new(name).ancestors().skip(1).find(|folder| {
-            client::receiver_of(&self.shared.root.join(folder)).is_some_and(|(cluster, receiver)| {
+            heliograph::receiver_of(&self.shared.root.join(folder)).is_some_and(|(cluster, receiver)| {
                 self.shared.lock().destination.feeds(cluster, &receiver, is_subfolder(folder))
             })
         })?;

@@ -25,8 +25,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::Track;
-use client::files::file_name::printable_path;
+use heliograph::Track;
+use heliograph::files::file_name::printable_path;
 use proto::checksum::crc32;
 use proto::ids::{ClusterId, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::timelines::TimelinePosition;

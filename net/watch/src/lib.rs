@@ -5,7 +5,7 @@
 //!
 //! use watch::{AfterSending, Event, JournalPlace, Settings};
 //!
-//! let cluster = client::Options::new(["127.0.0.1:7400"]);
+//! let cluster = heliograph::Options::new(["127.0.0.1:7400"]);
 //! let journal = JournalPlace::In("/var/lib/camera".into());
 //! let mut settings = Settings::new("/srv/camera", ["archive"], journal);
 //! settings.include = vec!["*.jpg".to_owned()];

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use client::files::file_name::printable_path;
+use heliograph::files::file_name::printable_path;
 
 use crate::error::Error;
 use crate::event::Event;

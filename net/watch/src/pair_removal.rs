@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use client::files::sidecar;
+use heliograph::files::sidecar;
 use proto::checksum::crc64;
 
 use crate::journal::FileEntry;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::str::FromStr;
 
-use client::Details;
+use heliograph::Details;
 use proto::limits::PATH_BYTES_MAX;
 use proto::text_matching::{case_folded, normalized};
 use regex_automata::meta::Regex;

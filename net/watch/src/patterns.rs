@@ -4,8 +4,8 @@
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
-use client::files::file_name::printable;
 use globset::GlobBuilder;
+use heliograph::files::file_name::printable;
 use proto::text_matching::case_folded;
 use regex_automata::meta::Regex;
 

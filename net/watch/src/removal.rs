@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
-use client::files::folder::OpenFolder;
-use client::files::writers;
+use heliograph::files::folder::OpenFolder;
+use heliograph::files::writers;
 use proto::checksum::crc64;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;

@@ -8,8 +8,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::files::file_name::printable_path;
-use client::files::sidecar::is_json;
+use heliograph::files::file_name::printable_path;
+use heliograph::files::sidecar::is_json;
 use notify::event::{AccessKind, ModifyKind};
 use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use rustix::time::{ClockId, clock_gettime};

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::Details;
-use client::files::sidecar::SidecarFields;
+use heliograph::Details;
+use heliograph::files::sidecar::SidecarFields;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::check_receiver;
 
@@ -28,7 +28,7 @@ pub struct Settings {
     pub details: Details,
     /// Makes further labels of each file's path. A file that does not fit is passed over.
     pub labels_from_path: Option<PathLabels>,
-    /// Each file waits for its [sidecar](client::files::sidecar), is sent with what that says, and is removed with it.
+    /// Each file waits for its [sidecar](heliograph::files::sidecar), is sent with what that says, and is removed with it.
     pub sidecars: bool,
     /// Only these fields of a camera's sidecar are sent. Removing the sidecar loses the others.
     pub sidecar_fields: Option<SidecarFields>,

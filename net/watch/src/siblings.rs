@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
-use client::files::sidecar;
+use heliograph::files::sidecar;
 
 /// With more, the folder is listed after all.
 const ENDINGS_MAX: usize = 256;

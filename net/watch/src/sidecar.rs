@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use client::files::file_name::printable_path;
-use client::files::sidecar::{self, PICKED_BYTES_MAX, Sidecar, SidecarFields};
-use client::{Description, Details};
+use heliograph::files::file_name::printable_path;
+use heliograph::files::sidecar::{self, PICKED_BYTES_MAX, Sidecar, SidecarFields};
+use heliograph::{Description, Details};
 use proto::checksum::crc64;
 use proto::ids::Fingerprint;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use client::ImageSource;
+use heliograph::ImageSource;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, fstatfs, statx};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use client::{ClientError, SendError, Sender, Track};
+use heliograph::{ClientError, SendError, Sender, Track};
 
 use crate::journal::{JournalRecord, WatchJournal};
 

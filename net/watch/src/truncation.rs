@@ -10,7 +10,7 @@ mod tiff;
 use std::io;
 use std::path::Path;
 
-use client::ImageSource;
+use heliograph::ImageSource;
 
 use self::reader::{ByteOrder, WalkError, WindowedReader};
 

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use client::MemorySource;
+use heliograph::MemorySource;
 
 use super::*;
 

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use client::{Description, Image, PendingImage, Receipt, SendError, Sender, Track};
+use heliograph::{Description, Image, PendingImage, Receipt, SendError, Sender, Track};
 use proto::ids::{ClusterId, LogIndex};
 use proto::refusal::Refusal;
 use proto::routes::is_unrouted;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::KeySource;
+use heliograph::KeySource;
 use proto::checksum::crc64;
 
 use crate::claims::{FileClaim, FileClaims};

@@ -8,10 +8,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use client::{KeySource, Options, Routing};
 use cluster::files::tail;
 use cluster::wait::{poll, wait_for};
 use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem};
+use heliograph::{KeySource, Options, Routing};
 use proto::client::NodeStatus;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Ring;
@@ -149,7 +149,7 @@ impl<'a> Nodes<'a> {
     pub fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
         let (address, key) = (self.address(number, CLIENT_PORT), KeySource::File(self.path("keys/admin.pem").into()));
         self.host(number).inside(|| {
-            client::status_of(&address, Some(&key), ClusterId::UNKNOWN, STATUS_TIMEOUT)
+            heliograph::status_of(&address, Some(&key), ClusterId::UNKNOWN, STATUS_TIMEOUT)
                 .map_err(problem(format!("status of node {number}")))
         })
     }

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use client::Routing;
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Problem, Setup};
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, shaped, three_nodes};
 

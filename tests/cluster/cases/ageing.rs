@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use client::Routing;
 use cluster::Ledger;
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, helio_words, receive_and_check, register, run, send, three_nodes, three_nodes_with};
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
 
-use client::{Description, Details, Image, MemorySource, Routing};
 use cluster::{NodeProcess, json_lines};
+use heliograph::{Description, Details, Image, MemorySource, Routing};
 use serde_json::{Value, json};
 
 use crate::watching::Fixture;

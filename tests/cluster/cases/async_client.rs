@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use client::{AsyncClient, AsyncInbox, AsyncSender, AsyncWorker, Image, Routing, Rules, SendError, SharedConnection};
 use cluster::ledger::bytes_of;
+use heliograph::{
+    AsyncClient, AsyncInbox, AsyncSender, AsyncWorker, Image, Routing, Rules, SendError, SharedConnection,
+};
 use proto::ids::InboxSeq;
 use proto::refusal::Refusal;
 use tokio::task::JoinSet;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::rejoin::wait_whole;
 use crate::setup::{TIMEOUT, helio_words, receive_and_check, register, send, shaped, wait_enabled};

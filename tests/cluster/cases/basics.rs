@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use client::{Routing, Sender};
 use cluster::Ledger;
 use cluster::ledger::bytes_of;
+use heliograph::{Routing, Sender};
 
 use crate::setup::{TIMEOUT, cluster, helio, receive_and_check, register, send};
 

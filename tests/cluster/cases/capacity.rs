@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::{Image, Routing, SendError};
 use cluster::{Cluster, Ledger, NodeProcess, Problem};
+use heliograph::{Image, Routing, SendError};
 use proto::refusal::Refusal;
 
 use crate::setup::{HELIO, TIMEOUT, hand_over, helio, receive_and_check, register, send, settle, shaped};

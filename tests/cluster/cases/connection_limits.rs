@@ -2,10 +2,10 @@
 
 use std::net::TcpStream;
 
-use client::Sender;
 use cluster::nodes::NodeLocation;
 use cluster::process::allow_files;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Sender;
 
 use crate::setup::{TIMEOUT, receive_and_check, register, send, shaped};
 

@@ -5,10 +5,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use client::connecting::actions::SessionFailure;
-use client::{ClientError, Inbox, ProbeLoad, ProbePlan, Routing, Sender, Worker};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Setup, Shape};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::{ClientError, Inbox, ProbeLoad, ProbePlan, Routing, Sender, Worker};
 use proto::client::CoreSelector;
 use proto::ids::CoreAddress;
 

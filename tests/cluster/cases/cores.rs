@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use client::{Client, Routing, Rules, Sender, Worker, report_of};
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::{Client, Routing, Rules, Sender, Worker, report_of};
 use proto::client::NodeStatus;
 use proto::ring::{core_of, first_serving_core, serving_core};
 

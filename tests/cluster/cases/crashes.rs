@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::{Routing, Sender};
 use cluster::{Cluster, Ledger};
+use heliograph::{Routing, Sender};
 
 use crate::setup::{TIMEOUT, cluster, hand_over, receive_and_check, register, send, settle, three_nodes};
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use client::{Client, Description, Details, Image, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender};
+use heliograph::{
+    Client, Description, Details, Image, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender,
+};
 use proto::ids::InboxSeq;
 use proto::limits::WAITING_PAGE;
 use proto::refusal::Refusal;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, cluster_with, helio, receive_and_check, register, send, shaped, start};
 

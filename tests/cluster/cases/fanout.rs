@@ -1,7 +1,7 @@
 //! Many images at once, each for many receivers.
 
-use client::Routing;
 use cluster::Ledger;
+use heliograph::Routing;
 
 use crate::setup::{cluster, hand_over, receive_and_check, register, settle};
 

@@ -4,8 +4,8 @@ mod replaced;
 
 use std::time::Duration;
 
-use client::{Client, ClientError, Image, Inbox, Options, Routing, SendError, Sender, SharedConnection};
 use cluster::{Cluster, Setup};
+use heliograph::{Client, ClientError, Image, Inbox, Options, Routing, SendError, Sender, SharedConnection};
 use proto::ids::ClusterId;
 use proto::refusal::Refusal;
 

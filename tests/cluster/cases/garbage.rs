@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use client::Sender;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Sender;
 use proto::codec::Encoder;
 use samples::Message;
 

@@ -5,8 +5,8 @@ use std::io::BufWriter;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Ending, Fault, Image, MemorySource, Options, Outcome, Routing, Sender, Worker};
 use cluster::Cluster;
+use heliograph::{Client, Ending, Fault, Image, MemorySource, Options, Outcome, Routing, Sender, Worker};
 
 use crate::setup::{Ran, TIMEOUT, cluster_with, names, run};
 
@@ -58,7 +58,7 @@ fn source(bytes: &[u8]) -> Arc<MemorySource> {
 #[test]
 fn result_is_what_the_command_writes_into_a_pipe() {
     let fixture = Fixture::new();
-    let mut results = client::Inbox::open(fixture.options(), "review").unwrap();
+    let mut results = heliograph::Inbox::open(fixture.options(), "review").unwrap();
     for (script, expected) in [
         ("cat; printf checked >/dev/stdout", b"picturechecked".to_vec()),
         ("cat; (sleep 0.3; printf late) 2>&- &", b"picturelate".to_vec()),

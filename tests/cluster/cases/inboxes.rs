@@ -6,8 +6,8 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Inbox, Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, json_lines};
+use heliograph::{Client, Inbox, Routing, Sender};
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 

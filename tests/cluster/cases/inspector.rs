@@ -6,10 +6,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-use client::{Receipt, Routing, Sender};
 use cluster::files::files;
 use cluster::wait::until;
 use cluster::{Cluster, Ledger, NodeProcess, Problem, json_lines};
+use heliograph::{Receipt, Routing, Sender};
 use proto::ids::ImageId;
 use serde_json::Value;
 

@@ -6,8 +6,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::thread;
 
-use client::Credentials;
 use cluster::{Cluster, Setup};
+use heliograph::Credentials;
 use tempfile::TempDir;
 
 use crate::setup::{HELIO, Ran, run, shaped};

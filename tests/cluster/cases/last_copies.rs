@@ -5,9 +5,9 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use client::{Routing, Sender};
 use cluster::ledger::receive_some;
 use cluster::{Cluster, Ledger, Setup, Shape};
+use heliograph::{Routing, Sender};
 
 use crate::rejoin::{listing, wait_whole};
 use crate::setup::{HELIO, TIMEOUT, receive_and_check, register, send, shape, shaped, start, wait_enabled};

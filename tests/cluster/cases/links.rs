@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use client::Routing;
 use cluster::{Cluster, Problem, Setup};
+use heliograph::Routing;
 use serde_json::Value;
 
 use crate::setup::{HELIO, TIMEOUT, cluster, clusters, helio, helio_words, link_words, shaped, start};
@@ -33,7 +33,7 @@ fn image_that_is_dropped_from_an_outbox_does_not_count_as_received() {
     let nodes = &west.address(1).client;
     link(nodes, &east);
     east.stop_all().unwrap();
-    let image = client::Image::from_bytes(b"a picture".to_vec(), "a.png").to(["gallery@east"]);
+    let image = heliograph::Image::from_bytes(b"a picture".to_vec(), "a.png").to(["gallery@east"]);
     let receipt = west.camera(Routing::Any).send(image).unwrap();
     helio(nodes, &["link", "drop", &proto::links::inbox_for("gallery@east", "camera"), "1", "--yes"]).ok();
     let settled = west.client().wait_settled(&receipt.records, TIMEOUT).unwrap();

@@ -4,9 +4,9 @@
 use std::fs::{self};
 use std::time::{Duration, Instant};
 
-use client::Routing;
 use cluster::files::{change_byte, files_with};
 use cluster::{Cluster, Ledger, Problem};
+use heliograph::Routing;
 
 use crate::setup::{
     TIMEOUT, helio, receive_and_check, register, send, send_many, three_nodes, three_nodes_with, wait_settled,

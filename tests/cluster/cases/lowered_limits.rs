@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Duration;
 
-use client::{Client, Image, Routing, Rules, Sender};
 use cluster::Cluster;
+use heliograph::{Client, Image, Routing, Rules, Sender};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Image, Options, Routing};
 use cluster::{Cluster, NodeProcess, Problem, Setup, node_arguments};
+use heliograph::{Image, Options, Routing};
 use serde_json::Value;
 
 use crate::setup::{HELIO, TIMEOUT, helio, one_node, shaped, three_nodes_with};

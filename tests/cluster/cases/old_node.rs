@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use client::Routing;
 use cluster::files::change_byte;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 use serde_json::Value;
 
 use crate::setup::{HELIO, Ran, TIMEOUT, hand_over, register, run, send, settle, shaped};

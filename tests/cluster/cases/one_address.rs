@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, iter, thread};
 
-use client::{Inbox, KeySource, Options, Routing, Sender};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, NodeProcess, Setup};
+use heliograph::{Inbox, KeySource, Options, Routing, Sender};
 use proto::client::{ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::working::worker::{Outcome, Output};
-use client::{Client, Description, Details, Ending, Image, RouteRule, Sender, Worker};
+use heliograph::working::worker::{Outcome, Output};
+use heliograph::{Client, Description, Details, Ending, Image, RouteRule, Sender, Worker};
 use proto::ids::InboxSeq;
 
 use crate::handlers::Fixture;
@@ -44,7 +44,7 @@ impl Fixture {
     }
 
     fn first_bytes(&self, name: &str) -> Vec<u8> {
-        client::Inbox::open(self.options(), name).unwrap().receive(TIMEOUT).unwrap().unwrap().bytes
+        heliograph::Inbox::open(self.options(), name).unwrap().receive(TIMEOUT).unwrap().unwrap().bytes
     }
 }
 
@@ -162,7 +162,7 @@ fn second_attempt_loses_no_output_whatever_their_order_or_names() {
             fixture.helio("retry detect --all", &[]);
         }
         let count = fixture.waiting("review");
-        let mut inbox = client::Inbox::open(fixture.options(), "review").unwrap();
+        let mut inbox = heliograph::Inbox::open(fixture.options(), "review").unwrap();
         let crops = (0..count).map(|_| String::from_utf8(inbox.receive(TIMEOUT).unwrap().unwrap().bytes).unwrap());
         assert_eq!(Vec::from_iter(crops).join(" "), expected, "{first}, then {second}");
         assert_eq!([fixture.waiting("detect"), fixture.waiting("done")], [0, 1]);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{Options, Routing, Sender};
 use cluster::Ledger;
+use heliograph::{Options, Routing, Sender};
 
 use crate::setup::{TIMEOUT, cluster, hand_over, is_full, receive_and_check, register, settle};
 

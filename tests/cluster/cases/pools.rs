@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Fault, Image, Routing, Sender, Worker};
 use cluster::{Cluster, NodeProcess, json_lines};
+use heliograph::{Client, Fault, Image, Routing, Sender, Worker};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::{GiveBackKind, InboxAction};
@@ -245,7 +245,7 @@ fn full_ordered_inbox_drops_although_its_receiver_is_stuck() {
     let mut fixture = Fixture::new();
     fixture.helio("register archive --max-images 1 --when-full drop-oldest").ok();
     fixture.send("archive", &["old"]);
-    let mut inbox = client::Inbox::open(fixture.cluster.options(Routing::Home, TIMEOUT), "archive").unwrap();
+    let mut inbox = heliograph::Inbox::open(fixture.cluster.options(Routing::Home, TIMEOUT), "archive").unwrap();
     assert_eq!(inbox.receive(TIMEOUT).unwrap().unwrap().bytes, b"old");
     // Its node tells the leader with the next tick.
     thread::sleep(Duration::from_secs(1));
@@ -409,7 +409,7 @@ fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
         sender.send(Image::from_bytes(bytes, seal::OUTER_NAME).to(["detect"])).unwrap();
     }
     let mut pool =
-        client::PoolDirectory::open(options, "detect", &fixture.path("out"), client::Naming::Places).unwrap();
+        heliograph::PoolDirectory::open(options, "detect", &fixture.path("out"), heliograph::Naming::Places).unwrap();
     let mut batches = Vec::new();
     while !pool.is_drained().unwrap() {
         batches.push(pool.receive_many(TIMEOUT).unwrap());

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::Routing;
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Ledger, NodeProcess, Setup};
+use heliograph::Routing;
 
 use crate::setup::{HELIO, Ran, TIMEOUT, cluster, hand_over, helio, register, settle, shaped, start};
 

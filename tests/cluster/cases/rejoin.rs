@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use client::Routing;
 use cluster::files::tree;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, send_many, shape, shaped, start, three_nodes};
 

@@ -5,9 +5,9 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use client::Routing;
 use cluster::Ledger;
 use cluster::files::files;
+use heliograph::Routing;
 
 use crate::setup::{helio, receive_and_check, register, send, three_nodes};
 

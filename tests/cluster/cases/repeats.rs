@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use client::{Description, Details, Image, Options, Routing, Sender};
+use heliograph::{Description, Details, Image, Options, Routing, Sender};
 
 use crate::setup::{HELIO, TIMEOUT, register, three_nodes};
 use crate::trees::{Fixture, field};

@@ -6,8 +6,8 @@ mod evidence;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 
-use client::{Outcome, Routing, Worker};
 use cluster::{Cluster, NodeProcess, Problem, http};
+use heliograph::{Outcome, Routing, Worker};
 use serde_json::Value;
 
 use crate::remedies::wait_status;
@@ -403,9 +403,9 @@ fn authority_that_expires_soon_is_a_health_issue() {
     let status = Fixture::new(1).cluster.status(1).unwrap();
     for (days, is_issue) in [(-1, true), (179, true), (180, false)] {
         let condition = proto::condition::NodeCondition::default();
-        let mut findings = client::health::Observations::new([(&status, &condition)]);
+        let mut findings = heliograph::health::Observations::new([(&status, &condition)]);
         findings.authority_days = Some(days);
-        let issues = client::health::Health::from_observations(&findings).troubles;
+        let issues = heliograph::health::Health::from_observations(&findings).troubles;
         assert_eq!(issues.iter().any(|issue| issue.kind() == "authority_expires"), is_issue, "{days}");
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use client::connecting::connection::Connection;
-use client::{Options, Routing};
 use cluster::wait::{eventually, poll};
 use cluster::{Cluster, Setup};
+use heliograph::connecting::connection::Connection;
+use heliograph::{Options, Routing};
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::description::Description;

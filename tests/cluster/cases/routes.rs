@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
-use client::{Image, MemorySource, Routing};
 use cluster::Cluster;
 use cluster::address::free_ports;
+use heliograph::{Image, MemorySource, Routing};
 use serde_json::{Value, json};
 
 use crate::setup::{Ran, TIMEOUT, cluster, link_words, one_node};
@@ -192,7 +192,7 @@ fn route_leaves_the_inbox_of_its_name_without_images_only_by_an_explicit_order()
     let fixture = Fixture::new();
     fixture.helio("route add gallery --to archive").fails(3, "`--to gallery,archive`");
     let mut client = fixture.0.client();
-    let refused = client.change_route("gallery", |route| _ = route.add(&client::RouteRule::to(["archive"])));
+    let refused = client.change_route("gallery", |route| _ = route.add(&heliograph::RouteRule::to(["archive"])));
     assert!(refused.unwrap_err().to_string().contains("divert_route"));
     fs::write(fixture.0.folder().join("all.toml"), "[[route.gallery.rule]]\nto = [\"archive\"]\n").unwrap();
     fixture.helio("definitions apply all.toml").fails(3, "would get no new images");

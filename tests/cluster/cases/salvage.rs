@@ -10,8 +10,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Stdio;
 
-use client::Routing;
 use cluster::json_lines;
+use heliograph::Routing;
 use serde_json::Value;
 
 use self::site::{Fixture, MODIFIED_NS, files, flip, overwrite, salvage, send_as, shell, text};

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::{Image, Routing};
 use cluster::files::files;
 use cluster::{Cluster, Problem};
+use heliograph::{Image, Routing};
 use memchr::memmem;
 
 use crate::setup::{HELIO, Ran, TIMEOUT, cluster, clusters, helio, helio_words, link_words, run};

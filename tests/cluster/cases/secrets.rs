@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use client::{Client, KeySource, Options, Routing};
 use cluster::{Cluster, Problem, Setup};
+use heliograph::{Client, KeySource, Options, Routing};
 
 use crate::setup::{TIMEOUT, register, run, shaped, start};
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 use proto::ring::first_serving_core;
 
 use crate::setup::{TIMEOUT, helio, receive_and_check, register, send, shaped};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use client::{Image, MemorySource, PendingImage, Receipt, SendError, Sender};
 pub use cluster::wait::TIMEOUT;
 use cluster::{Cluster, Ledger, Problem, Setup, Shape};
 pub use cluster::{Ran, run};
+use heliograph::{Image, MemorySource, PendingImage, Receipt, SendError, Sender};
 use proto::versions::Version;
 
 /// The executable under test.
@@ -118,13 +118,13 @@ pub fn send(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[&str]
 /// Sends `count` images to `gallery`, each in a session of its own.
 pub fn send_many(cluster: &Cluster, ledger: &mut Ledger, stem: &str, count: usize, length: usize) {
     for image in 0..count {
-        send(&cluster.camera(client::Routing::Any), ledger, &format!("{stem}-{image}"), &["gallery"], length);
+        send(&cluster.camera(heliograph::Routing::Any), ledger, &format!("{stem}-{image}"), &["gallery"], length);
     }
 }
 
 /// Receives all images that are due for `receiver`, and checks them.
 pub fn receive_and_check(cluster: &Cluster, ledger: &Ledger, receiver: &str) {
-    let options = cluster.options(client::Routing::Any, TIMEOUT);
+    let options = cluster.options(heliograph::Routing::Any, TIMEOUT);
     let received = cluster::ledger::receive_some(options, receiver, ledger.due(receiver), TIMEOUT).unwrap();
     ledger.check(receiver, &received).unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use client::{Client, RouteRule, Routing};
+use heliograph::{Client, RouteRule, Routing};
 use serde_json::Value;
 
 use crate::setup::TIMEOUT;

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::Routing;
 use cluster::Ledger;
 use cluster::wait::soon;
+use heliograph::Routing;
 use proto::ids::NodeId;
 use serde_json::Value;
 

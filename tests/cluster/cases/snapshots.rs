@@ -3,9 +3,9 @@
 use std::fs::{self};
 use std::path::{Path, PathBuf};
 
-use client::Routing;
 use cluster::files::{change_byte, files_with};
 use cluster::{Cluster, Ledger, Problem};
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, cluster, helio, receive_and_check, register, send, send_many, three_nodes};
 

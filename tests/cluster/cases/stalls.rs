@@ -4,8 +4,8 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use client::{Client, Routing, Sender};
 use cluster::{Ledger, Setup};
+use heliograph::{Client, Routing, Sender};
 use proto::client::{ChunkHead, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, ImageId, InboxSeq, Sequence, SessionId};

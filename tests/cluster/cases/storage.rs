@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Problem};
+use heliograph::Routing;
 use serde_json::Value;
 
 use crate::setup::{TIMEOUT, cluster, helio, is_full, receive_and_check, register, send, three_nodes};

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::{Image, Routing};
 use cluster::{Cluster, NodeProcess, Problem};
+use heliograph::{Image, Routing};
 
 use crate::setup::{HELIO, Ran, TIMEOUT, cluster, run};
 

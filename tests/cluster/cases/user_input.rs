@@ -16,7 +16,7 @@ const POWERSHELL: Editor = |text| text.encode_utf16().flat_map(u16::to_le_bytes)
 
 /// Saves a file of ours again, with a byte order mark and CR LF.
 fn save(editor: Editor, path: &Path) {
-    let text = client::files::text_file::read(path).unwrap();
+    let text = heliograph::files::text_file::read(path).unwrap();
     fs::write(path, editor(&format!("\u{feff}{}", text.replace('\n', "\r\n")))).unwrap();
 }
 

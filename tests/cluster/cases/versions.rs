@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use client::ClientError;
 use cluster::{Cluster, Setup};
+use heliograph::ClientError;
 use logic::group::membership::identity::NodeIdentity;
 use proto::cluster_change::ClusterChange;
 use proto::ids::{Incarnation, NodeId};

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use client::Routing;
 use cluster::files::files_with;
 use cluster::random::Random;
 use cluster::runner::Completion;
 use cluster::{Cluster, Problem, Setup, ensure, probes, problem};
+use heliograph::Routing;
 
 use crate::HELIO;
 use crate::ground::Fixture;

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::{Client, Image, MemorySource, PendingImage, Routing, Sender};
 use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::{Cluster, Ledger, Problem, Setup, problem};
+use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender};
 
 use crate::HELIO;
 use crate::damage::Damage;

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Image, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use cluster::ledger::bytes_of;
 use cluster::nodes::READY_TIMEOUT;
 use cluster::random::Random;
 use cluster::{Cluster, Problem, Setup, Shape, problem};
+use heliograph::{Client, Image, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use proto::client::CoreSelector;
 
 use crate::HELIO;

@@ -7,11 +7,11 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use client::{ClientError, status_of};
 use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
 use cluster::wait::poll;
 use cluster::{NodeProcess, Problem, Shape, discards, node_arguments, problem, run};
+use heliograph::{ClientError, status_of};
 use proto::ids::ClusterId;
 use proto::refusal::Refusal;
 use serde_json::Value;

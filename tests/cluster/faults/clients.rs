@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::connecting::connection::Connection;
-use client::{Image, Inbox, MemorySource, Routing, Sender};
 use cluster::ledger::bytes_of;
 use cluster::{ArrivedImage, Cluster, Ledger, NodeProcess, Problem, problem};
+use heliograph::connecting::connection::Connection;
+use heliograph::{Image, Inbox, MemorySource, Routing, Sender};
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, ImageId, InboxSeq};
 

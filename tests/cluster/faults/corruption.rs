@@ -9,9 +9,9 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, problem};
+use heliograph::{Image, MemorySource, Routing, Sender};
 
 use crate::HELIO;
 use crate::case::Case;

@@ -122,8 +122,12 @@ impl Fixture {
     fn wait(&mut self, what: &str, holds: impl Fn(&NodeCondition, u64) -> bool) -> Result<NodeCondition, Problem> {
         self.cluster.wait_for(what, TIMEOUT, |cluster| {
             let key = cluster.administrator();
-            let report =
-                client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, Duration::from_secs(2));
+            let report = heliograph::report_of(
+                &cluster.address(1).client,
+                key.as_ref(),
+                ClusterId::UNKNOWN,
+                Duration::from_secs(2),
+            );
             let report = report.map_err(problem("status"))?;
             let condition = report.condition;
             let repairs = report.status.cores.iter().map(|core| core.repairs).sum();

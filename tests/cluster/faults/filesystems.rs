@@ -3,11 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use client::Routing;
 use cluster::drive::{Device, Mounted};
 use cluster::network::run;
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, problem};
+use heliograph::Routing;
 
 use crate::HELIO;
 use crate::case::Case;
@@ -117,7 +117,7 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
 /// Writes so much into the log that the nodes make snapshots, and one that is down needs one of theirs.
 pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
     let options = cluster.options(Routing::Any, TIMEOUT);
-    let mut client = client::Client::new(options.clone()).map_err(problem("client"))?;
+    let mut client = heliograph::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.
     client.probe(&[0]).map_err(problem("a probe"))?;
     cluster::probes::commit(&options, 4000, TIMEOUT)

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use client::{Image, MemorySource, Routing, SendError, Sender};
 use cluster::drive::{Mounted, filesystem};
 use cluster::ledger::bytes_of;
 use cluster::network::run;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
+use heliograph::{Image, MemorySource, Routing, SendError, Sender};
 use proto::refusal::Refusal;
 
 use crate::case::{CHUNK_FILE_BYTES, Case, Rights};

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::{Client, Image, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
 use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::wait::wait_for;
 use cluster::{ArrivedImage, Cluster, Ledger, Problem, ensure, problem};
+use heliograph::{Client, Image, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
 
 use cluster::random::Random;
 
@@ -248,7 +248,7 @@ impl Shared {
         }
     }
 
-    fn note(&self, number: usize, delivery: client::Delivery) {
+    fn note(&self, number: usize, delivery: heliograph::Delivery) {
         let mut received = self.received[number].lock().unwrap_or_else(PoisonError::into_inner);
         let head = delivery.head;
         let (seq, name, image) = (head.seq, head.name, head.image);

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
+use heliograph::{Client, Image, MemorySource, Routing, Sender};
 use proto::cluster_change::{ClusterChange, LeaveMode, SeatChange};
 use proto::ids::NodeId;
 
@@ -160,7 +160,7 @@ fn store(case: &mut Case, cluster: &Cluster, backlog: &mut Ledger, names: &[Stri
     Ok(())
 }
 
-type InFlight = std::collections::VecDeque<(usize, client::PendingImage)>;
+type InFlight = std::collections::VecDeque<(usize, heliograph::PendingImage)>;
 
 fn settle(backlog: &mut Ledger, in_flight: &mut InFlight) -> Result<(), Problem> {
     if let Some((number, pending)) = in_flight.pop_front() {

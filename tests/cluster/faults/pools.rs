@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use client::{Client, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::network::Network;
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::{Client, Image, Inbox, Options, Routing, Rules, Sender};
 use proto::ids::InboxSeq;
 
 use crate::case::{Case, Rights};

@@ -4,11 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::{Image, Sender};
 use cluster::drive::Volume;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
 use cluster::{Cluster, Ledger, NodeProcess, Problem, problem};
+use heliograph::{Image, Sender};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::case::Case;
@@ -156,7 +156,7 @@ fn send(
     tally: &mut Tally,
 ) -> Result<(), Problem> {
     let sender =
-        Sender::connect(cluster.options(client::Routing::Home, TIMEOUT), "camera").map_err(problem("sender"))?;
+        Sender::connect(cluster.options(heliograph::Routing::Home, TIMEOUT), "camera").map_err(problem("sender"))?;
     for _ in 0..count {
         let name = format!("image-{}.png", ledger.sent().len());
         let bytes = bytes_of(case.random.number(), case.random.between(1, 60_000) as usize);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Image, MemorySource, Options, Routing, Rules, Sender, Worker};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::{Client, Image, MemorySource, Options, Routing, Rules, Sender, Worker};
 
 use crate::case::Case;
 use crate::clients::command;

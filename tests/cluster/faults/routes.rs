@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
-use client::{Client, Description, Details, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::random::Random;
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::{Client, Description, Details, Image, Inbox, Options, Routing, Rules, Sender};
 
 use self::audit::Arrival;
 use self::rules::{CAMERAS, INBOXES, Item, LINE, POOL, Part, Revisions};

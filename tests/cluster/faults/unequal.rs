@@ -13,9 +13,9 @@ mod traffic;
 
 use std::time::{Duration, Instant};
 
-use client::Routing;
 use cluster::network::Network;
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::Routing;
 
 use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
 use crate::case::{Case, Rights};
@@ -114,8 +114,8 @@ impl Fixture {
         self.administer(&["link", "add", LINK, &self.far.address(1).client, "--access", &access.to_string_lossy()])?;
         // The images of a killed worker come back soon, and no number of faults makes one fail.
         let rules =
-            client::Rules { lease_ms: Some(3000), delay_ms: Some(10), attempts: Some(100), ..Default::default() };
-        client::Client::new(self.near.options(Routing::Any, TIMEOUT))
+            heliograph::Rules { lease_ms: Some(3000), delay_ms: Some(10), attempts: Some(100), ..Default::default() };
+        heliograph::Client::new(self.near.options(Routing::Any, TIMEOUT))
             .and_then(|mut client| client.configure(POOL, true, rules, ""))
             .map_err(problem(POOL))?;
         register(&self.near, &[RESULTS.to_owned()])?;

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Routing};
 use cluster::drive::{Mounted, Volume};
 use cluster::ledger::bytes_of;
 use cluster::network::{Network, run};
 use cluster::random::Random;
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::{Client, Routing};
 
 use crate::case::{Case, Rights};
 use crate::clients::command;

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use client::{Routing, Sender};
 use cluster::address::{free_ports, own_address};
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Ledger, Setup, Shape};
+use heliograph::{Routing, Sender};
 use proto::client::NodeStatus;
 
 use crate::setup::{HELIO, hand_over, helio_words, receive_and_check, register, send, settle};

@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use client::Routing;
 use cluster::network::run;
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::setup::{TIMEOUT, receive_and_check, register, send_many, shaped};
 use crate::small;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Instant;
 
-use client::{Routing, SendError, Sender};
 use cluster::{Ledger, Setup};
+use heliograph::{Routing, SendError, Sender};
 use proto::refusal::Refusal;
 use proto::ring::serving_core;
 

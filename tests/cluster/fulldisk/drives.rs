@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::setup::{self, helio, receive_and_check, register, send, shaped};
 

@@ -5,10 +5,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use client::{Client, ClientError, Image, Inbox, Query, Retention, Routing, SendError, Sender};
 use cluster::ledger::bytes_of;
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Setup, problem};
+use heliograph::{Client, ClientError, Image, Inbox, Query, Retention, Routing, SendError, Sender};
 use proto::ids::InboxSeq;
 use proto::refusal::Refusal;
 

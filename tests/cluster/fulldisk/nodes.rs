@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::{Image, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::{Image, Routing, Rules, SendError, Sender, Worker};
 use proto::refusal::Refusal;
 
 use crate::setup::{TIMEOUT, hand_over, receive_and_check, send, settle, shaped};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
+use heliograph::Routing;
 
 use crate::setup::{hand_over, receive_and_check, register, send, settle, shaped};
 

@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use client::connecting::actions::SessionFailure;
-use client::{ClientError, Inbox, Routing};
 use gateway::Running;
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::{ClientError, Inbox, Routing};
 use serde_json::Value;
 
 use crate::http::ground::{Judge, acknowledge, ask, gateway};

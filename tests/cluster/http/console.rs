@@ -3,9 +3,9 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use client::Routing;
 use cluster::{Cluster, Setup};
 use gateway::{Decoder, Gateway, Running, Settings, serve_with};
+use heliograph::Routing;
 use serde_json::{Value, json};
 
 use crate::http::ground::{Judge, acknowledge, ask, gateway, header};

@@ -189,11 +189,11 @@ fn list_filters_by_label_with_bounded_work_and_continues() {
     let gallery = Gallery::new();
     let send = |labels: &str| assert_eq!(gallery.ask(&format!("{SEND}&{labels}"), &[], b"abc").status, 201);
     ["label=line=3&label=verdict=bad", "label=line=3", "label=line=33&label=verdict=bad"].into_iter().for_each(send);
-    let options = gallery.cluster.options(client::Routing::Any, crate::setup::PATIENCE);
-    let (sender, to) = (client::Sender::connect(options, "filler").unwrap(), ["gallery".to_owned()]);
-    let source = std::sync::Arc::new(client::MemorySource(vec![1].into()));
+    let options = gallery.cluster.options(heliograph::Routing::Any, crate::setup::PATIENCE);
+    let (sender, to) = (heliograph::Sender::connect(options, "filler").unwrap(), ["gallery".to_owned()]);
+    let source = std::sync::Arc::new(heliograph::MemorySource(vec![1].into()));
     let pending: Vec<_> =
-        (0..4200).map(|_| sender.start(client::Image::new(source.clone()).to(&to)).unwrap()).collect();
+        (0..4200).map(|_| sender.start(heliograph::Image::new(source.clone()).to(&to)).unwrap()).collect();
     pending.into_iter().for_each(|image| drop(image.wait().unwrap()));
     send("label=verdict=bad&label=line=3");
 

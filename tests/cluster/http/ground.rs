@@ -5,10 +5,10 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::sync::Arc;
 
-use client::{Options, Routing};
 use cluster::Cluster;
 use cluster::http::Answer;
 use gateway::{Gateway, Running, serve};
+use heliograph::{Options, Routing};
 use serde_json::{Value, json};
 
 use crate::setup::{PATIENCE, run};

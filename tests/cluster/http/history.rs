@@ -1,7 +1,7 @@
 //! Retaining, finding, replaying, tracing and erasing over HTTP.
 
-use client::{Image, Routing};
 use cluster::http::Answer;
+use heliograph::{Image, Routing};
 use serde_json::{Value, json};
 
 use crate::http::bodies::{Gallery, SEND};

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::RouteRule;
+use heliograph::RouteRule;
 use serde_json::{Value, json};
 
 use crate::http::ground::{Judge, ask, gateway};

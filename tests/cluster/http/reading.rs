@@ -3,8 +3,8 @@
 use std::io::Read;
 use std::net::TcpStream;
 
-use client::Inbox;
-use client::connecting::connection::Connection;
+use heliograph::Inbox;
+use heliograph::connecting::connection::Connection;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::ids::{ClusterId, InboxSeq, RequestId};
 use proto::refusal::Refusal;

@@ -1,8 +1,8 @@
 //! Every way in takes the name of a route, and no way out does.
 
-use client::{Details, RouteRule};
 use cluster::Cluster;
 use cluster::wait::poll;
+use heliograph::{Details, RouteRule};
 use serde_json::{Value, json};
 
 use crate::http::bodies::Gallery;

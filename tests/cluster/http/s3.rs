@@ -4,10 +4,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Fate, Query};
 use cluster::http::{Answer, ask};
 use cluster::{Cluster, Setup};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
+use heliograph::{Fate, Query};
 
 use crate::http::bodies::Gallery;
 use crate::http::ground::{Judge, header, options_at};

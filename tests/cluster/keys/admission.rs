@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Credentials, Image, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
 use cluster::{Problem, problem};
+use heliograph::{Client, Credentials, Image, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
 use proto::cluster_change::ClusterChange;
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::connecting::actions::Welcome;
-use client::connecting::connection::Connection;
-use client::{Credentials, Image, MemorySource, Sender};
 use cluster::{Problem, problem};
+use heliograph::connecting::actions::Welcome;
+use heliograph::connecting::connection::Connection;
+use heliograph::{Credentials, Image, MemorySource, Sender};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::description::Description;

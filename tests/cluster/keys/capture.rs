@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, Inbox, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup, problem};
+use heliograph::{Client, Image, Inbox, Options, Routing, Sender};
 use seal::Keys;
 use socket2::{Domain, Protocol, Socket, Type};
 

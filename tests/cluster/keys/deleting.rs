@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use client::Query;
 use cluster::{Problem, http, problem};
+use heliograph::Query;
 use serde_json::Value;
 
 use crate::ground::{Fixture, ensure, ensure_refused};

@@ -6,8 +6,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use client::{Credentials, DirectoryInbox, Image, PendingImage, Sender, report_of};
 use cluster::{Cluster, Problem, problem};
+use heliograph::{Credentials, DirectoryInbox, Image, PendingImage, Sender, report_of};
 use proto::ids::ClusterId;
 
 use crate::ground::{Fixture, HELIO, TIMEOUT, dated_key, ensure, helio, text};

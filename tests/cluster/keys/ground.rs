@@ -8,12 +8,12 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
 pub use cluster::ensure;
 use cluster::keyring::token_in;
 pub use cluster::wait::{TIMEOUT, eventually};
 use cluster::{Cluster, NodeProcess, Problem, Setup, problem, run};
 use gateway::GatewayConfig;
+use heliograph::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
 use jiff::{SignedDuration, Timestamp};
 use proto::ids::ClusterId;
 use proto::refusal::Refusal;

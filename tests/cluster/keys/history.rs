@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Client, ErasureScope, Forward, Query};
 use cluster::{Problem, problem};
+use heliograph::{Client, ErasureScope, Forward, Query};
 use proto::ids::InboxSeq;
 
 use crate::ground::{Fixture, ensure, ensure_refused};
@@ -121,7 +121,7 @@ fn interrupted_erasure(fixture: &Fixture) -> Result<(), Problem> {
     let mut client = Client::new(fixture.options(&fixture.file("team.pem"))).map_err(problem("client"))?;
     let mut query = Query::everywhere();
     query.sender = "camera".to_owned();
-    query.fates = client::Fate::Received.bit();
+    query.fates = heliograph::Fate::Received.bit();
     for _ in 0..10 {
         let mut erasure = client.plan_erasure(&query, ErasureScope::Derived).map_err(problem("plan"))?;
         client.continue_erasure(&mut erasure).map_err(problem("erase"))?;

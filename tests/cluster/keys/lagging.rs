@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use client::{Client, KeySource, Options, find_link};
 use cluster::{Problem, problem};
+use heliograph::{Client, KeySource, Options, find_link};
 use proto::refusal::Refusal;
 
 use crate::ground::{Fixture, TIMEOUT, ensure};
@@ -40,7 +40,7 @@ fn without_leader(fixture: &mut Fixture, number: u64) -> Result<(), Problem> {
     ensure(found == Some(Refusal::NotReady), || format!("a node without a leader: {found:?}"))?;
     let access = std::fs::read_to_string(fixture.file("west.pem")).map_err(problem("read"))?;
     let link = find_link("east", &fixture.cluster.address(number).client, &access, TIMEOUT);
-    let is_transient = matches!(link, Err(client::ClientError::Refused { refusal: Refusal::NotReady, .. }));
+    let is_transient = matches!(link, Err(heliograph::ClientError::Refused { refusal: Refusal::NotReady, .. }));
     ensure(is_transient, || format!("a link to a node without a leader: {link:?}"))?;
     // Those who ask now get their answer once there is a leader.
     let only = fixture.cluster.options_of(number, TIMEOUT);

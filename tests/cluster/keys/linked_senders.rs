@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use client::{Client, Query};
 use cluster::{Cluster, Problem, Setup, problem, run as run_command};
+use heliograph::{Client, Query};
 
 use crate::ground::{Fixture, HELIO, ensure, ensure_refused, eventually, text};
 

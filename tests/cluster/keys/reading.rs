@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Client, SignInKey};
 use cluster::{Problem, http, problem};
+use heliograph::{Client, SignInKey};
 
 use crate::ground::{Fixture, ensure, ensure_refused};
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use client::{Client, Forward, Image, Retention, Sender};
 use cluster::{Problem, http, problem};
+use heliograph::{Client, Forward, Image, Retention, Sender};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::PoolPlace;
@@ -100,7 +100,7 @@ fn ids_of_other_inboxes_tell_nothing(fixture: &Fixture) -> Result<Vec<String>, P
     pairs.push([1, 9].map(|place| {
         let input = PoolPlace { name: "own-pool".to_owned(), inbox: full.inbox, place: InboxSeq(place) };
         match sender.send(Image::from_bytes(vec![7], "c").to(["full"]).result_of(input)) {
-            Err(client::SendError::Refused { refusal, text, .. }) => format!("{refusal:?}: {text}"),
+            Err(heliograph::SendError::Refused { refusal, text, .. }) => format!("{refusal:?}: {text}"),
             other => format!("{other:?}"),
         }
     }));

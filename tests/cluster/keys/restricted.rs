@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use client::{Client, Rules, SignInKey};
 use cluster::{Problem, http, problem};
+use heliograph::{Client, Rules, SignInKey};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 

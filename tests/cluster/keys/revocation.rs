@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::ClientError;
 use cluster::{Problem, problem};
+use heliograph::ClientError;
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::refusal::Refusal;
@@ -60,7 +60,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
 fn wait_refused(fixture: &mut Fixture, keys: &[PathBuf]) -> Result<(), Problem> {
     for number in fixture.cluster.numbers() {
         // The node answers this from a state with all that is committed.
-        let client = client::Client::new(fixture.cluster.options_of(number, TIMEOUT));
+        let client = heliograph::Client::new(fixture.cluster.options_of(number, TIMEOUT));
         client.and_then(|mut client| client.seals(&["camera".to_owned()])).map_err(problem("catch up"))?;
         for key in keys {
             let found = fixture.refusal(number, key)?;

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, ClientError, Image, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
 use cluster::{Problem, problem};
+use heliograph::{Client, ClientError, Image, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
 use proto::pools::PoolPlace;
 use proto::refusal::Refusal;

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use client::{Image, MemorySource, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Ledger, Problem, problem};
+use heliograph::{Image, MemorySource, Sender};
 use proto::grants::Grant;
 
 use crate::ground::{Fixture, TIMEOUT, ensure, text};
@@ -57,7 +57,7 @@ pub fn run(is_full: bool) -> Result<String, Problem> {
     Ok(format!("{sent} images while keys were replaced {rounds} times: lost 0, duplicates 0, out of order 0"))
 }
 
-type InFlight = (usize, client::PendingImage);
+type InFlight = (usize, heliograph::PendingImage);
 
 fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<InFlight, Problem> {
     let (name, bytes) = (format!("{number}.png"), bytes_of(number as u64, 100 + number * 7919 % 60_000));

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::thread;
 
-use client::{Client, SignInKey};
 use cluster::{Problem, http, problem};
 use gateway::ConsoleToken;
+use heliograph::{Client, SignInKey};
 use proto::key_restrictions::DERIVED_MAX;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;

@@ -17,11 +17,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use client::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use cluster::ledger::{LedgerFindings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::runner::{Completion, Runner, trial};
 use cluster::{ArrivedImage, Cluster, Ledger, Problem, Setup, ensure, problem};
+use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use proto::links::{LinkAction, link_of};
 
 /// The executable under test.

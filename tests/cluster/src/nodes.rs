@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, KeySource, Options, Routing};
+use heliograph::{Client, KeySource, Options, Routing};
 pub use local::readiness::READY_TIMEOUT;
 use local::readiness::{POLL_INTERVAL, STATUS_TIMEOUT, leader_of_all, leader_of_most, wait_for_ports};
 use proto::client::NodeStatus;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use client::{Options, ProbeLoad, ProbePlan};
+use heliograph::{Options, ProbeLoad, ProbePlan};
 use proto::client::CoreSelector;
 
 use crate::{Problem, problem};

@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::process::Command;
 
-use client::{Client, Routing, Sender};
+use heliograph::{Client, Routing, Sender};
 use proto::client::NodeStatus;
 use serde_json::Value;
 

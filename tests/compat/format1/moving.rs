@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use client::connecting::connection::Connection;
-use client::{Client, Inbox, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup};
+use heliograph::connecting::connection::Connection;
+use heliograph::{Client, Inbox, Options, Routing, Sender};
 use proto::checksum::session_key;
 use proto::client::{ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, SessionId};

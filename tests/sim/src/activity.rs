@@ -1,6 +1,6 @@
 //! An operator asks how fast a pool and its worker are.
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::pools::{InboxAction, InboxChange};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::health::{Health, HealthState, Observations, StopBlocker};
+use heliograph::health::{Health, HealthState, Observations, StopBlocker};
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use proto::cluster_change::{ClusterChange, SeatChange};
 use proto::condition::{NodeCondition, RECENT_REFUSALS_SECONDS};

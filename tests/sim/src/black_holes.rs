@@ -1,5 +1,5 @@
 //! Connections between nodes that swallow their bytes without an error: a firewall has forgotten them, or a switch port
-//! drops large packets. One lost packet blocks all that follows it. Timeouts and tests are those of `net/link`.
+//! drops large packets. One lost packet blocks all that follows it. Timeouts and tests are those of `net/transport`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::world::{PeerFrame, World, WorldEvent};
 
 /// What a port with a wrong MTU lets through.
 const MTU_BYTES: u64 = 1500;
-/// `link::limits::STALL_TIMEOUT`, and the time until the next look.
+/// `transport::limits::STALL_TIMEOUT`, and the time until the next look.
 const TIMEOUT_US: u64 = 3_500_000;
 /// A test of packets takes this long if all pass, and otherwise the second.
 const TEST_US: (u64, u64) = (30_000, 1_600_000);

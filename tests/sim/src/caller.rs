@@ -1,7 +1,7 @@
 //! The client's real `RequestSession` in this world, with one question at a time.
 
-use client::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
-use client::connecting::actions::{RequestKey, Routing, SessionAction, SessionOptions};
+use heliograph::administering::session::{RequestEvent, RequestInput, RequestSession, Rpc, RpcReply};
+use heliograph::connecting::actions::{RequestKey, Routing, SessionAction, SessionOptions};
 use proto::client::ClientReply;
 use proto::inboxes::PlacedImage;
 use proto::refusal::Refusal;

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use client::administering::session::{Rpc, RpcReply};
+use heliograph::administering::session::{Rpc, RpcReply};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::{InboxDrop, InboxDropped};
 use proto::refusal::Refusal;

@@ -10,9 +10,9 @@ pub(crate) mod worker;
 
 use std::collections::BTreeSet;
 
-use client::administering::session::{Rpc, RpcReply};
-use client::connecting::actions::Routing;
-use client::working::ExclusiveLock;
+use heliograph::administering::session::{Rpc, RpcReply};
+use heliograph::connecting::actions::Routing;
+use heliograph::working::ExclusiveLock;
 use proto::client::ClientRequest;
 use proto::dedup::WITHDRAWAL_LEASE;
 use proto::ids::{InboxId, InboxSeq, RequestId};

@@ -1,6 +1,6 @@
 //! Cuts between nodes that last. The cluster must settle, stay settled, and then be about as quick as before at every node.
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::ids::NodeId;
 
 use crate::book::WantedDelivery;

@@ -1,7 +1,7 @@
 //! A fault of the network stays for ever, and cameras must go on about as well as beside a dead node.
 
-use client::connecting::actions::Routing;
-use client::health::{Health, HealthIssue, SlowCause, is_ready_for_clients};
+use heliograph::connecting::actions::Routing;
+use heliograph::health::{Health, HealthIssue, SlowCause, is_ready_for_clients};
 use proto::ids::{CoreId, NodeId};
 use proto::peer::Lane;
 

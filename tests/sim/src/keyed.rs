@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use client::connecting::actions::RequestKey;
-use client::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput};
+use heliograph::connecting::actions::RequestKey;
+use heliograph::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput};
 use proto::description::Details;
 use proto::ids::{ImageId, LogIndex};
 

@@ -1,4 +1,4 @@
-//! Slow and long lines: between nodes, and from senders to nodes. Their receivers send pulses, as `net/link` does.
+//! Slow and long lines: between nodes, and from senders to nodes. Their receivers send pulses, as `net/transport` does.
 
 use logic::io::events::{ConnId, Input};
 use proto::ids::{CoreAddress, NodeId};
@@ -7,7 +7,7 @@ use proto::peer::Lane;
 use crate::scenario::Run;
 use crate::world::{World, WorldEvent};
 
-/// As `link::limits::READER_KEEPALIVE_INTERVAL`.
+/// As `transport::limits::READER_KEEPALIVE_INTERVAL`.
 pub(crate) const KEEPALIVE_US: u64 = 250_000;
 
 /// A line. The default is as fast as loopback.

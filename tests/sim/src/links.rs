@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::connecting::actions::{Routing, SessionAction};
-use client::health::HealthIssue;
-use client::relay::{RelayEvent, RelayInput, RelaySession};
+use heliograph::connecting::actions::{Routing, SessionAction};
+use heliograph::health::HealthIssue;
 use logic::io::events::{ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{ClusterId, CoreAddress, CoreId, NodeId, RequestId};
 use proto::links::{Link, LinkAction, LinkChange, RelayTask, set_aside_inbox};
 use proto::refusal::Refusal;
+use relay::{RelayEvent, RelayInput, RelaySession};
 
 use crate::disk::ChunkFacts;
 use crate::faults::{Fault, FaultPhase};

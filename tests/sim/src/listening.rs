@@ -1,6 +1,6 @@
 //! How soon clients that wait for new images hear of one, at each node of a quiet cluster.
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{CoreAddress, CoreId, InboxSeq, RequestId};
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-pub use client::working::WorkerMutant;
+pub use heliograph::working::WorkerMutant;
 pub use logic::io::mutant::Mutant;
 use logic::io::mutant::with_tiny_pages;
 

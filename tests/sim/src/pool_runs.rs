@@ -1,6 +1,6 @@
 //! Cameras that send to a pool: which nodes they use, and how often their bytes cross the network.
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, RequestId};
 use proto::pools::{InboxAction, InboxChange};

@@ -72,7 +72,7 @@ impl Run {
 
     /// Images that the book does not know, since the cluster is going to lose them.
     fn write_first_history(&mut self) {
-        let mut sender = SenderUser::new(&mut self.world, "first", client::connecting::actions::Routing::Any);
+        let mut sender = SenderUser::new(&mut self.world, "first", heliograph::connecting::actions::Routing::Any);
         for content in 1..=10 {
             sender.submit(&mut self.world, 1_000_000 + content, &self.names[..1], 1000);
             while !sender.is_idle() {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use logic::io::events::{ConnId, Input};
 use logic::io::mutant::{with_grants_max, with_tiny_pages};
 use proto::client::{Begin, ClientReply, ClientRequest, CoreSelector};

@@ -1,6 +1,6 @@
 //! All nodes are up and answer each other, and yet images do not get through. Health must say so in time.
 
-use client::health::{Health, HealthIssue, HealthState};
+use heliograph::health::{Health, HealthIssue, HealthState};
 
 use crate::scenario::{Run, RunSummary};
 

@@ -1,7 +1,7 @@
 //! An operator runs `helio cluster take-back`, perhaps before the cluster knows what it has lost. If the command finds
 //! nothing missing, they wipe the last copies.
 
-use client::administering::losses::{CoreQueries, LossSurvey, MissingImages, is_up};
+use heliograph::administering::losses::{CoreQueries, LossSurvey, MissingImages, is_up};
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{CoreAddress, CoreId, ImageId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! Workers that ask once, and leave if they hear "no image". Their nodes repeat the requests while answers are late
 //! and leaders change. A lease that began all the same would run out, and cost its image an attempt.
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{InboxId, InboxSeq, RequestId};
 use proto::pools::{InboxAction, InboxChange};

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::connecting::actions::{
+use heliograph::connecting::actions::{
     BodyFacts, ConnectFailure, ConnectionId, ConnectionInput, RequestKey, Routing, SessionAction, SessionFailure,
     SessionOptions, Welcome,
 };
-use client::receiving::session::{InboxEvent, InboxInput, InboxSession};
-use client::sending::events::{ImageJob, SenderEvent, SenderInput, SenderSession};
+use heliograph::receiving::session::{InboxEvent, InboxInput, InboxSession};
+use heliograph::sending::events::{ImageJob, SenderEvent, SenderInput, SenderSession};
 use logic::io::events::ConnId;
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, CoreSelector, ImageHead};
 use proto::description::{Description, Details};

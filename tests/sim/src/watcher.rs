@@ -4,8 +4,8 @@
 //! - A track lasts until it is closed.
 //! - No image arrives that is plain, or sealed for a key whose replacement was confirmed before the image was sent.
 
-use client::connecting::actions::{RequestKey, Routing, SessionAction};
-use client::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
+use heliograph::connecting::actions::{RequestKey, Routing, SessionAction};
+use heliograph::sending::events::{ImageJob, KeyedId, SenderEvent, SenderInput, SenderSession};
 use logic::io::events::ConnId;
 use proto::client::{ChunkHead, ClientReply, ClientRequest};
 use proto::description::Details;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use archive::{Archive, Bytes, Damage, IndexRow, WriteOutcome, WriteOutcomes};
-use client::{Client, ClientError, FoundImage, Query};
+use heliograph::{Client, ClientError, FoundImage, Query};
 use proto::refusal::Refusal;
 use proto::timelines::Timelines;
 use serde::Serialize;
@@ -44,7 +44,7 @@ pub struct RefillReport {
 /// Refills the retained images that fit `query`, which names one pool. After an error, `report` has what was done.
 pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mut RefillReport) -> Result<(), Failure> {
     let mut query = query.clone();
-    query.fates = client::Fate::Received.bit();
+    query.fates = heliograph::Fate::Received.bit();
     let (images, _) = PagedSearch::new(query.clone()).total(client)?;
     let timelines = client.timelines()?;
     let mut refill =

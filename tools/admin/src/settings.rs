@@ -4,7 +4,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use proto::cluster_change::ClusterSettings;
 use proto::limits::IMAGE_BYTES_MAX;
-use units::SECONDS;
+use proto::units::SECONDS;
 
 /// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.
 macro_rules! settings {
@@ -49,17 +49,17 @@ settings! {
     #[arg(long, value_name = "SIZE", value_parser = parse_image_size)]
     image_bytes_max: u64 => image_bytes_max,
     /// After how long a node that is down counts as gone: other nodes then copy its images.
-    #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u32>(SECONDS, 1..=u32::MAX.into()))]
+    #[arg(long, value_name = "SECONDS", value_parser = proto::units::whole::<u32>(SECONDS, 1..=u32::MAX.into()))]
     gone_seconds: u32 => gone_s,
     /// Images that may wait for one receiver; more are refused.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     inbox_images_max: u64 => inbox_images_max,
     /// The same in bytes.
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
     inbox_bytes_max: u64 => inbox_bytes_max,
 }
 
 fn parse_image_size(text: &str) -> Result<u64, String> {
-    let bytes = Some(units::size(text)?).filter(|bytes| *bytes > 0);
+    let bytes = Some(proto::units::size(text)?).filter(|bytes| *bytes > 0);
     bytes.ok_or_else(|| format!("must be 1 to {IMAGE_BYTES_MAX} bytes"))
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Inbox, Options};
+use heliograph::{Inbox, Options};
 use proto::ids::{ImageId, InboxSeq};
 
 use crate::problem::{Problem, problem};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{Client, Options, Routing};
+use heliograph::{Client, Options, Routing};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use tempfile::TempDir;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use admin::status::health;
-use client::{KeySource, Options};
 use gateway::{GatewayConfig, GatewaySettings, PlainHttp, RunningGateway, serve_s3, serve_with};
+use heliograph::{KeySource, Options};
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 

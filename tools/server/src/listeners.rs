@@ -4,8 +4,8 @@ use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
 
-use client::Options;
 use gateway::{Certificates, GatewaySettings, PlainHttp, S3Endpoint, S3Secret, ThumbnailDecoder};
+use heliograph::Options;
 use node::NodeConfig;
 use terminal::exit::{Cause, Failure};
 

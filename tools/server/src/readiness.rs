@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, KeySource, status_of};
+use heliograph::{ClientError, KeySource, status_of};
 use node::NodeConfig;
 use proto::ids::{ClusterId, NodeId};
 use sd_notify::NotifyState;

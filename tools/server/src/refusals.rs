@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::thread;
 use std::time::Duration;
 
-use client::Options;
-use client::connecting::in_process::InProcessNode;
+use heliograph::Options;
+use heliograph::connecting::in_process::InProcessNode;
 
 /// Users name it in `--log`.
 const LOG_TARGET: &str = "helio::command::gateway::refusals";
@@ -22,7 +22,7 @@ pub fn start_forwarding(options: Options) {
             thread::sleep(INTERVAL);
             let refusals = counter.take_refusals();
             let send = |node: &String| {
-                client::count_refusals(&refusals, node, options.key.as_ref(), options.cluster, TIMEOUT).is_ok()
+                heliograph::count_refusals(&refusals, node, options.key.as_ref(), options.cluster, TIMEOUT).is_ok()
             };
             if !refusals.is_empty() && !options.nodes.iter().any(send) {
                 tracing::debug!(target: LOG_TARGET, ?refusals, "no node has counted these refusals");

@@ -1,8 +1,8 @@
 //! The sizes of a gateway: from the machine, the limit of open files, and what the user has set.
 
-use client::Options;
 use disk::descriptors;
 use gateway::{GatewaySettings, GatewaySizes};
+use heliograph::Options;
 use node::NodeConfig;
 
 /// Users name it in `--log`.

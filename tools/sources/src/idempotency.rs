@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use client::{OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
+use heliograph::{OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
 use proto::refusal::Refusal;
 use terminal::exit::{Failure, send_failure};
 

@@ -4,9 +4,9 @@ use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::files::file_name::{printable, printable_path};
-use client::files::sidecar;
-use client::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
+use heliograph::files::file_name::{printable, printable_path};
+use heliograph::files::sidecar;
+use heliograph::{Description, Details, FileSource, ImageSource, MemorySource, SendError};
 use serde_json::Value;
 use terminal::exit::{Cause, Failure, send_failure};
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::files::sidecar::SidecarFields;
+use heliograph::files::sidecar::SidecarFields;
 use watch::PathLabels;
 
 /// The fields mean what the arguments of `helio send` mean.

@@ -10,8 +10,8 @@ use std::io::{self, BufRead, BufReader, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
 
-use client::files::file_name::{name_as_text, printable, printable_path, safe_name};
-use client::files::sidecar;
+use heliograph::files::file_name::{name_as_text, printable, printable_path, safe_name};
+use heliograph::files::sidecar;
 use proto::limits::IMAGE_BYTES_MAX;
 use splitter::{SkipReason, SkippedRun, Splitter, StreamPiece};
 use terminal::exit::{Cause, Failure, watch_failure};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use client::files::writers::OPEN_MAX;
+use heliograph::files::writers::OPEN_MAX;
 use rustix::fs::{Mode, OFlags};
 
 /// A file is sent when it has been unchanged for this long.
@@ -94,7 +94,7 @@ impl WriterCheck {
     fn have(&mut self, path: &Path, quiet: Duration) -> io::Result<bool> {
         // A pipe may have taken the place of the file.
         let file = File::from(rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?);
-        match client::files::writers::is_open_for_writing(&file) {
+        match heliograph::files::writers::is_open_for_writing(&file) {
             Some(is_open) => Ok(is_open),
             None => Ok(self.find_in_processes(&fs::canonicalize(path)?, quiet)),
         }

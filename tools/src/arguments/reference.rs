@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use client::{Client, FoundImage, Query};
+use heliograph::{Client, FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::PATH_BYTES_MAX;
 use terminal::exit::{Cause, Failure};
@@ -42,7 +42,7 @@ impl ReferenceArguments {
     pub fn check_address(&self, client: &mut Client, name: &str) -> Result<(), Failure> {
         let Some((_, query)) = self.word().and_then(|address| address.split_once('?')) else { return Ok(()) };
         let inbox = client.inbox(name)?.inbox;
-        let present = client::inbox_address_id(client.cluster(), client.restored(), inbox);
+        let present = heliograph::inbox_address_id(client.cluster(), client.restored(), inbox);
         if query.split('&').filter_map(|pair| pair.strip_prefix("inbox=")).all(|meant| meant == present) {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use admin::access::archives;
 use admin::access::connect::{self, StallMonitor};
 use archive::{Archive, ArchiveLocation, Error, OpenMode};
-use client::{Client, ClientError, Options, Worker};
+use heliograph::{Client, ClientError, Options, Worker};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 use workers::archiver::jobs::{Archiver, ArchiverSettings};

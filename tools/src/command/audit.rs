@@ -4,7 +4,7 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use client::AuditEvent;
+use heliograph::AuditEvent;
 use proto::audit::AuditAction;
 use serde_json::{Value, json};
 use terminal::exit::Failure;

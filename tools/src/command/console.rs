@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::access::connect::{self, Nodes, StallMonitor};
 use clap::Args;
-use client::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
+use heliograph::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::refusal::Refusal;
 use server::gateways;
 use terminal::exit::{Failure, refusal_of};

@@ -12,7 +12,7 @@ use admin::definitions::step::StepOutcome;
 use admin::definitions::{export, limits, risks};
 use admin::secret_file::{StagedFile, file_failure};
 use clap::{Args, Subcommand};
-use client::files::text_file;
+use heliograph::files::text_file;
 use serde_json::json;
 use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
@@ -136,7 +136,7 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     }
     let options = connect::verified_options(&arguments.nodes)?;
     let monitor = connect::StallMonitor::start(&arguments.nodes, |text| note!("{text}"))?;
-    let mut client = client::Client::new(options.clone())?;
+    let mut client = heliograph::Client::new(options.clone())?;
     let current = CurrentDefinitions::read(&mut client, arguments.nodes.timeout)?;
     let remotes = RemoteClusters::query(&desired, &current)?;
     let plan = ApplyPlan::new(&desired, &current, &remotes, arguments.prune)?;

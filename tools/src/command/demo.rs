@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
+use heliograph::{Client, Image, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
 use images::Photograph;
 use live::LiveInbox;
 use local::{ArrivedImage, Ledger, LocalCluster, LocalSetup, Problem};

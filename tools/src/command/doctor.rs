@@ -44,7 +44,7 @@ pub struct DoctorArguments {
     #[arg(long, value_name = "N")]
     pub machine_cpus: Option<u16>,
     /// Show the sizes as on a machine with this much memory.
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
     pub machine_memory_bytes: Option<u64>,
     /// Print JSON.
     #[arg(long)]

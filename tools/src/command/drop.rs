@@ -6,7 +6,7 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, PagedSearch};
 use admin::routing::routes;
 use clap::{Args, ValueEnum};
-use client::{Client, ClientError, Fate, InboxHistory, Query, RouteStatus};
+use heliograph::{Client, ClientError, Fate, InboxHistory, Query, RouteStatus};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;

@@ -68,7 +68,7 @@ struct SizeArguments {
     #[arg(long, value_name = "N")]
     http_threads: Option<u16>,
     /// Memory for images on their way [default: 16M for each thread, as memory allows]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
     http_memory_bytes: Option<u64>,
     /// Maximum connections at a time [default: 2048 to 8192, by the size of the machine]
     #[arg(long, value_name = "N")]
@@ -77,7 +77,7 @@ struct SizeArguments {
     #[arg(long, value_name = "N")]
     machine_cpus: Option<u16>,
     /// Choose all sizes as on a machine with this much memory [default: that of the machine or cgroup]
-    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[arg(long, value_name = "SIZE", value_parser = proto::units::size::<u64>)]
     machine_memory_bytes: Option<u64>,
 }
 

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use admin::access::connect::{self, Nodes, StallMonitor};
 use admin::routing::routes;
 use clap::Args;
-use client::connecting::actions::SessionFailure;
-use client::files::file_name::{printable, printable_path};
-use client::{Client, ClientError, DirectoryInbox, Layout, Naming, Options, PoolDirectory, StoredFile};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::files::file_name::{printable, printable_path};
+use heliograph::{Client, ClientError, DirectoryInbox, Layout, Naming, Options, PoolDirectory, StoredFile};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use proto::refusal::Refusal;
 use serde_json::json;
@@ -358,5 +358,5 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
 
 /// A script may compute a time that is already over.
 fn time_left(text: &str) -> Result<f64, String> {
-    if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { units::seconds(text) }
+    if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { proto::units::seconds(text) }
 }

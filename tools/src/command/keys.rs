@@ -13,7 +13,7 @@ use admin::keys::authority::KeyFolder;
 use admin::keys::display::{RESTRICTION_SUFFIX, rights, short_id};
 use admin::keys::key_file::trusts_any;
 use admin::keys::twin::twin_of;
-use client::{Client, Credentials, KnownKey, Options};
+use heliograph::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
 use proto::cluster_change::ClusterChange;

@@ -6,7 +6,7 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::inboxes::{history, retention, rules};
 use clap::Args;
-use client::{InboxHistory, PostponedLimits};
+use heliograph::{InboxHistory, PostponedLimits};
 use proto::grants::matches;
 use proto::inboxes::{InboxPage, InboxStatus};
 use proto::name::check_prefix;

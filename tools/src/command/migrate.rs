@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use admin::migration::inboxes;
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
-use client::{Description, ImageSource};
+use heliograph::{Description, ImageSource};
 use inspect::format1::{self, Format1Image, Format1Inbox, OldCluster, OldImageBytes};
 use proto::ids::{ClusterId, Fingerprint};
 use serde_json::json;

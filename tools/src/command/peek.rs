@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
 use clap::Args;
-use client::{Client, Details};
+use heliograph::{Client, Details};
 use proto::checksum::{crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;

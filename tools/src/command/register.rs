@@ -9,7 +9,7 @@ use admin::inboxes::retention::{self, RetentionArguments};
 use admin::inboxes::rules::{self, RuleArguments};
 use admin::secret_file::{StagedFile, file_failure, make_folder};
 use clap::Args;
-use client::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
+use heliograph::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;

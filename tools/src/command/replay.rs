@@ -5,7 +5,7 @@ mod arguments;
 use std::collections::BTreeSet;
 
 use admin::replay::{self, ReplayReport};
-use client::administering::replay_plan::PlaceRanges;
+use heliograph::administering::replay_plan::PlaceRanges;
 use proto::history::FORWARD_RECEIVERS_MAX;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};

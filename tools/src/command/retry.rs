@@ -4,7 +4,7 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, require_pool};
 use admin::routing::routes;
 use clap::Args;
-use client::Client;
+use heliograph::Client;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage};
 use serde_json::json;

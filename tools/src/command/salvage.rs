@@ -11,7 +11,7 @@ use std::sync::Arc;
 use admin::migration::inboxes::{self, DestinationArguments, check_outside};
 use admin::migration::transfer::{OldImage, OldInbox, StoppedCluster, TransferOutcome};
 use clap::Args;
-use client::{Description, Details, ImageSource};
+use heliograph::{Description, Details, ImageSource};
 use inspect::salvage::catalog::InboxCopy;
 use inspect::salvage::directory::{self, SalvageDirectory};
 use inspect::salvage::inventory::{Salvage, SalvageScope, SalvagedInbox, UNKNOWN, label_of};

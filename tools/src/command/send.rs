@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use admin::access::connect::{self, StallMonitor};
-use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
+use heliograph::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
@@ -140,7 +140,7 @@ impl SendRun<'_, '_> {
     fn begin(&mut self, mut image: InputImage) -> Result<(), Failure> {
         let OpenedImage { source, description } = self.open(&mut image)?;
         let sender = self.sender;
-        let outgoing = client::Image::new(source).description(description.clone()).to(&self.arguments.to);
+        let outgoing = heliograph::Image::new(source).description(description.clone()).to(&self.arguments.to);
         let recall = |key: OpenKey| sender.recall(key, &outgoing).map_err(|error| send_failure(&error));
         let (pending, reserved) = match self.keys.as_mut().map(|keys| keys.find(&image, &recall)).transpose()? {
             None => (sender.start(outgoing), None),

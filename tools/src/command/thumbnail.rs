@@ -4,9 +4,9 @@ use std::io::{self, Read, Write};
 
 use clap::Args;
 use gateway::ThumbnailDecoder;
-use picture::{FILE_BYTES_MAX, PictureError};
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use terminal::exit::{Cause, Failure};
+use thumbnailer::{FILE_BYTES_MAX, PictureError};
 
 /// Bytes of memory: for the file and its pixels, each of which a decoder may copy once.
 const MEMORY_BYTES_MAX: u64 = 1280 << 20;
@@ -32,11 +32,11 @@ pub fn run(arguments: &ThumbnailArguments) -> Result<(), Failure> {
     confine().map_err(failed)?;
     let (mut input, mut file) = (io::stdin().lock(), Vec::new());
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut file).map_err(failed)?;
-    if picture::format_of(&file).is_ok() {
+    if thumbnailer::format_of(&file).is_ok() {
         input.take(FILE_BYTES_MAX).read_to_end(&mut file).map_err(failed)?;
     }
-    let made: Result<Vec<u8>, PictureError> = picture::decode(&file, arguments.side)
-        .and_then(|small| picture::to_jpeg(small, ThumbnailDecoder::OUTPUT_BYTES_MAX));
+    let made: Result<Vec<u8>, PictureError> = thumbnailer::decode(&file, arguments.side)
+        .and_then(|small| thumbnailer::to_jpeg(small, ThumbnailDecoder::OUTPUT_BYTES_MAX));
     match made {
         Ok(jpeg) => io::stdout().write_all(&jpeg).and_then(|()| io::stdout().flush()).map_err(failed),
         Err(error) => {

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use admin::access::connect::{self, StallMonitor};
-use client::files::file_name::printable;
-use client::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
+use heliograph::files::file_name::printable;
+use heliograph::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use proto::links::is_remote;
 use serde_json::json;
 use terminal::exit::{Cause, Failure, is_output_closed, send_failure};

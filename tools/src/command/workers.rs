@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use admin::access::connect::{self, Nodes};
 use clap::Args;
-use client::{PoolActivity, WorkerActivity};
+use heliograph::{PoolActivity, WorkerActivity};
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::table::{Table, grouped};

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use admin::secret_file::sync_parent;
-use client::files::permissions::DraftPermissions;
+use heliograph::files::permissions::DraftPermissions;
 use tempfile::NamedTempFile;
 
 /// Dropping it removes it.

@@ -46,7 +46,7 @@ impl Logging {
     /// Logs what `filter` lets pass, and the audit trail.
     pub fn start(filter: &str) -> Result<Logging, Failure> {
         let parsed = EnvFilter::try_new(filter).map_err(|error| {
-            Failure::new(Cause::Usage, format!("--log {filter}: {error}; example: info,link=debug"))
+            Failure::new(Cause::Usage, format!("--log {filter}: {error}; example: info,transport=debug"))
         })?;
         let (queue, lines) = channel();
         let counts = Arc::new(LineCounts::default());

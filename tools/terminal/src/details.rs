@@ -1,9 +1,9 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
 use clap::ValueEnum;
-use client::files::file_name::{printable, safe_name};
-use client::files::utc;
-use client::{Description, Details, DetailsError};
+use heliograph::files::file_name::{printable, safe_name};
+use heliograph::files::utc;
+use heliograph::{Description, Details, DetailsError};
 use proto::history::ERASED_TYPE;
 use seal::Inside;
 use serde_json::{Map, Value, json};

@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use client::connecting::actions::SessionFailure;
-use client::files::file_name::printable;
-use client::{ClientError, SendError};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::files::file_name::printable;
+use heliograph::{ClientError, SendError};
 use proto::refusal::Refusal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 

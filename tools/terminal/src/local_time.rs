@@ -3,7 +3,7 @@
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
-use units::{SECONDS, duration};
+use proto::units::{SECONDS, duration};
 
 use crate::utc_time;
 

@@ -1,7 +1,7 @@
 //! Tables and numbers for people.
 
-use client::files::file_name::printable;
 use console::{Alignment, measure_text_width, pad_str};
+use heliograph::files::file_name::printable;
 
 /// Columns as wide as their widest cell. A column whose cells all begin with a digit is aligned to the right.
 #[derive(Debug)]

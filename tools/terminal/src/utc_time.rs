@@ -1,6 +1,6 @@
 //! Moments of the wall clock, as people write them and as records hold them: milliseconds since the Unix epoch, UTC.
 
-use client::files::utc::{self, ParseError};
+use heliograph::files::utc::{self, ParseError};
 use jiff::Timestamp;
 
 const MS_PER_SECOND: u64 = 1000;

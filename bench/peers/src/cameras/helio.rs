@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use anyhow::Result;
-use client::{Client, Fault, Image, Inbox, Options, Rules, Sender, Worker};
+use heliograph::{Client, Fault, Image, Inbox, Options, Rules, Sender, Worker};
 
 use super::tally::Tally;
 use super::turn::{Camera, Endpoint, Turn, WAIT_MAX};

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::health::{Health, HealthState, Observations};
-use client::{Options, report_of};
 use cluster::drive::Mounted;
 use cluster::nodes::NodeLocation;
 use cluster::{Cluster, Problem, Shape};
+use heliograph::health::{Health, HealthState, Observations};
+use heliograph::{Options, report_of};
 use tempfile::TempDir;
 
 use super::images::IMAGE_BYTES_MAX;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, MemorySource, Options, Query, SendError, Sender};
 use hdrhistogram::Histogram;
+use heliograph::{Client, Image, MemorySource, Options, Query, SendError, Sender};
 use proto::refusal::Refusal;
 
 use super::images::ImageGenerator;
@@ -188,7 +188,7 @@ impl AgeingTraffic {
             let found = client.find_first(&Query::of(name), usize::MAX).map_err(failed(name))?;
             retained += found.len();
             for image in &found {
-                client.read_found::<client::ClientError>(image, |_| Ok(())).map_err(failed("a retained image"))?;
+                client.read_found::<heliograph::ClientError>(image, |_| Ok(())).map_err(failed("a retained image"))?;
             }
         }
         Ok(retained)

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use client::limits::{PROBE_ANSWER_US_MAX, PROBE_REFUSED_WAIT_US};
 use hdrhistogram::Histogram;
+use heliograph::limits::{PROBE_ANSWER_US_MAX, PROBE_REFUSED_WAIT_US};
 
 use super::intervals::{Latencies, Recorder};
 use crate::report::numbers::{histogram, record};

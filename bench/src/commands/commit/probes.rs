@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use client::Options;
-use client::connecting::actions::ConnectFailure;
-use client::connecting::connection::Connection;
-use client::limits::CONNECT_US_MAX;
+use heliograph::Options;
+use heliograph::connecting::actions::ConnectFailure;
+use heliograph::connecting::connection::Connection;
+use heliograph::limits::CONNECT_US_MAX;
 use proto::client::{ClientReply, ClientRequest, CoreSelector};
 use proto::ids::{NodeId, RequestId};
 

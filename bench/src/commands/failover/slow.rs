@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use ::node::units;
 use clap::ValueEnum;
-use client::Options;
 use cluster::drive::Volume;
 use cluster::nodes::NodeLocation;
 use hdrhistogram::Histogram;
+use heliograph::Options;
 use serde_json::json;
 
 use crate::failure::{failed, text};
@@ -76,7 +76,7 @@ struct SlowSeries {
 
 /// Parses `--seconds`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let seconds = units::seconds(text)?;
+    let seconds = proto::units::seconds(text)?;
     if !(1.0..=3600.0).contains(&seconds) {
         return Err("must be between a second and an hour".to_owned());
     }

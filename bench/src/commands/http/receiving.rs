@@ -5,8 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Image, Inbox, MemorySource, Sender};
 use hdrhistogram::Histogram;
+use heliograph::{ClientError, Image, Inbox, MemorySource, Sender};
 use proto::checksum::crc64;
 use proto::ids::InboxSeq;
 use serde_json::Value;

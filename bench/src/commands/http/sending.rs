@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use client::Sender;
+use heliograph::Sender;
 
 use crate::failure::failed;
 use crate::harness::testbed::{RECEIVER, Testbed};

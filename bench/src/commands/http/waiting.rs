@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{AsyncSender, Image, Rules, SharedConnection};
 use cluster::NodeProcess;
+use heliograph::{AsyncSender, Image, Rules, SharedConnection};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

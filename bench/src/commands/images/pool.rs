@@ -5,8 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Image, MemorySource, Options, Sender};
 use cluster::Shape;
+use heliograph::{Image, MemorySource, Options, Sender};
 use serde_json::json;
 
 use crate::failure::failed;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use client::{Client, Description, Details, DetailsError, Options, RouteRule};
 use cluster::Shape;
+use heliograph::{Client, Description, Details, DetailsError, Options, RouteRule};
 use serde_json::{Value, json};
 
 use crate::failure::failed;

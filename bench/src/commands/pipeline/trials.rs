@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Image, Outcome, Sender, Worker};
+use heliograph::{Image, Outcome, Sender, Worker};
 
 use crate::failure::failed;
 use crate::harness::testbed::{RECEIVER, TIMEOUT, Testbed};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use client::{KeySource, Options, Sender};
+use heliograph::{KeySource, Options, Sender};
 use serde_json::json;
 
 use crate::failure::failed;

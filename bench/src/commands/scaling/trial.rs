@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Options, RouteRule};
+use heliograph::{Options, RouteRule};
 use proto::limits::BLOCK_BYTES;
 
 use super::cameras::{CameraPlan, Cameras};

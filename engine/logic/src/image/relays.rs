@@ -1,7 +1,7 @@
 //! Stage relays: which outboxes this core empties into other clusters.
 //!
 //! ```text
-//! outbox --its home--> a relay (`client::relay`), run by the shell --> the other cluster
+//! outbox --its home--> a relay (`relay`), run by the shell --> the other cluster
 //! ```
 //! To this shard a relay is a receiver: it opens the outbox, gets images and acknowledges them. It does no harm if two relays
 //! send the same outbox, since both send the same images under the same ids. So a home that cannot reach the other cluster asks

@@ -717,7 +717,7 @@ pub enum Effect {
         /// "host:port".
         address: String,
     },
-    /// From now on, run exactly these relays (`client::relay`). Each is a client of this core.
+    /// From now on, run exactly these relays (`relay`). Each is a client of this core.
     Relays {
         /// What they send.
         relays: Vec<RelayTask>,

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use link::{AcceptedConnection, sleep};
+use transport::{AcceptedConnection, sleep};
 
 use logic::io::events::Input;
 use logic::io::limits::REPORT_INTERVAL_US;

@@ -16,7 +16,7 @@
 use std::future;
 
 use futures_lite::future::or;
-use link::{AcceptedConnection, Connection, FrameReader, FreshBuffers, RawStream, ReadError, sleep, with_timeout};
+use transport::{AcceptedConnection, Connection, FrameReader, FreshBuffers, RawStream, ReadError, sleep, with_timeout};
 
 use logic::io::events::Caller;
 use logic::io::view::View;

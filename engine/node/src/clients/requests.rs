@@ -1,6 +1,6 @@
 //! This node as a client of another one.
 
-use link::{Connection, FrameReader, FreshBuffers, ReadError};
+use transport::{Connection, FrameReader, FreshBuffers, ReadError};
 
 use proto::client::{ClientReply, ClientRequest};
 use proto::codec::{Encoder, decode_client_reply, encode_client_request};

@@ -12,7 +12,7 @@
 use std::cell::Cell;
 
 use disk::{ChunkBuffer, Permit};
-use link::{BufferSource, SendQueue, with_timeout};
+use transport::{BufferSource, SendQueue, with_timeout};
 
 use logic::io::events::{Caller, ConnId};
 use proto::client::ClientRequest;

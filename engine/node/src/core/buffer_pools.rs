@@ -4,7 +4,7 @@
 //! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit ends (`buffers`).
 
 use disk::{BufferPool, ChunkBuffer, LentBuffer};
-use link::{BufferSource, ReceivedBody};
+use transport::{BufferSource, ReceivedBody};
 
 use proto::frame::FrameHeader;
 use proto::peer::Lane;
@@ -76,7 +76,7 @@ impl BufferPools {
 }
 
 /// Converts a received body for the table of buffers.
-pub(crate) fn filled(body: ReceivedBody<ChunkBuffer>) -> (FilledBuffer, Option<link::CreditGuard>) {
+pub(crate) fn filled(body: ReceivedBody<ChunkBuffer>) -> (FilledBuffer, Option<transport::CreditGuard>) {
     let ReceivedBody { buffer, length, crc32, crc64, credit } = body;
     (FilledBuffer { chunk: buffer, length, crc32, crc64 }, credit)
 }

@@ -15,7 +15,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
 use disk::{ChunkBuffer, Lender, LentBuffer, Permit};
-use link::CreditGuard;
+use transport::CreditGuard;
 
 use logic::io::events::{Body, BufId};
 
@@ -257,7 +257,7 @@ impl Drop for BufferUse {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use disk::BufferPool;
-    use link::CreditMeter;
+    use transport::CreditMeter;
 
     use logic::io::events::Body;
 

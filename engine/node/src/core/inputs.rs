@@ -6,8 +6,8 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use link::Notify;
 use logic::io::events::Input;
+use transport::Notify;
 
 use crate::limits::QUEUED_INPUTS_MAX;
 

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::{HashMap, VecDeque};
 
-use link::{Notify, OutBody};
+use transport::{Notify, OutBody};
 
 use proto::discards::DiscardReason;
 use proto::ids::{CoreAddress, NodeId};

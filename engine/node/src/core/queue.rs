@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use link::Notify;
+use transport::Notify;
 
 /// Items in order of arrival. Those who fill the queue must limit its length.
 pub(crate) struct TaskQueue<T> {

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use client::connecting::actions::ConnectionInput;
-use link::OutBody;
+use heliograph::connecting::actions::ConnectionInput;
+use transport::OutBody;
 
 use logic::io::events::ConnId;
 use proto::client::ClientReply;

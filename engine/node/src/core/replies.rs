@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 
-use link::{OutBody, SendQueue, SendQueueError};
+use transport::{OutBody, SendQueue, SendQueueError};
 
 use logic::io::events::ConnId;
 use proto::client::ClientReply;

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_lite::future::BoxedLocal;
-use link::catch_panic;
 use proto::ids::CoreId;
+use transport::catch_panic;
 
 use crate::error::NodeError;
 use crate::stop::StopHandle;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 
 use disk::ChunkBuffer;
-use link::{Notify, SendQueue};
+use transport::{Notify, SendQueue};
 
 use logic::io::events::{Caller, ConnId};
 use proto::frame::BodyPrefix;

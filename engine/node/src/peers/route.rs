@@ -11,7 +11,7 @@
 
 use std::rc::Rc;
 
-use link::{MeshError, OutBody, SendQueueError};
+use transport::{MeshError, OutBody, SendQueueError};
 
 use logic::io::events::{Body, CoreNote, Input};
 use proto::discards::DiscardReason;

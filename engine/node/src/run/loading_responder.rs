@@ -7,9 +7,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use link::{BoundPort, IncomingPeer, TlsKeys, sleep, yield_to_io};
 use proto::peer::{PeerHello, PeerWelcome};
 use proto::refusal::Refusal;
+use transport::{BoundPort, IncomingPeer, TlsKeys, sleep, yield_to_io};
 
 use crate::limits::CANCEL_TURNS;
 

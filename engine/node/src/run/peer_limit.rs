@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use link::sleep;
+use transport::sleep;
 
 use proto::peer::Lane;
 

@@ -11,7 +11,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use link::{SocketTraffic, sleep, yield_to_io};
+use transport::{SocketTraffic, sleep, yield_to_io};
 
 use logic::io::events::{Effect, Input};
 use logic::io::limits::{DISK_HANG_TIMEOUT_US, TICK_US};

@@ -14,7 +14,7 @@ use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, LogDevice, PageFolder, SmallFiles, SnapshotFiles};
 use executor::PinnedCpu;
-use link::{
+use transport::{
     BoundPort, Listener, MeshEndpoint, PeerEvent, PeerIdentity, Peers, TaskSet, TlsKeys, sleep, with_timeout,
     yield_to_io,
 };
@@ -172,7 +172,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         me,
         cores: config.cores,
         clock,
-        ticked: link::Notify::new(),
+        ticked: transport::Notify::new(),
         writes,
         new_files,
         read_faults,
@@ -190,7 +190,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         overflow,
         members: RefCell::default(),
         membership: Cell::new(ClusterMembership { cluster: ClusterId::UNKNOWN, incarnation: Incarnation::default() }),
-        membership_changed: link::Notify::new(),
+        membership_changed: transport::Notify::new(),
         refused: RefCell::default(),
         chunks: files.chunks,
         dir: dir.view().clone(),
@@ -396,7 +396,7 @@ struct Listening {
 }
 
 fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeError> {
-    let refused = |role| move |error: link::ListenError| NodeError::Listen { role, text: error.to_string() };
+    let refused = |role| move |error: transport::ListenError| NodeError::Listen { role, text: error.to_string() };
     let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::zip;
-use link::sleep;
+use transport::sleep;
 
 use logic::group::membership::bootstrap::voters_of;
 use logic::io::start::InitialMember;

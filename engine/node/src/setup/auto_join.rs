@@ -6,7 +6,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::KeySource;
+use heliograph::KeySource;
 use proto::ids::ClusterId;
 
 use crate::config::NodeConfig;
@@ -57,7 +57,7 @@ pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: NodeShutdown) {
 fn find_cluster(config: &NodeConfig) -> Option<(String, bool)> {
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
     config.members.iter().filter(|member| member.node != config.node).find_map(|other| {
-        let ring = client::status_of(&other.client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).ok()?.ring;
+        let ring = heliograph::status_of(&other.client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).ok()?.ring;
         (!ring.members().is_empty()).then(|| (other.client.clone(), ring.member(config.node_id()).is_some()))
     })
 }

@@ -6,12 +6,12 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use futures_lite::future::zip;
-use link::{DialError, ExpectedPeer, TlsKeys, with_timeout};
 use logic::io::start::{InitialMember, ShardConfig};
 use proto::ids::{ClusterId, CoreAddress, CoreId, Incarnation};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello};
 use proto::reasons::Reason;
+use transport::{DialError, ExpectedPeer, TlsKeys, with_timeout};
 
 use crate::config::resolve;
 use crate::error::NodeError;
@@ -101,7 +101,7 @@ impl CloneCheck<'_> {
             address: String::new(),
         };
         let expected = self.keys.map(|keys| ExpectedPeer::node(keys, me.node));
-        match link::probe_hello(&address.to_string(), &hello, expected.as_ref()).await {
+        match transport::probe_hello(&address.to_string(), &hello, expected.as_ref()).await {
             Some(DialError::Refused { text, .. }) => Reason::SameNode(me.node).is_in(&text),
             Some(_) => false,
             // Versions before 10 welcome their own id, and do not tell their incarnation.

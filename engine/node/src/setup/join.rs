@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::KeySource;
-use link::{ExpectedPeer, MeshEndpoint, TlsKeys, connect, sleep, with_timeout};
+use heliograph::KeySource;
 use proto::client::{ClientReply, ClientRequest, CoreSelector, NodeStatus};
 use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use transport::{ExpectedPeer, MeshEndpoint, TlsKeys, connect, sleep, with_timeout};
 
 use crate::clients::requests;
 use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT, advertise};
@@ -42,7 +42,7 @@ pub(crate) fn find_cluster(config: &mut NodeConfig, stop: &StopHandle) -> Result
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let was_started = config.rejoin || first_start::was_started(&config.data);
     loop {
-        let error = match client::status_of(&address, key.as_ref(), ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
+        let error = match heliograph::status_of(&address, key.as_ref(), ClusterId::UNKNOWN, REQUEST_TIMEOUT) {
             // A node that was started before may have joined without hearing of it.
             Ok(status) if status.ring.member(config.node_id()).is_some() && !was_started => {
                 let text = format!(

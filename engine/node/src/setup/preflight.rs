@@ -5,7 +5,7 @@ use std::path::Path;
 
 use disk::machine::{self, MachineIssue, Severity};
 use disk::{DataDir, DataDirView, DirError, drives};
-use link::{BoundPort, ListenError};
+use transport::{BoundPort, ListenError};
 
 use crate::config::{NodeConfig, resolve};
 use crate::cpus;

@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use client::KeySource;
 use disk::drives::DriveOptions;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
+use heliograph::KeySource;
 use logic::group::forecast::{RejoinPlan, forecast_rejoin, held_images};
 use logic::group::membership::bootstrap::voters_of;
 use logic::io::start::GroupOnDisk;
@@ -139,11 +139,11 @@ fn check_forgotten_images(config: &NodeConfig, held: &[TimelinePosition], stop: 
 /// How many of `held` the cluster has lost. `None` unless that node answers and has a leader.
 fn forgotten_by(address: &str, config: &NodeConfig, held: &[TimelinePosition]) -> Option<usize> {
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
-    let status = client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?.status;
+    let status = heliograph::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?.status;
     if [NodeId(0), config.node_id()].contains(&status.leader) {
         return None;
     }
-    let timelines = client::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
+    let timelines = heliograph::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
     Some(held.iter().filter(|past| timelines.has_lost(**past)).count())
 }
 

@@ -134,7 +134,7 @@ pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
                         own.inputs.push(Input::FileFound(found));
                     }
                     // Logic takes them in before the next ones come, and the core does its other work in between.
-                    link::sleep(SCAN_PAUSE).await;
+                    transport::sleep(SCAN_PAUSE).await;
                 }
                 ScanEvent::WriteFailed(why) => fail(&own, drive, &why),
                 ScanEvent::Done(scan) => return end_scan(&own, drive, *scan),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use disk::ChunkBuffer;
-use link::yield_to_io;
+use transport::yield_to_io;
 
 use logic::image::store::layout::drive_of;
 use logic::io::events::{DiskError, DriveId, Extent, Input, SegmentId, SnapshotFile, Ticket};

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use client::{Client, Options, Routing};
+use heliograph::{Client, Options, Routing};
 use node::{Listeners, MemberConfig, NodeConfig, NodeError, StopHandle, run_with};
 use proto::client::NodeStatus;
 use tracing_subscriber::EnvFilter;

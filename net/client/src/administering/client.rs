@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::client::NodeStatus;
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;

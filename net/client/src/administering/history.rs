@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::archives::{ARCHIVES_PAGE, KnownArchive, truncate_address};
 use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
@@ -194,10 +194,10 @@ impl AsyncClient {
     /// key that may not erase them is refused. For what it spares, see `Erasure::overturned` and `Erasure::check_inbox`.
     ///
     /// ```no_run
-    /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut query = client::Query::everywhere();
+    /// # fn erase(client: &mut heliograph::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut query = heliograph::Query::everywhere();
     /// query.details = query.details.with_label("customer", "acme")?;
-    /// let mut erasure = client.plan_erasure(&query, client::Reach::Derived)?;
+    /// let mut erasure = client.plan_erasure(&query, heliograph::Reach::Derived)?;
     /// erasure.check_at_most(500)?;
     /// while erasure.left() > 0 {
     ///     client.continue_erasure(&mut erasure)?;

@@ -1,6 +1,6 @@
 //! The calls of a `Client` for restricted keys, and for signing in to the console.
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use hex::FromHex;
 use proto::client::ClientRequest;
 use proto::grants::{Grant, KeyId};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::client::CoreSelector;
 use proto::ids::ClusterId;
 use proto::limits::LINK_ADDRESSES_MAX;

@@ -1,6 +1,6 @@
 //! The calls of a `Client` about the rules of an inbox, and about the single images and the workers of a pool.
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::activity::{ActivityPage, PoolActivity};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;

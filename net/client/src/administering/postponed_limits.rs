@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::history::{HistoryLimit, Retention};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;

@@ -1,6 +1,6 @@
 //! The calls of a `Client` that send images of an inbox again. No image bytes are moved or written.
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::checksum::session_key;
 use proto::history::{ForwardRequest, Forwarded};
 use proto::ids::{InboxSeq, LogIndex};
@@ -48,7 +48,7 @@ impl Forward {
 /// Images that are to be forwarded, and how far that has come.
 ///
 /// ```no_run
-/// # use client::{Client, Forward, Options, Query};
+/// # use heliograph::{Client, Forward, Options, Query};
 /// let mut client = Client::new(Options::new(["127.0.0.1:7400"]))?;
 /// let forward = Forward::new(&client.inbox("detect")?, "operator", ["detect"], "model-2");
 /// let mut replay = client.plan_replay(forward, &Query::of("detect"))?;
@@ -56,7 +56,7 @@ impl Forward {
 ///     client.continue_replay(&mut replay)?;
 /// }
 /// println!("{} replayed; gone meanwhile: {:?}", replay.forwarded(), replay.missing());
-/// # Ok::<(), client::ClientError>(())
+/// # Ok::<(), heliograph::ClientError>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Replay {

@@ -1,6 +1,6 @@
 //! The calls of a `Client` about routes. A `Sender` needs none: it sends to a route as to an inbox.
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::ids::LogIndex;
 use proto::name::check_name;
 use proto::refusal::Refusal;
@@ -41,10 +41,10 @@ impl AsyncClient {
     /// `change` may be called again, also on its own result, which it should then leave as it is. If it leaves a new route empty, none is made.
     ///
     /// ```no_run
-    /// # use client::{Client, Options, RouteRule};
+    /// # use heliograph::{Client, Options, RouteRule};
     /// let mut client = Client::new(Options::new(["127.0.0.1:7400"]))?;
     /// client.change_route("line", |route| _ = route.add(&RouteRule::to(["archive", "detect"])))?;
-    /// # Ok::<(), client::ClientError>(())
+    /// # Ok::<(), heliograph::ClientError>(())
     /// ```
     pub async fn change_route(&mut self, name: &str, mut change: impl FnMut(&mut Route)) -> Result<(), ClientError> {
         self.replace_route(name, false, |known| changed(name, known, &mut change)).await

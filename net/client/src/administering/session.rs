@@ -34,8 +34,8 @@ use crate::connecting::actions::{
 };
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
-use crate::connecting::replies::replies_of;
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
+use crate::replies_of;
 
 /// A question. Each may be repeated without harm, and is, until it is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -36,7 +36,7 @@ use crate::connecting::backoff::Backoff;
 use crate::connecting::failback::Failback;
 use crate::connecting::reachability::Reachability;
 use crate::connecting::refusals::HandshakeRefusals;
-pub(crate) use crate::connecting::refusals::may_be_foreign;
+pub use crate::connecting::refusals::may_be_foreign;
 use crate::connecting::timeouts::Timeouts;
 use crate::health::is_ready_for_clients;
 use crate::limits::{
@@ -49,7 +49,7 @@ const READINESS_REQUEST: RequestId = RequestId(0);
 
 /// What an input about the connection means to its session.
 #[derive(Debug)]
-pub(crate) enum ConnectorEvent {
+pub enum ConnectorEvent {
     /// Nothing.
     Nothing,
     /// The line is up.
@@ -79,12 +79,12 @@ enum ReadinessCheck {
 
 /// A line that is up.
 #[derive(Debug)]
-pub(crate) struct Established {
-    pub(crate) connection: ConnectionId,
-    pub(crate) address: String,
-    pub(crate) node: NodeId,
-    pub(crate) core: CoreId,
-    pub(crate) since: u64,
+pub struct Established {
+    pub connection: ConnectionId,
+    pub address: String,
+    pub node: NodeId,
+    pub core: CoreId,
+    pub since: u64,
     target: CoreSelector,
     home_lookup: String, // whose home the node was asked for last
     credit: u64,         // as the node last said
@@ -102,7 +102,7 @@ struct AddressBackoff {
 }
 
 #[derive(Debug)]
-pub(crate) struct NodeConnector {
+pub struct NodeConnector {
     nodes: Vec<String>,
     reachability: Reachability,
     failback: Failback,
@@ -130,7 +130,7 @@ pub(crate) struct NodeConnector {
 }
 
 impl NodeConnector {
-    pub(crate) fn new(options: &SessionOptions, needs_home: bool) -> NodeConnector {
+    pub fn new(options: &SessionOptions, needs_home: bool) -> NodeConnector {
         NodeConnector {
             nodes: options.nodes.clone(),
             reachability: Reachability::new(&options.nodes),
@@ -161,33 +161,33 @@ impl NodeConnector {
 
     /// It waits until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients a few seconds
     /// before that, and would drop the details of images, or their order.
-    pub(crate) fn for_images(self) -> NodeConnector {
+    pub fn for_images(self) -> NodeConnector {
         NodeConnector { sends_images: true, ..self }
     }
 
     /// Only the first address came from a user. The cluster named the others.
-    pub(crate) fn with_first_given(self) -> NodeConnector {
+    pub fn with_first_given(self) -> NodeConnector {
         NodeConnector { reachability: Reachability::new(&self.nodes[..self.nodes.len().min(1)]), ..self }
     }
 
     /// The present node does not pass the connection on to the home, so the home's own address is worth another try.
-    pub(crate) fn on_not_passed(&mut self) {
+    pub fn on_not_passed(&mut self) {
         self.reachability.release();
     }
 
-    pub(crate) fn up(&self) -> Option<&Established> {
+    pub fn up(&self) -> Option<&Established> {
         match &self.state {
             ConnectorState::Established(up) => Some(up),
             _ => None,
         }
     }
 
-    pub(crate) fn cluster(&self) -> ClusterId {
+    pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
     /// The last problem with each address.
-    pub(crate) fn last_errors(&self) -> AddressErrors {
+    pub fn last_errors(&self) -> AddressErrors {
         let mut last_errors = self.last_errors.clone();
         if self.is_outage() {
             self.refusals.addresses().for_each(|address| last_errors.count_as_down(address));
@@ -201,27 +201,27 @@ impl NodeConnector {
 
     /// When an answer is overdue that was asked for at `since_us` and takes up to `local_us` on a local network. It may be queued
     /// behind other bytes, so the time counts from when those last moved.
-    pub(crate) fn due_at(&self, since_us: u64, local_us: u64) -> u64 {
+    pub fn due_at(&self, since_us: u64, local_us: u64) -> u64 {
         since_us.max(self.moved_at) + self.timeouts.timeout_us(local_us)
     }
 
     /// When bytes last moved without completing a message.
-    pub(crate) fn moved_at(&self) -> u64 {
+    pub fn moved_at(&self) -> u64 {
         self.moved_at
     }
 
     /// Whether a node ever received slowly.
-    pub(crate) fn was_slow(&self) -> bool {
+    pub fn was_slow(&self) -> bool {
         self.was_slow
     }
 
     /// Whether the node was receiving slowly when it was last heard.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub fn is_slow(&self) -> bool {
         self.up().is_some_and(|up| up.keepalive_at.is_some_and(|at| up.heard_at <= at + KEEPALIVE_RECENT_US))
     }
 
     /// A wait after `failures` failures in a row, for the session's own retries.
-    pub(crate) fn wait_us(&mut self, failures: u32) -> u64 {
+    pub fn wait_us(&mut self, failures: u32) -> u64 {
         self.backoff.wait_us(failures)
     }
 
@@ -239,7 +239,7 @@ impl NodeConnector {
     }
 
     /// Whether the home of `client` is known. If not, the node is asked for it, once.
-    pub(crate) fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
+    pub fn look_up_home<E>(&mut self, client: &str, actions: &mut Vec<SessionAction<E>>) -> bool {
         if self.guide.name == client {
             return true;
         }
@@ -256,7 +256,7 @@ impl NodeConnector {
     }
 
     /// Notes a refusal by the node of the present link.
-    pub(crate) fn note_refusal(&mut self, refusal: Refusal, text: &str) -> AddressError {
+    pub fn note_refusal(&mut self, refusal: Refusal, text: &str) -> AddressError {
         let address = match &self.state {
             ConnectorState::Down { .. } => String::new(),
             ConnectorState::Dialing { address, .. } => address.clone(),
@@ -268,7 +268,7 @@ impl NodeConnector {
     }
 
     /// The node did what was asked, so its earlier failures no longer count.
-    pub(crate) fn on_success(&mut self) {
+    pub fn on_success(&mut self) {
         if let ConnectorState::Established(up) = &self.state {
             self.backoffs.remove(&up.address);
             self.last_errors.forget(&up.address);
@@ -276,7 +276,7 @@ impl NodeConnector {
     }
 
     /// Handles an input. Inputs of other links than the present one are ignored.
-    pub(crate) fn on_input<E>(
+    pub fn on_input<E>(
         &mut self,
         now_us: u64,
         input: ConnectionInput,
@@ -327,13 +327,13 @@ impl NodeConnector {
     }
 
     /// Closes the link because its node failed; others are preferred for a while.
-    pub(crate) fn fail_over<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn fail_over<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.mark_failed(now_us);
     }
 
     /// Closes the link to go on elsewhere at once; the node did nothing wrong.
-    pub(crate) fn switch_node<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn switch_node<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
         if let Some(address) = self.address() {
             let all = self.candidates();
             let at = all.iter().position(|other| *other == address);
@@ -344,21 +344,21 @@ impl NodeConnector {
     }
 
     /// Closes the link to go back to the first address.
-    pub(crate) fn fail_back<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn fail_back<E>(&mut self, now_us: u64, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.next_attempt = Some((self.failback.begin(), CoreSelector::Any, ReadinessCheck::Due));
         self.state = ConnectorState::Down { retry_at: now_us };
     }
 
     /// Closes the link and connects again after `wait_us`; the node did nothing wrong.
-    pub(crate) fn pause<E>(&mut self, now_us: u64, wait_us: u64, actions: &mut Vec<SessionAction<E>>) {
+    pub fn pause<E>(&mut self, now_us: u64, wait_us: u64, actions: &mut Vec<SessionAction<E>>) {
         self.switch_node(now_us, actions);
         self.state = ConnectorState::Down { retry_at: now_us + wait_us };
     }
 
     /// Closes the link, forgets what its cluster has said, and accepts only `cluster` from now on. All its addresses must
     /// have come from the user.
-    pub(crate) fn move_to<E>(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
+    pub fn move_to<E>(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         let options = SessionOptions {
             nodes: std::mem::take(&mut self.nodes),
@@ -374,14 +374,14 @@ impl NodeConnector {
     }
 
     /// Ends the line for good.
-    pub(crate) fn stop<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
+    pub fn stop<E>(&mut self, actions: &mut Vec<SessionAction<E>>) {
         self.close(actions);
         self.state = ConnectorState::Down { retry_at: u64::MAX };
     }
 
     /// Does what is due: connects (to the home of `client`, if one is given and seems reachable), pings a quiet node,
     /// and gives up a silent one. Then it returns `Down`.
-    pub(crate) fn advance<E>(
+    pub fn advance<E>(
         &mut self,
         now_us: u64,
         client: Option<&str>,
@@ -422,7 +422,7 @@ impl NodeConnector {
     }
 
     /// When `advance` has something to do.
-    pub(crate) fn wake_at(&self) -> u64 {
+    pub fn wake_at(&self) -> u64 {
         match &self.state {
             ConnectorState::Down { retry_at } => *retry_at,
             ConnectorState::Dialing { until, .. } => *until,
@@ -434,13 +434,13 @@ impl NodeConnector {
     }
 
     /// Whether another node than the present one is known and not failing.
-    pub(crate) fn has_other(&self, now_us: u64) -> bool {
+    pub fn has_other(&self, now_us: u64) -> bool {
         let here = self.address();
         self.candidates().into_iter().any(|other| Some(&other) != here.as_ref() && !self.is_avoided(now_us, &other))
     }
 
     /// Whether the line is up, but not to the home node and core of `client`, although that home seems reachable.
-    pub(crate) fn is_away_from_home(&self, now_us: u64, client: &str) -> bool {
+    pub fn is_away_from_home(&self, now_us: u64, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.home(now_us, client)) else { return false };
         if up.node != home.node {
             // The address may lead to another node than the guide says: do not try the same again.
@@ -452,17 +452,17 @@ impl NodeConnector {
     }
 
     /// Whether the line is up to another node than the first, and it is time to try that again.
-    pub(crate) fn is_failback_due(&self, now_us: u64) -> bool {
+    pub fn is_failback_due(&self, now_us: u64) -> bool {
         self.routing == Routing::Home && self.up().is_some() && self.failback.is_due(now_us, &self.guide)
     }
 
     /// Whether a node has said that senders to `client` may use any node.
-    pub(crate) fn is_unpinned(&self, client: &str) -> bool {
+    pub fn is_unpinned(&self, client: &str) -> bool {
         self.unpinned_receiver.as_deref() == Some(client)
     }
 
     /// Whether the line is up to the node and core that are the home of `client` by the newest guide.
-    pub(crate) fn is_at_home(&self, client: &str) -> bool {
+    pub fn is_at_home(&self, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
         (up.node, up.core) == (home.node, serving_core(client, home.cores))
     }

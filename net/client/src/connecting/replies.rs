@@ -3,6 +3,8 @@
 //! Sessions name them instead of `_`, so a new reply does not compile until somebody takes it.
 
 /// The replies that belong to `line`, to a `sender`, to a `receiver`, or to `questions`.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! replies_of {
     (line) => {
         ClientReply::Welcome { .. } | ClientReply::HomeInfo(_) | ClientReply::Pong
@@ -22,5 +24,3 @@ macro_rules! replies_of {
         $(replies_of!($group))|+
     };
 }
-
-pub(crate) use replies_of;

@@ -73,9 +73,9 @@ impl Sidecar {
     /// Reads one in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// ```
-    /// let sidecar = client::files::sidecar::Sidecar::read(&br#"{"lens": {"mm": 8.50}}"#[..])?;
+    /// let sidecar = heliograph::files::sidecar::Sidecar::read(&br#"{"lens": {"mm": 8.50}}"#[..])?;
     /// assert_eq!(sidecar.description().details().label("lens.mm"), Some("8.50"));
-    /// # Ok::<(), client::files::sidecar::SidecarError>(())
+    /// # Ok::<(), heliograph::files::sidecar::SidecarError>(())
     /// ```
     pub fn read(source: impl Read) -> Result<Sidecar, SidecarError> {
         Sidecar::read_fields(source, None)

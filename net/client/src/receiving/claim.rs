@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use client_macros::blocking;
 use futures_lite::future::block_on;
+use heliograph_macros::blocking;
 use proto::ids::InboxId;
 
 use crate::connecting::actions::ConnectionInput;

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use client_macros::blocking;
 use futures_lite::future::block_on;
+use heliograph_macros::blocking;
 use proto::client::{ClientReply, ImageHead};
 use proto::description::Details;
 use proto::ids::{ClusterId, InboxId, InboxSeq};

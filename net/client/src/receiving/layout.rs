@@ -40,8 +40,8 @@ const TIME_FIELDS: [(&str, TimeFormat); 5] = [
 /// Where in a directory the file of an image goes. No value leads out of it. docs/receiving.md lists the fields.
 ///
 /// ```
-/// let layout: client::Layout = "{origin}/{date}/{label.verdict}/{name}".parse()?;
-/// # Ok::<(), client::LayoutError>(())
+/// let layout: heliograph::Layout = "{origin}/{date}/{label.verdict}/{name}".parse()?;
+/// # Ok::<(), heliograph::LayoutError>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Layout(Vec<LayoutPart>);

@@ -22,13 +22,13 @@ use proto::refusal::Refusal;
 use crate::connecting::actions::{BodyFacts, SessionAction, SessionFailure, SessionOptions};
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
-use crate::connecting::replies::replies_of;
 use crate::limits::{
     ACK_GAP_US, HOME_POLL_US_MAX, INBOX_CREDIT_BYTES, INBOX_CREDIT_STEP_BYTES, INBOX_RECORD_PLACES, INBOX_UNSTORED_MAX,
     REQUEST_AGAIN_US, UNKNOWN_RECEIVER_GRACE_US,
 };
 use crate::receiving::end_query::EndQuery;
 pub use crate::receiving::events::{InboxEvent, InboxInput};
+use crate::replies_of;
 
 /// The pure session of a receiver.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use crate::sending::source::{FileSource, ImageSource, MemorySource};
 /// An image, its receivers, and how it is to be sent. It is sealed if its receivers have public keys.
 ///
 /// ```no_run
-/// # use client::{Image, Options, Sender};
+/// # use heliograph::{Image, Options, Sender};
 /// let sender = Sender::connect(Options::new(["127.0.0.1:7400"]), "camera")?;
 /// let receipt = sender.send(Image::open("cat.png")?.to(["gallery"]).idempotency_key("cat-17"))?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())

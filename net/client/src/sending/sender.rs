@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use client_macros::blocking;
 use futures_channel::oneshot;
 use futures_lite::future::block_on;
+use heliograph_macros::blocking;
 use proto::checksum::session_key;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::SEQUENCE_MAX;

@@ -30,11 +30,11 @@ use crate::connecting::actions::{
 };
 use crate::connecting::address_errors::AddressErrors;
 use crate::connecting::connector::{ConnectorEvent, NodeConnector};
-use crate::connecting::replies::replies_of;
 use crate::limits::{
     ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US,
     SENDER_QUIET_TICK_US, SENDER_TICK_US, SESSION_OPENS_FIRST, WINDOW_FIRST_IMAGES,
 };
+use crate::replies_of;
 use crate::sending::events::{ImageJob, KeyedId, PoolInput, SenderEvent, SenderInput};
 use crate::sending::in_flight::{InFlight, ProgressChange, SendStage};
 use crate::sending::session_opens::{SessionOpen, SessionOpens};

@@ -11,7 +11,7 @@ use crate::sending::source::{ImageSource, MemorySource};
 /// A result inherits the image's name, path, labels, file time and origin. An invalid name or label fails the attempt.
 ///
 /// ```
-/// # use client::{Outcome, Output};
+/// # use heliograph::{Outcome, Output};
 /// # let crop = vec![1];
 /// let outcome = Outcome::pass_on().label("score", 0.9).output(Output::new(crop).to(["defects"]));
 /// ```

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use client_macros::blocking;
 use futures_lite::future::block_on;
+use heliograph_macros::blocking;
 use proto::ids::{ClusterId, InboxId};
 use proto::inboxes::InboxStatus;
 use proto::pools::{GiveBackKind, InboxAction, truncate_reason};
@@ -48,7 +48,7 @@ const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says 
 /// A function may run twice for one image, but only one of its results is accepted.
 ///
 /// ```no_run
-/// # use client::{Options, Worker};
+/// # use heliograph::{Options, Worker};
 /// # fn annotate(bytes: Vec<u8>) -> std::io::Result<Vec<u8>> { Ok(bytes) }
 /// let worker = Worker::open(Options::new(["127.0.0.1:7400"]), "detect")?;
 /// let mut worker = worker.with_results_to("detect", &["review".to_owned()])?;

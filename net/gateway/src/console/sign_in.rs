@@ -7,7 +7,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::{AsyncClient, Client, ClientError, Credentials, KeySource, Options, SignInKey};
+use heliograph::{AsyncClient, Client, ClientError, Credentials, KeySource, Options, SignInKey};
 use proto::cluster_change::ClusterChange;
 use proto::grants::Grant;
 use proto::key_restrictions::{SIGN_IN_MS, SIGN_IN_NAME};

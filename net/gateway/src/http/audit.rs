@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use client::AuditEvent;
+use heliograph::AuditEvent;
 use proto::audit::AuditAction;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

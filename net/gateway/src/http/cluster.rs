@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use client::NodeReport;
+use heliograph::NodeReport;
 use proto::grants::HIDDEN_LINK_ERROR_TEXT;
 use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;

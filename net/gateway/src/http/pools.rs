@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use client::LeaseGrant;
+use heliograph::LeaseGrant;
 use proto::ids::{ClusterId, InboxId, InboxSeq};
 use proto::lease_batches::{LEASE_BATCH_IMAGES_MAX, LeasedImage};
 use proto::pools::{GiveBackKind, InboxAction, InboxChanged, PLACES_MAX, truncate_reason};

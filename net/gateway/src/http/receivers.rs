@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use client::{AsyncClient, Options, Routing};
+use heliograph::{AsyncClient, Options, Routing};
 use proto::client::NodeStatus;
 use proto::inboxes::InboxStatus;
 

@@ -13,8 +13,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use client::Description;
-use client::working::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
+use heliograph::Description;
+use heliograph::working::worker::{DescribeError, Lineage, OUTPUTS_MAX, ResultChanges, TYPE_BYTES};
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use proto::pools::PoolPlace;
@@ -201,7 +201,7 @@ async fn send_output(
     sent.await.map_err(|problem: Problem| problem.context(&format!("output {number}")))
 }
 
-async fn send(mut submission: Submission, image: SpooledImage, notes: &Notes) -> Result<client::Receipt, Problem> {
+async fn send(mut submission: Submission, image: SpooledImage, notes: &Notes) -> Result<heliograph::Receipt, Problem> {
     submission.hide_details(&image, notes).await.map_err(as_image_failure)?;
     submission.send(image).await
 }
@@ -215,7 +215,7 @@ pub async fn first_bytes(image: &SpooledImage) -> Result<Vec<u8>, Problem> {
     first.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
-fn created(receipt: &client::Receipt, description: &Description, notes: &Notes) -> (StatusCode, Json<Receipt>) {
+fn created(receipt: &heliograph::Receipt, description: &Description, notes: &Notes) -> (StatusCode, Json<Receipt>) {
     (StatusCode::CREATED, Json(Receipt::from_receipt(receipt, description.name().to_owned(), notes)))
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::RouteStatus;
+use heliograph::RouteStatus;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -120,7 +120,7 @@ async fn show_route(
 impl Route {
     fn from_status(status: RouteStatus) -> Route {
         let sender =
-            |own: client::RouteSender| RouteSender { name: own.name, images: own.images, last_ms: own.last_ms };
+            |own: heliograph::RouteSender| RouteSender { name: own.name, images: own.images, last_ms: own.last_ms };
         Route {
             name: status.route.name.clone(),
             has_inbox: status.has_inbox,

@@ -96,8 +96,16 @@ struct Stages {
 impl Standing {
     /// As the status says.
     pub fn from_status(inbox: &InboxStatus) -> Standing {
-        let client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms } =
-            *inbox.rules;
+        let heliograph::Rules {
+            max_images,
+            max_bytes,
+            keep_ms,
+            drops_oldest,
+            lease_ms,
+            attempt_ms,
+            attempts,
+            delay_ms,
+        } = *inbox.rules;
         let (keep_for_ms, retry_after_ms, attempt_time_ms) = (keep_ms, delay_ms, attempt_ms);
         Standing {
             rules: Rules {
@@ -182,7 +190,7 @@ async fn configure(
         rules;
     let (keep_ms, delay_ms, attempt_ms) = (keep_for_ms, retry_after_ms, attempt_time_ms);
     let rules =
-        client::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
+        heliograph::Rules { max_images, max_bytes, keep_ms, drops_oldest, lease_ms, attempt_ms, attempts, delay_ms };
     let mut client = gateway.callers.get(callers::token(headers)?)?.client()?;
     client.configure(&name, is_pool, rules, "").await?;
     let inbox = client.inbox(&name).await?;

@@ -79,7 +79,7 @@ struct Stored {
 }
 
 impl Stored {
-    fn from_receipt(receipt: &client::Receipt, name: String) -> Stored {
+    fn from_receipt(receipt: &heliograph::Receipt, name: String) -> Stored {
         let (image, checksum) = (receipt.image.to_string(), format!("{:016x}", receipt.fingerprint.checksum));
         Stored { image, record: receipt.index.0, bytes: receipt.fingerprint.length, checksum, name }
     }
@@ -100,7 +100,7 @@ pub struct Receipt {
 
 impl Receipt {
     /// That of a single image.
-    pub fn from_receipt(receipt: &client::Receipt, name: String, notes: &Notes) -> Receipt {
+    pub fn from_receipt(receipt: &heliograph::Receipt, name: String, notes: &Notes) -> Receipt {
         Receipt { first: Stored::from_receipt(receipt, name), images: Vec::new(), notes: notes.texts() }
     }
 }

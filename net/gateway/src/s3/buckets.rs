@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use client::Rules;
+use heliograph::Rules;
 use proto::ids::InboxSeq;
 use proto::name::{check_prefix, check_receiver};
 use serde::Deserialize;

@@ -84,8 +84,8 @@ impl From<Problem> for Fault {
     }
 }
 
-impl From<client::ClientError> for Fault {
-    fn from(error: client::ClientError) -> Fault {
+impl From<heliograph::ClientError> for Fault {
+    fn from(error: heliograph::ClientError) -> Fault {
         Problem::from(error).into()
     }
 }

@@ -3,11 +3,11 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use client::Details;
 use futures_lite::StreamExt;
 use headers::{
     AcceptRanges, ContentLength, ContentRange, ETag, HeaderMapExt, IfModifiedSince, IfUnmodifiedSince, LastModified,
 };
+use heliograph::Details;
 use proto::timelines::ImageProof;
 
 use super::checksums;

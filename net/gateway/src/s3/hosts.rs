@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Instant;
 
 use axum::http::Method;
-use client::ClientError;
+use heliograph::ClientError;
 use proto::checksum::session_key;
 use proto::name::check_name;
 use proto::refusal::Refusal;

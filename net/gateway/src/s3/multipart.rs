@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use client::ImageSource;
+use heliograph::ImageSource;
 use proto::checksum::{CRC64_EMPTY, crc64_combine, session_key};
 use proto::ids::Fingerprint;
 use proto::limits::CHUNK_BYTES_MAX;

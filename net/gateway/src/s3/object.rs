@@ -1,6 +1,6 @@
 //! What a client finds under a key when it does not ask for the bytes.
 
-use client::Details;
+use heliograph::Details;
 use proto::dedup::DedupRecord;
 use proto::ids::Fingerprint;
 use proto::inboxes::WaitingImage;

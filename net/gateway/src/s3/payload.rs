@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes, HttpBody};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::MemorySource;
+use heliograph::MemorySource;
 use http_body_util::BodyExt;
 use proto::checksum::CRC64_EMPTY;
 use proto::ids::Fingerprint;

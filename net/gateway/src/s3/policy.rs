@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use client::files::utc;
+use heliograph::files::utc;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
-use client::{Description, Details, DetailsError};
+use heliograph::{Description, Details, DetailsError};
 
 use super::checksums::{self, Sums};
 use super::encoded_words::decoded;

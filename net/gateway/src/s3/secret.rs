@@ -11,8 +11,8 @@ use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use client::connecting::credentials::{TOKEN_BYTES, warn_if_public};
-use client::files::text_file;
+use heliograph::connecting::credentials::{TOKEN_BYTES, warn_if_public};
+use heliograph::files::text_file;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 

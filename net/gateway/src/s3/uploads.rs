@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use client::Details;
+use heliograph::Details;
 use proto::dedup::DEDUP_WINDOW_MS;
 use proto::ids::NodeId;
 use serde::{Deserialize, Serialize};

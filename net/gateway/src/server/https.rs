@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use client::{KeyError, KeySource, read_key_file};
+use heliograph::{KeyError, KeySource, read_key_file};
 use proto::tls::{ANY_NODE, has_name};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
@@ -170,7 +170,7 @@ impl CertificateSource {
 
     fn load(&self) -> Result<Arc<CertifiedKey>, CertificateError> {
         let text = match self {
-            CertificateSource::Node(KeySource::Text(text)) => client::files::text_file::plain(text),
+            CertificateSource::Node(KeySource::Text(text)) => heliograph::files::text_file::plain(text),
             CertificateSource::Node(KeySource::File(path)) | CertificateSource::Files { chain: path, .. } => {
                 read(path)?
             }

@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use client::connecting::in_process::InProcessNode;
+use heliograph::connecting::in_process::InProcessNode;
 use proto::refusal::Refusal;
 
 use crate::server::probes::{self, Readiness, ServedCluster};

@@ -11,8 +11,8 @@ use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
-use client::health::is_ready_for_clients;
-use client::{ClientError, NodeReport, Options};
+use heliograph::health::is_ready_for_clients;
+use heliograph::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
 use proto::condition::NodeCondition;
 use proto::ids::ClusterId;

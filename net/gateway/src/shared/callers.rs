@@ -10,12 +10,12 @@ use std::time::Instant;
 
 use crate::shared::cluster_identity::ClusterIdentity;
 use axum::http::{HeaderMap, StatusCode, header};
-use client::connecting::actions::SessionFailure;
-use client::connecting::affinity::ClusterAffinity;
-use client::connecting::credentials::TOKEN_BYTES;
-use client::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
+use heliograph::connecting::actions::SessionFailure;
+use heliograph::connecting::affinity::ClusterAffinity;
+use heliograph::connecting::credentials::TOKEN_BYTES;
+use heliograph::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use proto::client::NodeStatus;
 use proto::ids::InboxSeq;
 use proto::limits::IMAGE_BYTES_MAX;

@@ -1,6 +1,6 @@
 //! How answers name a cluster and its inboxes.
 
-use client::AsyncClient;
+use heliograph::AsyncClient;
 use proto::ids::{ClusterId, InboxId};
 
 /// Tells a cluster from all others, and from itself before a restore that it has noticed.
@@ -19,5 +19,5 @@ impl ClusterIdentity {
 
 /// The id of an inbox among all clusters.
 pub fn inbox_id(ClusterIdentity { id, restored }: ClusterIdentity, inbox: InboxId) -> String {
-    client::inbox_address_id(id, restored, inbox)
+    heliograph::inbox_address_id(id, restored, inbox)
 }

@@ -13,8 +13,8 @@ use std::fmt::Display;
 use std::time::UNIX_EPOCH;
 
 use axum::http::{HeaderMap, Uri, header};
-use client::files::utc;
-use client::{Description, Details};
+use heliograph::files::utc;
+use heliograph::{Description, Details};
 use percent_encoding::percent_decode_str;
 
 pub use self::response::{Shown, labels_of, write_headers};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use client::{ClientError, Options};
+use heliograph::{ClientError, Options};
 use proto::ids::NodeId;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::shared::cluster_identity::{ClusterIdentity, inbox_id};
 use axum::http::{HeaderMap, StatusCode};
-use client::{Details, Fate, Findings, FoundImage, Query};
+use heliograph::{Details, Fate, Findings, FoundImage, Query};
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};

@@ -2,7 +2,7 @@
 
 use axum::http::{Method, Request, StatusCode};
 use axum::response::Response;
-use client::connecting::in_process::InProcessNode;
+use heliograph::connecting::in_process::InProcessNode;
 use proto::refusal::Refusal;
 
 /// Whether an error counts.

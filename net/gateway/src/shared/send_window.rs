@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use client::sending::window::SendWindow;
+use heliograph::sending::window::SendWindow;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 

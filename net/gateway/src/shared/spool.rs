@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use client::ImageSource;
+use heliograph::ImageSource;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use tokio::sync::SemaphorePermit;

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use client::{AsyncSender, Image, PendingImage, Receipt, SendError};
+use heliograph::{AsyncSender, Image, PendingImage, Receipt, SendError};
 use proto::ids::{Fingerprint, ImageId};
 use proto::inboxes::WaitingImage;
 use proto::limits::RECEIVERS_MAX;

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
-use client::Receipt;
 use futures_lite::future::or;
+use heliograph::Receipt;
 use http_body_util::BodyExt;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;

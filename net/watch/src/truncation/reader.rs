@@ -2,7 +2,7 @@
 
 use std::io;
 
-use client::ImageSource;
+use heliograph::ImageSource;
 
 const WINDOW_BYTES: u64 = 64 << 10;
 /// With the next bound, this keeps a hostile file from holding up the others for more than about a second.

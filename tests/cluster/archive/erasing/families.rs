@@ -1,6 +1,6 @@
 //! One story of the archive's model of families, with a real node and the real commands.
 
-#[path = "../../../../tools/archive/tests/schedules/stages/model.rs"]
+#[path = "../../../../net/archive/tests/schedules/stages/model.rs"]
 #[expect(dead_code, reason = "one story has one clock")]
 mod model;
 
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::mem::discriminant;
 
 use archive::{Archive, Intent, Location, ObjectName, Row};
-use client::Query;
 use cluster::Setup;
+use heliograph::Query;
 
 use self::model::{Clock, Dice, Erasure, Identity, Step, Story};
 use crate::archive::site::{REGISTER, Site, single};

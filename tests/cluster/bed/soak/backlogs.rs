@@ -3,8 +3,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use client::{Routing, Sender};
 use cluster::{Ledger, Problem, problem};
+use heliograph::{Routing, Sender};
 use proto::ring::Ring;
 
 use super::meter::{Meter, Route};

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Routing, Sender};
 use cluster::ledger::LedgerFindings;
 use cluster::random::Random;
 use cluster::{ArrivedImage, Problem, problem};
+use heliograph::{Client, Routing, Sender};
 use proto::ids::InboxSeq;
 use proto::links::inbox_for;
 use proto::ring::Ring;
@@ -180,7 +180,7 @@ impl Flow<'_> {
     }
 
     /// Options of a client that uses only the flow's node.
-    fn fixed(&self) -> client::Options {
+    fn fixed(&self) -> heliograph::Options {
         User { nodes: self.user.nodes[..1].to_vec(), ..self.user.clone() }.options(Routing::Fixed)
     }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, Inbox, MemorySource, Receipt, Routing, Sender};
 use cluster::http::{self, Answer};
 use cluster::keyring::token_in;
 use cluster::wait::poll;
 use cluster::{ArrivedImage, Ledger, Problem, problem};
+use heliograph::{Client, Image, Inbox, MemorySource, Receipt, Routing, Sender};
 use proto::ids::{ImageId, InboxSeq};
 use serde_json::Value;
 

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use client::{Forward, Image, Query, Routing};
 use cluster::NodeProcess;
 use cluster::wait::soon;
+use heliograph::{Forward, Image, Query, Routing};
 use serde_json::json;
 
 use super::user::User;

@@ -108,7 +108,7 @@ fn compare_with_start(node: &mut OldNode, what: &str) {
         let key = cluster.administrator();
         let lost = |cluster: &cluster::Cluster| {
             let report =
-                client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).unwrap();
+                heliograph::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, TIMEOUT).unwrap();
             report.status.damaged + report.condition.stranded
         };
         cluster.until(&what, lost, |lost| *lost == missing);

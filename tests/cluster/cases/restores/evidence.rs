@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use client::{DirectoryInbox, Routing};
 use cluster::Setup;
+use heliograph::{DirectoryInbox, Routing};
 use proto::codec::{Encoder, encode_peer_welcome};
 use proto::ids::{ClusterId, InboxSeq};
 use proto::limits::LANE_CREDIT_BYTES;

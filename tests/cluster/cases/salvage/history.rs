@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Inbox, Routing};
 use cluster::json_lines;
+use heliograph::{Inbox, Routing};
 use logic::group::log::SegmentReader;
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};

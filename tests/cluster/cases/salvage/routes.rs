@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Description, Details, Image, RouteRule, Routing};
 use cluster::json_lines;
+use heliograph::{Description, Details, Image, RouteRule, Routing};
 use logic::group::log::SegmentReader;
 use proto::pools::PoolPlace;
 use serde_json::{Value, json};

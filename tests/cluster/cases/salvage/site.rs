@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{Description, Details, Forward, FoundImage, Image, MemorySource, Query, Routing, Sender};
 pub use cluster::files::files;
 use cluster::random::Random;
 use cluster::{Cluster, Setup, json_lines};
+use heliograph::{Description, Details, Forward, FoundImage, Image, MemorySource, Query, Routing, Sender};
 
 use crate::setup::{Ran, TIMEOUT, helio, names, run, shaped, start, wait_settled};
 

@@ -88,10 +88,10 @@ fn undo_loses_no_returned_image_and_revives_no_withdrawn_result() {
 fn withdrawn_result_leaves_no_file_and_no_sender_can_mark_an_image_so() {
     let mut fixture = Fixture::retaining();
     fixture.send("day", &["detect"], &[1000]);
-    let sender = fixture.cluster.camera(client::Routing::Any);
+    let sender = fixture.cluster.camera(heliograph::Routing::Any);
     for name in ["marked.png", "erased.png"] {
-        let description = client::Description::new(name, client::Details::default().withdrawn()).unwrap();
-        sender.send(client::Image::from_bytes(vec![1], name).description(description).to(["album"])).unwrap();
+        let description = heliograph::Description::new(name, heliograph::Details::default().withdrawn()).unwrap();
+        sender.send(heliograph::Image::from_bytes(vec![1], name).description(description).to(["album"])).unwrap();
     }
     assert!(!fixture.find("album", "marked.png").description.details().is_withdrawn());
     fixture.cluster.client().erase(&fixture.find("album", "erased.png")).unwrap();

@@ -2,8 +2,8 @@
 
 use std::os::unix::fs::symlink;
 
-use client::{Image, Routing, Sender};
 use cluster::Setup;
+use heliograph::{Image, Routing, Sender};
 use proto::checksum::{crc32, crc64};
 
 use super::*;

@@ -11,7 +11,7 @@ use super::{Fixture, end};
 use crate::setup::TIMEOUT;
 
 /// Watches until one file is accepted, and returns the names of all that were.
-fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String>, Error> {
+fn send_one(cluster: &heliograph::Options, settings: &Settings) -> Result<Vec<String>, Error> {
     let stop = &AtomicBool::new(false);
     let names = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -34,7 +34,7 @@ fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String
 #[test]
 fn library_continues_the_journal_of_the_command_and_removes_nothing_without_receivers() {
     let mut fixture = Fixture::new(&[]);
-    let cluster = fixture.0.options(client::Routing::Home, TIMEOUT);
+    let cluster = fixture.0.options(heliograph::Routing::Home, TIMEOUT);
     let mut settings = Settings::new(fixture.path("in"), ["archive"], JournalPlace::In(fixture.path("journal")));
     settings.settle = Duration::from_millis(50);
     settings.remove_after = Some(Duration::ZERO);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::Delivery;
 use cluster::Problem;
+use heliograph::Delivery;
 
 use super::rules::{CAMERAS, INBOXES, Item, Part, Revisions};
 use crate::case::Outcome;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{Client, Details, Options, Route, RouteRule};
 use cluster::ledger::bytes_of;
 use cluster::random::Random;
 use cluster::{Problem, problem};
+use heliograph::{Client, Details, Options, Route, RouteRule};
 
 /// The cameras' route. It takes over the inbox of this name, and always leads to the pool, too.
 pub const LINE: &str = "line";

@@ -4,9 +4,9 @@ use std::process::Command;
 use std::sync::mpsc::channel;
 use std::{io, thread};
 
-use client::working::worker::{Outcome, Output};
-use client::{Fault, Job, KeySource, Options, Worker};
 use cluster::{Cluster, NodeProcess, Problem, problem};
+use heliograph::working::worker::{Outcome, Output};
+use heliograph::{Fault, Job, KeySource, Options, Worker};
 
 use super::rules::{Item, POOL, Part, SORTED};
 use crate::case::Case;

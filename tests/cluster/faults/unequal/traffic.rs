@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use client::{Image, Inbox, MemorySource, Options, Routing, Sender};
 use cluster::ledger::{LedgerFindings, bytes_of};
 use cluster::random::Random;
 use cluster::{ArrivedImage, Cluster, Ledger, Problem, problem};
+use heliograph::{Image, Inbox, MemorySource, Options, Routing, Sender};
 
 use crate::case::Outcome;
 use crate::load::TIMEOUT;
@@ -219,7 +219,7 @@ impl Shared {
         loop {
             let is_last = self.stops_receivers.load(Ordering::Acquire);
             match inbox.receive(LISTEN).map_err(problem(name))? {
-                Some(client::Delivery { head, bytes }) => {
+                Some(heliograph::Delivery { head, bytes }) => {
                     inbox.acknowledge(head.seq).map_err(problem(name))?;
                     let mut ledgers = self.ledgers();
                     ledgers.awaited.remove(&(head.name.clone(), name.to_owned()));

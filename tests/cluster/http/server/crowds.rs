@@ -64,9 +64,9 @@ fn listeners_of_one_key_leave_room_for_other_keys_and_for_senders() {
     let listeners: Vec<_> = (0..30).map(|_| listen()).collect();
     assert!(listeners.iter().all(|(answer, _)| answer.status == 200));
     listen().0.fails(503, "with this key");
-    let token = client::SignInKey::random();
-    let options = site.cluster.options(client::Routing::Any, crate::setup::PATIENCE);
-    client::Client::new(options).unwrap().sign_in(&token).unwrap();
+    let token = heliograph::SignInKey::random();
+    let options = site.cluster.options(heliograph::Routing::Any, crate::setup::PATIENCE);
+    heliograph::Client::new(options).unwrap().sign_in(&token).unwrap();
     let other = format!("Authorization: Bearer {}\r\n", token.reveal());
     assert_eq!(open("POST /v1/inboxes/gallery/claim", &other).0.status, 200);
     assert_eq!(exchange(&mut connect(running.address()), site.post("localhost", 7, "") + "picture").status, 201);

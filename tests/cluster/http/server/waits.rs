@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use client::{KeySource, Routing};
 use gateway::{Gateway, Running, Settings, serve_with};
+use heliograph::{KeySource, Routing};
 use serde_json::json;
 use socket2::{Domain, SockFilter, SockRef, Socket, Type};
 

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Image, Options, Routing, Sender};
 use cluster::Process;
 use cluster::keyring::token_in;
+use heliograph::{Client, Image, Options, Routing, Sender};
 use serde_json::{Value, json};
 
 use super::site::{Site, until};
@@ -137,7 +137,7 @@ fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
 fn job_time_leaves_out_the_wait_behind_prefetched_images() {
     let site = site();
     send(&site, 120);
-    let mut worker = client::Worker::open(options(&site), "detect").unwrap().with_name("ahead").unwrap();
+    let mut worker = heliograph::Worker::open(options(&site), "detect").unwrap().with_name("ahead").unwrap();
     let mut client = Client::new(options(&site)).unwrap();
     let (began, mut leased_max) = (std::time::Instant::now(), 0);
     thread::scope(|scope| {
@@ -185,7 +185,7 @@ fn workers_over_http_are_listed_as_text_and_only_to_keys_that_may_read_the_pool(
         let file = site.file(&format!("{key}.pem"));
         site.helio(&["keys", "client", key, right, "--out", &file]).ok();
         assert_eq!(ask(&site, 1, key, "GET /v1/pools/detect/workers").0, status, "{key}");
-        let options = Options { key: Some(client::KeySource::File(file.into())), ..options(&site) };
+        let options = Options { key: Some(heliograph::KeySource::File(file.into())), ..options(&site) };
         assert_eq!(Client::new(options).unwrap().pool_activities().unwrap().len(), usize::from(status == 200), "{key}");
     }
     assert_eq!(ask(&site, 1, "camera", "GET /v1/pools/nobody/workers").0, 404);

@@ -1,7 +1,7 @@
 //! An operator with a cluster, and images that wait for `gallery`.
 
-use client::Routing;
 use cluster::{Cluster, Ledger, Problem, Setup};
+use heliograph::Routing;
 use serde_json::Value;
 
 use crate::setup::{PATIENCE, Ran, helio, receive_and_check, register, send, shaped, wait_enabled};

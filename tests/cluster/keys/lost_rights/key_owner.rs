@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use client::{Client, SignInKey};
 use cluster::http::Answer;
 use cluster::keyring::token_in;
 use cluster::{Problem, problem};
 use gateway::S3Secret;
+use heliograph::{Client, SignInKey};
 use proto::checksum::crc64;
 use serde_json::Value;
 

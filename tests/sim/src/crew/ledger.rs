@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::working::PoolRequest;
-use client::{Job, LeaseGrant};
+use heliograph::working::PoolRequest;
+use heliograph::{Job, LeaseGrant};
 use proto::ids::InboxSeq;
 use proto::lease_batches::lease_ids;
 use proto::pools::{GiveBackKind, InboxAction};

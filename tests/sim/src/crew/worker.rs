@@ -5,14 +5,14 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use client::administering::session::Rpc;
-use client::connecting::actions::Routing;
-use client::limits::RENEWAL_POLL_INTERVAL;
-use client::working::{
+use heliograph::administering::session::Rpc;
+use heliograph::connecting::actions::Routing;
+use heliograph::limits::RENEWAL_POLL_INTERVAL;
+use heliograph::working::{
     Goal, JobActivity, JobEnd, JobPermit, PoolRequest, PrefetchAction, RetryDecision, Signals, WorkerAction,
     WorkerMutant, WorkerSession, WorkerStatus,
 };
-use client::{Batching, ClientError, Ending, Job, LeaseGrant, SendError};
+use heliograph::{Batching, ClientError, Ending, Job, LeaseGrant, SendError};
 use proto::history::ERASED_TYPE;
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::limits::CHUNK_BYTES_MAX;

@@ -2,7 +2,7 @@
 //!
 //! He reads, replays and deletes the history of the galleries, but leaves what waits there to `Oracle`.
 
-use client::administering::session::Rpc;
+use heliograph::administering::session::Rpc;
 use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, OriginalImage, Retention};
 use proto::ids::{InboxId, LogIndex};
 use proto::inboxes::InboxDrop;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use client::connecting::actions::Routing;
+use heliograph::connecting::actions::Routing;
 use proto::ids::LogIndex;
 use proto::pools::{PoolPlace, PoolStage};
 use proto::rules::Rules;

@@ -1,6 +1,6 @@
 //! What the historian does, question by question, and what must hold for each answer.
 
-use client::administering::session::{Rpc, RpcReply};
+use heliograph::administering::session::{Rpc, RpcReply};
 use proto::checksum::{CRC64_EMPTY, crc64_combine};
 use proto::history::{ForwardRequest, Forwarded, HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};

@@ -1,7 +1,7 @@
 //! An administrator who makes, changes and removes routes, takes over names in use, and tries to unregister and seal a target.
 //! The images are those that other users send anyway.
 
-use client::administering::session::{Rpc, RpcReply};
+use heliograph::administering::session::{Rpc, RpcReply};
 use proto::ids::LogIndex;
 use proto::inboxes::InboxDrop;
 use proto::refusal::Refusal;

@@ -12,43 +12,61 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("wire-derive", &[]),
     ("proto", &["wire-derive"]),
     ("executor", &[]),
-    ("units", &[]),
     ("logic", &["proto", "samples"]),
     ("disk", &["logic", "proto", "executor"]),
-    ("link", &["proto", "executor"]),
+    ("transport", &["proto", "executor"]),
     ("seal", &[]),
-    ("client-macros", &[]),
-    ("client", &["proto", "seal", "client-macros"]),
-    ("node", &["proto", "logic", "disk", "link", "client", "executor", "units"]),
-    ("gateway", &["client", "proto", "seal"]),
-    ("watch", &["client", "proto"]),
-    ("archive", &["client", "proto", "seal"]),
-    ("inspect", &["node", "disk", "logic", "client", "proto"]),
-    ("picture", &["seal"]),
+    ("heliograph-macros", &[]),
+    ("heliograph", &["proto", "seal", "heliograph-macros"]),
+    ("relay", &["heliograph", "proto"]),
+    ("node", &["proto", "relay", "logic", "disk", "transport", "heliograph", "executor"]),
+    ("gateway", &["heliograph", "proto", "seal"]),
+    ("watch", &["heliograph", "proto"]),
+    ("archive", &["heliograph", "proto", "seal"]),
+    ("inspect", &["node", "disk", "logic", "heliograph", "proto"]),
+    ("thumbnailer", &["seal"]),
     ("splitter", &["proto"]),
-    ("terminal", &["archive", "client", "inspect", "proto", "seal", "units", "watch"]),
-    ("admin", &["archive", "client", "proto", "seal", "terminal", "units"]),
-    ("sources", &["client", "proto", "splitter", "terminal", "watch"]),
-    ("workers", &["archive", "client", "proto", "terminal", "watch"]),
-    ("server", &["admin", "client", "disk", "gateway", "inspect", "node", "proto", "terminal"]),
-    ("local", &["client", "proto"]),
-    ("cluster", &["local", "client", "proto"]),
+    ("terminal", &["archive", "heliograph", "inspect", "proto", "seal", "watch"]),
+    ("admin", &["archive", "heliograph", "proto", "seal", "terminal"]),
+    ("sources", &["heliograph", "proto", "splitter", "terminal", "watch"]),
+    ("workers", &["archive", "heliograph", "proto", "terminal", "watch"]),
+    ("server", &["admin", "heliograph", "disk", "gateway", "inspect", "node", "proto", "terminal"]),
+    ("local", &["heliograph", "proto"]),
+    ("cluster", &["local", "heliograph", "proto"]),
     ("samples", &["proto"]),
-    ("sim", &["logic", "client", "proto"]),
+    ("sim", &["logic", "relay", "heliograph", "proto"]),
     ("tidy", &[]),
     (
         "tools",
         &[
-            "node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "inspect",
-            "local", "picture", "units", "archive", "admin", "server", "sources", "splitter", "terminal", "workers",
+            "node",
+            "watch",
+            "heliograph",
+            "seal",
+            "gateway",
+            "disk",
+            "logic",
+            "proto",
+            "executor",
+            "cluster",
+            "inspect",
+            "local",
+            "thumbnailer",
+            "archive",
+            "admin",
+            "server",
+            "sources",
+            "splitter",
+            "terminal",
+            "workers",
             "samples",
         ],
     ),
-    ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "admin"]),
+    ("bench", &["node", "heliograph", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "admin"]),
 ];
 
 /// Crates that must not depend on the runtime, not even indirectly: they decide, simulate, or are linked into other programs.
-const WITHOUT_GLOMMIO: &[&str] = &["proto", "logic", "client", "sim", "cluster", "gateway", "watch"];
+const WITHOUT_GLOMMIO: &[&str] = &["proto", "logic", "heliograph", "sim", "cluster", "gateway", "watch"];
 
 /// Cargo's metadata of the workspace, for this platform only: a fresh machine has not downloaded the crates of other
 /// platforms.
@@ -173,7 +191,7 @@ fn helio_has_nothing_of_the_tests_and_its_client_build_no_engine() {
 #[test]
 fn clients_have_no_library_of_the_archive() {
     let full = parts_of("tools", &[]);
-    for (package, features) in [("tools", "--no-default-features"), ("client", "--all-features")] {
+    for (package, features) in [("tools", "--no-default-features"), ("heliograph", "--all-features")] {
         let parts = parts_of(package, &[features]);
         for name in ["archive", "object_store", "parquet", "reqwest", "hyper", "chrono", "url", "flate2"] {
             assert!(full.contains(name) && !parts.contains(name), "{name} in {package} {features}");

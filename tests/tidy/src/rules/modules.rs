@@ -116,7 +116,8 @@ fn files_of_each_crate_name_each_other_in_one_direction() {
 
 #[test]
 fn reader_of_format_1_is_used_only_by_migrate_and_uses_nothing_of_ours() {
-    const OURS: &[&str] = &["crate", "proto", "logic", "disk", "client", "seal", "gateway", "cluster", "node", "link"];
+    const OURS: &[&str] =
+        &["crate", "proto", "logic", "disk", "heliograph", "seal", "gateway", "cluster", "node", "transport"];
     let (reader, others): (Vec<_>, Vec<_>) =
         sources("tools").into_iter().partition(|file| file.path.starts_with("tools/inspect/src/format1/"));
     assert!(reader.len() > 3, "only {} files of the reader were found", reader.len());

@@ -8,11 +8,11 @@ use crate::source::{self, Source, has_word, root, sources};
 const UNSAFE_ALLOWED: &[&str] = &[
     "engine/disk/src/",
     "net/client/src/files/writers.rs",
-    "net/link/src/",
+    "net/transport/src/",
     "proto/src/checksum/wide.rs",
     "tools/src/process/name_service.rs",
 ];
-/// Within `net/link`, only this many files.
+/// Within `net/transport`, only this many files.
 const UNSAFE_LINK_FILES: usize = 1;
 
 /// What `logic` must not name: clocks, files, sockets, threads, async, maps with random order.
@@ -137,12 +137,12 @@ fn unsafe_is_only_where_it_is_allowed_and_says_why() {
                 findings.push(format!("{}:{at}: no SAFETY comment above: {}", file.path, line.trim()));
             }
         }
-        if found && file.path.starts_with("net/link/") {
+        if found && file.path.starts_with("net/transport/") {
             link_files.push(file.path.clone());
         }
     }
     if link_files.len() > UNSAFE_LINK_FILES {
-        findings.push(format!("unsafe in more than one file of net/link: {}", link_files.join(", ")));
+        findings.push(format!("unsafe in more than one file of net/transport: {}", link_files.join(", ")));
     }
     complain(findings);
 }
@@ -179,7 +179,7 @@ fn nothing_is_left_for_later_without_a_condition() {
 #[test]
 fn no_wildcard_swallows_a_message() {
     let mut findings = Vec::new();
-    for file in ["engine", "net/client", "net/link"].into_iter().flat_map(sources) {
+    for file in ["engine", "net/client", "net/transport"].into_iter().flat_map(sources) {
         let lines = file.code_without_tests().lines().enumerate();
         for (at, _) in lines.filter(|(_, line)| ["_ => {}", "_ => (),"].contains(&line.trim())) {
             findings.push(format!("{}:{}: name the variants that are ignored", file.path, at + 1));

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use archive::{Archive, ArchiveLocation, Damage, Error, IndexSearch, LatestStages, OpenMode};
-use client::Query;
+use heliograph::Query;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use client::{Client, KeySource, Options};
+use heliograph::{Client, KeySource, Options};
 use terminal::exit::{Cause, Failure};
 
 use super::known_clusters::{self, FirstUse};
@@ -75,7 +75,7 @@ impl StallMonitor {
     }
 
     /// From now on, bytes that move on the line of `sender` are progress, too. A check would only crowd that line, and time out.
-    pub fn follow(&self, sender: &client::Sender) {
+    pub fn follow(&self, sender: &heliograph::Sender) {
         let _ = self.progress.send(Some(Box::new(sender.watch_transfer())));
     }
 }
@@ -139,7 +139,7 @@ fn parse_timeout(text: &str) -> Result<u64, String> {
     if text == "never" {
         return Ok(u32::MAX.into());
     }
-    units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
+    proto::units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
 }
 
 /// The key file that the user named, or has where it belongs. An empty name means none.
@@ -177,8 +177,8 @@ pub fn seal_key_file(named: Option<&std::path::Path>, receiver: &str) -> Result<
 
 /// The private keys in such a file.
 pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
-    let text = client::files::text_file::read(path).map_err(file_failure(path))?;
-    client::warn_if_public(path);
+    let text = heliograph::files::text_file::read(path).map_err(file_failure(path))?;
+    heliograph::warn_if_public(path);
     seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }
 
@@ -203,7 +203,7 @@ fn check_pin(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
 
 /// As `pinned_options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
 pub fn verified_options(nodes: &Nodes) -> Result<Options, Failure> {
-    Ok(client::choose_cluster(pinned_options(nodes)?, None))
+    Ok(heliograph::choose_cluster(pinned_options(nodes)?, None))
 }
 
 /// A client of the cluster.
@@ -218,6 +218,6 @@ pub fn monitored(nodes: &Nodes) -> Result<(StallMonitor, Client), Failure> {
 
 /// The same, for a command about `receiver` whose first question does not name it.
 pub fn monitored_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(StallMonitor, Client), Failure> {
-    let client = Client::new(client::choose_cluster(pinned_options(nodes)?, receiver.map(String::as_str)))?;
+    let client = Client::new(heliograph::choose_cluster(pinned_options(nodes)?, receiver.map(String::as_str)))?;
     Ok((StallMonitor::start(nodes, |text| note!("{text}"))?, client))
 }

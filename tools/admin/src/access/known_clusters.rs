@@ -10,8 +10,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use client::Options;
-use client::files::folder::shell_quote;
+use heliograph::Options;
+use heliograph::files::folder::shell_quote;
 use proto::checksum::crc64;
 use proto::ids::ClusterId;
 use tempfile::NamedTempFile;
@@ -75,7 +75,7 @@ fn pin_files(folder: &Path, options: &Options) -> Vec<PathBuf> {
 }
 
 fn read(pin_file: &Path) -> Option<ClusterId> {
-    parse_id(client::files::text_file::read(pin_file).ok()?.trim())
+    parse_id(heliograph::files::text_file::read(pin_file).ok()?.trim())
 }
 
 fn write(folder: &Path, pin_file: &Path, cluster: ClusterId) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Retention, RouteStatus, Rules};
+use heliograph::{Client, Retention, RouteStatus, Rules};
 use proto::cluster_change::{ClusterSettings, LeaveMode};
 use proto::grants::{Grant, KeyId};
 use proto::ids::ClusterId;

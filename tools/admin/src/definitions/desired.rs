@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use client::{Route, RouteRule, Rules};
+use heliograph::{Route, RouteRule, Rules};
 use proto::client::ClientRequest;
 use proto::cluster_change::{ClusterChange, ClusterSettings};
 use proto::grants::{Grant, KeyId};
@@ -290,7 +290,7 @@ fn read_key(mut fields: TableReader) -> Result<KeyDefinition, DefinitionError> {
 }
 
 fn positive_size(text: &str) -> Result<u64, String> {
-    Some(units::size(text)?).filter(|bytes| *bytes > 0).ok_or_else(|| "must be more than 0".to_owned())
+    Some(proto::units::size(text)?).filter(|bytes| *bytes > 0).ok_or_else(|| "must be more than 0".to_owned())
 }
 
 fn hex<const BYTES: usize>(text: &str) -> Result<[u8; BYTES], String> {

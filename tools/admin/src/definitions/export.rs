@@ -4,9 +4,9 @@
 
 use std::fmt::Write;
 
-use client::files::file_name::printable;
-use client::files::utc;
-use client::{Route, RouteRule};
+use heliograph::files::file_name::printable;
+use heliograph::files::utc;
+use heliograph::{Route, RouteRule};
 use proto::cluster_change::ClusterSettings;
 use proto::links::Link;
 use terminal::utc_time;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Options, Route, Rules};
+use heliograph::{Options, Route, Rules};
 use proto::capacity::ITEM_COST_BYTES;
 use proto::client::ClientRequest;
 use proto::cluster_change::ClusterChange;

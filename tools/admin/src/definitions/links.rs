@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::files::text_file;
-use client::{Client, ClientError, Credentials, KeySource, Options, find_link, warn_if_public};
+use heliograph::files::text_file;
+use heliograph::{Client, ClientError, Credentials, KeySource, Options, find_link, warn_if_public};
 use proto::limits::LINK_ADDRESSES_MAX;
 use proto::links::{Link, link_of};
 use proto::refusal::Refusal;

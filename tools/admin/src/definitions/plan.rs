@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-use client::{Route, RouteRule, Rules};
+use heliograph::{Route, RouteRule, Rules};
 use proto::cluster_change::ClusterSettings;
 use proto::grants::Grant;
 use proto::links::{LinkAction, is_remote, link_of};

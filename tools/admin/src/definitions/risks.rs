@@ -1,6 +1,6 @@
 //! What a plan does that cannot be undone, or that shuts senders out. It is counted as the single commands count it.
 
-use client::{Client, Options, Retention, Route, Rules};
+use heliograph::{Client, Options, Retention, Route, Rules};
 use proto::cluster_change::ClusterSettings;
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;

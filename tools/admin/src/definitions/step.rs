@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use client::{Client, ClientError, Route, Rules};
+use heliograph::{Client, ClientError, Route, Rules};
 use proto::cluster_change::{ClusterChange, ClusterSettings};
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use archive::{Archive, Damage, ErasureReach, Error, Family, IndexRow, ObjectName, OpenMode};
-use client::{FoundImage, Overturned, Query};
+use heliograph::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
 use terminal::exit::{Cause, Failure};
 use terminal::progress::ProgressMeter;
@@ -135,7 +135,7 @@ fn plan<'a>(
         && let more = counterparts::unplanned(cluster, family, &mut settled)?
         && !more.is_empty()
     {
-        cluster.add(more, request, &client::describe_query(query)?)?;
+        cluster.add(more, request, &heliograph::describe_query(query)?)?;
         known = counterparts::take_planned(cluster, family)?;
         settled.extend(&known);
         family.complete()?;
@@ -165,7 +165,7 @@ fn execute(
     let derived = if request.derived { "--derived " } else { "" };
     let audit = |cluster: &mut Option<&mut ClusterErasure>, plan: &ArchivePlan<'_>, state: &str, images| {
         let Some(ClusterErasure { client, .. }) = cluster else { return Ok(()) };
-        let order = format!("{derived}{} --archive {}", client::describe_query(query)?, plan.archive.name());
+        let order = format!("{derived}{} --archive {}", heliograph::describe_query(query)?, plan.archive.name());
         client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images)
     };
     for plan in &*plans {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Erasure, FoundImage, Overturned, Query};
+use heliograph::{Client, Erasure, FoundImage, Overturned, Query};
 use proto::archives::KnownArchive;
 use proto::ids::ImageId;
 use terminal::exit::Failure;
@@ -66,7 +66,7 @@ impl ClusterErasure {
         if !request.everywhere {
             query.inbox = client.inbox(&query.name)?.inbox;
         }
-        client::describe_query(&query)?; // Refuses an empty filter before the search.
+        heliograph::describe_query(&query)?; // Refuses an empty filter before the search.
         let sealed = filters::explain(&mut client, &query)?;
         let mut matches = client.find_all_to_erase(&query)?;
         matches.retain(is_erasable);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use archive::{Family, IndexRow, ObjectName};
-use client::working::worker::INPUT_LABEL;
-use client::{FoundImage, Query};
+use heliograph::working::worker::INPUT_LABEL;
+use heliograph::{FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::WAITING_PAGE;
 use terminal::exit::{Cause, Failure};

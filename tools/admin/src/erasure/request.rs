@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::ErasureScope;
+use heliograph::ErasureScope;
 
 use crate::access::connect::Nodes;
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use client::{Client, ClientError, Details, Fate, Query};
+use heliograph::{Client, ClientError, Details, Fate, Query};
 use proto::ids::ImageId;
 use proto::limits::PATH_BYTES_MAX;
 use proto::name::{check_internal_name, check_name};

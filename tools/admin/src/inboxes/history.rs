@@ -1,6 +1,6 @@
 //! What the commands ask about retained images, and how they print an image that was found.
 
-use client::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Query, Whereabouts};
+use heliograph::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Query, Whereabouts};
 use proto::ids::InboxId;
 use proto::name::check_name;
 use proto::refusal::Refusal;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Client, InboxHistory, PostponedLimits, Retention, Rules};
+use heliograph::{Client, InboxHistory, PostponedLimits, Retention, Rules};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
@@ -133,7 +133,7 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Dele
 /// Says what a new default retention means, and adds what it deletes.
 pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut DeletionEstimate) -> Result<(), Failure> {
     // The node must be up to date.
-    client.find(&client::Query::everywhere().at(0))?;
+    client.find(&heliograph::Query::everywhere().at(0))?;
     let after = Some(Retention::new(Some(for_ms), None));
     note!("An inbox without a retention of its own {}.", retention::text_of(after));
     let all = client.histories()?;

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, ClientError};
+use heliograph::{Client, ClientError};
 use proto::ids::LogIndex;
 use proto::inboxes::InboxPage;
 use terminal::exit::{Cause, Failure};

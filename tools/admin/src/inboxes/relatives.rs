@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use client::working::worker::INPUT_LABEL;
-use client::{Client, ClientError, Details, Erasure, FoundImage, Query};
+use heliograph::working::worker::INPUT_LABEL;
+use heliograph::{Client, ClientError, Details, Erasure, FoundImage, Query};
 use proto::description::OWN_LABELS;
 use proto::ids::{ImageId, LogIndex};
 

@@ -1,11 +1,11 @@
 //! What an inbox retains, as commands take and show it, and which retained images a change would delete.
 
 use clap::Args;
-use client::Retention;
+use heliograph::Retention;
+use proto::units::size;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-use units::size;
 
 use super::rules::{duration_in_words, parse_duration};
 

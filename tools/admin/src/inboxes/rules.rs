@@ -1,11 +1,11 @@
 //! The rules of an inbox, as commands take and show them.
 
 use clap::{Args, ValueEnum};
-use client::{PostponedLimits, Rules};
+use heliograph::{PostponedLimits, Rules};
 use proto::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, WORK_MS_MAX};
+use proto::units::{SECONDS, duration, size};
 use serde_json::{Value, json};
 use terminal::table::counted;
-use units::{SECONDS, duration, size};
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Rules (0 removes one)")]

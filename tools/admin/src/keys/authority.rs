@@ -15,10 +15,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
-use client::files::text_file;
-use client::refuse_if_public;
+use heliograph::files::text_file;
+use heliograph::refuse_if_public;
 use proto::ids::NodeId;
 use proto::tls::{ADMINISTRATOR, ANY_NODE, node_name};
+use proto::units::{DAYS, SECONDS};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -26,7 +27,6 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName};
 use terminal::exit::{Cause, Failure};
-use units::{DAYS, SECONDS};
 
 use super::key_file::{AUTHORITY_NAME, KeyFileContent, blocks, names_in, trusts_any, without_authorities};
 use crate::secret_file::{StagedFile, make_folder};

@@ -61,7 +61,7 @@ fn put(tag: u8, content: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use client::Credentials;
+    use heliograph::Credentials;
 
     use super::twin_of;
     use crate::keys::authority::KeyFolder;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use clap::Args;
-use client::{Client, Options, Routing};
+use heliograph::{Client, Options, Routing};
 use terminal::exit::{Cause, Failure};
 
 use crate::access::connect::{self, Nodes, StallMonitor};

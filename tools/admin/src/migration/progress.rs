@@ -12,7 +12,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use client::files::text_file;
+use heliograph::files::text_file;
 use proto::ids::InboxId;
 use terminal::exit::{Cause, Failure};
 

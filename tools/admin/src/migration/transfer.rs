@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use client::{Client, ClientError, Description, Image, ImageSource, Options, Route, Rules, Sender};
+use heliograph::{Client, ClientError, Description, Image, ImageSource, Options, Route, Rules, Sender};
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
 use proto::links::is_remote;

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use archive::{Archive, IndexRow, OpenMode};
-use client::working::worker::INPUT_LABEL;
-use client::{Client, Query};
+use heliograph::working::worker::INPUT_LABEL;
+use heliograph::{Client, Query};
 use proto::checksum::session_key;
 use proto::ids::InboxSeq;
 use serde_json::json;

@@ -13,7 +13,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use client::administering::replay_plan::PlaceRanges;
+use heliograph::administering::replay_plan::PlaceRanges;
 use proto::ids::{InboxSeq, LogIndex};
 use proto::timelines::TimelinePosition;
 use serde::{Deserialize, Serialize};

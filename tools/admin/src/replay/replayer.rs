@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::administering::replay_plan::ReplayPlan;
-use client::{Client, ClientError, Fate, Forward, Query, Replay};
+use heliograph::administering::replay_plan::ReplayPlan;
+use heliograph::{Client, ClientError, Fate, Forward, Query, Replay};
 use proto::checksum::session_key;
 use proto::history::Forwarded;
 use proto::ids::{InboxSeq, LogIndex};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::ClientError;
+use heliograph::ClientError;
 use proto::name::check_name;
 use terminal::exit::Failure;
 

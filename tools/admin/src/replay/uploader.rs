@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::{Archive, Error, IndexRow, ObjectName, in_parallel};
-use client::{
+use heliograph::{
     Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
 };
 use proto::name::check_receiver;

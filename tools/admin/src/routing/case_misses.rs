@@ -1,6 +1,6 @@
 //! Rules that miss images only by letter case, for `helio status` and `helio route list`.
 
-use client::{RouteRule, RouteStatus};
+use heliograph::{RouteRule, RouteStatus};
 use serde_json::{Value, json};
 use terminal::table::counted;
 

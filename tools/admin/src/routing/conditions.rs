@@ -1,7 +1,7 @@
 //! The flags that say which images a rule matches. A pattern that would silently miss its images is refused.
 
 use clap::Args;
-use client::RouteRule;
+use heliograph::RouteRule;
 use proto::name::check_prefix;
 use terminal::exit::{Cause, Failure};
 use terminal::{details, local_time};

@@ -1,6 +1,6 @@
 //! What the rules of a route mean together: whether images are refused, and what an inbox of the same name still gets.
 
-use client::{Route, RouteRule, RouteStatus};
+use heliograph::{Route, RouteRule, RouteStatus};
 use terminal::utc_time::{age, now_ms};
 
 /// Whether `wide` certainly matches every image that `narrow` matches.

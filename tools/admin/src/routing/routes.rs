@@ -1,7 +1,7 @@
 //! What the commands ask about routes, and a rule in words.
 
-use client::files::file_name::printable;
-use client::{Client, ClientError, RouteRule, RouteStatus};
+use heliograph::files::file_name::printable;
+use heliograph::{Client, ClientError, RouteRule, RouteStatus};
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use terminal::exit::{Cause, Failure};

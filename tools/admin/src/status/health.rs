@@ -1,7 +1,7 @@
-//! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `client::health` judges it.
+//! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `heliograph::health` judges it.
 
-use client::health::{HealthIssue, RefusalCount, StopBlocker};
-use client::{Histories, Options};
+use heliograph::health::{HealthIssue, RefusalCount, StopBlocker};
+use heliograph::{Histories, Options};
 use proto::refusal::Refusal;
 use serde_json::{Value, json};
 

@@ -56,7 +56,7 @@ impl RepairEstimate {
 
 /// The value of `--repair-rate-min`.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
-    match if text.eq_ignore_ascii_case("off") { 0 } else { units::size(text.trim_end_matches("/s"))? } {
+    match if text.eq_ignore_ascii_case("off") { 0 } else { proto::units::size(text.trim_end_matches("/s"))? } {
         1..RATE_MIN => Err("must be at least 64K, or `off`; a plain number counts bytes a second".to_owned()),
         rate => Ok(rate),
     }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use client::health::{Health, Observations};
-use client::{Client, ClientError, NodeReport, Options, Routing};
+use heliograph::health::{Health, Observations};
+use heliograph::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
 use proto::condition::NodeCondition;
 use proto::counters::FIRST_BUCKET_US;
@@ -125,7 +125,7 @@ fn authority_ms(options: &Options) -> Option<u64> {
 
 fn query_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, ClientError>> {
     let timeout = options.deadline.unwrap_or(STATUS_TIMEOUT);
-    let query = |address: &String| client::report_of(address, options.key.as_ref(), options.cluster, timeout);
+    let query = |address: &String| heliograph::report_of(address, options.key.as_ref(), options.cluster, timeout);
     thread::scope(|scope| {
         let asking: Vec<_> = addresses.iter().map(|address| scope.spawn(move || query(address))).collect();
         asking.into_iter().map(|thread| thread.join().unwrap_or(Err(ClientError::ThreadEnded))).collect()

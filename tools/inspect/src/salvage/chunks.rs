@@ -10,8 +10,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use client::ImageSource;
 use disk::chunk_file_header::ChunkFileHeader;
+use heliograph::ImageSource;
 use logic::image::store::layout::{DATA_OFFSET, FILE_BLOCKS, SLOT_BYTES, TABLE_BYTES, TABLE_OFFSET};
 use logic::image::store::slot::{Slot, entries_in, signature_at};
 use logic::io::events::FileId;

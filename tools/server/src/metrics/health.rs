@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use admin::status::health::snake_case;
-use client::health::{Health, HealthState};
+use heliograph::health::{Health, HealthState};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::condition::NodeCondition;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use admin::inboxes::history;
-use client::{Client, Histories, InboxHistory};
+use heliograph::{Client, Histories, InboxHistory};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::inboxes::InboxStatus;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use client::{Client, PoolActivity};
+use heliograph::{Client, PoolActivity};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::client::{NodeStatus, RaftRole};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use admin::routing::routes::conditions;
-use client::{RouteSender, RouteStatus};
+use heliograph::{RouteSender, RouteStatus};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 

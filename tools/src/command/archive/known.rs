@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin::access::connect;
 use archive::{Archive, ArchiveLocation};
-use client::{Client, ClientError, Options};
+use heliograph::{Client, ClientError, Options};
 use proto::archives::{KnownArchive, truncate_address};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};

@@ -7,7 +7,7 @@ use admin::inboxes::{filters, history};
 use admin::refill::{self, RefillReport};
 use admin::routing::routes;
 use archive::OpenMode;
-use client::Query;
+use heliograph::Query;
 use terminal::exit::{Cause, Failure};
 use terminal::local_time;
 use terminal::table::{counted, grouped};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use admin::access::archives;
 use admin::inboxes::filters;
 use archive::{Error, OpenMode, VerifyFinding};
-use client::Query;
+use heliograph::Query;
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
 use terminal::table::{counted, grouped};

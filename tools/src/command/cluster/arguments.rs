@@ -57,7 +57,7 @@ Examples:
         /// Ask again for this long while the answer is no. Nodes that wait together take turns: of nodes 1 to 3, node 2
         /// needs a yes for 5 seconds in a row, and node 3 for 10, unless the wait ends first. It ends sooner if no
         /// majority answers for --timeout
-        #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(units::SECONDS, 0..=u64::MAX))]
+        #[arg(long, value_name = "SECONDS", value_parser = proto::units::whole::<u64>(proto::units::SECONDS, 0..=u64::MAX))]
         wait: Option<u64>,
         #[command(flatten)]
         nodes: Nodes,

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::{Survey, collect_bounded};
-use client::give_up_unreadable;
-use client::health::{HealthIssue, StopBlocker};
+use heliograph::give_up_unreadable;
+use heliograph::health::{HealthIssue, StopBlocker};
 use proto::ids::NodeId;
 use terminal::consent::{confirm, has_terminal};
 use terminal::exit::{Cause, Failure};

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::Survey;
-use client::administering::losses::{self, CoreQueries, LossSurvey, MissingImages};
-use client::{ImageSource, KeySource, TakeBackClient};
+use heliograph::administering::losses::{self, CoreQueries, LossSurvey, MissingImages};
+use heliograph::{ImageSource, KeySource, TakeBackClient};
 use inspect::salvage::chunks::{SalvagedBytes, SalvagedChunks};
 use inspect::salvage::directory::{self, InUsePolicy};
 use proto::client::NodeStatus;

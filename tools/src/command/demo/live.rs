@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use client::{Inbox, Options};
+use heliograph::{Inbox, Options};
 use local::{ArrivedImage, Problem};
 
 /// How often the receiver checks whether it should end.

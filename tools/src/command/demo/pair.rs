@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
+use heliograph::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use local::{Ledger, LocalCluster, Problem};
 use proto::links::LinkAction;
 use serde_json::json;

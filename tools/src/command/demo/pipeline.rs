@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{
+use heliograph::{
     Client, Description, Details, Fault, Image, Job, MemorySource, Options, RouteRule, Rules, Sender, Worker,
 };
 use local::{Problem, problem};
@@ -104,7 +104,7 @@ fn work(options: &Options, is_over: &AtomicBool) -> Result<(), Problem> {
     let worker =
         Worker::open(options.clone(), DETECT).and_then(|worker| worker.with_results_to(DETECT, &[REVIEW.to_owned()]));
     let mut worker = worker.map_err(problem("worker"))?.with_optional_results();
-    let check = |job: &Job, file: Vec<u8>| match picture::decode(&file, 1) {
+    let check = |job: &Job, file: Vec<u8>| match thumbnailer::decode(&file, 1) {
         Ok(_) => Ok((job.head.seq.0 <= FIRST_IMAGES || job.head.seq.0.is_multiple_of(REVIEW_EVERY)).then_some(file)),
         Err(error) => Err(Fault::Rejected(error.to_string())),
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use client::{Client, Options, Rules, Worker};
+use heliograph::{Client, Options, Rules, Worker};
 use local::{Problem, problem};
 use proto::checksum::crc64;
 

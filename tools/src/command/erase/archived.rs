@@ -2,7 +2,7 @@
 
 use admin::access::archives;
 use admin::erasure::{self, ArchiveErasure};
-use client::Overturned;
+use heliograph::Overturned;
 use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 

@@ -6,7 +6,7 @@ use admin::access::connect::Nodes;
 use admin::erasure::ErasureOptions;
 use admin::inboxes::filters::Filters;
 use clap::Args;
-use client::{Erasure, Overturned, Query};
+use heliograph::{Erasure, Overturned, Query};
 use terminal::consent::require_consent;
 use terminal::exit::{Cause, Failure};
 
@@ -103,7 +103,7 @@ impl EraseArguments {
             return Err(Failure::new(Cause::Usage, text));
         }
         let query = self.filters.query_of_archive()?;
-        client::describe_query(&query)?; // Refuses an empty filter, also for a dry run without a cluster.
+        heliograph::describe_query(&query)?; // Refuses an empty filter, also for a dry run without a cluster.
         Ok(query)
     }
 

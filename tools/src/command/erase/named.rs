@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use client::files::file_name::printable;
-use client::{Client, Erasure};
+use heliograph::files::file_name::printable;
+use heliograph::{Client, Erasure};
 use terminal::exit::{Cause, Failure};
 
 use super::arguments::EraseArguments;

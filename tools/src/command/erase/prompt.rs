@@ -1,7 +1,7 @@
 //! What the user is told and asked before anything is erased.
 
-use client::Overturned;
-use client::files::file_name::printable;
+use heliograph::Overturned;
+use heliograph::files::file_name::printable;
 use terminal::table::counted;
 
 /// Pictures that are listed.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin::erasure::{ArchiveReport, ErasureOutcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
-use client::{Overturned, Whereabouts};
+use heliograph::{Overturned, Whereabouts};
 use proto::archives::KnownArchive;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};

@@ -7,7 +7,7 @@ use admin::access::archives;
 use admin::access::connect::Nodes;
 use admin::inboxes::filters;
 use archive::{Archive, IndexRow, IndexSearch, OpenMode, in_parallel};
-use client::{FoundImage, Query};
+use heliograph::{FoundImage, Query};
 use terminal::exit::Failure;
 
 use super::source::{ChunkSink, SearchSource};

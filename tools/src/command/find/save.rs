@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use admin::access::connect;
 use admin::secret_file::{exists, file_failure, make_folder};
-use client::files::file_name::safe_name;
-use client::{ClientError, Export, FoundImage, Layout};
+use heliograph::files::file_name::safe_name;
+use heliograph::{ClientError, Export, FoundImage, Layout};
 use seal::{Keys, OpenError};
 use terminal::details::unsealed;
 use terminal::exit::{Cause, Failure};

@@ -1,7 +1,7 @@
 //! Where `helio find` searches.
 
 use admin::inboxes::history::PagedSearch;
-use client::{Client, ClientError, FoundImage};
+use heliograph::{Client, ClientError, FoundImage};
 use proto::refusal::Refusal;
 use terminal::exit::{Cause, Failure};
 

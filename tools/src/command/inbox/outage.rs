@@ -6,7 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::ClientError;
+use heliograph::ClientError;
 use proto::refusal::Refusal;
 use terminal::exit::refusal_of;
 

@@ -6,7 +6,7 @@ use admin::access::connect::Nodes;
 use admin::keys::authority::parse_host;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
-use units::DAYS;
+use proto::units::DAYS;
 
 #[derive(Subcommand, Debug)]
 pub enum KeysCommand {
@@ -29,7 +29,7 @@ Examples, for three nodes:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = proto::units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make keys for further nodes
@@ -50,7 +50,7 @@ Examples:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = proto::units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make a certificate with which `helio gateway` serves HTTPS
@@ -67,7 +67,7 @@ Example:
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the certificate is valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = proto::units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
     /// Make a key for a client, and tell the cluster what it allows
@@ -121,7 +121,7 @@ To replace the authority, too, because somebody else may have its file, take thr
         #[arg(long, default_value = "heliograph-keys", value_name = "DIR")]
         dir: PathBuf,
         /// How long the keys are valid.
-        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=3650))]
+        #[arg(long, default_value_t = 730, value_name = "DAYS", value_parser = proto::units::whole::<u32>(DAYS, 1..=3650))]
         days: u32,
     },
 }
@@ -171,7 +171,7 @@ pub struct KeysClientArguments {
     #[arg(long)]
     pub admin: bool,
     /// How long the key is valid [default: until it is revoked]
-    #[arg(long, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=36500))]
+    #[arg(long, value_name = "DAYS", value_parser = proto::units::whole::<u32>(DAYS, 1..=36500))]
     pub days: Option<u32>,
     /// Make it although it allows more than this client's present keys.
     #[arg(long)]

@@ -5,7 +5,7 @@ use std::env;
 
 use admin::access::connect::{NODES_DEFAULT, Nodes};
 use admin::keys::display::short_id;
-use client::{Client, KnownKey};
+use heliograph::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
 use terminal::exit::{Cause, Failure};

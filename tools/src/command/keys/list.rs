@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::inboxes::pages::warn_if_outdated;
 use admin::keys::display::{RESTRICTION_SUFFIX, json_of, rights, short_id};
-use client::{Client, KnownKey};
+use heliograph::{Client, KnownKey};
 use proto::audit::AuditAction;
 use serde_json::json;
 use terminal::exit::Failure;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use admin::secret_file::{StagedFile, exists, file_failure};
-use client::connecting::credentials::TOKEN_BYTES;
 use gateway::S3Secret;
+use heliograph::connecting::credentials::TOKEN_BYTES;
 use proto::grants::Grant;
 use proto::name::check_name;
 use terminal::exit::{Cause, Failure};

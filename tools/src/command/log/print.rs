@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use client::files::file_name::printable;
+use heliograph::files::file_name::printable;
 use logic::group::log::{DecodedEntry, EntryError, SegmentHeader};
 use serde_json::json;
 

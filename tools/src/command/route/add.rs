@@ -4,7 +4,7 @@ use admin::access::connect::{self, Nodes};
 use admin::routing::conditions::Conditions;
 use admin::routing::{effects, routes};
 use clap::Args;
-use client::{ClientError, Route, RouteRule};
+use heliograph::{ClientError, Route, RouteRule};
 use proto::name::check_receiver;
 use serde_json::json;
 use terminal::consent::{confirm, has_terminal};

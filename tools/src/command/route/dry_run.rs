@@ -4,7 +4,7 @@ use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::parse_sender;
 use admin::routing::routes;
 use clap::Args;
-use client::{Description, DetailsError};
+use heliograph::{Description, DetailsError};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::{details, local_time};

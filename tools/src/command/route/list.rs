@@ -5,7 +5,7 @@ use admin::inboxes::pages::{first_page, require_leader_contact};
 use admin::routing::case_misses::CaseMiss;
 use admin::routing::{effects, routes};
 use clap::Args;
-use client::{Client, Route, RouteRule, RouteStatus};
+use heliograph::{Client, Route, RouteRule, RouteStatus};
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::local_time;

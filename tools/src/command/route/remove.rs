@@ -3,7 +3,7 @@
 use admin::access::connect::{self, Nodes};
 use admin::routing::{effects, routes};
 use clap::{ArgGroup, Args};
-use client::{Route, RouteRule};
+use heliograph::{Route, RouteRule};
 use serde_json::json;
 use terminal::consent::require_consent;
 use terminal::exit::Failure;

@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use admin::secret_file::{exists, file_failure, make_folder};
-use client::files::file_name::{safe_name, visible_path};
-use client::files::permissions::DraftPermissions;
-use client::{FileSource, ImageSource};
+use heliograph::files::file_name::{safe_name, visible_path};
+use heliograph::files::permissions::DraftPermissions;
+use heliograph::{FileSource, ImageSource};
 use inspect::salvage::catalog::RecordedImage;
 use inspect::salvage::files::PIECE_BYTES;
 use inspect::salvage::inventory::label_of;

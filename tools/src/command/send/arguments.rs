@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use admin::access::connect::Nodes;
 use clap::{Args, ValueEnum};
-use client::files::sidecar::SidecarFields;
-use client::limits::RATE_MIN;
-use client::{ClientError, Options, Sender};
+use heliograph::files::sidecar::SidecarFields;
+use heliograph::limits::RATE_MIN;
+use heliograph::{ClientError, Options, Sender};
 use sources::request::InputOptions;
 use terminal::details::SidecarFormat;
 use watch::{PathLabels, Settings};
@@ -205,7 +205,7 @@ impl SendArguments {
 }
 
 fn parse_rate(text: &str) -> Result<u64, String> {
-    let rate = units::size(text.strip_suffix("/s").unwrap_or(text))?;
+    let rate = proto::units::size(text.strip_suffix("/s").unwrap_or(text))?;
     if rate < RATE_MIN {
         Err(format!("at least {}K are needed; a plain number counts bytes", RATE_MIN >> 10))
     } else {
@@ -222,17 +222,17 @@ fn parse_switch(text: &str) -> Result<bool, &'static str> {
 }
 
 fn parse_pause(text: &str) -> Result<Duration, String> {
-    let time = units::duration(text, units::SECONDS)?;
+    let time = proto::units::duration(text, proto::units::SECONDS)?;
     let is_fit = Settings::PAUSES.contains(&time);
     if is_fit { Ok(time) } else { Err("it must be between 50ms and 1d".to_owned()) }
 }
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
-    let time = units::duration(text, units::SECONDS)?;
+    let time = proto::units::duration(text, proto::units::SECONDS)?;
     if Settings::WAITS.contains(&time) { Ok(time) } else { Err("it must be at most 365d".to_owned()) }
 }
 
 /// The key may come from a file that was saved on Windows, as with `$(cat FILE)`.
 fn parse_receiver_key(text: &str) -> Result<String, Infallible> {
-    Ok(client::files::text_file::plain(text).trim().to_owned())
+    Ok(heliograph::files::text_file::plain(text).trim().to_owned())
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use admin::access::connect::StallMonitor;
-use client::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
+use heliograph::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
 use proto::name::check_file_name;
 use proto::refusal::Refusal;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

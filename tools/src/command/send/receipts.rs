@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use admin::access::connect;
-use client::{Client, ClientError, Options, Receipt, Settled};
+use heliograph::{Client, ClientError, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::ids::ClusterId;
 use proto::refusal::Refusal;

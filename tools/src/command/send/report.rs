@@ -3,8 +3,8 @@
 use std::io::IsTerminal;
 use std::time::Instant;
 
-use client::files::file_name::printable;
-use client::{Details, Receipt};
+use heliograph::files::file_name::printable;
+use heliograph::{Details, Receipt};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 use sources::image::ImageName;

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use admin::access::connect;
 use admin::status::survey;
-use client::files::file_name::{name_as_text, printable, printable_path};
-use client::{ClientError, Details, KeySource, Options, Sender};
+use heliograph::files::file_name::{name_as_text, printable, printable_path};
+use heliograph::{ClientError, Details, KeySource, Options, Sender};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use sources::image::ImageName;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
 use clap::{ArgGroup, Args};
-use client::DetailsError;
-use client::working::worker::{REMOVE_KEY, ResultChanges};
+use heliograph::DetailsError;
+use heliograph::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::name::check_file_name;
 use terminal::exit::{Cause, Failure};
 use workers::subprocess::results::ResultOptions;
@@ -46,7 +46,7 @@ pub struct WorkArguments {
     #[arg(long, short, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=256))]
     pub jobs: u16,
     /// While commands are quick, each job leases up to so many images at once; 0 for one at a time.
-    #[arg(long, default_value_t = client::limits::PREFETCH, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(..=128))]
+    #[arg(long, default_value_t = heliograph::limits::PREFETCH, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(..=128))]
     pub prefetch: u32,
     /// Keep working until interrupted, through any outage.
     #[arg(long)]

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::{Archive, Error, IndexRow, ObjectName, WriteOutcome, WriteOutcomes};
-use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
+use heliograph::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
 use proto::activity::BATCH_GRACE_MS;
 use proto::ids::{ClusterId, ImageId};
 use proto::lease_batches::LEASE_BATCH_BYTES_MAX;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use client::{Fault, Job};
+use heliograph::{Fault, Job};
 use serde_json::{Map, Value};
 use terminal::details;
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use client::files::sidecar::{BYTES_MAX, labels_of_json};
-use client::files::text_file;
-use client::working::worker::{REMOVE_KEY, ResultChanges};
+use heliograph::files::sidecar::{BYTES_MAX, labels_of_json};
+use heliograph::files::text_file;
+use heliograph::working::worker::{REMOVE_KEY, ResultChanges};
 use proto::text_matching::is_same_value;
 use serde_json::Value;
 

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::working::worker::{OUTPUTS_MAX, Outcome, Output, ResultChanges};
-use client::{FileSource, ImageSource};
+use heliograph::working::worker::{OUTPUTS_MAX, Outcome, Output, ResultChanges};
+use heliograph::{FileSource, ImageSource};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use super::labels;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, KeySource, MemorySource, Options, Sender};
+use heliograph::{Client, Image, KeySource, MemorySource, Options, Sender};
 
 use super::python::{Acceptance, PythonCameras};
 use crate::commands::scaling::case::{Destination, Language, ScalingCase};

@@ -5,8 +5,8 @@
 use std::time::Instant;
 
 use async_lock::MutexGuard;
-use client_macros::blocking;
 use futures_channel::oneshot;
+use heliograph_macros::blocking;
 use proto::ids::ClusterId;
 
 use super::{AsyncSender, Sender};

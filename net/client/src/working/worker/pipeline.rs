@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::pools::InboxAction;
 
 use super::{AsyncWorker, DeferredJob, Ending, Job, JobGuard, Outcome, Worker};

@@ -1,6 +1,6 @@
 //! Sends a job's outcome, however long its receivers or the cluster make it wait.
 
-use client_macros::blocking;
+use heliograph_macros::blocking;
 use proto::reasons::Reason;
 use proto::refusal::Refusal;
 

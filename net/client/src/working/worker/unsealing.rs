@@ -3,8 +3,8 @@
 use std::io::{self, Cursor, Read, Write};
 use std::path::PathBuf;
 
-use client_macros::blocking;
 use futures_lite::future::block_on;
+use heliograph_macros::blocking;
 use proto::client::ImageHead;
 use seal::OpenError;
 

@@ -8,7 +8,7 @@ use crate::shared::proof::ProofParams;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::{ClientError, Fate, FoundImage};
+use heliograph::{ClientError, Fate, FoundImage};
 use proto::ids::{ImageId, InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::refusal::Refusal;
@@ -203,7 +203,7 @@ async fn erase(
 ) -> Result<Json<Erased>, Problem> {
     let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     let id: ImageId = id.parse().map_err(Problem::bad)?;
-    let found = client.find_first(&client::Query::everywhere().at(record), 1).await?;
+    let found = client.find_first(&heliograph::Query::everywhere().at(record), 1).await?;
     let Some(image) = found.first() else {
         let text =
             format!("this key sees no image with record {record}: it may be erased already. See /v1/where?id={id}");

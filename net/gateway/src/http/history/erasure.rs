@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::{AsyncClient, Erasure, ErasureScope};
+use heliograph::{AsyncClient, Erasure, ErasureScope};
 use proto::description::Description;
 use proto::ids::LogIndex;
 use proto::query::Findings;
@@ -111,7 +111,7 @@ async fn erase_all(
         return Err(Problem::bad(format!("{} is not the name of an inbox", quoted(name))));
     }
     let mut query = selection.into_query(params.name.as_deref().unwrap_or_default(), &uri)?;
-    client::describe_query(&query)?; // Refuses an empty filter before the search.
+    heliograph::describe_query(&query)?; // Refuses an empty filter before the search.
     let is_blind = params.past == 0 && query.needs_details();
     let sealed = if is_blind { client.sealed_inboxes(&query.name).await? } else { Vec::new() };
     query.first = params.past.saturating_add(1);
@@ -159,7 +159,7 @@ async fn erase_all(
 }
 
 /// The first answer of the search that has images, unless that takes long.
-async fn first_matches(client: &mut AsyncClient, mut query: client::Query) -> Result<Findings, Problem> {
+async fn first_matches(client: &mut AsyncClient, mut query: heliograph::Query) -> Result<Findings, Problem> {
     let mut steps = 0;
     loop {
         let page = client.find_to_erase(&query).await?;
@@ -172,7 +172,11 @@ async fn first_matches(client: &mut AsyncClient, mut query: client::Query) -> Re
 }
 
 /// Adds the further answers, without their descriptions, until there are more than `ERASURE_MATCHES_MAX` images.
-async fn all_matches(client: &mut AsyncClient, query: &client::Query, mut all: Findings) -> Result<Findings, Problem> {
+async fn all_matches(
+    client: &mut AsyncClient,
+    query: &heliograph::Query,
+    mut all: Findings,
+) -> Result<Findings, Problem> {
     while all.images.len() <= ERASURE_MATCHES_MAX
         && let Some(rest) = query.after(&all)
     {

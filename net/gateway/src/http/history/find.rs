@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
-use client::{Fate, FoundImage};
+use heliograph::{Fate, FoundImage};
 use proto::ids::{InboxSeq, LogIndex};
 use serde::{Deserialize, Serialize, Serializer};
 use utoipa::{IntoParams, ToSchema};

@@ -9,7 +9,7 @@ use crate::shared::cluster_identity::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use client::{AsyncClient, FoundImage, Whereabouts};
+use heliograph::{AsyncClient, FoundImage, Whereabouts};
 use proto::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -159,7 +159,7 @@ async fn at_records(
 ) -> Result<Vec<Located>, Problem> {
     let mut images = Vec::new();
     for record in records {
-        let mut query = client::Query::everywhere().at(record.0);
+        let mut query = heliograph::Query::everywhere().at(record.0);
         query.seen = seen;
         let found = client.find_first(&query, 1).await?;
         images.extend(found.iter().map(|found| Located::from_found(found, ClusterIdentity::from_client(client))));
@@ -173,8 +173,8 @@ impl LocateParams {
         gateway: &Gateway,
         headers: &HeaderMap,
         expected: ExpectedInbox,
-    ) -> Result<client::Query, Problem> {
-        let mut query = client::Query::everywhere();
+    ) -> Result<heliograph::Query, Problem> {
+        let mut query = heliograph::Query::everywhere();
         query.is_backwards = true;
         query.limit = 1; // Each image may cost many further queries.
         query.seen = LogIndex(self.seen);

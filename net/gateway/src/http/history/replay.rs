@@ -15,8 +15,8 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::administering::replay_plan::ReplayPlan;
-use client::{ClientError, Forward};
+use heliograph::administering::replay_plan::ReplayPlan;
+use heliograph::{ClientError, Forward};
 use proto::history::FORWARD_RECEIVERS_MAX;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
@@ -141,7 +141,7 @@ async fn replay(
     // It stays charged until the answer, which bounds the memory of all plans.
     let text = read_body(&headers, body, &notes).await?;
     let ReplayRequest { places, next } = ReplayRequest::parse(text.as_ref())?;
-    if places.is_some() && (!names_inbox || target.dry_run || query != client::Query::of(&view.name)) {
+    if places.is_some() && (!names_inbox || target.dry_run || query != heliograph::Query::of(&view.name)) {
         return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
     }
     let inboxes = inboxes_of(&view, &source, &receivers).await?;
@@ -259,7 +259,7 @@ impl ReplayRequest {
 /// Each selection has its own progress: under a shared one, its places below the other's last one would be skipped.
 ///
 /// A replay continues across upgrades only while this text stays the same.
-fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u64>>) -> String {
+fn key_of_selection(key: &str, query: &heliograph::Query, places: Option<&BTreeSet<u64>>) -> String {
     let labels = labels_of(&query.details);
     let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
     let others = json!([key, times, query.sender, query.details.origin(), query.path, labels, query.fates, places]);
@@ -269,10 +269,10 @@ fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u
 
 async fn missed_by(
     view: &InboxView,
-    query: client::Query,
+    query: heliograph::Query,
     route: &str,
     receivers: &[String],
-) -> Result<client::Query, Problem> {
+) -> Result<heliograph::Query, Problem> {
     let [receiver] = receivers else {
         return Err(Problem::bad("with before_route, each receiver has missed other images: make a replay for each"));
     };
@@ -304,7 +304,7 @@ async fn inboxes_of(view: &InboxView, source: &InboxStatus, receivers: &[String]
 }
 
 /// A route without an inbox of its name has the status of an unused inbox.
-async fn is_only_route(client: &mut client::AsyncClient, found: &InboxStatus) -> Result<bool, Problem> {
+async fn is_only_route(client: &mut heliograph::AsyncClient, found: &InboxStatus) -> Result<bool, Problem> {
     let is_unused = found.pool.is_none() && found.acked.0 + found.images == 0 && !is_remote(&found.name);
     Ok(is_unused && client.route(&found.name).await?.is_some_and(|route| !route.has_inbox))
 }

@@ -9,7 +9,7 @@ use crate::shared::cluster_identity::{ClusterIdentity, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use client::{AsyncClient, InboxHistory};
+use heliograph::{AsyncClient, InboxHistory};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -136,7 +136,7 @@ async fn retain_by_default(
     let mut client = gateway.callers.get(callers::token(&headers)?)?.client()?;
     client.retain_by_default(Duration::from_millis(for_ms)).await?;
     // A read barrier: this node may not have applied the change yet.
-    client.find(&client::Query::everywhere().at(0)).await?;
+    client.find(&heliograph::Query::everywhere().at(0)).await?;
     cluster_response(client, &notes).await
 }
 
@@ -176,8 +176,12 @@ async fn retain(
     if for_ms.is_none() && bytes.is_none() {
         return Err(Problem::bad("give for_ms, bytes or both in the query; DELETE returns to the cluster's default"));
     }
-    change(InboxView::open(&gateway, &headers, name, expected)?, Some(client::Retention::new(for_ms, bytes)), &notes)
-        .await
+    change(
+        InboxView::open(&gateway, &headers, name, expected)?,
+        Some(heliograph::Retention::new(for_ms, bytes)),
+        &notes,
+    )
+    .await
 }
 
 /// Return an inbox to the cluster's default; what exceeds that is deleted at once
@@ -199,7 +203,7 @@ async fn reset_retention(
 
 async fn change(
     mut view: InboxView,
-    retention: Option<client::Retention>,
+    retention: Option<heliograph::Retention>,
     notes: &Notes,
 ) -> Result<Json<InboxRetention>, Problem> {
     let inbox = view.status().await?;
@@ -208,7 +212,7 @@ async fn change(
 }
 
 async fn inbox_response(mut view: InboxView, notes: &Notes) -> Result<Json<InboxRetention>, Problem> {
-    let page = view.query(&client::Query::of(&view.name).at(0)).await?;
+    let page = view.query(&heliograph::Query::of(&view.name).at(0)).await?;
     let default_for_ms = view.caller.client()?.histories().await?.default_ms;
     let retained = Retained::new(page.history.unwrap_or_default(), view.expected.inbox.expect("a page was read"));
     Ok(Json(InboxRetention { retained, default_for_ms, notes: notes.texts() }))

@@ -3,8 +3,8 @@
 #![allow(unused_qualifications)] // In what `IntoParams` makes.
 
 use axum::http::Uri;
-use client::files::utc;
-use client::{Fate, Query};
+use heliograph::files::utc;
+use heliograph::{Fate, Query};
 use proto::limits::{CONTENT_TYPE_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::check_internal_name;
 use serde::Deserialize;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
-use client::ClientError;
+use heliograph::ClientError;
 use proto::ids::{ImageId, InboxSeq};
 use proto::refusal::Refusal;
 use proto::timelines::ImageProof;

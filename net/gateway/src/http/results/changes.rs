@@ -3,8 +3,8 @@
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use client::Details;
-use client::working::worker::ResultChanges;
+use heliograph::Details;
+use heliograph::working::worker::ResultChanges;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

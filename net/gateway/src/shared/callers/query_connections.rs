@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::{AsyncClient, ClientError, KeySource, Options, SharedConnection};
+use heliograph::{AsyncClient, ClientError, KeySource, Options, SharedConnection};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Each key may have one. Further ones need a permit, and all keys share those.

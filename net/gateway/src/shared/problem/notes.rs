@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use client::files::file_name::file_hint;
+use heliograph::files::file_name::file_hint;
 use proto::limits::FILE_NAME_BYTES_MAX;
 
 /// Notes of one answer. Further ones are only counted.

@@ -2,8 +2,8 @@
 //!
 //! The modules of 0.6.0 know these problems by phrases in their `detail`, so those must stay.
 
-use client::ClientError;
-use client::connecting::actions::SessionFailure;
+use heliograph::ClientError;
+use heliograph::connecting::actions::SessionFailure;
 use proto::refusal::Refusal;
 use serde::Serialize;
 

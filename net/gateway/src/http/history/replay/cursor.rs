@@ -7,8 +7,8 @@
 //! only against mistakes: the cluster judges the rights for each place.
 
 use axum::http::StatusCode;
-use client::Query;
-use client::administering::replay_plan::ReplayPlan;
+use heliograph::Query;
+use heliograph::administering::replay_plan::ReplayPlan;
 use proto::checksum::session_key;
 use proto::ids::LogIndex;
 use proto::limits::SEQUENCE_MAX;

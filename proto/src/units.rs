@@ -146,7 +146,7 @@ fn scale_decimal(number: &str, unit: u128) -> Option<u128> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::{DAYS, MILLISECONDS, SECONDS, seconds, size, whole};
+    use proto::units::{DAYS, MILLISECONDS, SECONDS, seconds, size, whole};
 
     #[test]
     fn sizes_are_read_or_refused() {

@@ -4,8 +4,8 @@ pub(crate) mod records;
 
 use std::ops::RangeInclusive;
 
-use client::Job;
-use client::working::worker::INPUT_LABEL;
+use heliograph::Job;
+use heliograph::working::worker::INPUT_LABEL;
 use proto::description::Description;
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq};
 use proto::query::{Fate, FoundImage, Query, Whereabouts};

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use futures_lite::future;
-use link::{AcceptedConnection, FreshBuffers, Listener, ReadError};
 use proto::frame::{FRAME_HEADER_BYTES, FrameLimits};
+use transport::{AcceptedConnection, FreshBuffers, Listener, ReadError};
 
 use crate::support::{chunk_frame, encode, ends, hello, listener, payload, run, until};
 
@@ -130,8 +130,8 @@ fn handshake_that_stalls_is_ended_in_time() {
         stream.write_all(&encode(&hello(), 0)[..70]).unwrap();
         let _ = stream.read(&mut [0]);
         let lasted = begun.elapsed();
-        assert!(lasted >= link::limits::HANDSHAKE_TIMEOUT, "{lasted:?}");
-        assert!(lasted < 4 * link::limits::HANDSHAKE_TIMEOUT, "{lasted:?}");
+        assert!(lasted >= transport::limits::HANDSHAKE_TIMEOUT, "{lasted:?}");
+        assert!(lasted < 4 * transport::limits::HANDSHAKE_TIMEOUT, "{lasted:?}");
     });
     assert_eq!(whole, 0);
 }

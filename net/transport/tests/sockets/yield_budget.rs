@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures_lite::future::{or, poll_once};
 use glommio::io::PollableFd;
-use link::limits::{OVERTIME, PIECE_BYTES, YIELD_BYTES, YIELD_BYTES_MAX};
-use link::{YieldBudget, with_timeout, yield_to_io};
+use transport::limits::{OVERTIME, PIECE_BYTES, YIELD_BYTES, YIELD_BYTES_MAX};
+use transport::{YieldBudget, with_timeout, yield_to_io};
 
 use crate::support::run;
 

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use futures_lite::future;
-use link::{ConnectionEnd, FreshBuffers, OutBody, ReadError, SendQueue, SendQueueError, SendQueueLimits};
 use proto::client::ClientRequest;
 use proto::frame::FrameLimits;
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
+use transport::{ConnectionEnd, FreshBuffers, OutBody, ReadError, SendQueue, SendQueueError, SendQueueLimits};
 
 use crate::support::{body, buffer, chunk, encode, ends, pause, payload, run, until};
 

@@ -6,14 +6,14 @@ use std::rc::Rc;
 
 use futures_lite::future;
 use glommio::io::DmaBuffer;
-use link::{
-    BufferSource, Connection, ConnectionEnd, FreshBuffers, OutBody, ReadError, ReadStats, SendQueue, SendQueueLimits,
-};
 use proto::checksum::{crc32, crc64};
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
 use proto::frame::FrameLimits;
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
+use transport::{
+    BufferSource, Connection, ConnectionEnd, FreshBuffers, OutBody, ReadError, ReadStats, SendQueue, SendQueueLimits,
+};
 
 use crate::support::{body, chunk, encode, ends, payload, run};
 
@@ -52,7 +52,7 @@ fn send(send_queue: &SendQueue, request: &ClientRequest, body: Option<OutBody>) 
 async fn read_all<S: BufferSource>(
     connection: Connection,
     buffers: S,
-    mut take: impl FnMut(ClientRequest, Option<link::ReceivedBody<S::Buffer>>),
+    mut take: impl FnMut(ClientRequest, Option<transport::ReceivedBody<S::Buffer>>),
 ) -> ReadStats {
     let mut reader = connection.reader(FrameLimits::CLIENT_REQUEST);
     loop {

@@ -14,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::files::folder::{KnownFolders, OpenFolder};
-use client::receiving::syncing::sync_all;
+use heliograph::files::folder::{KnownFolders, OpenFolder};
+use heliograph::receiving::syncing::sync_all;
 
 use super::requests::{ArchiveStore, ListedObject, NewObject, OpenMode};
 use crate::error::Error;

@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use client::working::worker::INPUT_LABEL;
+use heliograph::working::worker::INPUT_LABEL;
 use parquet::bloom_filter::Sbbf;
 use proto::checksum::crc64;
 use proto::ids::{ImageId, LogIndex};

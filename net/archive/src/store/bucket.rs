@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 use std::{iter, thread};
 
 use bytes::Bytes;
-use client::working::worker::content_type_of;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use heliograph::working::worker::content_type_of;
 use object_store::aws::{AmazonS3, AmazonS3ConfigKey, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;

@@ -6,16 +6,16 @@ use std::rc::Rc;
 
 use futures_lite::future;
 use glommio::io::DmaBuffer;
-use link::limits::CONNECT_TIMEOUT;
-use link::{
-    AcceptedConnection, BoundPort, ConnectionEnd, FreshBuffers, IncomingMessage, IncomingPeer, Listener, PeerEvent,
-    PeerIdentity, Peers, SendQueueError, TaskSet, yield_to_io,
-};
 use proto::checksum::crc32;
 use proto::ids::{ClusterId, CoreAddress, Fingerprint, Incarnation, NodeId, RequestId};
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, LANE_CREDIT_BYTES};
 use proto::peer::{Lane, LeaderReply, PeerHello, PeerMessage, PeerWelcome};
 use proto::refusal::Refusal;
+use transport::limits::CONNECT_TIMEOUT;
+use transport::{
+    AcceptedConnection, BoundPort, ConnectionEnd, FreshBuffers, IncomingMessage, IncomingPeer, Listener, PeerEvent,
+    PeerIdentity, Peers, SendQueueError, TaskSet, yield_to_io,
+};
 
 use crate::support::{address, body, image, loopback, pause, payload, run, until};
 
@@ -342,7 +342,7 @@ fn message_to_a_node_without_an_address_is_refused() {
 fn body_on_a_lane_without_credit_for_bodies_ends_the_connection() {
     run(async {
         let taker = Taker::start(loopback(), 0, |_| None);
-        let connection = link::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
+        let connection = transport::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
         let hello = PeerHello {
             version_min: 2,
             version_max: 2,
@@ -364,7 +364,7 @@ fn body_on_a_lane_without_credit_for_bodies_ends_the_connection() {
         connection.write_first(&bytes).await.unwrap();
         until(|| taker.ends.borrow().len() == 1).await;
         let end = taker.ends.borrow_mut().pop().unwrap();
-        assert!(matches!(end, ConnectionEnd::Read(link::ReadError::Credit(_))), "{end:?}");
+        assert!(matches!(end, ConnectionEnd::Read(transport::ReadError::Credit(_))), "{end:?}");
         taker.stop().await;
     });
 }
@@ -373,7 +373,7 @@ fn body_on_a_lane_without_credit_for_bodies_ends_the_connection() {
 fn message_for_another_shard_ends_the_connection() {
     run(async {
         let taker = Taker::start(loopback(), LANE_CREDIT_BYTES, |_| None);
-        let connection = link::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
+        let connection = transport::connect(&taker.address().to_string(), CONNECT_TIMEOUT, None).await.unwrap();
         let mut bytes = Vec::new();
         let mut encoder = proto::codec::Encoder::new();
         let hello = PeerHello {
@@ -393,7 +393,7 @@ fn message_for_another_shard_ends_the_connection() {
         connection.write_first(&bytes).await.unwrap();
         until(|| taker.ends.borrow().len() == 1).await;
         let end = taker.ends.borrow_mut().pop().unwrap();
-        assert!(matches!(end, ConnectionEnd::Read(link::ReadError::Misrouted { .. })), "{end:?}");
+        assert!(matches!(end, ConnectionEnd::Read(transport::ReadError::Misrouted { .. })), "{end:?}");
         assert_eq!(taker.count(), 0);
         taker.stop().await;
     });

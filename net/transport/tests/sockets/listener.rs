@@ -8,14 +8,14 @@ use std::sync::mpsc;
 use std::thread;
 
 use futures_lite::future;
-use link::{
-    AcceptedConnection, BoundPort, FreshBuffers, ListenError, ReadError, SendQueue, SendQueueLimits, mesh, yield_to_io,
-};
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
 use proto::frame::FrameLimits;
 use proto::ids::CoreId;
 use proto::limits::CHUNK_BYTES_MAX;
+use transport::{
+    AcceptedConnection, BoundPort, FreshBuffers, ListenError, ReadError, SendQueue, SendQueueLimits, mesh, yield_to_io,
+};
 
 use crate::support::{TIMEOUT, chunk_frame, encode, hello, listener, loopback, pause, payload, run, until};
 

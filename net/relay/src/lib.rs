@@ -17,6 +17,18 @@
 //!
 //! Invariants: `images` are consecutive places after the last acknowledgement that was sent; `spent <= credit`.
 
+mod set_aside;
+
+#[cfg(test)]
+mod relay_test;
+// The client's scripted connections, which expect its module `connecting` at the root.
+#[cfg(test)]
+#[allow(dead_code, clippy::unwrap_used)]
+#[path = "../../client/src/connecting/scripted.rs"]
+mod scripted;
+#[cfg(test)]
+use heliograph::connecting;
+
 use std::collections::VecDeque;
 
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, ImageHead, RelayStatus};
@@ -28,13 +40,15 @@ use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
 use proto::refusal::Refusal;
 
-use crate::connecting::actions::{AddressError, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions};
-use crate::connecting::connector::{ConnectorEvent, NodeConnector};
-use crate::connecting::replies::replies_of;
-use crate::error::describe_refusal;
-use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
-use crate::sending::window::SendWindow;
 use crate::set_aside::{RefusedImages, SettingAside};
+use heliograph::connecting::actions::{
+    AddressError, ConnectionId, ConnectionInput, Routing, SessionAction, SessionOptions,
+};
+use heliograph::connecting::connector::{ConnectorEvent, NodeConnector};
+use heliograph::error::describe_refusal;
+use heliograph::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
+use heliograph::replies_of;
+use heliograph::sending::window::SendWindow;
 
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use link::limits::MESH_LOSSY_ITEMS_MAX;
-use link::{MeshError, mesh};
 use proto::ids::CoreId;
+use transport::limits::MESH_LOSSY_ITEMS_MAX;
+use transport::{MeshError, mesh};
 
 use crate::support::run;
 
@@ -25,7 +25,7 @@ fn items_of_each_pair_of_cores_arrive_in_order() {
                             sending.send(CoreId(core), item).unwrap();
                         }
                         if item % 64 == 0 {
-                            link::yield_to_io().await;
+                            transport::yield_to_io().await;
                         }
                     }
                 });

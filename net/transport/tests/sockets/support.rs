@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use glommio::io::DmaBuffer;
 use glommio::timer::sleep;
-use link::{BoundPort, BufferSource, Connection, FreshBuffers, Listener, OutBody, with_timeout};
 use proto::checksum::crc32;
 use proto::client::{ChunkHead, ClientRequest, CoreSelector};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, CoreAddress, CoreId, ImageId, NodeId, Sequence, SessionId};
 use proto::limits::CHUNK_HEADER_BYTES;
+use transport::{BoundPort, BufferSource, Connection, FreshBuffers, Listener, OutBody, with_timeout};
 
 /// Far longer than any test here takes, so that a test that hangs fails instead.
 pub const TIMEOUT: Duration = Duration::from_secs(60);

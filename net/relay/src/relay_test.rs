@@ -3,9 +3,9 @@ use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, InboxId, InboxSeq, Log
 use proto::links::{Link, RelayTask};
 use proto::versions::Version;
 
-use crate::connecting::actions::{ConnectionInput, SessionAction};
-use crate::connecting::scripted::{CLUSTER, ScriptedConnections, bytes, compare, number, refusal, welcome};
-use crate::relay::{RelayEvent, RelayInput, RelaySession};
+use crate::scripted::{CLUSTER, ScriptedConnections, bytes, compare, number, refusal, welcome};
+use crate::{RelayEvent, RelayInput, RelaySession};
+use heliograph::connecting::actions::{ConnectionInput, SessionAction};
 
 const INBOX: InboxId = InboxId(5);
 const SESSION: SessionId = SessionId(9);
